@@ -8,7 +8,7 @@ pub enum ExternalStatement {
     CreateSecret {
         name: ObjectName,
         if_not_exists: bool,
-        value: Expr,
+        value: Box<Expr>,
     },
     CreateConnection {
         name: ObjectName,
@@ -32,7 +32,7 @@ pub enum ExternalStatement {
 #[derive(Clone, Debug, PartialEq)]
 pub enum ExternalChange {
     /// The new value of a secret.
-    Value(Expr),
+    Value(Box<Expr>),
     /// Options of a connection.
     Set(Vec<WithOption>),
     Reset(Vec<WithOption>),

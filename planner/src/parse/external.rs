@@ -15,7 +15,7 @@ impl Front<'_> {
         let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
         let name = self.object_name()?;
         self.expect("AS")?;
-        let value = self.expr()?;
+        let value = Box::new(self.expr()?);
         Ok(statement(ExternalStatement::CreateSecret {
             name,
             if_not_exists,
@@ -49,7 +49,7 @@ impl Front<'_> {
         let if_exists = self.accept(&["IF", "EXISTS"]);
         let name = self.object_name()?;
         let change = if kind == ObjectKind::Secret && self.accept(&["AS"]) {
-            ExternalChange::Value(self.expr()?)
+            ExternalChange::Value(Box::new(self.expr()?))
         } else if self.accept(&["RENAME", "TO"]) {
             ExternalChange::Name(self.ident()?)
         } else if self.accept(&["OWNER", "TO"]) {
