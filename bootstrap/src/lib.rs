@@ -43,7 +43,7 @@ pub use join_handler::{Admission, Applicant, MemberJoinHandler, Refused};
 pub use keys::{AuthorityKey, Peer, Peers};
 pub use member::{Member, env_voters, form_locally};
 pub use restored::RestoredDir;
-pub use secrets::{KeyRing, SECRETS_KEY};
+pub use secrets::{KeyRing, SECRETS_KEY, read_keys};
 pub use token::{Secret, Token, TokenError};
 pub use wire::Admitted;
 

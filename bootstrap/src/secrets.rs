@@ -93,7 +93,11 @@ impl KeyRing {
     }
 }
 
-fn read_keys(host: &Host, path: &Path) -> Result<BTreeMap<u32, SecretsKey>, OpenError> {
+/// Reads a copy of a node's file with the keys for secrets.
+///
+/// # Errors
+/// If it cannot be read or is damaged.
+pub fn read_keys(host: &Host, path: &Path) -> Result<BTreeMap<u32, SecretsKey>, OpenError> {
     let file: KeysFile = read_toml(host, path)?;
     let key = |row: KeyRow| {
         let bytes = hex::decode(&row.key).ok()?;

@@ -126,7 +126,11 @@ impl QuicTransport {
         config: QuicConfig,
         host: Host,
     ) -> Result<QuicTransport, StartError> {
-        let (server, client) = configs(&config, &config.credentials)?;
+        let peers = Peers::default();
+        if let Some(keys) = config.admitted.clone() {
+            peers.admitted.set(keys);
+        }
+        let (server, client) = configs(&config, &config.credentials, &peers)?;
         let bind = |source| StartError::Bind {
             address: config.bind,
             source,
@@ -141,10 +145,6 @@ impl QuicTransport {
             socket,
             runtime,
         );
-        let peers = Peers::default();
-        if let Some(keys) = config.admitted.clone() {
-            peers.set_admitted(keys);
-        }
         let shared = Arc::new(Shared {
             endpoint: endpoint.map_err(bind)?,
             host,
@@ -171,7 +171,7 @@ impl QuicTransport {
     /// Sets the public keys with which the nodes of the environment were admitted. A node that shows a certificate for
     /// another key is refused, and so is one that is not among them.
     pub fn set_admitted(&self, keys: AdmittedKeys) {
-        self.shared.peers.set_admitted(keys);
+        self.shared.peers.admitted.set(keys);
     }
 
     /// Shows another certificate of this node on new connections, and trusts other authorities. Connections stay.
@@ -180,7 +180,7 @@ impl QuicTransport {
     /// If the credentials do not fit each other or the identity.
     pub fn use_credentials(&self, credentials: &Credentials) -> Result<(), StartError> {
         let shared = &*self.shared;
-        let (server, client) = configs(&shared.config, credentials)?;
+        let (server, client) = configs(&shared.config, credentials, &shared.peers)?;
         shared.endpoint.set_server_config(Some(server));
         *shared.client.lock().unwrap_or_else(PoisonError::into_inner) = client;
         Ok(())
@@ -215,14 +215,16 @@ impl QuicTransport {
 fn configs(
     config: &QuicConfig,
     credentials: &Credentials,
+    peers: &Peers,
 ) -> Result<(ServerConfig, ClientConfig), StartError> {
     let own = tls::verified_name(&credentials.certificate, &credentials.trusted())?;
     if own != config.identity.name {
         return Err(StartError::OtherNode(config.identity.name));
     }
-    let mut server = ServerConfig::with_crypto(Arc::new(tls::server_config(credentials)?));
+    let mut server =
+        ServerConfig::with_crypto(Arc::new(tls::server_config(credentials, &peers.admitted)?));
     server.transport_config(Arc::new(config.quic(false)));
-    let mut client = ClientConfig::new(Arc::new(tls::client_config(credentials)?));
+    let mut client = ClientConfig::new(Arc::new(tls::client_config(credentials, &peers.admitted)?));
     client.transport_config(Arc::new(config.quic(true)));
     Ok((server, client))
 }

@@ -89,14 +89,9 @@ fn keys_and_certificates_are_replaced_and_no_statement_fails() {
             .run("create table t (a int)")
             .await
             .expect("a table");
-        let old_token = join_token(mesh.node(first), &[]);
 
         let (drop_it, mut written) = (mesh.sql(first).await.expect("a session"), 0);
-        let drop_it = tokio::spawn(async move {
-            drop_it.run("drop node 3").await?;
-            let replace = "alter system rotate mesh authority";
-            drop_it.run(replace).await.map(drop)
-        });
+        let drop_it = tokio::spawn(async move { drop_it.run("drop node 3").await });
         until("all keys are replaced", async || {
             for place in [first, other] {
                 let insert = format!("insert into t values ({written})");
@@ -112,6 +107,10 @@ fn keys_and_certificates_are_replaced_and_no_statement_fails() {
         assert_eq!(rows, written.to_string());
 
         // A new node gets the new keys. An old token does not lead to the environment any more.
+        let old_token = join_token(mesh.node(first), &[]);
+        let replace = sql[first].run("alter system rotate mesh authority").await;
+        replace.expect("a new authority");
+        soon(&sql[first], KEYS, "2|3|3 2|3|3").await;
         let at = mesh.node(first).launch().mesh_address().to_string();
         let join = |name: &str, token: &str| {
             let launch = Launch::new(binary(), dir.path().join(name)).mesh_addr(free_udp_addr());
@@ -123,9 +122,30 @@ fn keys_and_certificates_are_replaced_and_no_statement_fails() {
         let token = join_token(mesh.node(other), &[]);
         let new = join("new", &token).start();
         let new = new.unwrap_or_else(|error| panic!("{error}"));
-        soon(&sql[first], KEYS, "2|2|2 2|2|2 2|2|2").await;
+        soon(&sql[first], KEYS, "2|3|3 2|3|3 2|3|3").await;
         let there = new.target().connect().await.expect("a session");
         assert_eq!(column(&there, "select count(*) from t").await, rows);
+    });
+}
+
+#[test]
+fn a_new_authority_waits_for_open_tokens_and_a_removed_node_is_still_told() {
+    run(async {
+        let (mut mesh, dir) = form(3).await;
+        let [first, dropped] = [1, 3].map(|node| mesh.place(node).expect("a node"));
+        let sql = mesh.sql(first).await.expect("a session");
+        soon(&sql, KEYS, "1|1|1 1|1|1 1|1|1").await;
+        let token = join_token(mesh.node(first), &[]);
+        mesh.node_mut(dropped).kill9();
+        sql.run("drop node 3").await.expect("it is dropped");
+        soon(&sql, KEYS, "2|1|1 2|1|1").await;
+        let at = mesh.node(first).launch().mesh_address().to_string();
+        let new = Launch::new(binary(), dir.path().join("new")).mesh_addr(free_udp_addr());
+        let new = new.args(&["--join", &at, "--join-token", &token]).start();
+        let _new = new.unwrap_or_else(|error| panic!("{error}"));
+        soon(&sql, KEYS, "2|2|2 2|2|2 2|2|2").await;
+        mesh.spawn(dropped).expect("a process");
+        crate::wait::said(mesh.node(dropped), "was removed from the environment");
     });
 }
 

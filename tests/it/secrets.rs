@@ -2,10 +2,11 @@
 
 use futures::TryStreamExt;
 
+use crate::command::{clusterd, printed};
 use crate::keys::found_in;
-use crate::node::{Node, column, refusal, run};
+use crate::node::{Node, binary, column, refusal, run};
 use crate::rights::all;
-use crate::wait::soon;
+use crate::wait::{soon, until};
 
 const WORD: &str = "correct horse";
 const SECRETS: &str = "select name from mz_secrets order by name";
@@ -84,6 +85,60 @@ fn a_secret_is_in_no_file_no_answer_and_no_log() {
         let events = "select event_type || ' ' || object_name from mz_audit_events where object_type = 'secret' order by id";
         let noted = "create public.s create public.plain alter public.plain create public.in_block alter public.s";
         assert_eq!(column(&sql, events).await, noted);
+    });
+}
+
+#[test]
+fn a_restore_needs_the_key_and_an_old_key_opens_no_new_backup() {
+    run(async {
+        let node = Node::start();
+        let sql = node.sql().await;
+        all(&sql, &[&format!("create secret s as '{WORD}'")]).await;
+        let path = |name: &str| node.beside(name).display().to_string();
+        let key = node.server.data_dir().join("secrets.key");
+        std::fs::copy(&key, path("old.key")).expect("a copy");
+        let (at, key) = (
+            node.server.sql_addr().to_string(),
+            key.display().to_string(),
+        );
+        let back_up = |at: &str, name: &str| {
+            let _ = std::fs::remove_file(path(name));
+            printed(&["backup", "--sql-addr", at, "--out", &path(name)]);
+        };
+        // What it says if it fails.
+        let restore = |name: &str, flags: &[&str]| {
+            let _ = std::fs::remove_dir_all(path("new"));
+            let words = ["restore", &path(name), "--data-dir", &path("new")];
+            let output = clusterd(&[&words, flags].concat());
+            (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into_owned())
+        };
+        back_up(&at, "first");
+        let refused = restore("first", &[]).expect("refused");
+        assert!(refused.contains("--secrets-key"), "{refused}");
+        assert!(!node.beside("new").exists());
+        assert_eq!(restore("first", &["--without-secrets"]), None);
+
+        all(&sql, &["alter system rotate secrets key"]).await;
+        until("the secret is encrypted anew", async || {
+            back_up(&at, "second");
+            let refused = restore("second", &["--secrets-key", &path("old.key")]);
+            refused.is_some_and(|text| text.contains("does not decrypt the secret \"s\""))
+        })
+        .await;
+        for name in ["first", "second"] {
+            assert_eq!(restore(name, &["--secrets-key", &key]), None);
+        }
+
+        // The new environment has a key of its own, and the value is encrypted with it.
+        let new = harness::Launch::new(binary(), node.beside("new")).start();
+        let new = new.expect("a node");
+        let there = new.target().connect().await.expect("a session");
+        all(&there, &["create secret more as 'x'"]).await;
+        back_up(&new.sql_addr().to_string(), "third");
+        std::fs::copy(new.data_dir().join("secrets.key"), path("new.key")).expect("a copy");
+        drop(new);
+        assert!(restore("third", &["--secrets-key", &key]).is_some());
+        assert_eq!(restore("third", &["--secrets-key", &path("new.key")]), None);
     });
 }
 

@@ -8,13 +8,17 @@
 use super::format::{self, Header};
 use super::{size_text, time_text};
 use crate::fatal::fatal_hook;
-use anyhow::{Context, Result};
-use bootstrap::RestoredDir;
+use anyhow::{Context, Result, bail};
+use bootstrap::{KeyRing, RestoredDir, SECRETS_KEY};
 use clap::Args;
 use host::Host;
+use mesh::seal::SecretsKey;
 use raft::{ENV_GROUP, Member, Wal, WalConfig};
+use repr::GlobalId;
 use state::State;
 use state::catalog::Catalog;
+use state::keys::Sealed;
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -26,6 +30,12 @@ pub struct RestoreArgs {
     /// Data directory of the first node, which must be empty or missing.
     #[arg(long, env = "CLUSTERD_DATA_DIR", default_value = "./clusterd-data")]
     pub data_dir: PathBuf,
+    /// A copy of secrets.key from a node of the old environment. A backup with secrets needs it.
+    #[arg(long)]
+    pub secrets_key: Option<PathBuf>,
+    /// Restore secrets without their values, because the key is lost. ALTER SECRET gives them new ones.
+    #[arg(long, conflicts_with = "secrets_key")]
+    pub without_secrets: bool,
 }
 
 pub fn run(args: &RestoreArgs) -> Result<()> {
@@ -37,20 +47,25 @@ pub fn run(args: &RestoreArgs) -> Result<()> {
 }
 
 async fn restore(args: &RestoreArgs) -> Result<()> {
-    let RestoreArgs { file, data_dir } = args;
+    let RestoreArgs { file, data_dir, .. } = args;
     let host = Host::real();
     // Check this before the long read.
     RestoredDir::check(&host, data_dir)?;
     let (header, backup) = read(file).with_context(|| file.display().to_string())?;
+    let secrets = reseal_secrets(&host, &backup, args)?;
     let mut dir = RestoredDir::claim(&host, data_dir)?;
     let environment = dir.environment();
     let generation = dir.generation().number;
-    let state = backup.for_new_environment(environment.0, generation, host.clock.wall_us());
-    let made = match found(&host, &dir, &state).await {
-        Ok(()) => dir.settle(&host).map_err(Into::into),
-        Err(error) => Err(error),
+    let mut state = backup.for_new_environment(environment.0, generation, host.clock.wall_us());
+    let made = async {
+        if let Some(Secrets { key, values }) = secrets {
+            state.restore_secrets(key.hash(), values);
+            KeyRing::open(&host, data_dir)?.add(BTreeMap::from([(1, key)]))?;
+        }
+        found(&host, &dir, &state).await?;
+        anyhow::Ok(dir.settle(&host)?)
     };
-    if let Err(error) = made {
+    if let Err(error) = made.await {
         dir.abandon();
         return Err(error);
     }
@@ -62,6 +77,49 @@ async fn restore(args: &RestoreArgs) -> Result<()> {
     }
     println!("To start it: clusterd --data-dir {}", data_dir.display());
     Ok(())
+}
+
+/// The values of all secrets, encrypted with the first key of the new environment.
+struct Secrets {
+    key: SecretsKey,
+    values: Vec<(GlobalId, Sealed)>,
+}
+
+/// `None` if the backup has no secrets.
+fn reseal_secrets(host: &Host, backup: &State, args: &RestoreArgs) -> Result<Option<Secrets>> {
+    let old_keys = args.secrets_key.as_ref();
+    let old_keys = old_keys
+        .map(|path| bootstrap::read_keys(host, path))
+        .transpose()?;
+    let key = SecretsKey::random(&*host.rng);
+    let mut values = vec![];
+    for secret in backup.catalog().externals.iter() {
+        let (Some(old), name) = (secret.as_secret(), &secret.name) else {
+            continue;
+        };
+        let new = match &old_keys {
+            _ if args.without_secrets || old.key == Sealed::LOST => Sealed {
+                key: Sealed::LOST,
+                bytes: vec![],
+            },
+            None => bail!(
+                "the backup has secrets, but not their key: give --secrets-key with a copy of {SECRETS_KEY} from a node of the old environment, or --without-secrets"
+            ),
+            Some(keys) => {
+                let purpose = secret.purpose();
+                let plain = keys
+                    .get(&old.key)
+                    .and_then(|key| key.open(&purpose, &old.bytes).ok());
+                let plain = plain.with_context(|| {
+                    format!("--secrets-key does not decrypt the secret {name:?}: the file is from another environment, or older than the backup")
+                })?;
+                let bytes = key.seal(&*host.rng, &purpose, &plain)?;
+                Sealed { key: 1, bytes }
+            }
+        };
+        values.push((secret.id, new));
+    }
+    Ok((!values.is_empty()).then_some(Secrets { key, values }))
 }
 
 fn read(file: &Path) -> Result<(Header, State)> {

@@ -4,8 +4,8 @@
 //! it: it gets keys for secrets that it lacks from the others, trusts the authorities in the state,
 //! has its certificate signed by the newest one that all trust, and reports what it has. ENV's leader
 //! also makes a new key for secrets when one is due: in a new environment, after a node was removed,
-//! or when a user asks for it. Only users replace the authority ([`Keeper::replace_authority`]): a
-//! removed node that comes back can be told to stop only while it trusts the others. Each step follows from the state alone, so it does not matter where an
+//! or when a user asks for it. It encrypts the secrets anew with that key, and replaces the authority
+//! after a node was removed. Each step follows from the state alone, so it does not matter where an
 //! earlier leader has stopped.
 
 use crate::env::Env;
@@ -31,6 +31,8 @@ use storage::Storage;
 
 /// Interval between looks while something is to be done, or another node has to do it.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Interval between looks otherwise: a join token that delays a new authority expires without notice.
+const SETTLED_LOOK_EVERY: Duration = Duration::from_secs(60);
 /// Time for another node to send keys.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 /// Steps without a pause.
@@ -45,6 +47,8 @@ const FOR_AUTHORITY: &str = "mesh authority";
 pub enum KeysError {
     #[error("this node does not have key {0} for secrets")]
     Missing(u32),
+    #[error("it comes from a backup that was restored without its key")]
+    NotRestored,
     #[error(transparent)]
     Unreadable(#[from] Unreadable),
     #[error("the environment has no certificate authority yet")]
@@ -127,16 +131,14 @@ impl Keeper {
         let (_, mut changes) = storage.listen_for(concerns);
         loop {
             self.work().await;
-            let again = async {
-                match self.is_settled(&storage.view()) {
-                    true => std::future::pending().await,
-                    false => self.host.clock.sleep(LOOK_EVERY).await,
-                }
+            let pause = match self.is_settled(&storage.view()) {
+                true => SETTLED_LOOK_EVERY,
+                false => LOOK_EVERY,
             };
             tokio::select! {
                 biased;
                 () = changes.wait() => drop(changes.drain()),
-                () = again => {}
+                () = self.host.clock.sleep(pause) => {}
             }
         }
     }
@@ -175,6 +177,8 @@ impl Keeper {
             && !keys.renew_secrets
             && keys.authorities.len() == 1
             && keys.authorities.values().all(is_sealed)
+            && !state.authority_is_due()
+            && state.secrets_to_reseal().next().is_none()
             && *self.trusted.lock() == [state.trusted_authorities()]
             && keys.of(self.env.node()) == own
             && keys.secrets.iter().all(|(n, hash)| self.ring.has(*n, hash))
@@ -309,7 +313,10 @@ impl Keeper {
         let stored = stored.map(|open| (open.certificate.clone(), open.key_pem.clone()));
         let is_due = state.keys().authorities.is_empty() && state.keys().current > 0;
         match founding.or(stored).filter(|_| is_due) {
-            Some((certificate, key)) => self.add_authority(state, certificate, &key).await,
+            Some((certificate, key)) => {
+                let (number, authority) = self.sealed_authority(state, certificate, &key)?;
+                self.propose(KeyOp::Authority { number, authority }).await
+            }
             None => Ok(false),
         }
     }
@@ -342,16 +349,16 @@ impl Keeper {
         Ok(())
     }
 
-    async fn add_authority(
+    /// An authority as the state would have it, with its number there.
+    fn sealed_authority(
         &self,
         state: &State,
         certificate: Vec<u8>,
         key_pem: &str,
-    ) -> Result<bool, KeysError> {
+    ) -> Result<(u32, MeshAuthority), KeysError> {
         let key = self.seal(state, FOR_AUTHORITY, key_pem.as_bytes())?;
         let number = state.keys().newest_authority() + 1;
-        let authority = MeshAuthority { certificate, key };
-        self.propose(KeyOp::Authority { number, authority }).await
+        Ok((number, MeshAuthority { certificate, key }))
     }
 
     /// Makes new keys if they are due. Only ENV's leader does.
@@ -383,7 +390,26 @@ impl Keeper {
             self.replace_authority().await?;
             return Ok(true);
         }
-        Ok(false)
+        if state.authority_is_due() {
+            let (number, authority) = self.next_authority(state)?;
+            return self
+                .propose(KeyOp::DueAuthority { number, authority })
+                .await;
+        }
+        self.reseal_secret(state).await
+    }
+
+    /// Encrypts one more secret with the key that is in use.
+    async fn reseal_secret(&self, state: &State) -> Result<bool, KeysError> {
+        let readable = state.secrets_to_reseal().find_map(|(secret, old)| {
+            let plain = self.open(&secret.purpose(), old).ok()?;
+            Some((secret, old.fingerprint(), plain))
+        });
+        let Some((secret, old, plain)) = readable else {
+            return Ok(false);
+        };
+        let (id, new) = (secret.id, self.seal(state, &secret.purpose(), &plain)?);
+        self.propose(KeyOp::ResealSecret { id, old, new }).await
     }
 
     /// Begins to replace the authority. Both are trusted until each node has a new certificate.
@@ -395,11 +421,15 @@ impl Keeper {
         if state.keys().authorities.len() != 1 {
             return Err(KeysError::Replacing);
         }
+        let (number, authority) = self.next_authority(&state)?;
+        let added = self.propose(KeyOp::Authority { number, authority }).await;
+        added.map(drop)
+    }
+
+    fn next_authority(&self, state: &State) -> Result<(u32, MeshAuthority), KeysError> {
         let new = ca::Authority::create(self.certificates.name().environment)?;
         tracing::info!("replacing the authority of the nodes' certificates");
-        let (certificate, key_pem) = (new.certificate().to_vec(), new.key_pem());
-        let added = self.add_authority(&state, certificate, &key_pem).await;
-        added.map(drop)
+        self.sealed_authority(state, new.certificate().to_vec(), &new.key_pem())
     }
 
     /// Makes the next key for secrets. It is on this node's disk before anybody hears of it.
@@ -425,6 +455,9 @@ impl Keeper {
     /// # Errors
     /// If this node does not have the key, or it was encrypted for another purpose.
     pub fn open(&self, purpose: &str, sealed: &Sealed) -> Result<Vec<u8>, KeysError> {
+        if sealed.key == Sealed::LOST {
+            return Err(KeysError::NotRestored);
+        }
         let key = self.ring.get(sealed.key);
         let key = key.ok_or(KeysError::Missing(sealed.key))?;
         Ok(key.open(purpose, &sealed.bytes)?)

@@ -22,6 +22,7 @@ use crate::{Caller, Identity, LogLimit};
 #[derive(Default)]
 pub(super) struct Peers {
     inner: Mutex<Inner>,
+    pub(super) admitted: Arc<Admitted>,
     /// Refusals that were logged.
     pub(super) log_limit: LogLimit,
     /// Failures to connect that were logged.
@@ -32,13 +33,37 @@ pub(super) struct Peers {
 struct Inner {
     peers: BTreeMap<NodeId, Peer>,
     removed: BTreeSet<NodeId>,
-    /// The public key with which each node was admitted. `None`: any key that the authority has certified is accepted.
-    admitted: Option<AdmittedKeys>,
     counters: BTreeMap<(NodeId, Lane), Arc<Counters>>,
 }
 
 /// The public key with which each node was admitted to the environment.
 pub type AdmittedKeys = BTreeMap<NodeId, Vec<u8>>;
+
+/// The admitted keys, once they are known. Until then any key that the authority has certified is accepted.
+#[derive(Debug, Default)]
+pub(super) struct Admitted(Mutex<Option<AdmittedKeys>>);
+
+impl Admitted {
+    pub(super) fn set(&self, keys: AdmittedKeys) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(keys);
+    }
+
+    /// Whether the node was admitted with the key that it shows. `None` if no keys are known.
+    pub(super) fn check(&self, shown: &Certified) -> Option<Result<(), Rejection>> {
+        let (node, keys) = (shown.name.node, self.0.lock());
+        Some(
+            match keys
+                .unwrap_or_else(PoisonError::into_inner)
+                .as_ref()?
+                .get(&node)
+            {
+                Some(key) if *key == shown.public_key => Ok(()),
+                Some(_) => Err(Rejection::OtherKey(node)),
+                None => Err(Rejection::Unknown(node)),
+            },
+        )
+    }
+}
 
 /// How often to check whether a process has acknowledged something.
 const ACK_CHECK_EVERY: Duration = Duration::from_millis(5);
@@ -100,24 +125,11 @@ impl Peers {
         self.lock().check_not_removed(node)
     }
 
-    pub(super) fn set_admitted(&self, keys: AdmittedKeys) {
-        self.lock().admitted = Some(keys);
-    }
-
     /// Compares a certificate's key with the one that was admitted. The authority's signature is not enough: every node
     /// that was ever a member may have kept a copy of the authority's key.
     pub(super) fn check_key(&self, shown: &Certified) -> Result<(), Rejection> {
-        let node = shown.name.node;
-        let inner = self.lock();
-        inner.check_not_removed(node)?;
-        let Some(admitted) = &inner.admitted else {
-            return Ok(());
-        };
-        match admitted.get(&node) {
-            Some(key) if *key == shown.public_key => Ok(()),
-            Some(_) => Err(Rejection::OtherKey(node)),
-            None => Err(Rejection::Unknown(node)),
-        }
+        self.check_not_removed(shown.name.node)?;
+        self.admitted.check(shown).unwrap_or(Ok(()))
     }
 
     /// Checks a start of a node that a relay vouches for. Only its number is compared: two processes with the same

@@ -1,6 +1,8 @@
 //! TLS 1.3 with the environment's own authority on both sides.
 //!
-//! A certificate is trusted if the environment's authority signed it, whatever the clock says. The node that it names
+//! A certificate is trusted if the environment's authority signed it, whatever the clock says. So is one for the key with
+//! which its node was admitted, whoever signed it: a removed node has missed the authority that its removal caused, and
+//! both sides must get far enough for it to be told. The node that a certificate names
 //! is checked after the handshake, when both sides can be told what is wrong. Sessions are never resumed, so there is
 //! no early data that could be replayed.
 
@@ -18,8 +20,9 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme, version};
 use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 
+use super::peers::Admitted;
 use crate::NodeName;
-use crate::ca::{Credentials, SelfSigned, split_certificates};
+use crate::ca::{self, Credentials, SelfSigned, split_certificates};
 
 /// ALPN of the mesh. The protocol version is in the hello, where a mismatch can be explained.
 const ALPN: &[u8] = b"clusterd-mesh";
@@ -48,7 +51,7 @@ pub enum TlsError {
 pub(crate) fn verified_name(certificate: &[u8], authority: &[u8]) -> Result<NodeName, TlsError> {
     let authorities = split_certificates(authority).into_iter();
     let authorities: Vec<_> = authorities.map(CertificateDer::from).collect();
-    let verifier = PeerVerifier::new(&authorities, &provider())?;
+    let verifier = PeerVerifier::new(&authorities, &Arc::default(), &provider())?;
     let certificate = CertificateDer::from(certificate);
     verifier.verify_chain(&certificate, KeyUsage::client_auth())?;
     name_of(&certificate)
@@ -65,9 +68,12 @@ pub(crate) fn name_of(certificate: &CertificateDer<'_>) -> Result<NodeName, TlsE
     }
 }
 
-pub(super) fn server_config(credentials: &Credentials) -> Result<QuicServerConfig, TlsError> {
+pub(super) fn server_config(
+    credentials: &Credentials,
+    admitted: &Arc<Admitted>,
+) -> Result<QuicServerConfig, TlsError> {
     let provider = provider();
-    let verifier = PeerVerifier::new(&credentials.authorities, &provider)?;
+    let verifier = PeerVerifier::new(&credentials.authorities, admitted, &provider)?;
     let mut config = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&version::TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
@@ -122,9 +128,12 @@ pub(super) fn wants_to_join(connection: &quinn::Connection) -> bool {
     data.is_some_and(|data| data.protocol.as_deref() == Some(JOIN_ALPN))
 }
 
-pub(super) fn client_config(credentials: &Credentials) -> Result<QuicClientConfig, TlsError> {
+pub(super) fn client_config(
+    credentials: &Credentials,
+    admitted: &Arc<Admitted>,
+) -> Result<QuicClientConfig, TlsError> {
     let provider = provider();
-    let verifier = PeerVerifier::new(&credentials.authorities, &provider)?;
+    let verifier = PeerVerifier::new(&credentials.authorities, admitted, &provider)?;
     let mut config = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&version::TLS13])?
         .dangerous()
@@ -142,7 +151,7 @@ pub(super) fn client_config(credentials: &Credentials) -> Result<QuicClientConfi
 /// Trusts what the authority of `credentials` has signed.
 #[cfg(test)]
 pub(super) fn any_of(credentials: &Credentials) -> Arc<dyn ServerCertVerifier> {
-    let verifier = PeerVerifier::new(&credentials.authorities, &provider());
+    let verifier = PeerVerifier::new(&credentials.authorities, &Arc::default(), &provider());
     Arc::new(verifier.expect("an authority"))
 }
 
@@ -154,12 +163,14 @@ fn provider() -> Arc<CryptoProvider> {
 #[derive(Debug)]
 struct PeerVerifier {
     authorities: Vec<TrustAnchor<'static>>,
+    admitted: Arc<Admitted>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl PeerVerifier {
     fn new(
         authorities: &[CertificateDer<'_>],
+        admitted: &Arc<Admitted>,
         provider: &CryptoProvider,
     ) -> Result<PeerVerifier, TlsError> {
         let anchors = authorities.iter().map(|authority| {
@@ -168,6 +179,7 @@ impl PeerVerifier {
         });
         Ok(PeerVerifier {
             authorities: anchors.collect::<Result<_, webpki::Error>>()?,
+            admitted: Arc::clone(admitted),
             algorithms: provider.signature_verification_algorithms,
         })
     }
@@ -177,6 +189,10 @@ impl PeerVerifier {
         certificate: &CertificateDer<'_>,
         usage: KeyUsage,
     ) -> Result<(), webpki::Error> {
+        let shown = ca::read_verified(certificate).ok();
+        if shown.is_some_and(|shown| self.admitted.check(&shown) == Some(Ok(()))) {
+            return Ok(());
+        }
         let end = EndEntityCert::try_from(certificate)?;
         let time = UnixTime::since_unix_epoch(VERIFIED_AT);
         let algorithms = self.algorithms.all;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use repr::NodeId;
+use repr::{GlobalId, NodeId};
 use serde::{Deserialize, Serialize};
 
 /// A value that is encrypted with one of the environment's keys for secrets.
@@ -16,6 +16,16 @@ pub struct Sealed {
     /// The key's number.
     pub key: u32,
     pub bytes: Vec<u8>,
+}
+
+impl Sealed {
+    /// The key of a value that a restore could not decrypt.
+    pub const LOST: u32 = 0;
+
+    /// Tells apart encrypted values, which may be large.
+    pub fn fingerprint(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(&self.bytes)
+    }
 }
 
 impl fmt::Debug for Sealed {
@@ -60,7 +70,7 @@ pub struct Keys {
     pub nodes: BTreeMap<NodeId, NodeKeys>,
     /// There should be a new key for secrets, because a node was removed or a user has asked for it.
     pub renew_secrets: bool,
-    /// The same for the authority. Nodes do not act on this: only users replace the authority.
+    /// There should be a new authority, because a node was removed or a log has the key of this one.
     pub renew_authority: bool,
 }
 
@@ -87,6 +97,14 @@ pub enum KeyOp {
         number: u32,
         old: Sealed,
         new: Sealed,
+    },
+    /// The value of a secret, encrypted anew. Changes nothing unless `old` is still its
+    /// [`Sealed::fingerprint`].
+    ResealSecret { id: GlobalId, old: u64, new: Sealed },
+    /// As [`KeyOp::Authority`], but only while [`crate::State::authority_is_due`].
+    DueAuthority {
+        number: u32,
+        authority: MeshAuthority,
     },
 }
 

@@ -121,15 +121,21 @@ impl Session {
         point: &ReadPoint,
     ) -> Result<Output> {
         const STATEMENT: &str = "CREATE JOIN TOKEN";
-        let Some(authority) = self.authority().await else {
-            let message = "the environment has no certificate authority yet";
-            return Err(SqlError::new(NOT_IN_PREREQUISITE_STATE, message)
-                .hint("It gets one when all nodes that have founded it have started."));
+        let token = loop {
+            let Some((before, authority)) = self.authority().await else {
+                let message = "the environment has no certificate authority yet";
+                return Err(SqlError::new(NOT_IN_PREREQUISITE_STATE, message)
+                    .hint("It gets one when all nodes that have founded it have started."));
+            };
+            let (token, hash) = Token::join(&self.adapter.host, &authority);
+            let now = point.state.time_by(self.adapter.env.wall_us());
+            let expires_us = now.saturating_add(valid_for_us);
+            self.change(NodeOp::Token { hash, expires_us }).await?;
+            // An open token delays a new authority, unless that was faster.
+            if self.adapter.env.storage().view().keys().newest_authority() == before {
+                break token;
+            }
         };
-        let (token, hash) = Token::join(&self.adapter.host, &authority);
-        let now = point.state.time_by(self.adapter.env.wall_us());
-        let expires_us = now.saturating_add(valid_for_us);
-        self.change(NodeOp::Token { hash, expires_us }).await?;
         let desc = plan
             .desc()
             .ok_or_else(|| SqlError::internal("a token without a column"))?;
@@ -139,13 +145,18 @@ impl Session {
         ))
     }
 
-    /// The certificate of the authority that nodes which join will see. Waits a moment while it is
-    /// being replaced: a token for the earlier one would be void soon.
-    async fn authority(&self) -> Option<Vec<u8>> {
+    /// The number of the newest authority, and the certificate of the one that nodes which join will
+    /// see. Waits a moment while it is being replaced: a token for the earlier one would be void soon.
+    async fn authority(&self) -> Option<(u32, Vec<u8>)> {
         let (storage, clock) = (self.adapter.env.storage(), &self.adapter.host.clock);
         let mut applied = storage.watch_applied();
         let is_settled = |state: &State| {
-            state.authority_certificate().is_some() && state.keys().authorities.len() <= 1
+            let keys = state.keys();
+            let is_replaced = keys.authorities.len() > 1 || state.authority_is_due();
+            // After DROP NODE the key for secrets comes first.
+            let is_next =
+                keys.renew_authority && (keys.renew_secrets || keys.current != keys.newest());
+            state.authority_certificate().is_some() && !is_replaced && !is_next
         };
         let settled =
             async { while !is_settled(&storage.view()) && applied.changed().await.is_ok() {} };
@@ -155,7 +166,8 @@ impl Session {
             () = clock.sleep(AUTHORITY_WITHIN) => {}
         }
         let state = storage.view();
-        state.authority_certificate().map(<[u8]>::to_vec)
+        let certificate = state.authority_certificate()?.to_vec();
+        Some((state.keys().newest_authority(), certificate))
     }
 
     /// Begins to replace a key. `mz_node_keys` shows how far the nodes are.

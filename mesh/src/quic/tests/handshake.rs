@@ -363,6 +363,17 @@ async fn a_certificate_for_a_key_that_was_not_admitted_is_refused_by_both_sides(
     assert!(echo(&two, NodeId(1), Lane::Raft).await.is_ok());
 }
 
+/// As between a removed node that comes back and the others, whose authority its removal has replaced.
+#[tokio::test]
+async fn an_admitted_key_needs_no_common_authority() {
+    let (mut one, mut two) = (World::new(1).config(1), World::new(1).config(2));
+    let keys = keys_of(&[&one, &two]);
+    (one.admitted, two.admitted) = (Some(keys.clone()), Some(keys));
+    let (one, two) = (start(one), start(two));
+    introduce(&two, &one);
+    assert!(echo(&two, NodeId(1), Lane::Raft).await.is_ok());
+}
+
 #[tokio::test]
 async fn a_node_is_accepted_as_soon_as_its_admission_is_known() {
     let world = World::new(1);

@@ -19,7 +19,7 @@ struct Raw {
 
 impl Raw {
     async fn connect(config: &QuicConfig, to: &QuicTransport) -> Raw {
-        let tls = tls::client_config(&config.credentials).unwrap();
+        let tls = tls::client_config(&config.credentials, &Arc::default()).unwrap();
         let endpoint = Endpoint::client(config.bind).unwrap();
         let client = ClientConfig::new(Arc::new(tls));
         let connecting = endpoint.connect_with(client, to.local_address(), "x");
@@ -284,7 +284,7 @@ async fn a_certificate_for_a_client_is_refused_in_words() {
     let key = NodeKey::generate().unwrap();
     let certificate = client_certificate(&world.authority, &key);
     config.credentials = Credentials::new(world.authority.certificate(), &certificate, &key);
-    let tls = tls::client_config(&config.credentials).unwrap();
+    let tls = tls::client_config(&config.credentials, &Arc::default()).unwrap();
     let endpoint = Endpoint::client(config.bind).unwrap();
     let client = ClientConfig::new(Arc::new(tls));
     let connecting = endpoint.connect_with(client, two.local_address(), "x");

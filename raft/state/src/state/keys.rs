@@ -1,11 +1,14 @@
 //! Changes of the environment's keys: see [`crate::keys`].
 
-use repr::NodeId;
+use repr::{GlobalId, NodeId};
+use std::sync::Arc;
 
 use super::State;
 use super::members::Refusal;
+use crate::catalog::external::{External, ExternalKind};
 use crate::command::Outcome;
-use crate::keys::{KeyOp, Keys, MeshAuthority, NodeKeys, Sealed};
+use crate::keys::{KeyHash, KeyOp, Keys, MeshAuthority, NodeKeys, Sealed};
+use crate::node::JoinToken;
 
 impl State {
     /// The environment's keys. Empty before feature level 1.
@@ -41,10 +44,49 @@ impl State {
         }
     }
 
-    /// Whether the authority is being replaced, or will be soon: a join token for the present one may
-    /// be void then.
-    pub fn replaces_authority(&self) -> bool {
-        self.keys().renew_authority || self.keys().authorities.len() > 1
+    /// Whether the authority should be replaced now. A new one makes join tokens void, so it waits
+    /// until those that there are have been used or have expired. It also waits until all nodes have
+    /// the newest key for secrets, which shows that none is off and would hold it up half-way.
+    pub fn authority_is_due(&self) -> bool {
+        let keys = self.keys();
+        let is_open =
+            |token: &JoinToken| token.used_by.is_none() && token.expires_us > self.last_ts;
+        let has_newest = |node: NodeId| keys.of(node).secrets == keys.newest();
+        keys.renew_authority
+            && !keys.renew_secrets
+            && keys.authorities.len() == 1
+            && !self.tokens().values().any(is_open)
+            && self.present().all(|node| has_newest(node.id))
+    }
+
+    /// The secrets that are encrypted with an earlier key than the one in use.
+    pub fn secrets_to_reseal(&self) -> impl Iterator<Item = (&External, &Sealed)> {
+        let current = self.keys().current;
+        let secrets = self.catalog.externals.iter();
+        let secrets = secrets.filter_map(|external| Some((&**external, external.as_secret()?)));
+        secrets.filter(move |(_, value)| value.key != Sealed::LOST && value.key < current)
+    }
+
+    /// Gives a restored environment its first key for secrets, and the values that are encrypted with it.
+    pub fn restore_secrets(&mut self, key: KeyHash, values: Vec<(GlobalId, Sealed)>) {
+        let keys = self.keys_mut();
+        keys.secrets.insert(1, key);
+        keys.current = 1;
+        for (id, value) in values {
+            self.replace_secret(id, value);
+        }
+    }
+
+    /// The catalog keeps its version, because no statement can tell the difference.
+    fn replace_secret(&mut self, id: GlobalId, value: Sealed) {
+        let Some(old) = self.catalog.externals.get(id) else {
+            return;
+        };
+        let new = External {
+            kind: ExternalKind::Secret(value),
+            ..External::clone(old)
+        };
+        Arc::make_mut(&mut Arc::make_mut(&mut self.catalog).externals).put(Arc::new(new));
     }
 
     /// Bytes that all nodes have and nobody else.
@@ -83,6 +125,18 @@ impl State {
                 }
             }
             KeyOp::Authority { number, authority } => self.add_authority(*number, authority)?,
+            KeyOp::DueAuthority { number, authority } => {
+                if !self.authority_is_due() {
+                    return Err("no new authority is due".into());
+                }
+                self.add_authority(*number, authority)?;
+            }
+            KeyOp::ResealSecret { id, old, new } => {
+                let value = self.catalog.externals.get(*id).and_then(|e| e.as_secret());
+                if value.is_some_and(|value| value.fingerprint() == *old) {
+                    self.replace_secret(*id, new.clone());
+                }
+            }
             KeyOp::Renew { secrets, authority } => {
                 let keys = self.keys_mut();
                 keys.renew_secrets |= secrets;
