@@ -4,6 +4,7 @@
 //! is the median, and the load average and the median fdatasync of the same moment stand beside it. Ratios count, not absolute figures.
 //! What this is not: the engine without SQL; `floor/` is that, as a package of its own.
 
+mod access;
 mod busy;
 mod careless;
 mod conflicts;
@@ -33,6 +34,8 @@ struct Arguments {
 enum Command {
     /// Point SELECT, durable INSERT, and update-to-visible against REFRESH, beside PostgreSQL 15.
     SideBySide(side_by_side::Options),
+    /// Point SELECTs over TLS, and by a role that is no superuser.
+    Access(access::Options),
     /// Queries that run once over a million rows, beside PostgreSQL 15.
     OneShot(one_shot::Options),
     /// Many clients that increment one row, and transactions that change the catalog at the same time, beside PostgreSQL 15.
@@ -67,6 +70,7 @@ async fn main() -> ExitCode {
 async fn run(command: Command) -> Result<()> {
     match command {
         Command::SideBySide(options) => side_by_side::run(&options).await,
+        Command::Access(options) => access::run(&options).await,
         Command::OneShot(options) => one_shot::run(&options).await,
         Command::Conflicts(options) => conflicts::run(&options).await,
         Command::Memory(options) => memory::run(&options).await,

@@ -78,55 +78,85 @@ pub fn counted_pgbench(
     clients: usize,
     seconds: u64,
 ) -> Result<Done> {
-    // PostgreSQL's default configuration has no TLS.
-    let output = Command::new(program)
-        .env("PGSSLMODE", "disable")
-        .args([
-            "-h",
-            &target.host,
-            "-p",
-            &target.port.to_string(),
-            "-U",
-            &target.user,
-            "-n",
-            "-M",
-            mode,
-        ])
-        .args([
-            "-c",
-            &clients.to_string(),
-            "-j",
-            if clients > 1 { "2" } else { "1" },
-            "-T",
-            &seconds.to_string(),
-            "-f",
-        ])
-        .arg(script)
-        .arg(&target.dbname)
-        .output()
-        .with_context(|| format!("running {}", program.display()))?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(
-        output.status.success(),
-        "pgbench -M {mode} -c {clients}: {errors:.500}"
-    );
-    let figure = |name: &str| {
-        let mut lines = text.lines();
-        let figure = lines.find_map(|line| line.strip_prefix(name));
-        let figure = figure.and_then(|figure| figure.split_whitespace().next());
-        figure.with_context(|| format!("pgbench printed no \"{name}\":\n{text}{errors:.500}"))
+    let load = Load {
+        script,
+        mode,
+        clients,
+        seconds,
+        // PostgreSQL's default configuration has no TLS.
+        tls: false,
     };
-    // Version 15 counts what fails with 40001, and goes on.
-    let failed = figure("number of failed transactions: ")?;
-    ensure!(
-        failed == "0",
-        "pgbench -M {mode} -c {clients}: {failed} transactions failed"
-    );
-    Ok(Done {
-        tps: figure("tps = ")?.parse()?,
-        transactions: figure("number of transactions actually processed: ")?.parse()?,
-    })
+    load.run(program, target)
+}
+
+/// What pgbench is to do.
+#[derive(Clone, Copy)]
+pub struct Load<'a> {
+    pub script: &'a Path,
+    pub mode: &'a str,
+    pub clients: usize,
+    pub seconds: u64,
+    pub tls: bool,
+}
+
+impl Load<'_> {
+    pub fn run(self, program: &Path, target: &Target) -> Result<Done> {
+        let Load {
+            script,
+            mode,
+            clients,
+            seconds,
+            tls,
+        } = self;
+        let output = Command::new(program)
+            .env("PGSSLMODE", if tls { "require" } else { "disable" })
+            .args([
+                "-h",
+                &target.host,
+                "-p",
+                &target.port.to_string(),
+                "-U",
+                &target.user,
+                "-n",
+                "-M",
+                mode,
+            ])
+            .args([
+                "-c",
+                &clients.to_string(),
+                "-j",
+                if clients > 1 { "2" } else { "1" },
+                "-T",
+                &seconds.to_string(),
+                "-f",
+            ])
+            .arg(script)
+            .arg(&target.dbname)
+            .output()
+            .with_context(|| format!("running {}", program.display()))?;
+        let text = String::from_utf8_lossy(&output.stdout).into_owned();
+        let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(
+            output.status.success(),
+            "pgbench -M {mode} -c {clients}: {errors:.500}"
+        );
+        let figure = |name: &str| {
+            let mut lines = text.lines();
+            let figure = lines.find_map(|line| line.strip_prefix(name));
+            let figure = figure.and_then(|figure| figure.split_whitespace().next());
+            figure.with_context(|| format!("pgbench printed no \"{name}\":\n{text}{errors:.500}"))
+        };
+        // Version 15 counts what fails with 40001, and goes on.
+        let failed = figure("number of failed transactions: ")?;
+        ensure!(
+            failed == "0",
+            "pgbench -M {mode} -c {clients}: {failed} transactions failed"
+        );
+        Ok(Done {
+            tps: figure("tps = ")?.parse()?,
+            transactions: figure("number of transactions actually processed: ")?.parse()?,
+        })
+    }
 }
 
 /// Runs a statement that must succeed.
