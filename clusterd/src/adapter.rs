@@ -36,6 +36,7 @@ use bytes::Bytes;
 use host::metrics::{Histogram, IntCounter, SECONDS_BUCKETS, counter, histogram};
 use host::{BoxFuture, Host};
 use login::failures::Failures;
+use login::policy::Policy;
 use login::refused::Refused;
 use mail::Mail;
 use mesh::{Message, Refusal, Request, Transport};
@@ -53,8 +54,8 @@ use session::ended::Ended;
 use session::registry::Sessions;
 use session::rights::RightsHeard;
 use session::{activity, ended, registry, settings};
-use state::NodeStatus;
 use state::command::Gateway;
+use state::{NodeStatus, TokenHash};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -73,8 +74,14 @@ pub struct SessionStart {
     pub settings: Vec<(String, String)>,
     /// The password, if it was sent as text.
     pub password: Option<Password>,
-    /// Where the client is.
+    /// The hash of the access token that the client has shown.
+    pub token: Option<TokenHash>,
+    /// The common name in the client's certificate, which was verified.
+    pub certified: Option<String>,
+    /// Where the client is, if it has come over the network.
     pub client: Option<SocketAddr>,
+    /// Who the client is, if it has come through the Unix socket.
+    pub account: Option<Account>,
     /// The port to which the client has connected.
     pub port: Option<u16>,
     /// Whether the connection uses TLS.
@@ -85,7 +92,22 @@ pub struct SessionStart {
     pub tcp: settings::TcpSettings,
 }
 
+/// An account of this machine.
+#[derive(Clone, Debug)]
+pub struct Account {
+    /// `None`: the system has no name for it.
+    pub name: Option<String>,
+    /// Whether this process belongs to it.
+    pub runs_node: bool,
+}
+
 impl SessionStart {
+    /// Whether the client is on this machine, as far as the node can tell.
+    fn is_local(&self) -> bool {
+        let client = self.client.map(|client| client.ip().to_canonical());
+        client.is_none_or(|address| address.is_loopback())
+    }
+
     /// The address by which failed logins are counted.
     fn source(&self) -> IpAddr {
         let address = self.client.map(|client| client.ip());
@@ -123,6 +145,7 @@ pub struct Adapter {
     pub helpers: Helpers,
     pub sessions: Sessions,
     pub(crate) rights_heard: RightsHeard,
+    pub policy: Policy,
     pub failures: Failures,
     pub refused: Refused,
     pub leases: Leases,
@@ -198,6 +221,7 @@ impl Adapter {
                 Arc::clone(&host.clock),
                 registry::slot_of_node(gateway.node),
             ),
+            policy: Policy::of(&config),
             refused: Refused::default(),
             failures: Failures::new(Arc::clone(&host.clock)),
             sequences: Sequences::new(Arc::clone(&env), host.clone()),

@@ -156,6 +156,13 @@ pub struct StartArgs {
     /// refused without one.
     #[arg(long, env = "CLUSTERD_PROXY_PROTOCOL_FROM", value_delimiter = ',')]
     pub proxy_protocol_from: Option<Vec<Network>>,
+    /// Directory of the Unix socket, or `none`. By default /var/run/postgresql and /tmp, where psql
+    /// looks without -h, as far as the node may write there.
+    #[arg(long, env = "CLUSTERD_SOCKET_DIR")]
+    pub socket_dir: Option<PathBuf>,
+    /// A file whose first line becomes the password of the role clusterd, unless that has one.
+    #[arg(long, env = "CLUSTERD_PASSWORD_FILE")]
+    pub password_file: Option<PathBuf>,
     /// Timely workers per replica of a new CLUSTER.
     #[arg(long, env = "CLUSTERD_WORKERS")]
     pub workers: Option<u32>,
@@ -182,8 +189,8 @@ pub struct StartArgs {
     /// compatible with older releases, and nodes can be downgraded.
     #[arg(long, env = "CLUSTERD_HOLD_LEVEL")]
     pub hold_level: Option<u32>,
-    /// Allow addresses other than loopback. Until the role clusterd has a password, anyone who can
-    /// reach them has full access.
+    /// Accept clients from anywhere without TLS, and trust them until the role clusterd has a password:
+    /// anyone who can reach the node has full access.
     #[arg(long, env = "CLUSTERD_INSECURE")]
     pub insecure: bool,
     /// Accept this node's clock although it is more than 30 days ahead of the environment's time
@@ -249,6 +256,10 @@ pub struct Config {
     pub tls_names: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub proxy_protocol_from: Vec<Network>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub socket_dir: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_file: Option<PathBuf>,
     pub workers: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_limit: Option<String>,
@@ -324,6 +335,8 @@ impl StartArgs {
                 .proxy_protocol_from
                 .or(file.proxy_protocol_from)
                 .unwrap_or_default(),
+            socket_dir: self.socket_dir.or(file.socket_dir),
+            password_file: self.password_file.or(file.password_file),
             workers: self.workers.or(file.workers).unwrap_or(1),
             memory_limit: self.memory_limit.or(file.memory_limit),
             election: self
@@ -392,6 +405,27 @@ impl Config {
             Some(level) => Level(level).hold(release),
             None => release.to_owned(),
         }
+    }
+
+    /// A port for clients that does not listen on loopback, by its flag.
+    pub fn public_port(&self) -> Option<(&'static str, SocketAddr)> {
+        let ports = [
+            ("--sql-addr", self.sql_addr),
+            ("--http-addr", self.http_addr),
+        ];
+        ports.into_iter().find(|(_, at)| !at.ip().is_loopback())
+    }
+
+    /// Why the node cannot serve unless a role of its environment has a password.
+    pub fn public_without_password(&self) -> Option<String> {
+        let (flag, addr) = self.public_port()?;
+        let has_way_in = self.password_file.is_some() || self.tls_client_ca.is_some();
+        (!self.insecure && !has_way_in).then(|| {
+            format!(
+                "{flag} {addr} is not a loopback address, and no role has a password. Give --password-file, \
+                 or --insecure if anyone who can reach it should have full access"
+            )
+        })
     }
 
     fn check_mesh(&self) -> Result<()> {
@@ -472,15 +506,12 @@ impl Config {
                 self.election
             );
         }
-        for (flag, addr) in [
-            ("--sql-addr", self.sql_addr),
-            ("--http-addr", self.http_addr),
-        ] {
-            ensure!(
-                addr.ip().is_loopback() || self.insecure,
-                "{flag} {addr} is not a loopback address: until the role clusterd has a password, \
-                 anyone who can reach it has full access. Give --insecure if that is what you want"
-            );
+        // Of an environment that exists, only its log tells whether it has passwords.
+        let is_founder = self.join.is_empty() || self.bootstrap_expect.is_some();
+        if let Some(refusal) = self.public_without_password()
+            && is_founder
+        {
+            ensure!(self.data_dir.join(bootstrap::IDENTITY).exists(), refusal);
         }
         Ok(())
     }

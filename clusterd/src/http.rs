@@ -5,6 +5,7 @@ mod hosts;
 mod machine;
 pub(crate) mod serve;
 
+use crate::adapter::login::token;
 use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::script::no_stream;
 use crate::adapter::{Adapter, SessionStart};
@@ -109,8 +110,7 @@ async fn readyz(Ready(adapter): Ready, RawQuery(query): RawQuery) -> Response {
 /// The metrics name objects of users, so they are for those who may log in. A starting node does not
 /// know yet who that is.
 async fn metrics(Ready(adapter): Ready, request: Request) -> Response {
-    let start = session_start(&request);
-    if let Err(error) = adapter.admit_here(&start).await {
+    if let Err(error) = adapter.admit_here(session_start(&request)).await {
         return refusal(&error);
     }
     adapter.clusters.report();
@@ -148,18 +148,10 @@ async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) 
         return (StatusCode::SERVICE_UNAVAILABLE, Json(error_body(&error))).into_response();
     };
     let mut start = session_start(&request);
-    // Who has no password is turned away before the body is read.
-    let needs_password = {
-        let state = adapter.env.storage().view();
-        state.catalog().access.needs_passwords()
+    let login = match adapter.admit_head(&mut start).await {
+        Ok(login) => login,
+        Err(error) => return refusal(&error),
     };
-    let mut login = None;
-    if needs_password {
-        login = match adapter.admit(&start).await {
-            Ok(login) => Some(login),
-            Err(error) => return refusal(&error),
-        };
-    }
     let body = tokio::select! {
         biased;
         body = Json::<SqlRequest>::from_request(request, &()) => body,
@@ -170,15 +162,16 @@ async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) 
         Err(rejection) => return rejection.into_response(),
     };
     start.database = request.database;
-    if start.password.is_none() {
+    if start.password.is_none() && start.token.is_none() {
         start.user = request.user;
     }
     let login = match login {
-        Some(login) => login,
-        None => match adapter.admit(&start).await {
-            Ok(login) => login,
-            Err(error) => return refusal(&error),
-        },
+        Some(mut login) => adapter.admit_to(&mut login, &start).await.map(|()| login),
+        None => adapter.admit(&start).await,
+    };
+    let login = match login {
+        Ok(login) => login,
+        Err(error) => return refusal(&error),
     };
     let outputs = match request
         .params
@@ -203,7 +196,7 @@ fn refusal(error: &SqlError) -> Response {
         Kind::WrongPassword => {
             let ask = [(
                 WWW_AUTHENTICATE,
-                "Basic realm=\"clusterd\", charset=\"UTF-8\"",
+                "Basic realm=\"clusterd\", charset=\"UTF-8\", Bearer realm=\"clusterd\"",
             )];
             (StatusCode::UNAUTHORIZED, ask, body).into_response()
         }
@@ -217,14 +210,21 @@ fn session_start(request: &Request) -> SessionStart {
     let ends = request.extensions().get::<Ends>();
     SessionStart {
         client: ends.map(|ends| ends.client),
+        encrypted: request.extensions().get::<serve::OverTls>().is_some(),
         ..credentials(request.headers()).unwrap_or_default()
     }
 }
 
-/// Role and password of `Authorization: Basic`.
+/// Role and password of `Authorization: Basic`, or the token of `Authorization: Bearer`.
 fn credentials(headers: &HeaderMap) -> Option<SessionStart> {
     let text = headers.get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, encoded) = text.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return Some(SessionStart {
+            token: Some(token::hash_of(encoded.trim())?),
+            ..SessionStart::default()
+        });
+    }
     let decoded = STANDARD.decode(encoded.trim()).ok()?;
     let decoded = String::from_utf8(decoded).ok()?;
     let (user, password) = decoded.split_once(':')?;

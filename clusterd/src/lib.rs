@@ -197,6 +197,7 @@ fn print_banner(banner: &Banner) {
         data_dir,
         sql,
         http,
+        socket_dir,
         user,
     } = banner;
     let (ip, port) = (sql.ip(), sql.port());
@@ -204,6 +205,9 @@ fn print_banner(banner: &Banner) {
     println!("  data directory  {}", data_dir.display());
     println!("  SQL             postgres://{user}@{sql}/clusterd");
     println!("  HTTP            http://{http}");
+    if let Some(dir) = socket_dir {
+        println!("  Unix socket in  {}", dir.display());
+    }
     println!();
     println!("  psql -h {ip} -p {port} -U {user} clusterd");
     println!();

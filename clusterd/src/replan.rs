@@ -515,6 +515,8 @@ fn tell(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetDefaultGrants { .. }
         | CatalogOp::Audit(_)
         | CatalogOp::SetSettings { .. }
+        | CatalogOp::SetLoginRule { .. }
+        | CatalogOp::SetAccessToken { .. }
         | CatalogOp::PutExternal(_)
         | CatalogOp::DropExternals(_) => {}
     }

@@ -41,13 +41,16 @@ mod certificate;
 mod descriptors;
 mod environment;
 mod front;
+mod passwords;
 mod removal;
+mod socket;
 
 use admission::EnvAdmission;
 use descriptors::Places;
 use environment::Introduction;
 use front::{Front, Ports};
 use removal::Removal;
+use socket::Socket;
 
 /// Time for sessions to end after SIGTERM.
 const DRAIN: Duration = Duration::from_secs(5);
@@ -69,6 +72,8 @@ pub struct Banner {
     pub data_dir: PathBuf,
     pub sql: std::net::SocketAddr,
     pub http: std::net::SocketAddr,
+    /// The directory of a Unix socket.
+    pub socket_dir: Option<PathBuf>,
     pub user: String,
 }
 
@@ -82,7 +87,11 @@ impl Server {
         let mesh_socket = bind_mesh(&config)?;
         let (sql, http) = bind_ports(&config).await?;
         let tls = Arc::new(certificate::open(&config, &host)?);
+        let first_password = passwords::read(&config)?;
+        let sockets = Socket::open(config.socket_dir.as_deref(), sql.local_addr()?.port()).await?;
+        let socket_dir = sockets.first().map(|socket| socket.dir().to_owned());
         let ports = Ports {
+            sockets,
             sql,
             http,
             places: Places::take()?,
@@ -253,11 +262,22 @@ impl Server {
             Box::pin(crate::replan::run(Arc::clone(&adapter))),
         );
 
+        if let Some(password) = first_password {
+            let set = Box::pin(passwords::set_first(Arc::clone(&adapter), password));
+            match env.storage().view().catalog().level >= repr::Level(1) {
+                true => set.await,
+                // The node has to serve until the others have started this release, too.
+                false => spawn("first-password", set),
+            }
+        }
+        passwords::check(&adapter)?;
+
         let banner = Banner {
             data_dir: config.data_dir.clone(),
             sql: front.sql,
             http: front.http,
-            user: "clusterd".to_owned(),
+            socket_dir,
+            user: passwords::first_superuser(env.storage().view().catalog()).to_owned(),
         };
         certificate::renew(&tls, &env.storage().view(), &host);
         front.serve(Arc::clone(&adapter));

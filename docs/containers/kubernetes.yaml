@@ -73,8 +73,10 @@ spec:
             - --data-dir=/data/clusterd
             - --sql-addr=0.0.0.0:6875
             - --http-addr=0.0.0.0:6876
-            # Until the role clusterd has a password, whoever reaches the pods is trusted.
-            - --insecure
+            # Looked at only while the role clusterd has no password.
+            - --password-file=/etc/clusterd/password
+            # The root file system is read-only.
+            - --socket-dir=/data
             - --mesh-addr=0.0.0.0:2100
             - --advertise-addr=$(POD_NAME).clusterd-mesh:2100
             - --join=clusterd-mesh:2100
@@ -121,6 +123,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: password, mountPath: /etc/clusterd, readOnly: true}
+      volumes:
+        - name: password
+          secret: {secretName: clusterd-password}
   volumeClaimTemplates:
     - metadata:
         name: data

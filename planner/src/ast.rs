@@ -7,6 +7,7 @@
 mod block;
 mod external;
 mod grant;
+mod login;
 mod role;
 mod sequence;
 mod types;
@@ -17,6 +18,7 @@ pub use block::{
 };
 pub use external::{ExternalChange, ExternalStatement};
 pub use grant::{GrantStatement, GrantTerms, GrantedOn};
+pub use login::{LoginStatement, ValidFor};
 use repr::Timestamp;
 pub use role::{Password, RoleOption, RoleSetting, RoleStatement};
 pub use sequence::{AlterSequence, CreateSequence, Overriding, SequenceChange, SequenceOption};
@@ -350,8 +352,7 @@ pub enum RenewKeys {
 /// `CREATE JOIN TOKEN [VALID FOR 'interval']`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateJoinToken {
-    /// The interval, and where it stands.
-    pub valid_for: Option<(String, usize)>,
+    pub valid_for: Option<ValidFor>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

@@ -16,6 +16,7 @@ mod extension;
 mod functions;
 mod information_schema;
 pub(crate) mod keywords;
+mod login;
 mod mz_catalog;
 mod mz_internal;
 mod object;
@@ -290,6 +291,7 @@ fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "pg_db_role_setting" => role::pg_db_role_setting(ctx, table),
         "pg_auth_members" => role::pg_auth_members(ctx, table),
         "pg_default_acl" => acl::pg_default_acl(ctx, table),
+        "pg_hba_file_rules" => login::pg_hba_file_rules(ctx, table),
         "pg_roles" => role::pg_roles(ctx, table),
         "pg_shadow" => role::pg_shadow(ctx, table),
         "pg_user" => role::pg_user(ctx, table),

@@ -25,6 +25,7 @@ mod lex;
 mod like;
 mod lock;
 mod locking;
+mod login;
 mod merge;
 mod node;
 mod notify;
@@ -282,6 +283,12 @@ impl<'s> Front<'s> {
         self.expect("DROP")?;
         if self.accept(&["NODE"]) {
             return self.drop_node();
+        }
+        if self.accept(&["AUTHENTICATION", "RULE"]) {
+            return self.drop_login_rule();
+        }
+        if self.accept(&["ACCESS", "TOKEN"]) {
+            return self.drop_access_token();
         }
         if self.accept(&["OWNED"]) {
             return self.drop_owned();

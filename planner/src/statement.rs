@@ -21,6 +21,7 @@ mod grant;
 mod index;
 mod like;
 mod locked;
+mod login;
 mod merge;
 mod node;
 mod other;
@@ -50,6 +51,7 @@ pub(crate) use external::{connection_sql, kind_of as external_kind, system_name}
 pub use given::{PAIRS, is_given};
 pub(crate) use index::index_column_names;
 pub use locked::{LockWait, LockedKey, LockedRows, LockedTable};
+pub use login::LoginChange;
 pub use role::{RoleChange, RolePlan};
 pub use rules::{Broken, KeyPart, RowRules, default_value, key_parts};
 pub(crate) use rules::{
@@ -937,6 +939,7 @@ impl Plan {
                 Some(RelationDesc::from_columns(columns))
             }
             Plan::CreateJoinToken { .. } => Some(text("join_token")),
+            Plan::Role(plan) => plan.shows_token().then(|| text("access_token")),
             Plan::ShowVariable { name } => Some(text(crate::session::display_name(name))),
             Plan::ShowAll => Some(RelationDesc::from_columns(
                 ["name", "setting", "description"].map(|n| (n, SqlType::Text.nullable(true))),
@@ -994,7 +997,6 @@ impl Plan {
             | Plan::CreateSequence(_)
             | Plan::AlterSequence(_)
             | Plan::Type(_)
-            | Plan::Role(_)
             | Plan::External(_)
             | Plan::Validate(_) => None,
         }

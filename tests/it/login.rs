@@ -90,7 +90,12 @@ fn from_the_first_password_on_everybody_needs_one() {
         sql.run("alter role clusterd password null")
             .await
             .expect("none");
-        enter(&at, "ann", None).await.expect("no passwords again");
+        let refused = enter(&at, "ann", None).await.err();
+        assert_eq!(refused.as_deref(), Some("connection"), "still closed");
+        sql.run("create authentication rule 1 from '127.0.0.1' method trust")
+            .await
+            .expect("a rule");
+        enter(&at, "ann", None).await.expect("trusted again");
     });
 }
 
@@ -220,7 +225,7 @@ fn commands_log_in_and_verify_the_node() {
 #[test]
 fn roles_have_attributes_limits_and_settings() {
     run(async {
-        let node = Node::start();
+        let node = Node::start_with(|launch| launch.arg("--insecure"));
         let sql = node.sql().await;
         let at = node.server.target();
         for (statement, refused) in [
@@ -390,9 +395,25 @@ fn a_driver_logs_in_by_scram() {
 }
 
 #[test]
-fn a_role_with_a_password_needs_it_before_the_first_superuser_has_one() {
+fn the_password_of_any_role_ends_trust_in_new_connections() {
     run(async {
-        let node = Node::start();
+        let mut node = Node::start();
+        let (sql, other) = (node.sql().await, node.sql().await);
+        let at = node.server.target();
+        sql.run("create role app login password 'x'; drop role app")
+            .await
+            .expect("a role");
+        assert_eq!(column(&other, "select 1").await, "1");
+        node.crash();
+        let refused = enter(&at, "clusterd", None).await.err();
+        assert_eq!(refused.as_deref(), Some("connection"));
+    });
+}
+
+#[test]
+fn an_insecure_node_trusts_roles_without_a_password() {
+    run(async {
+        let node = Node::start_with(|launch| launch.arg("--insecure"));
         let sql = node.sql().await;
         let at = node.server.target();
         sql.run("create role app login password 'geheim'")

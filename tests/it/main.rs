@@ -9,6 +9,7 @@
 mod addresses;
 mod alter;
 mod arrows;
+mod authentication;
 mod backup;
 mod clocks;
 mod clusters;

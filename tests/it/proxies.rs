@@ -12,9 +12,9 @@ use crate::node::{Node, column, run};
 use crate::wait::said;
 
 /// Where the load balancer is.
-const PROXY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);
+pub(crate) const PROXY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 9);
 
-async fn connection(source: Ipv4Addr, to: SocketAddr) -> TcpStream {
+pub(crate) async fn connection(source: Ipv4Addr, to: SocketAddr) -> TcpStream {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket
         .bind(SocketAddr::from((source, 0)))
@@ -23,7 +23,7 @@ async fn connection(source: Ipv4Addr, to: SocketAddr) -> TcpStream {
 }
 
 /// What a load balancer sends for this client.
-fn header(client: Ipv4Addr) -> Vec<u8> {
+pub(crate) fn header(client: Ipv4Addr) -> Vec<u8> {
     let mut header = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c".to_vec();
     header.extend(client.octets());
     header.extend([10, 0, 0, 1]);

@@ -185,6 +185,207 @@ fn each_statement_needs_its_privileges_and_no_others() {
     });
 }
 
+/// The privileges on other objects than tables.
+const OTHERS: [&str; 15] = [
+    "usage on sequence q",
+    "select on sequence q",
+    "update on sequence q",
+    "usage on schema s",
+    "create on schema s",
+    "create on database clusterd",
+    "temporary on database clusterd",
+    "usage on type mood",
+    "usage on cluster k",
+    "create on cluster k",
+    "createrole on system",
+    "createdb on system",
+    "createcluster on system",
+    "select on table s.v",
+    "select on table m",
+];
+
+/// Statements, what undoes them, and which of [`OTHERS`] they need. With a `|`, either is enough.
+const OTHER_NEEDS: [(&str, &str, &[&str]); 22] = [
+    (
+        "select nextval('q')",
+        "",
+        &["usage on sequence q|update on sequence q"],
+    ),
+    ("select setval('q', 5)", "", &["update on sequence q"]),
+    ("select last_value from q", "", &["select on sequence q"]),
+    (
+        "select * from s.v",
+        "",
+        &["usage on schema s", "select on table s.v"],
+    ),
+    ("select * from m", "", &["select on table m"]),
+    (
+        "create table s.c (a int)",
+        "drop table s.c",
+        &["create on schema s"],
+    ),
+    (
+        "create table s.c as select * from m",
+        "drop table s.c",
+        &["create on schema s", "select on table m"],
+    ),
+    (
+        "create view s.c as select 1",
+        "drop view s.c",
+        &["create on schema s"],
+    ),
+    (
+        "create sequence s.c",
+        "drop sequence s.c",
+        &["create on schema s"],
+    ),
+    (
+        "create type s.c as enum ('a')",
+        "drop type s.c",
+        &["create on schema s"],
+    ),
+    (
+        "create domain s.c as int",
+        "drop domain s.c",
+        &["create on schema s"],
+    ),
+    (
+        "create secret s.c as 'x'",
+        "drop secret s.c",
+        &["create on schema s"],
+    ),
+    (
+        "create table own.c (a mood)",
+        "drop table own.c",
+        &["usage on type mood"],
+    ),
+    (
+        "create schema c",
+        "drop schema c",
+        &["create on database clusterd"],
+    ),
+    (
+        "create temp table c (a int) on commit drop",
+        "",
+        &["temporary on database clusterd"],
+    ),
+    (
+        "create materialized view own.c in cluster k as select 1",
+        "drop materialized view own.c",
+        &["create on cluster k"],
+    ),
+    (
+        "create index c in cluster k on own.t (a)",
+        "drop index own.c",
+        &["create on cluster k"],
+    ),
+    (
+        "create source own.c in cluster k from load generator counter",
+        "drop source own.c",
+        &["create on cluster k"],
+    ),
+    (
+        "set local cluster = k; set local clusterd.execution = dataflow; select count(*) from own.t join own.t u using (a)",
+        "",
+        &["usage on cluster k"],
+    ),
+    ("create role c", "drop role c", &["createrole on system"]),
+    (
+        "create database c",
+        "drop database c",
+        &["createdb on system"],
+    ),
+    (
+        "create cluster c",
+        "drop cluster c",
+        &["createcluster on system"],
+    ),
+];
+
+/// What no privilege allows: it is for owners, or for superusers.
+const NEVER: [&str; 23] = [
+    "alter sequence q restart",
+    "drop sequence q",
+    "alter schema s rename to c",
+    "drop schema s cascade",
+    "create or replace view s.v as select 2 as a",
+    "drop view s.v",
+    "alter materialized view m replan",
+    "drop materialized view m",
+    "alter type mood add value 'b'",
+    "drop type mood",
+    "alter secret word as 'y'",
+    "drop secret word",
+    "alter cluster k set (workers 2)",
+    "drop cluster k",
+    "alter database clusterd set work_mem = '1MB'",
+    "comment on schema s is 'x'",
+    "create role c superuser",
+    "alter role clusterd password 'x'",
+    "create access token c for role clusterd",
+    "create authentication rule 1 method trust",
+    "create join token",
+    "alter node 1 drain",
+    "alter system rotate secrets key",
+];
+
+#[test]
+fn statements_on_other_objects_need_their_privileges_and_no_others() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let admin = mesh.sql(0).await.expect("a session");
+        all(
+            &admin,
+            &[
+                "create role app login",
+                "create schema own authorization app",
+                "create table own.t (a int); alter table own.t owner to app",
+                "create sequence q; create schema s; create view s.v as select 1 as a",
+                "create materialized view m as select 1 as a",
+                "create type mood as enum ('a'); create secret word as 'x'",
+                "create cluster k",
+                "revoke usage on type mood from public",
+                "revoke temporary on database clusterd from public",
+            ],
+        )
+        .await;
+        let app = Client::new(mesh.node(1), "app").await;
+        let hold = async |is_held: &dyn Fn(&str) -> bool| {
+            let script = OTHERS.map(|privilege| match is_held(privilege) {
+                true => format!("grant {privilege} to app"),
+                false => format!("revoke {privilege} from app"),
+            });
+            all(&admin, &[&script.join(";")]).await;
+        };
+        for (statement, undo, needed) in OTHER_NEEDS {
+            hold(&|privilege| {
+                needed
+                    .iter()
+                    .any(|n| n.split('|').next() == Some(privilege))
+            })
+            .await;
+            for way in WAYS {
+                assert_eq!(app.outcome(way, statement).await, "", "{way}: {statement}");
+                all(&admin, &[undo]).await;
+            }
+            for missing in needed {
+                hold(&|privilege| !missing.split('|').any(|one| one == privilege)).await;
+                for way in WAYS {
+                    let outcome = app.outcome(way, statement).await;
+                    assert_eq!(outcome, "42501", "{way}: {statement} without {missing}");
+                }
+            }
+        }
+        hold(&|_| true).await;
+        for statement in NEVER {
+            for way in WAYS {
+                let outcome = app.outcome(way, statement).await;
+                assert_eq!(outcome, "42501", "{way}: {statement}");
+            }
+        }
+    });
+}
+
 #[test]
 fn a_revoked_privilege_is_gone_on_every_node() {
     run(async {

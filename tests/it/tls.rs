@@ -1,6 +1,6 @@
 //! TLS on the SQL and HTTP ports: who can verify a node, who is refused, and how certificates are replaced.
 
-mod client;
+pub(crate) mod client;
 mod files;
 
 use std::io::{ErrorKind, Read, Write};
@@ -251,6 +251,10 @@ fn certificates_of_clients_are_verified() {
         assert!(known.connect(at).await.is_ok());
         let unknown = tls.showing(&Authority::new().issue("ann"));
         assert!(unknown.connect(at).await.is_err());
+        said(&node.server, "invalid peer certificate");
+        let expired = tls.showing(&clients.issue_until("ann", 2001));
+        assert!(expired.connect(at).await.is_err());
+        said(&node.server, "certificate expired");
         // A certificate for the role replaces its password.
         let sql = node.sql().await;
         sql.run("alter role clusterd password 'x'")
@@ -259,6 +263,11 @@ fn certificates_of_clients_are_verified() {
         assert!(tls.connect(at).await.is_err() && known.connect(at).await.is_err());
         let own = tls.showing(&clients.issue("clusterd"));
         assert!(own.connect(at).await.is_ok());
+        // A rule can ask for the password nevertheless.
+        sql.run("create authentication rule 1 with tls method password")
+            .await
+            .expect("a rule");
+        assert!(own.connect(at).await.is_err());
     });
 }
 

@@ -1,38 +1,35 @@
 //! Who a client is.
 //!
-//! A role that has a password needs it. While the first superuser has none, a node believes the clients
-//! of roles without a password: it listens on loopback, or was told to be insecure. From then on, every
-//! client has to prove that it knows its role's password. What counts is a read point, so all nodes ask for a password as soon as it is set.
+//! [`policy`] says what a client has to prove. A password is checked by SCRAM: with the client over the
+//! Postgres protocol (`sasl`), or with the text that it has sent over HTTP, where it may show a token
+//! instead. What counts is a read point, so a new password, rule or token holds on all nodes at once.
 //! The exception are nodes that cannot reach ENV's leader: what they know last counts there.
 
 pub mod failures;
 pub mod places;
+pub mod policy;
 pub mod refused;
+mod sasl;
 mod scram;
 mod source;
 pub mod strangers;
+pub(crate) mod token;
 
 use crate::adapter::{Adapter, SessionStart};
 use crate::error::{Kind, Result, SqlError};
 use host::turn::block_in_place;
+use policy::{Demand, Refusal};
 use postgres_protocol::authentication::sasl::{ChannelBinding, ScramSha256};
 use repr::time::UNIX_TO_PG_EPOCH_USECS;
-use scram::{Exchange, Keys, Refused};
+use scram::{Exchange, Keys};
 use state::catalog::access::{RoleDetails, Verifier};
+use state::catalog::logins::Method;
 use state::state::DEFAULT_DATABASE;
-use state::{Catalog, State};
-use std::io;
+use state::{Catalog, State, TokenHash};
 use std::sync::Arc;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Codes of the server's Authentication messages.
-const SASL: i32 = 10;
-const SASL_CONTINUE: i32 = 11;
-const SASL_FINAL: i32 = 12;
 /// How much of a role's name is logged.
 const NAME_CHARS_MAX: usize = 63;
-/// Longest message that a client may send before it is known.
-const MESSAGE_BYTES_MAX: usize = 4096;
 
 /// What is stored of a new password. Clients may also send a SCRAM verifier that they have made.
 ///
@@ -55,13 +52,34 @@ pub(crate) fn verifier_of(password: &str) -> Result<Verifier> {
 /// What a login is checked against. Unlike a state, it keeps no rows in memory.
 pub struct Login {
     pub catalog: Arc<Catalog>,
-    /// `None`: nobody needs a password.
-    keys: Option<Keys>,
+    /// What the client has shown so far.
+    pub proof: Proof,
+    /// See [`State::shared_secret`].
+    shared_secret: Vec<u8>,
     /// Why the catalog may be old. A client that should be refused by it gets this error instead.
     doubt: Option<SqlError>,
 }
 
+/// Why a client is taken for its role. It decides which changes end the session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Proof {
+    /// The node trusts it.
+    None,
+    /// A password, a certificate, its account, or a rule that believes it.
+    Role,
+    Token(TokenHash),
+}
+
 impl Login {
+    fn at(state: &State, doubt: Option<SqlError>) -> Login {
+        Login {
+            catalog: Arc::clone(state.catalog()),
+            proof: Proof::None,
+            shared_secret: state.shared_secret().to_vec(),
+            doubt,
+        }
+    }
+
     /// Refuses the client, unless that could be wrong.
     pub fn refusal(&self, error: SqlError) -> SqlError {
         self.doubt.clone().unwrap_or(error)
@@ -73,152 +91,185 @@ impl Adapter {
     /// nobody could connect to the minority side of a partition, where reads in `serializable` mode
     /// still work. A login is rejected only at a read point, because role or password may just have been
     /// created on another node.
-    pub async fn login(&self, start: &SessionStart) -> Result<Login> {
-        let (state, doubt) = match self.read_points.join().await {
-            Ok(point) => (point.state, None),
+    pub async fn login(&self) -> Result<Login> {
+        match self.read_points.join().await {
+            Ok(point) => Ok(Login::at(&point.state, None)),
             Err(error) if error.kind() == Kind::Unreachable => {
-                (self.env.storage().view(), Some(error))
+                Ok(Login::at(&self.env.storage().view(), Some(error)))
             }
-            Err(error) => return Err(error),
-        };
-        Ok(self.login_at(&state, &start.user, doubt))
-    }
-
-    fn login_at(&self, state: &State, user: &str, doubt: Option<SqlError>) -> Login {
-        let catalog = Arc::clone(state.catalog());
-        let role = catalog.role_by_name(user);
-        let needs_password = match role {
-            Some(role) => catalog.access.needs_password(role.id),
-            None => catalog.access.needs_passwords(),
-        };
-        Login {
-            keys: needs_password.then(|| self.keys(state, user)),
-            catalog,
-            doubt,
+            Err(error) => Err(error),
         }
     }
 
-    /// What [`Adapter::login`] gives, for a client that has sent its password as text or needs none.
+    /// Whether the client still has to show a password.
+    ///
+    /// # Errors
+    /// If it is refused whatever it shows.
+    pub(crate) fn needs_password(&self, login: &mut Login, start: &SessionStart) -> Result<bool> {
+        let catalog = &login.catalog;
+        let database = catalog.database_by_name(database_of(catalog, start));
+        match self.policy.demand(catalog, start, database.map(|d| d.id)) {
+            Demand::Nothing if login.proof == Proof::None => login.proof = Proof::Role,
+            Demand::Nothing | Demand::Trusted => {}
+            Demand::Password => return Ok(login.proof == Proof::None),
+            Demand::Refused(refusal) => return Err(self.refuse(login, start, refusal)),
+        }
+        Ok(false)
+    }
+
+    /// The login of a client that has sent its password as text, or needs none.
     pub async fn admit(&self, start: &SessionStart) -> Result<Login> {
-        let login = self.login(start).await?;
-        self.check_password(&login, start).await?;
+        let mut login = self.login().await?;
+        self.admit_to(&mut login, start).await?;
         Ok(login)
+    }
+
+    /// Checks an HTTP request by its head, so that strangers are turned away before their bodies are
+    /// read. A token gives `start` its role. `None`: it depends on the role and database in the body.
+    pub(crate) async fn admit_head(&self, start: &mut SessionStart) -> Result<Option<Login>> {
+        let known = Arc::clone(self.env.storage().view().catalog());
+        if start.token.is_none() && self.policy.may_trust(&known, start) {
+            return Ok(None);
+        }
+        let mut login = self.login().await?;
+        if let Some(hash) = start.token {
+            self.check_token(&mut login, start, hash)?;
+        } else if let Some(refusal) = self.policy.refuses_anyway(&login.catalog, start) {
+            // Otherwise passwords could be tried from where they do not count.
+            return Err(self.refuse(&login, start, refusal));
+        } else if !self.policy.may_trust(&login.catalog, start) {
+            self.check_password(&mut login, start).await?;
+        }
+        Ok(Some(login))
+    }
+
+    /// Completes a login that [`Adapter::admit_head`] has begun.
+    pub(crate) async fn admit_to(&self, login: &mut Login, start: &SessionStart) -> Result<()> {
+        match self.needs_password(login, start)? {
+            true => self.check_password(login, start).await,
+            false => Ok(()),
+        }
     }
 
     /// Checks a client that opens no session, against what this node knows: metrics are needed most
     /// while there is no leader.
-    pub async fn admit_here(&self, start: &SessionStart) -> Result<()> {
-        let login = self.login_at(&self.env.storage().view(), &start.user, None);
-        self.check_password(&login, start).await?;
+    pub async fn admit_here(&self, mut start: SessionStart) -> Result<()> {
+        let mut login = Login::at(&self.env.storage().view(), None);
+        if let Some(hash) = start.token {
+            self.check_token(&mut login, &mut start, hash)?;
+        }
+        // No database has this name.
+        start.database = Some(String::new());
+        self.admit_to(&mut login, &start).await?;
         match login.catalog.role_by_name(&start.user) {
             Some(role) => check_may_log_in(&start.user, &login.catalog.access.of(role.id)),
-            // Nobody needs a password.
+            // The node trusts the client.
             None => Ok(()),
         }
     }
 
-    async fn check_password(&self, login: &Login, start: &SessionStart) -> Result<()> {
-        let Some(keys) = login.keys.clone() else {
-            return Ok(());
+    fn check_token(
+        &self,
+        login: &mut Login,
+        start: &mut SessionStart,
+        hash: TokenHash,
+    ) -> Result<()> {
+        let catalog = &login.catalog;
+        let token = catalog.logins.tokens.get(&hash);
+        let role = token.and_then(|token| catalog.role(token.role));
+        start.user = role.map(|role| role.name.clone()).unwrap_or_default();
+        let reason = match token {
+            None => "there is no such access token",
+            Some(token)
+                if token
+                    .expires_us
+                    .is_some_and(|end| end <= self.env.wall_us()) =>
+            {
+                "the access token has expired"
+            }
+            // Otherwise a role could outlast its VALID UNTIL by making itself a token.
+            Some(token) if !self.is_valid(&catalog.access.of(token.role)) => {
+                "the role's VALID UNTIL has passed"
+            }
+            Some(_) => {
+                login.proof = Proof::Token(hash);
+                return Ok(());
+            }
         };
+        self.note_failure(start, reason);
+        Err(login.refusal(SqlError::fatal("28P01", "invalid access token")))
+    }
+
+    async fn check_password(&self, login: &mut Login, start: &SessionStart) -> Result<()> {
         let Some(password) = &start.password else {
-            return Err(wrong_password(&start.user));
-        };
-        let right = || {
-            let binding = ChannelBinding::unsupported();
-            let mut client = ScramSha256::new(password.0.as_bytes(), binding);
-            let first = client.message();
-            let begun = Exchange::begin(keys, scram::PLAIN, first, None, &self.nonce());
-            let Ok((exchange, answer)) = begun else {
-                return false;
-            };
-            // It computes thousands of hashes.
-            let updated = block_in_place(|| client.update(answer.as_bytes()));
-            updated.is_ok() && exchange.finish(client.message()).is_ok()
+            return Err(password_failed(&start.user));
         };
         self.failures.turn(start.source(), &start.user).await?;
-        match right() {
-            true => {
-                self.failures.knows(start.source(), &start.user);
-                Ok(())
-            }
-            false => Err(self.failed(login, start)),
+        if !self.is_password(self.keys(login, &start.user), &password.0) {
+            return Err(self.wrong_password(login, start));
         }
+        self.failures.knows(start.source(), &start.user);
+        login.proof = Proof::Role;
+        Ok(())
+    }
+
+    /// Plays both sides of SCRAM.
+    fn is_password(&self, keys: Keys, password: &str) -> bool {
+        let mut client = ScramSha256::new(password.as_bytes(), ChannelBinding::unsupported());
+        let begun = Exchange::begin(keys, scram::PLAIN, client.message(), None, &self.nonce());
+        let Ok((exchange, answer)) = begun else {
+            return false;
+        };
+        // It computes thousands of hashes.
+        let updated = block_in_place(|| client.update(answer.as_bytes()));
+        updated.is_ok() && exchange.finish(client.message()).is_ok()
     }
 
     /// The client has shown a wrong password. Only the log says what is wrong.
-    fn failed(&self, login: &Login, start: &SessionStart) -> SqlError {
-        let SessionStart { user, .. } = start;
-        let from = start.source();
-        self.failures.add(from, user);
-        self.refused.add(from, user);
-        if self.failures.may_tell(from, user) {
-            let access = &login.catalog.access;
-            let details = login.catalog.role_by_name(user);
-            let details = details.map(|role| access.of(role.id));
-            let reason = match details {
-                None => "there is no such role",
-                Some(role) if role.password.is_none() => "the role has no password",
-                Some(role) if !self.is_valid(&role) => "the password has expired",
-                Some(_) => "the password is wrong",
-            };
-            let user: String = user.chars().take(NAME_CHARS_MAX).collect();
-            tracing::warn!(%from, ?user, reason, "a login failed");
-        }
-        login.refusal(wrong_password(user))
+    fn wrong_password(&self, login: &Login, start: &SessionStart) -> SqlError {
+        let role = login.catalog.role_by_name(&start.user);
+        let reason = match role.map(|role| login.catalog.access.of(role.id)) {
+            None => "there is no such role",
+            Some(role) if role.password.is_none() => "the role has no password",
+            Some(role) if !self.is_valid(&role) => "the password has expired",
+            Some(_) => "the password is wrong",
+        };
+        self.failures.add(start.source(), &start.user);
+        self.note_failure(start, reason);
+        login.refusal(password_failed(&start.user))
     }
 
-    /// Asks the client of a new connection for its password, if it needs one. `binding`: identifies
-    /// the server's certificate, if the connection is encrypted.
-    ///
-    /// The outer error means that the connection is broken.
-    pub(crate) async fn ask_for_password(
-        &self,
-        login: &Login,
-        start: &SessionStart,
-        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-        binding: Option<&[u8]>,
-    ) -> io::Result<Result<()>> {
-        let Some(keys) = login.keys.clone() else {
-            return Ok(Ok(()));
-        };
-        let mut mechanisms = vec![];
-        let offered = [binding.map(|_| scram::PLUS), Some(scram::PLAIN)];
-        for mechanism in offered.into_iter().flatten() {
-            mechanisms.extend_from_slice(mechanism.as_bytes());
-            mechanisms.push(0);
-        }
-        mechanisms.push(0);
-        tell(stream, SASL, &mechanisms).await?;
-        let first = hear(stream).await?;
-        let Some((mechanism, first)) = initial_response(&first) else {
-            return Ok(Err(violation("malformed SASLInitialResponse")));
-        };
-        let begun = Exchange::begin(keys, mechanism, first, binding, &self.nonce());
-        let (exchange, answer) = match begun {
-            Ok(begun) => begun,
-            Err(refused) => return Ok(Err(self.refusal(refused, login, start))),
-        };
-        tell(stream, SASL_CONTINUE, answer.as_bytes()).await?;
-        let last = hear(stream).await?;
-        if let Err(error) = self.failures.turn(start.source(), &start.user).await {
-            return Ok(Err(error));
-        }
-        match exchange.finish(&last) {
-            Ok(proof) => {
-                self.failures.knows(start.source(), &start.user);
-                tell(stream, SASL_FINAL, proof.as_bytes()).await?;
-                Ok(Ok(()))
+    fn refuse(&self, login: &Login, start: &SessionStart, refusal: Refusal) -> SqlError {
+        let user = &start.user;
+        let error = match refusal {
+            Refusal::NoTls => {
+                self.note_failure(start, "the connection has no TLS");
+                SqlError::fatal("28000", "connections from other machines need TLS")
+                    .hint("Connect with sslmode=require, or by https.")
             }
-            Err(refused) => Ok(Err(self.refusal(refused, login, start))),
-        }
+            Refusal::Rule(number, method) => {
+                let name = method.name();
+                self.note_failure(start, &format!("authentication rule {number} ({name})"));
+                let what = match method {
+                    Method::Peer => "Peer authentication failed",
+                    Method::Certificate => "certificate authentication failed",
+                    Method::Reject | Method::Trust | Method::Password => {
+                        "an authentication rule rejects the connection"
+                    }
+                };
+                SqlError::fatal("28000", format!("{what} for user \"{user}\""))
+            }
+        };
+        login.refusal(error)
     }
 
-    fn refusal(&self, refused: Refused, login: &Login, start: &SessionStart) -> SqlError {
-        match refused {
-            Refused::Password => self.failed(login, start),
-            Refused::Protocol(why) => violation("malformed SCRAM message").detail(why),
-            Refused::Binding => SqlError::fatal("28000", "SCRAM channel binding check failed"),
+    /// Counts a refused client for `mz_audit_events`, and tells the log why, within its limits.
+    pub(crate) fn note_failure(&self, start: &SessionStart, reason: &str) {
+        let from = start.source();
+        self.refused.add(from, &start.user);
+        let user: String = start.user.chars().take(NAME_CHARS_MAX).collect();
+        if self.failures.may_tell(from, &format!("{user} {reason}")) {
+            tracing::warn!(%from, ?user, reason, "a login failed");
         }
     }
 
@@ -234,8 +285,8 @@ impl Adapter {
     }
 
     /// What a role's password is checked with.
-    fn keys(&self, state: &State, user: &str) -> Keys {
-        let catalog = state.catalog();
+    fn keys(&self, login: &Login, user: &str) -> Keys {
+        let catalog = &login.catalog;
         let role = catalog.role_by_name(user);
         let details = role.map(|role| catalog.access.of(role.id));
         let details = details.filter(|details| self.is_valid(details));
@@ -243,10 +294,7 @@ impl Adapter {
             .as_ref()
             .and_then(|details| details.password.as_ref());
         let keys = verifier.and_then(|verifier| Keys::parse(&verifier.0));
-        keys.unwrap_or_else(|| {
-            // All nodes have this secret, and nobody else.
-            Keys::made_up(state.shared_secret(), user)
-        })
+        keys.unwrap_or_else(|| Keys::made_up(&login.shared_secret, user))
     }
 }
 
@@ -266,7 +314,7 @@ pub(crate) async fn follow_roles(adapter: Arc<Adapter>) {
     let storage = adapter.env.storage();
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
     let mut stopping = adapter.stopping.clone();
-    let mut seen = Arc::clone(&storage.view().catalog().access);
+    let mut seen = Arc::clone(storage.view().catalog());
     loop {
         tokio::select! {
             biased;
@@ -275,11 +323,16 @@ pub(crate) async fn follow_roles(adapter: Arc<Adapter>) {
         }
         drop(catalog.drain());
         let catalog = Arc::clone(storage.view().catalog());
-        if !Arc::ptr_eq(&catalog.access, &seen) {
-            seen = Arc::clone(&catalog.access);
+        if !has_same_logins(&catalog, &seen) {
             adapter.sessions.follow_roles(&catalog);
         }
+        seen = catalog;
     }
+}
+
+/// Whether a session that may go on by one catalog surely may by the other.
+pub(crate) fn has_same_logins(one: &Catalog, other: &Catalog) -> bool {
+    Arc::ptr_eq(&one.access, &other.access) && Arc::ptr_eq(&one.logins, &other.logins)
 }
 
 /// Refuses roles that may not log in, or have too many sessions.
@@ -305,45 +358,7 @@ fn check_may_log_in(user: &str, details: &RoleDetails) -> Result<()> {
     }
 }
 
-fn wrong_password(user: &str) -> SqlError {
+fn password_failed(user: &str) -> SqlError {
     let message = format!("password authentication failed for user \"{user}\"");
     SqlError::fatal("28P01", message)
-}
-
-fn violation(message: impl Into<String>) -> SqlError {
-    SqlError::fatal("08P01", message)
-}
-
-/// The mechanism and the message in a SASLInitialResponse.
-fn initial_response(body: &[u8]) -> Option<(&str, &[u8])> {
-    let end = body.iter().position(|byte| *byte == 0)?;
-    let mechanism = std::str::from_utf8(&body[..end]).ok()?;
-    let (length, message) = body[end + 1..].split_first_chunk::<4>()?;
-    let is_whole = u32::from_be_bytes(*length) as usize == message.len();
-    is_whole.then_some((mechanism, message))
-}
-
-async fn tell(stream: &mut (impl AsyncWrite + Unpin), code: i32, body: &[u8]) -> io::Result<()> {
-    let length = u32::try_from(body.len() + 8).expect("a short message");
-    let mut message = vec![b'R'];
-    message.extend_from_slice(&length.to_be_bytes());
-    message.extend_from_slice(&code.to_be_bytes());
-    message.extend_from_slice(body);
-    stream.write_all(&message).await?;
-    stream.flush().await
-}
-
-/// The body of the client's next message, which has to be a SASL response.
-async fn hear(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let kind = stream.read_u8().await?;
-    let length = stream.read_u32().await? as usize;
-    if kind != b'p' || !(4..=MESSAGE_BYTES_MAX).contains(&length) {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "the client has sent no SASL response",
-        ));
-    }
-    let mut body = vec![0; length - 4];
-    stream.read_exact(&mut body).await?;
-    Ok(body)
 }

@@ -22,7 +22,7 @@ use crate::adapter::run::cursor::cannot_be_run;
 use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
 use crate::adapter::session::registry::CancelHandle;
-use crate::adapter::{Adapter, SessionStart};
+use crate::adapter::{Account, Adapter, SessionStart};
 use crate::error::{Result, SqlError};
 use crate::proxy::Ends;
 use crate::tls::Tls;
@@ -78,12 +78,19 @@ pub struct Arrival {
     /// `Err` while the node is starting, with the current stage.
     pub adapter: Result<Arc<Adapter>, String>,
     pub tls: Arc<Tls>,
-    /// Load balancers that tell the addresses of their clients.
-    pub proxies: Arc<[Network]>,
+    pub via: Via,
     /// The client's place until it has logged in.
     pub stranger: Stranger,
     /// Where it then gets a place for its session.
     pub places: Arc<SessionPlaces>,
+}
+
+/// How a client has come.
+pub enum Via {
+    /// Over TCP, with the load balancers that tell the addresses of their clients.
+    Tcp(Arc<[Network]>),
+    /// Through the Unix socket that has this port in its name.
+    Socket(Account, u16),
 }
 
 /// Serves one accepted socket until it closes.
@@ -121,29 +128,39 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Entered> {
     let Arrival {
         adapter,
         tls,
-        proxies,
+        via,
         stranger,
         places,
     } = arrival;
     let began = tokio::time::Instant::now();
     let _ = stream.set_nodelay(true);
     let keepalive = Keepalive::start(&stream);
+    let mut start = SessionStart::default();
     let opened = async {
-        let ends = Ends::of(&mut stream, proxies).await?;
-        stranger.is_at(ends.client.ip());
-        Ok((ends, startup::open(stream, tls).await?))
+        match via {
+            Via::Tcp(proxies) => {
+                let ends = Ends::of(&mut stream, proxies).await?;
+                stranger.is_at(ends.client.ip());
+                (start.client, start.port) = (Some(ends.client), Some(ends.server.port()));
+            }
+            Via::Socket(account, port) => {
+                (start.account, start.port) = (Some(account.clone()), Some(*port));
+            }
+        }
+        startup::open(stream, start.client.map(|_| &**tls)).await
     };
-    let opened: Result<_, std::io::Error> =
-        tokio::time::timeout(LOGIN_WITHIN, opened).await.ok()?;
-    let (
-        ends,
-        startup::Opened {
-            mut stream,
-            startup,
-        },
-    ) = match opened {
-        Ok(opened) => opened,
-        Err(error) => {
+    let opened = tokio::time::timeout(LOGIN_WITHIN, opened).await.ok()?;
+    let startup::Opened {
+        mut stream,
+        startup,
+    } = match (opened, adapter) {
+        (Ok(opened), _) => opened,
+        // Such as a certificate that one side does not accept. Probes only connect and leave.
+        (Err(error), Ok(adapter)) if error.kind() == std::io::ErrorKind::InvalidData => {
+            adapter.note_failure(&start, &error.to_string());
+            return None;
+        }
+        (Err(error), _) => {
             tracing::debug!(%error, "a client did not start a session");
             return None;
         }
@@ -165,25 +182,22 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Entered> {
         Ok(adapter) => Arc::clone(adapter),
         Err(stage) => return refuse(stream, starting(stage.clone())).await,
     };
-    let start = match session_start(&parameters) {
-        Ok(start) => SessionStart {
-            client: Some(ends.client),
-            port: Some(ends.server.port()),
-            long_key: parameters.minor >= startup::LONG_KEYS_SINCE,
-            tcp: keepalive.system(),
-            encrypted: matches!(stream, Stream::Tls(_)),
-            ..start
-        },
-        Err(error) => return refuse(stream, error).await,
+    start.long_key = parameters.minor >= startup::LONG_KEYS_SINCE;
+    start.tcp = keepalive.system();
+    start.encrypted = matches!(stream, Stream::Tls(_));
+    start.certified = stream.client_name();
+    let login = async {
+        take_parameters(&mut start, &parameters)?;
+        let mut login = adapter.login().await?;
+        Ok((adapter.needs_password(&mut login, &start)?, login))
     };
-    let login = match adapter.login(&start).await {
+    let (needs_password, mut login) = match login.await {
         Ok(login) => login,
         Err(error) => return refuse(stream, error).await,
     };
-    // A certificate that a known authority has issued for the role is as good as its password.
-    if stream.client_name().as_ref() != Some(&start.user) {
+    if needs_password {
         let binding = stream.channel_binding();
-        let asked = adapter.ask_for_password(&login, &start, &mut stream, binding.as_deref());
+        let asked = adapter.ask_for_password(&mut login, &start, &mut stream, binding.as_deref());
         match tokio::time::timeout(left, asked).await {
             Ok(Ok(Ok(()))) => {}
             Ok(Ok(Err(error))) => return refuse(stream, error).await,
@@ -224,8 +238,7 @@ async fn refuse(stream: Stream, error: SqlError) -> Option<Entered> {
     None
 }
 
-fn session_start(parameters: &startup::StartParameters) -> Result<SessionStart> {
-    let mut start = SessionStart::default();
+fn take_parameters(start: &mut SessionStart, parameters: &startup::StartParameters) -> Result<()> {
     for (key, value) in &parameters.values {
         match key.as_str() {
             "user" => start.user = value.clone(),
@@ -251,7 +264,7 @@ fn session_start(parameters: &startup::StartParameters) -> Result<SessionStart> 
             "no PostgreSQL user name specified in startup packet",
         ));
     }
-    Ok(start)
+    Ok(())
 }
 
 /// The protocol by which a statement was sent.

@@ -158,11 +158,13 @@ impl Session {
             key,
             handle: cancel,
             activity,
-        } = adapter.sessions.register(&start, &database, &catalog)?;
+        } = adapter
+            .sessions
+            .register(&start, login.proof, &database, &catalog)?;
         activity.encrypted.store(start.encrypted, Ordering::Relaxed);
         // The role may have changed since the login was checked.
         let latest = Arc::clone(adapter.env.storage().view().catalog());
-        if !Arc::ptr_eq(&latest.access, &catalog.access) {
+        if !login::has_same_logins(&latest, &catalog) {
             adapter.sessions.follow_roles(&latest);
         }
         settings.know_mail(Arc::clone(&adapter.mail), key.number);

@@ -34,6 +34,10 @@ const BUFFER_BYTES_MAX: usize = 64 * 1024;
 /// Pause after a connection could not be accepted.
 const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
 
+/// Marks the requests of encrypted connections.
+#[derive(Clone, Copy)]
+pub(super) struct OverTls;
+
 /// Accepts connections for ever, at most `places_max` at a time.
 pub(crate) async fn run(
     host: Host,
@@ -98,8 +102,12 @@ async fn serve(opened: impl Future<Output = Option<(Stream, Ends)>>, router: Rou
     let (busy, router) = (Arc::clone(&place), TowerToHyperService::new(router));
     let connection = async {
         let (stream, ends) = opened.await?;
+        let is_encrypted = matches!(stream, Stream::Tls(_));
         let service = service_fn(move |mut request: Request<Incoming>| {
             request.extensions_mut().insert(ends);
+            if is_encrypted {
+                request.extensions_mut().insert(OverTls);
+            }
             let asks = Asks::new(&busy);
             let answer = router.call(request);
             async move {

@@ -5,20 +5,21 @@
 //! waiting in the listen backlog.
 
 use super::descriptors::Places;
+use super::socket::{self, Socket};
 use crate::adapter::Adapter;
 use crate::adapter::login::places::SessionPlaces;
 use crate::adapter::login::strangers::Strangers;
-use crate::adapter::pgwire::{self, Arrival};
+use crate::adapter::pgwire::{self, Arrival, Via};
 use crate::http;
 use crate::http::faults::Injected;
 use crate::serving::Serving;
 use crate::tls::Tls;
 use host::Host;
 use repr::Network;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 /// Pause after a connection could not be accepted, most likely because the machine is out of file
@@ -34,6 +35,7 @@ pub(super) struct Front {
 /// Sockets and settings of the ports.
 pub(super) struct Ports {
     pub sql: TcpListener,
+    pub sockets: Vec<Socket>,
     pub http: TcpListener,
     pub places: Places,
     /// See [`http::router`].
@@ -54,6 +56,7 @@ impl Front {
     ) -> std::io::Result<Front> {
         let Ports {
             sql,
+            sockets,
             http,
             places,
             http_hosts,
@@ -73,9 +76,21 @@ impl Front {
             );
             router = router.merge(http::faults::router(faults));
         }
-        let door = (sql, Arc::clone(&tls), Arc::clone(&proxies));
-        let accept = accept(host.clone(), serving, door, places, stopping);
-        drop(host.spawn.spawn("accept-sql", Box::pin(accept)));
+        let entrance = Entrance {
+            host: host.clone(),
+            serving,
+            tls: Arc::clone(&tls),
+            strangers: Strangers::new(places.strangers),
+            sessions: Arc::new(SessionPlaces::new(places.sql)),
+            stopping,
+        };
+        let sockets = sockets
+            .into_iter()
+            .map(|socket| Listener::Socket(socket, front.sql.port()));
+        for listener in sockets.chain([Listener::Tcp(sql, Arc::clone(&proxies))]) {
+            let accept = entrance.clone().accept(listener);
+            drop(host.spawn.spawn("accept-sql", Box::pin(accept)));
+        }
         let answer = http::serve::run(host.clone(), (http, tls, proxies), router, places.http);
         drop(host.spawn.spawn("http", Box::pin(answer)));
         Ok(front)
@@ -87,39 +102,73 @@ impl Front {
     }
 }
 
-async fn accept(
+/// Where clients of the Postgres protocol connect.
+enum Listener {
+    /// With the load balancers that tell the addresses of their clients.
+    Tcp(TcpListener, Arc<[Network]>),
+    /// With the port in its name.
+    Socket(Socket, u16),
+}
+
+impl Listener {
+    /// The next connection, the address that it counts for, and how it has come.
+    async fn accept(&self) -> std::io::Result<(TcpStream, IpAddr, Via)> {
+        match self {
+            Listener::Tcp(listener, proxies) => {
+                let (stream, from) = listener.accept().await?;
+                Ok((stream, from.ip(), Via::Tcp(Arc::clone(proxies))))
+            }
+            Listener::Socket(socket, port) => {
+                let (stream, uid) = socket.accept().await?;
+                let account = host::turn::block_in_place(|| socket::account(uid));
+                Ok((
+                    stream,
+                    Ipv4Addr::UNSPECIFIED.into(),
+                    Via::Socket(account, *port),
+                ))
+            }
+        }
+    }
+}
+
+/// What all listeners of the Postgres protocol share.
+#[derive(Clone)]
+struct Entrance {
     host: Host,
     serving: Serving,
-    (listener, tls, proxies): (TcpListener, Arc<Tls>, Arc<[Network]>),
-    places: Places,
-    mut stopping: watch::Receiver<bool>,
-) {
-    let strangers = Strangers::new(places.strangers);
-    let sessions = Arc::new(SessionPlaces::new(places.sql));
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            _ = stopping.wait_for(|stop| *stop) => return,
-            accepted = listener.accept() => accepted,
-        };
-        let (stream, from) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                tracing::warn!(%error, "could not accept a connection");
-                host.clock.sleep(ACCEPT_AGAIN).await;
-                continue;
-            }
-        };
-        let arrival = Arrival {
-            adapter: serving.adapter().ok_or_else(|| serving.stage()),
-            tls: Arc::clone(&tls),
-            proxies: Arc::clone(&proxies),
-            stranger: strangers.enter(from.ip()).await,
-            places: Arc::clone(&sessions),
-        };
-        let session = pgwire::serve(arrival, stream);
-        // The remaining work of a lone write is done after the client has its answer.
-        let session = host::turn::settling(Box::pin(session));
-        drop(host.spawn.spawn("session", Box::pin(session)));
+    tls: Arc<Tls>,
+    strangers: Arc<Strangers>,
+    sessions: Arc<SessionPlaces>,
+    stopping: watch::Receiver<bool>,
+}
+
+impl Entrance {
+    async fn accept(mut self, listener: Listener) {
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                _ = self.stopping.wait_for(|stop| *stop) => return,
+                accepted = listener.accept() => accepted,
+            };
+            let (stream, from, via) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    tracing::warn!(%error, "could not accept a connection");
+                    self.host.clock.sleep(ACCEPT_AGAIN).await;
+                    continue;
+                }
+            };
+            let arrival = Arrival {
+                adapter: self.serving.adapter().ok_or_else(|| self.serving.stage()),
+                tls: Arc::clone(&self.tls),
+                via,
+                stranger: self.strangers.enter(from).await,
+                places: Arc::clone(&self.sessions),
+            };
+            let session = pgwire::serve(arrival, stream);
+            // The remaining work of a lone write is done after the client has its answer.
+            let session = host::turn::settling(Box::pin(session));
+            drop(self.host.spawn.spawn("session", Box::pin(session)));
+        }
     }
 }

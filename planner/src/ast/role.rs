@@ -1,6 +1,6 @@
 //! Statements about roles.
 
-use super::{GrantStatement, SetValue};
+use super::{GrantStatement, LoginStatement, SetValue};
 use sqlparser::ast::Ident;
 use std::fmt;
 
@@ -36,6 +36,7 @@ pub enum RoleStatement {
         admin_only: bool,
     },
     Privileges(GrantStatement),
+    Login(LoginStatement),
 }
 
 #[derive(Clone, Debug, PartialEq)]

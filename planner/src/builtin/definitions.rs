@@ -270,6 +270,8 @@ pub(super) const PG_CATALOG: &str = "
     custom_plans int8?
 12045 v pg_cursors
     name text?, statement text?, is_holdable bool?, is_binary bool?, is_scrollable bool?, creation_time timestamptz?
+12070 v pg_hba_file_rules
+    line_number int4?, type text?, database _text?, user_name _text?, address text?, netmask text?, auth_method text?, options _text?, error text?
 12046 v pg_stat_ssl
     pid int4?, ssl bool?, version text?, cipher text?, bits int4?, client_dn text?, client_serial numeric?, issuer_dn text?
 12047 v pg_stat_gssapi
@@ -466,6 +468,8 @@ pub(super) const MZ_CATALOG: &str = "
     id int8, mesh_addr text, sql_addr text, http_addr text, status text, incarnation int8, version text
 12209 r mz_audit_events
     id int8, occurred_at timestamptz?, user name, client_addr text?, event_type text, object_type text, object_name text?, details text?
+12230 r mz_access_tokens
+    role name, name text, expires_at timestamptz?
 12210 r mz_secrets
     id text, oid oid, schema_id oid, name text, owner_id oid, privileges _text?
 12211 r mz_connections

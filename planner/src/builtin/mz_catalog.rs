@@ -19,6 +19,7 @@ pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "mz_indexes" => indexes(ctx, table),
         "mz_sources" => sources(ctx, table),
         "mz_nodes" => nodes(ctx, table),
+        "mz_access_tokens" => super::login::access_tokens(ctx, table),
         "mz_audit_events" => audit_events(ctx, table),
         "mz_secrets" => secrets(ctx, table),
         "mz_connections" => connections(ctx, table),

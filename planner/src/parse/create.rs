@@ -46,6 +46,8 @@ impl Front<'_> {
             "SEQUENCE" => self.create_sequence(temporary),
             "TYPE" => self.create_type(),
             "SECRET" => self.create_secret(),
+            "AUTHENTICATION" => self.create_login_rule(),
+            "ACCESS" if self.word(n + 1).as_deref() == Some("TOKEN") => self.create_access_token(),
             "CONNECTION" => self.create_connection(),
             "DOMAIN" => self.create_domain(),
             "SCHEMA" => self.create_schema(),

@@ -1,7 +1,9 @@
 //! ALTER NODE, DROP NODE, CREATE JOIN TOKEN, ALTER SYSTEM ROTATE.
 
 use super::{Front, Parse};
-use crate::ast::{ChangeNode, CreateJoinToken, NodeChange, RenewKeys, Statement, position};
+use crate::ast::{
+    ChangeNode, CreateJoinToken, NodeChange, RenewKeys, Statement, ValidFor, position,
+};
 use sqlparser::tokenizer::Token;
 
 /// A node's number, as SHOW NODES has it; `n2`, as messages have it, will do.
@@ -57,13 +59,17 @@ impl Front<'_> {
         self.expect("CREATE")?;
         self.expect("JOIN")?;
         self.expect("TOKEN")?;
-        let mut valid_for = None;
-        if self.accept(&["VALID"]) {
-            self.expect("FOR")?;
-            self.accept(&["INTERVAL"]);
-            let at = position(self.parser.peek_token_ref().span);
-            valid_for = Some((self.string()?, at));
-        }
+        let valid_for = self.valid_for()?;
         Ok(Statement::CreateJoinToken(CreateJoinToken { valid_for }))
+    }
+
+    pub(super) fn valid_for(&mut self) -> Parse<Option<ValidFor>> {
+        if !self.accept(&["VALID"]) {
+            return Ok(None);
+        }
+        self.expect("FOR")?;
+        self.accept(&["INTERVAL"]);
+        let at = position(self.parser.peek_token_ref().span);
+        Ok(Some((self.string()?, at)))
     }
 }

@@ -29,7 +29,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// System relations with what only superusers may see.
-const RESTRICTED: [&str; 3] = ["pg_authid", "pg_shadow", "mz_audit_events"];
+const RESTRICTED: [&str; 4] = [
+    "pg_authid",
+    "pg_shadow",
+    "pg_hba_file_rules",
+    "mz_audit_events",
+];
 
 /// One role and what it may do in one catalog.
 pub struct Guard<'a> {

@@ -1,15 +1,16 @@
 //! CREATE, ALTER and DROP ROLE, and memberships.
 
-use super::{DropPlan, Plan, StatementPlanner};
+use super::{DropPlan, LoginChange, Plan, StatementPlanner};
 use crate::ast::{ObjectKind, Password, RoleOption, RoleSetting, RoleStatement, position};
 use crate::error::{Notice, PlanError};
 use crate::names::Name;
 use crate::parse::fold;
 use repr::format::parse_datum;
-use repr::{Datum, RoleId, RowArena, SqlType};
+use repr::{DatabaseId, Datum, RoleId, RowArena, SqlType};
 use sqlparser::ast::{Ident, ObjectName};
 use state::catalog::access::{Membership, RoleDetails};
 use state::catalog::grants::{DefaultsOf, Grant, Privileges};
+use state::catalog::logins::AccessToken;
 use state::catalog::settings::SettingsOf;
 use state::catalog::{Role, Subject};
 use state::state::DEFAULT_ROLE;
@@ -31,6 +32,7 @@ pub struct RolePlan {
     pub dropped: Option<DropPlan>,
     /// A setting of new sessions that depends on their database.
     pub setting: Option<(SettingsOf, RoleSetting)>,
+    pub login: Option<LoginChange>,
 }
 
 /// A role as it will be.
@@ -54,16 +56,7 @@ impl StatementPlanner<'_> {
                 let mut change = self.altered_role(name, only_password)?;
                 self.apply_options(&mut change, options)?;
                 let id = change.role.id;
-                let opens = self.session.catalog.access.needs_passwords()
-                    && id == DEFAULT_ROLE
-                    && change.details.password.is_none()
-                    && change.password.is_none();
                 let mut plan = RolePlan::of("ALTER ROLE", change);
-                if opens {
-                    let message = "all nodes accept every client without a password now";
-                    plan.notices.push(Notice::warning("01000", message));
-                }
-                self.warn_of_open_roles(&mut plan);
                 // ROLE names members here, as ALTER GROUP does.
                 plan.memberships = self.memberships_of(id, options)?;
                 Ok(plan)
@@ -95,6 +88,7 @@ impl StatementPlanner<'_> {
                 admin_only,
             } => self.revoke_roles(roles, members, *admin_only),
             RoleStatement::Privileges(grant) => self.grant_statement(grant),
+            RoleStatement::Login(statement) => self.login_statement(statement),
         };
         Ok(Plan::Role(Box::new(plan?)))
     }
@@ -107,14 +101,7 @@ impl StatementPlanner<'_> {
         change: &RoleSetting,
     ) -> Result<RolePlan, PlanError> {
         let guard = self.session.guard()?;
-        let database = database.map(|name| {
-            let name = Name::new(&ObjectName::from(vec![name.clone()]))?;
-            self.object(ObjectKind::Database, &name)
-        });
-        let database = match database.transpose()? {
-            Some(Subject::Database(id)) => Some(id),
-            _ => None,
-        };
+        let database = database.map(|name| self.database_named(name)).transpose()?;
         let role = match role {
             Some(role) => Some(self.altered_role(role, true)?.role.id),
             None => match database {
@@ -162,31 +149,17 @@ impl StatementPlanner<'_> {
         };
         self.apply_options(&mut change, options)?;
         let memberships = self.memberships_of(change.role.id, options)?;
-        let mut plan = RolePlan {
+        Ok(RolePlan {
             memberships,
             ..RolePlan::of("CREATE ROLE", change)
-        };
-        self.warn_of_open_roles(&mut plan);
-        Ok(plan)
+        })
     }
 
-    /// A password protects little while anybody can log in as the first superuser.
-    fn warn_of_open_roles(&self, plan: &mut RolePlan) {
-        let catalog = self.session.catalog;
-        let first = catalog.roles.get(&DEFAULT_ROLE);
-        let is_other =
-            |change: &RoleChange| change.password.is_some() && change.role.id != DEFAULT_ROLE;
-        if plan.change.as_ref().is_some_and(is_other)
-            && !catalog.access.needs_passwords()
-            && let Some(first) = first
-        {
-            let name = &first.name;
-            let message = format!("clients still log in as \"{name}\" without a password");
-            let mut notice = Notice::warning("01000", message);
-            notice.detail = Some(format!(
-                "After ALTER ROLE {name} PASSWORD '...' everybody needs one."
-            ));
-            plan.notices.push(notice);
+    pub(super) fn database_named(&self, ident: &Ident) -> Result<DatabaseId, PlanError> {
+        let name = Name::new(&ObjectName::from(vec![ident.clone()]))?;
+        match self.object(ObjectKind::Database, &name)? {
+            Subject::Database(id) => Ok(id),
+            other => Err(PlanError::new("XX000", format!("{other:?} is no database"))),
         }
     }
 
@@ -214,7 +187,7 @@ impl StatementPlanner<'_> {
     }
 
     /// `own`: a role may change this of itself.
-    fn altered_role(&self, ident: &Ident, own: bool) -> Result<RoleChange, PlanError> {
+    pub(super) fn altered_role(&self, ident: &Ident, own: bool) -> Result<RoleChange, PlanError> {
         let id = self.role_named(ident)?;
         let catalog = self.session.catalog;
         let Some(role) = catalog.roles.get(&id) else {
@@ -316,7 +289,8 @@ impl StatementPlanner<'_> {
         self.check_access_stays(change)
     }
 
-    /// The first superuser can always enter: otherwise a statement could lock everybody out.
+    /// The first superuser can always enter through the Unix socket: otherwise a statement could lock
+    /// everybody out.
     fn check_access_stays(&self, change: &RoleChange) -> Result<(), PlanError> {
         let (catalog, details) = (self.session.catalog, &change.details);
         let first = catalog
@@ -446,6 +420,27 @@ impl StatementPlanner<'_> {
 }
 
 impl RolePlan {
+    /// Whether the statement answers with a new token.
+    pub fn shows_token(&self) -> bool {
+        matches!(self.login, Some(LoginChange::NewToken { .. }))
+    }
+
+    /// What is stored of that token if it is made at this time.
+    pub fn new_token(&self, now_us: u64) -> Option<AccessToken> {
+        match self.login.as_ref()? {
+            LoginChange::NewToken {
+                role,
+                name,
+                valid_for_us,
+            } => Some(AccessToken {
+                role: *role,
+                name: name.clone(),
+                expires_us: valid_for_us.map(|us| now_us.saturating_add(us)),
+            }),
+            LoginChange::Rule(..) | LoginChange::DropToken(_) => None,
+        }
+    }
+
     fn of(tag: &'static str, change: RoleChange) -> RolePlan {
         RolePlan {
             change: Some(change),
@@ -464,6 +459,7 @@ impl RolePlan {
             defaults: vec![],
             dropped: None,
             setting: None,
+            login: None,
         }
     }
 }

@@ -9,6 +9,7 @@ pub mod external;
 pub mod grants;
 pub mod item;
 mod items;
+pub mod logins;
 pub mod replan;
 pub mod rules;
 mod sequence;
@@ -28,6 +29,7 @@ use access::{Access, predefined_roles};
 use external::Externals;
 use grants::Grants;
 use imbl::OrdMap;
+use logins::Logins;
 use replan::Replans;
 use repr::{ClusterId, DatabaseId, GlobalId, Level, NodeId, ReplicaId, RoleId, SchemaId};
 use rules::Rules;
@@ -87,6 +89,9 @@ pub struct Catalog {
     /// A separate part of snapshots.
     #[serde(skip)]
     pub settings: Arc<SessionSettings>,
+    /// A separate part of snapshots.
+    #[serde(skip)]
+    pub logins: Arc<Logins>,
     /// Separate parts of snapshots.
     #[serde(skip)]
     pub externals: Arc<Externals>,

@@ -8,6 +8,7 @@ use crate::audit::AuditEvent;
 use crate::catalog::access::{Membership, RoleDetails};
 use crate::catalog::external::External;
 use crate::catalog::grants::{DefaultsOf, Grant};
+use crate::catalog::logins::{AccessToken, LoginRule};
 use crate::catalog::replan::NextPlan;
 use crate::catalog::rules::Rule;
 use crate::catalog::settings::{SettingsOf, Values};
@@ -418,6 +419,16 @@ pub enum CatalogOp {
     /// Creates the secret or connection, or replaces the one with the same id.
     PutExternal(Arc<External>),
     DropExternals(Vec<GlobalId>),
+    /// Creates an authentication rule, or drops it.
+    SetLoginRule {
+        number: u32,
+        rule: Option<LoginRule>,
+    },
+    /// Creates an access token, or drops it.
+    SetAccessToken {
+        hash: TokenHash,
+        token: Option<AccessToken>,
+    },
 }
 
 impl CatalogOp {

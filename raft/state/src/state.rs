@@ -10,6 +10,7 @@ mod init;
 mod key_uses;
 mod keys;
 mod locks;
+mod logins;
 mod members;
 mod replan;
 mod rules;

@@ -64,7 +64,11 @@ impl Launch {
             http_addr: free_addr(),
             mesh_addr: SocketAddr::from(([127, 0, 0, 1], 0)),
             args: Vec::new(),
-            env: vec![("CLUSTERD_MEMORY_LIMIT".to_owned(), MEMORY_LIMIT.to_owned())],
+            env: vec![
+                ("CLUSTERD_MEMORY_LIMIT".to_owned(), MEMORY_LIMIT.to_owned()),
+                // Killed servers would leave their sockets in /tmp.
+                ("CLUSTERD_SOCKET_DIR".to_owned(), "none".to_owned()),
+            ],
             wrapper: Vec::new(),
             ready_within: READY_WITHIN,
         }

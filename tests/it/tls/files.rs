@@ -36,10 +36,14 @@ impl Authority {
 
     /// A certificate for a server or a client of this name.
     pub fn issue(&self, name: &str) -> Pair {
+        self.issue_until(name, 2040)
+    }
+
+    pub fn issue_until(&self, name: &str, year: i32) -> Pair {
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new([name.to_owned()]).expect("a name");
         params.distinguished_name.push(DnType::CommonName, name);
-        params.not_after = date_time_ymd(2040, 1, 1);
+        params.not_after = date_time_ymd(year, 1, 1);
         params.extended_key_usages = vec![
             ExtendedKeyUsagePurpose::ServerAuth,
             ExtendedKeyUsagePurpose::ClientAuth,

@@ -89,11 +89,10 @@ impl Failures {
         }
     }
 
-    /// Whether to log that the address has failed as this role. The log gets a few lines a minute from
+    /// Whether to log that the address has failed in this way. The log gets a few lines a minute from
     /// each address, and a few hundred in all.
-    pub fn may_tell(&self, from: IpAddr, user: &str) -> bool {
-        let user: String = user.chars().take(64).collect();
-        self.told.allows(from, &user, self.clock.now())
+    pub fn may_tell(&self, from: IpAddr, how: &str) -> bool {
+        self.told.allows(from, how, self.clock.now())
     }
 
     /// Waits until the address may show another password.

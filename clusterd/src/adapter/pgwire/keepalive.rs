@@ -48,7 +48,8 @@ impl Keepalive {
         }
         self.seen = Some(settings.generation());
         let wanted = settings.tcp();
-        if wanted != self.current {
+        // The Unix socket has no such options.
+        if wanted != self.current && self.system != TcpSettings::default() {
             self.current = wanted;
             let applied = client.with_tcp(|stream| apply(&SockRef::from(stream), &wanted));
             if let Err(error) = applied {

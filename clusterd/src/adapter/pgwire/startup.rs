@@ -72,14 +72,14 @@ pub struct Opened {
 }
 
 /// Reads packets until the client starts a session or asks to cancel one, and changes to TLS if the
-/// client wants that.
+/// client wants that. Without `tls` it is declined, as PostgreSQL does on its Unix socket.
 ///
 /// # Errors
 /// If the client disconnects, or the TLS handshake fails.
-pub async fn open(stream: TcpStream, tls: &Tls) -> io::Result<Opened> {
-    let mut stream = match begins_with_handshake(&stream).await? {
-        true => Box::pin(direct_tls(Limited::new(stream), tls)).await?,
-        false => Stream::Plain(Limited::new(stream)),
+pub async fn open(stream: TcpStream, tls: Option<&Tls>) -> io::Result<Opened> {
+    let mut stream = match (begins_with_handshake(&stream).await?, tls) {
+        (true, Some(tls)) => Box::pin(direct_tls(Limited::new(stream), tls)).await?,
+        (_, _) => Stream::Plain(Limited::new(stream)),
     };
     // One TLS and one GSS request may precede the startup packet, in either order.
     for _ in 0..3 {
@@ -89,6 +89,7 @@ pub async fn open(stream: TcpStream, tls: &Tls) -> io::Result<Opened> {
         };
         let code = packet.get_u32();
         if code == SSL_CODE
+            && let Some(tls) = tls
             && let Stream::Plain(plain) = stream
         {
             if has_sent_more(plain.tcp()) {

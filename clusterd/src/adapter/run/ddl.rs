@@ -78,6 +78,12 @@ impl Session {
         if let Plan::AlterSequence(alter) = plan {
             self.alter_sequence(alter).await?;
         }
+        if let Plan::Role(role) = plan
+            && let Some(token) = role.new_token(self.adapter.env.wall_us())
+            && let Some(desc) = plan.desc()
+        {
+            return Ok(self.create_access_token(token, desc, point)?);
+        }
         let ops = match plan {
             Plan::CreateMaterializedView(_)
             | Plan::CreateIndex(_)

@@ -9,6 +9,7 @@ use repr::{GlobalId, Level, RoleId, SchemaId};
 use state::Catalog;
 use state::audit::AuditEvent;
 use state::catalog::external::{External, ExternalKind};
+use state::catalog::logins::AccessToken;
 use state::catalog::{Item, ItemKind, Subject};
 use state::command::CatalogOp;
 use std::sync::Arc;
@@ -302,6 +303,29 @@ impl Names<'_> {
                     (None, Some(id)) => vec![self.about("alter", &Subject::Database(id), details)],
                     (None, None) => vec![self.about("alter", &Subject::System, details)],
                 }
+            }
+            CatalogOp::SetLoginRule { number, rule } => {
+                let (action, method) = match rule {
+                    Some(rule) => ("create", rule.method.name()),
+                    None => ("drop", ""),
+                };
+                vec![(
+                    action,
+                    "authentication rule",
+                    number.to_string(),
+                    method.to_owned(),
+                )]
+            }
+            CatalogOp::SetAccessToken { hash, token } => {
+                let (action, token) = match token {
+                    Some(token) => ("create", Some(token)),
+                    None => ("drop", self.catalog.logins.tokens.get(hash)),
+                };
+                let deed = |token: &AccessToken| {
+                    let details = format!("for {}", quote(&self.role(token.role)));
+                    (action, "access token", token.name.clone(), details)
+                };
+                token.map(deed).into_iter().collect()
             }
             CatalogOp::SetOwner { on, owner } => {
                 let details = format!("owner {}", quote(&self.role(*owner)));

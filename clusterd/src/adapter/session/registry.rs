@@ -1,6 +1,7 @@
 //! The sessions of this node, and how to cancel their statements.
 
 use crate::adapter::SessionStart;
+use crate::adapter::login::Proof;
 use crate::adapter::session::activity::Activity;
 use crate::error::{Result, SqlError};
 use futures::task::AtomicWaker;
@@ -293,8 +294,8 @@ struct Entry {
     known: Known,
     /// The version of the catalog that the login was checked against.
     entered_at: u64,
-    /// What its role may have as a password without the session being ended. Matters only while
-    /// passwords are needed.
+    proof: Proof,
+    /// What its role may have as a password without the session being ended.
     accepted: Vec<Option<Verifier>>,
 }
 
@@ -304,8 +305,12 @@ impl Entry {
             return false;
         };
         let details = catalog.access.of(role.id);
-        let is_proven = || self.accepted.contains(&details.password);
-        details.can_login && (!catalog.access.needs_password(role.id) || is_proven())
+        let is_proven = match &self.proof {
+            Proof::None => !catalog.access.needs_passwords(),
+            Proof::Role => true,
+            Proof::Token(hash) => catalog.logins.tokens.contains_key(hash),
+        };
+        details.can_login && is_proven && self.accepted.contains(&details.password)
     }
 }
 
@@ -340,6 +345,7 @@ impl Sessions {
     pub fn register(
         &self,
         start: &SessionStart,
+        proof: Proof,
         database: &str,
         catalog: &Catalog,
     ) -> Result<Registered> {
@@ -350,8 +356,7 @@ impl Sessions {
             ..
         } = start;
         let role = catalog.role_by_name(user);
-        let proven = role.filter(|role| catalog.access.needs_password(role.id));
-        let proven = proven.map(|role| catalog.access.of(role.id).password.clone());
+        let password = role.and_then(|role| catalog.access.of(role.id).password.clone());
         let mut registry = self.entries.lock();
         if registry.by_pid.len() >= SESSIONS_MAX {
             return Err(SqlError::fatal("53300", "sorry, too many clients already"));
@@ -388,7 +393,8 @@ impl Sessions {
                 handle: Arc::clone(&handle),
                 known,
                 entered_at: catalog.version,
-                accepted: proven.into_iter().collect(),
+                proof,
+                accepted: vec![password],
             },
         );
         self.open.set(registry.by_pid.len() as i64);
@@ -443,14 +449,18 @@ impl Sessions {
         inside.for_each(|entry| entry.handle.stop());
     }
 
-    /// Lets a session that changes the password of its own role, or the first one of all, go on.
+    /// Lets a session that changes the password of its own role, or gives the first superuser one, go on.
     pub fn accept(&self, key: &SessionKey, password: Option<Verifier>) {
         if let Some(entry) = self.entries.lock().by_pid.get_mut(&key.pid) {
             entry.accepted.push(password);
+            if entry.proof == Proof::None {
+                entry.proof = Proof::Role;
+            }
         }
     }
 
-    /// Ends the sessions of roles that are gone, may no longer log in, or have another password.
+    /// Ends the sessions of roles that are gone, may no longer log in, or have another password, and
+    /// those whose token is gone.
     pub fn follow_roles(&self, catalog: &Catalog) {
         let registry = self.entries.lock();
         for entry in registry.by_pid.values() {
@@ -497,7 +507,7 @@ mod tests {
     fn only_the_right_secret_cancels_and_only_a_running_statement() {
         let sessions = sessions();
         let Registered { key, handle, .. } = sessions
-            .register(&start(true), "db", &Catalog::default())
+            .register(&start(true), Proof::None, "db", &Catalog::default())
             .unwrap();
         let secret = key.secret.as_bytes();
         assert_eq!(secret.len(), 32);
@@ -534,7 +544,7 @@ mod tests {
         runtime.block_on(async {
             let sessions = sessions();
             let Registered { key, handle, .. } = sessions
-                .register(&start(false), "db", &Catalog::default())
+                .register(&start(false), Proof::None, "db", &Catalog::default())
                 .unwrap();
             let waiting = {
                 let (handle, running) = (Arc::clone(&handle), handle.running(None));
@@ -549,7 +559,7 @@ mod tests {
             sessions.stop();
             idle.await.unwrap();
             let late = sessions
-                .register(&start(false), "db", &Catalog::default())
+                .register(&start(false), Proof::None, "db", &Catalog::default())
                 .unwrap();
             assert_eq!(late.handle.interrupted().await, Interrupt::Shutdown);
         });

@@ -645,6 +645,10 @@ fn changes_catalog(compiled: &Compiled) -> bool {
     let Compiled::Plan(plan) = compiled else {
         return false;
     };
+    if let Plan::Role(role) = &**plan {
+        // The client has the token of the first run.
+        return !role.shows_token();
+    }
     matches!(
         &**plan,
         Plan::CreateTable(_)
@@ -669,7 +673,6 @@ fn changes_catalog(compiled: &Compiled) -> bool {
             | Plan::CreateSequence(_)
             | Plan::AlterSequence(_)
             | Plan::Type(_)
-            | Plan::Role(_)
             | Plan::External(_)
             | Plan::NoOp { .. }
     )

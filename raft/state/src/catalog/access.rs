@@ -133,8 +133,7 @@ impl Access {
         }
     }
 
-    /// Whether clients of all roles have to log in with passwords. That begins with the first superuser's, who is
-    /// always there and may always enter, so that nobody can lock everybody out.
+    /// Whether the first superuser has a password. Then no node trusts a client unless a rule says so.
     pub fn needs_passwords(&self) -> bool {
         let first = self.roles.get(&DEFAULT_ROLE);
         first.is_some_and(|role| role.password.is_some())

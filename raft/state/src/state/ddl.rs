@@ -206,9 +206,14 @@ impl State {
                 catalog.roles.remove(id).ok_or(Outcome::CatalogMoved)?;
                 Arc::make_mut(&mut catalog.access).forget(*id);
                 Arc::make_mut(&mut catalog.settings).forget_role(*id);
+                Arc::make_mut(&mut catalog.logins).forget_role(*id);
                 Ok(())
             }
             CatalogOp::SetRole { role, details } => self.set_role(role, details),
+            CatalogOp::SetLoginRule { number, rule } => self.set_login_rule(*number, *rule),
+            CatalogOp::SetAccessToken { hash, token } => {
+                self.set_access_token(hash, token.as_ref())
+            }
             CatalogOp::SetGrants { on, grants } => self.set_grants(*on, grants),
             CatalogOp::SetSettings { of, values } => {
                 let catalog = self.catalog_mut();
@@ -243,6 +248,7 @@ impl State {
                 }
                 let catalog = self.catalog_mut();
                 Arc::make_mut(&mut catalog.settings).forget_database(*id);
+                Arc::make_mut(&mut catalog.logins).forget_database(*id);
                 let gone = catalog.databases.remove(id);
                 gone.map(drop).ok_or(Outcome::CatalogMoved)
             }
@@ -326,6 +332,9 @@ impl State {
         let catalog = self.catalog_mut();
         catalog.roles.insert(role.id, Arc::new(role.clone()));
         Arc::make_mut(&mut catalog.access).set(role.id, Arc::clone(details));
+        if details.password.is_some() {
+            self.logins_mut().had_password = true;
+        }
         Ok(())
     }
 

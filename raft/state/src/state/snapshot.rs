@@ -27,6 +27,7 @@ use crate::audit::AuditEvent;
 use crate::catalog::access::Access;
 use crate::catalog::external::External;
 use crate::catalog::grants::Grants;
+use crate::catalog::logins::Logins;
 use crate::catalog::replan::Replans;
 use crate::catalog::rules::Rule;
 use crate::catalog::settings::SessionSettings;
@@ -145,6 +146,8 @@ enum Part {
     Settings(Arc<SessionSettings>),
     /// One of [`Catalog::externals`].
     External(Arc<External>),
+    /// [`Catalog::logins`], if not empty.
+    Logins(Arc<Logins>),
 }
 
 /// How many events one frame has.
@@ -228,6 +231,9 @@ impl State {
             let some = some.iter();
             let some = some.map(|(number, at, event)| (*number, *at, AuditEvent::clone(event)));
             frames.put(&Part::Audit(some.collect()))?;
+        }
+        if !self.catalog.logins.is_empty() {
+            frames.put(&Part::Logins(self.catalog.logins.clone()))?;
         }
         if !self.catalog.settings.is_empty() {
             frames.put(&Part::Settings(self.catalog.settings.clone()))?;

@@ -17,6 +17,7 @@ use super::build::{
 };
 use crate::catalog::access::{Membership, RoleDetails, Verifier};
 use crate::catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges};
+use crate::catalog::logins::{AccessToken, LoginRule, Method, Origin};
 use crate::catalog::rules::{
     Action, Attribute, CheckRule, Declared, Deferral, ForeignKey, GeneratedColumn, Part, Rule,
 };
@@ -351,6 +352,14 @@ fn keys_of_the_environment_keep_their_bytes() {
             },
             "01140401030104050106".to_owned(),
         ),
+        (
+            KeyOp::ResealSecret {
+                id: GlobalId(2),
+                old: 3,
+                new: sealed(5, 6),
+            },
+            "0114050203050106".to_owned(),
+        ),
     ];
     let mut state = State::new();
     state.apply(1, &init());
@@ -562,6 +571,25 @@ fn declared_attributes_keep_their_bytes() {
 }
 
 #[test]
+fn an_authority_that_is_not_due_keeps_its_bytes_and_is_refused() {
+    let key = Sealed {
+        key: 3,
+        bytes: vec![4],
+    };
+    let authority = MeshAuthority {
+        certificate: vec![1, 2],
+        key,
+    };
+    let command = Command::Keys(KeyOp::DueAuthority {
+        number: 1,
+        authority,
+    });
+    assert_eq!(command.encode(), [1, 0x14, 6, 1, 2, 1, 2, 3, 1, 4]);
+    let outcomes = with_tables().apply(3, &command).outcomes;
+    assert!(matches!(outcomes[..], [Outcome::Invalid { .. }]));
+}
+
+#[test]
 fn roles_keep_their_bytes() {
     let role = |name: &str| Role {
         id: RoleId(16_500),
@@ -613,6 +641,46 @@ fn roles_keep_their_bytes() {
     let outcomes = state.apply(4, &batch(4000, vec![drop])).outcomes;
     assert_eq!(outcomes, [Outcome::Committed { ts: 4000 }]);
     assert_eq!(state.catalog().access.memberships().count(), 0);
+}
+
+#[test]
+fn authentication_rules_and_access_tokens_keep_their_bytes() {
+    let rule = LoginRule {
+        role: Some(DEFAULT_ROLE),
+        database: Some(DEFAULT_DATABASE),
+        from: Some(Origin::Network("10.0.0.0/8".parse().unwrap())),
+        encrypted: Some(true),
+        method: Method::Certificate,
+    };
+    let access_token = AccessToken {
+        role: DEFAULT_ROLE,
+        name: "web".into(),
+        expires_us: Some(7),
+    };
+    let mut create = txn(token(1, 2, 2));
+    create.catalog_ops = vec![
+        CatalogOp::SetLoginRule {
+            number: 10,
+            rule: Some(rule),
+        },
+        CatalogOp::SetAccessToken {
+            hash: [9; 32],
+            token: Some(access_token),
+        },
+    ];
+    let command = batch(3000, vec![create]);
+    let bytes = command.encode();
+    assert_eq!(Command::decode(&bytes).unwrap(), command);
+    let sent = (bytes.len(), xxh3_64(&bytes));
+    let mut state = with_tables();
+    let outcomes = state.apply(3, &command).outcomes;
+    assert_eq!(outcomes, [Outcome::Committed { ts: 3000 }]);
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    let stored = (bytes.len(), xxh3_64(&bytes));
+    assert_eq!((sent, stored), ((0, 0), (0, 0)));
+    let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+    assert_eq!(restored.catalog(), state.catalog());
 }
 
 #[test]

@@ -1,21 +1,26 @@
-//! CREATE and ALTER ROLE, GRANT and REVOKE of roles.
+//! CREATE and ALTER ROLE, GRANT and REVOKE, authentication rules and access tokens.
 
 use super::{check_level, drop_ops};
 use crate::adapter::login;
+use crate::adapter::pgwire::writer::Notice;
+use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
 use crate::adapter::session::settings::setting_text;
 use crate::adapter::transaction::Block;
+use crate::adapter::transaction::read_point::ReadPoint;
 use crate::error::Result;
 use planner::ast::{RoleSetting, SetValue};
-use planner::statement::{RoleChange, RolePlan};
-use repr::RoleId;
+use planner::statement::{LoginChange, RoleChange, RolePlan};
+use repr::{Datum, RelationDesc, RoleId, Row};
 use state::Catalog;
 use state::catalog::access::RoleDetails;
 use state::catalog::external::External;
+use state::catalog::logins::AccessToken;
 use state::catalog::settings::Values;
 use state::catalog::types::UserType;
 use state::catalog::{Item, Schema, Subject};
 use state::command::CatalogOp;
+use state::state::DEFAULT_ROLE;
 use std::sync::Arc;
 
 impl Session {
@@ -28,6 +33,7 @@ impl Session {
         self.messages.planner_notices(&plan.notices);
         let mut ops = vec![];
         if let Some(change) = &plan.change {
+            self.warn_of_logins(change, catalog);
             if change.is_new {
                 ops.push(CatalogOp::CreateRole(change.role.clone()));
             }
@@ -63,11 +69,78 @@ impl Session {
             self.change_setting(&mut values, change)?;
             ops.push(CatalogOp::SetSettings { of: *of, values });
         }
+        match &plan.login {
+            Some(LoginChange::Rule(number, rule)) => ops.push(CatalogOp::SetLoginRule {
+                number: *number,
+                rule: *rule,
+            }),
+            Some(LoginChange::DropToken(hash)) => ops.push(CatalogOp::SetAccessToken {
+                hash: *hash,
+                token: None,
+            }),
+            // See `Session::create_access_token`.
+            Some(LoginChange::NewToken { .. }) | None => {}
+        }
         if let Some(drop) = &plan.dropped {
             self.messages.planner_notices(&drop.notices);
             ops.extend(drop_ops(catalog, drop, &self.cancel)?);
         }
         Ok(ops)
+    }
+
+    /// Draws a token, and answers with it. Only its hash is stored.
+    pub(super) fn create_access_token(
+        &mut self,
+        token: AccessToken,
+        desc: RelationDesc,
+        point: &ReadPoint,
+    ) -> Result<Output> {
+        const STATEMENT: &str = "CREATE ACCESS TOKEN";
+        check_level(point.state.catalog(), STATEMENT)?;
+        // COMMIT may run the statements of a block again, which would draw another one.
+        self.txn.check_alone(STATEMENT)?;
+        let (text, hash) = login::token::draw(&*self.adapter.host.rng);
+        let token = Some(token);
+        self.add_ops(
+            vec![CatalogOp::SetAccessToken { hash, token }],
+            point,
+            |_| false,
+        )?;
+        let row = Row::pack_slice(&[Datum::String(&text)]);
+        let rows = RowSet::new(Arc::new(desc), vec![row], STATEMENT);
+        Ok(Output::Rows(rows.without_count()))
+    }
+
+    /// Says what a password means for the clients of the first superuser, which may be surprising.
+    fn warn_of_logins(&mut self, change: &RoleChange, catalog: &Catalog) {
+        let Some(first) = catalog.role(DEFAULT_ROLE).map(|role| &role.name) else {
+            return;
+        };
+        let is_trusted = self.adapter.policy.trusts(catalog, Some(DEFAULT_ROLE));
+        let (is_first, is_given) = (change.role.id == DEFAULT_ROLE, change.password.is_some());
+        let message = match (is_first, self.adapter.config.insecure) {
+            (false, true) if is_given && is_trusted => {
+                format!("clients still log in as \"{first}\" without a password")
+            }
+            (false, false) if is_given && is_trusted => {
+                format!("new connections need a password from now on, and \"{first}\" has none")
+            }
+            (true, _)
+                if !is_given
+                    && change.details.password.is_none()
+                    && catalog.access.needs_passwords() =>
+            {
+                format!(
+                    "nodes with --insecure trust clients of \"{first}\" now, and the others refuse them"
+                )
+            }
+            (_, _) => return,
+        };
+        let advice = format!(
+            "ALTER ROLE {first} PASSWORD '...' gives it one, in this session or through a node's Unix socket"
+        );
+        self.messages
+            .notice(Notice::warning("01000", format!("{message}: {advice}")));
     }
 
     fn role_details(&self, change: &RoleChange, catalog: &Catalog) -> Result<RoleDetails> {
@@ -79,7 +152,7 @@ impl Session {
         let own = catalog.role_by_name(&self.context.user);
         let own = own.filter(|_| self.txn.block == Block::Auto);
         let is_own = own.is_some_and(|own| own.id == change.role.id);
-        let is_first = change.password.is_some() && !catalog.access.needs_passwords();
+        let is_first = change.password.is_some() && change.role.id == DEFAULT_ROLE;
         if is_own && details.password != catalog.access.of(change.role.id).password {
             let password = details.password.clone();
             self.adapter.sessions.accept(&self.key, password);

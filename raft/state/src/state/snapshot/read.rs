@@ -86,6 +86,7 @@ impl State {
                 Part::Access(access) => loader.catalog.access = access,
                 Part::Settings(settings) => loader.catalog.settings = settings,
                 Part::External(secret) => Arc::make_mut(&mut loader.catalog.externals).put(secret),
+                Part::Logins(logins) => loader.catalog.logins = logins,
                 Part::Grants(grants) => loader.catalog.grants = grants,
                 Part::Audit(events) => loader.audit.restore(events),
                 Part::Layouts(layouts) => loader.layouts = layouts,

@@ -1,0 +1,35 @@
+//! Statements about how clients log in.
+
+use sqlparser::ast::Ident;
+use state::catalog::logins::{Method, Origin};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum LoginStatement {
+    /// `CREATE AUTHENTICATION RULE`.
+    CreateRule {
+        number: u32,
+        role: Option<Ident>,
+        database: Option<Ident>,
+        from: Option<Origin>,
+        encrypted: Option<bool>,
+        method: Method,
+    },
+    DropRule {
+        number: u32,
+        if_exists: bool,
+    },
+    /// `CREATE ACCESS TOKEN`. Without a role it is for the session's.
+    CreateToken {
+        name: Ident,
+        role: Option<Ident>,
+        valid_for: Option<ValidFor>,
+    },
+    DropToken {
+        name: Ident,
+        role: Option<Ident>,
+        if_exists: bool,
+    },
+}
+
+/// `VALID FOR 'interval'`: the text and its position.
+pub type ValidFor = (String, usize);

@@ -1,0 +1,54 @@
+//! Catalog operations on authentication rules and access tokens; see [`crate::catalog::logins`].
+
+use super::State;
+use crate::catalog::logins::{AccessToken, LoginRule, Logins};
+use crate::command::Outcome;
+use crate::node::TokenHash;
+use std::sync::Arc;
+
+impl State {
+    pub(super) fn set_login_rule(
+        &mut self,
+        number: u32,
+        rule: Option<LoginRule>,
+    ) -> Result<(), Outcome> {
+        let Some(rule) = rule else {
+            let removed = self.logins_mut().rules.remove(&number);
+            return removed.map(drop).ok_or(Outcome::CatalogMoved);
+        };
+        let catalog = &self.catalog;
+        let has_role = |id| catalog.role(id).is_some();
+        let has_database = |id| catalog.databases.contains_key(&id);
+        let fits = rule.role.is_none_or(has_role)
+            && rule.database.is_none_or(has_database)
+            && !catalog.logins.rules.contains_key(&number);
+        if !fits {
+            return Err(Outcome::CatalogMoved);
+        }
+        self.logins_mut().rules.insert(number, rule);
+        Ok(())
+    }
+
+    pub(super) fn set_access_token(
+        &mut self,
+        hash: &TokenHash,
+        token: Option<&AccessToken>,
+    ) -> Result<(), Outcome> {
+        let Some(token) = token else {
+            let removed = self.logins_mut().tokens.remove(hash);
+            return removed.map(drop).ok_or(Outcome::CatalogMoved);
+        };
+        let catalog = &self.catalog;
+        let same_name = |(_, other): (_, &AccessToken)| other.name == token.name;
+        let is_taken = catalog.logins.tokens_of(token.role).any(same_name);
+        if is_taken || !catalog.roles.contains_key(&token.role) {
+            return Err(Outcome::CatalogMoved);
+        }
+        self.logins_mut().tokens.insert(*hash, token.clone());
+        Ok(())
+    }
+
+    pub(super) fn logins_mut(&mut self) -> &mut Logins {
+        Arc::make_mut(&mut self.catalog_mut().logins)
+    }
+}
