@@ -371,7 +371,8 @@ fn keys_of_the_environment_keep_their_bytes() {
         assert_eq!(hex, golden, "{command:?}");
         assert_eq!(Command::decode(&bytes).unwrap(), command);
         let applied = state.apply(index, &command);
-        assert!(applied.changes.nodes_changed, "{command:?}");
+        let is_of_nodes = !matches!(command, Command::Keys(KeyOp::ResealSecret { .. }));
+        assert_eq!(applied.changes.nodes_changed, is_of_nodes, "{command:?}");
         assert!(matches!(applied.outcomes[0], Outcome::Committed { .. }));
     }
     let mut bytes = vec![];
@@ -631,7 +632,7 @@ fn roles_keep_their_bytes() {
     let stored = (bytes.len(), xxh3_64(&bytes));
     assert_eq!(
         (sent, stored),
-        ((101, 10035022356630148051), (380, 6719066129591037518))
+        ((101, 10035022356630148051), (389, 8719576157864575143))
     );
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
     assert_eq!(restored.catalog(), state.catalog());
@@ -678,7 +679,10 @@ fn authentication_rules_and_access_tokens_keep_their_bytes() {
     let mut bytes = vec![];
     state.write_snapshot(&mut bytes).unwrap();
     let stored = (bytes.len(), xxh3_64(&bytes));
-    assert_eq!((sent, stored), ((0, 0), (0, 0)));
+    assert_eq!(
+        (sent, stored),
+        ((80, 2232910437492256268), (352, 8801205504885642275))
+    );
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
     assert_eq!(restored.catalog(), state.catalog());
 }
