@@ -4,6 +4,8 @@ pub mod faults;
 mod hosts;
 mod machine;
 pub(crate) mod serve;
+mod subscribe;
+mod values;
 
 use crate::adapter::login::token;
 use crate::adapter::run::output::{Output, RowSet};
@@ -23,9 +25,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hosts::Hosts;
-use plan::scalar::catalog_fns;
 use planner::ast::Password;
-use repr::RowArena;
 use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +45,8 @@ struct Site {
     /// One permit per running POST /sql. Fewer than connections, so that probes and metrics are
     /// always served.
     statements: Arc<Semaphore>,
+    /// One permit per GET /subscribe, which also takes one of `statements` and has to leave some.
+    subscriptions: Arc<Semaphore>,
 }
 
 /// Extracts the adapter for requests that need one; returns 503 while there is none.
@@ -70,12 +72,14 @@ pub(crate) fn router(serving: Serving, hosts: Vec<String>, connections_max: usiz
         serving,
         hosts: Arc::new(Hosts::new(hosts)),
         statements: Arc::new(Semaphore::new(connections_max - connections_max / 4)),
+        subscriptions: Arc::new(Semaphore::new(connections_max / 2)),
     };
     Router::new()
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))
         .route("/sql", post(sql))
+        .route("/subscribe", get(subscribe::subscribe))
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(site)
 }
@@ -128,13 +132,8 @@ struct SqlRequest {
     query: String,
     /// Values of `$1` and so on; then `query` must be a single statement.
     params: Option<Vec<serde_json::Value>>,
-    #[serde(default = "default_user")]
-    user: String,
+    user: Option<String>,
     database: Option<String>,
-}
-
-fn default_user() -> String {
-    "clusterd".to_owned()
 }
 
 /// Runs the statements of `query` in a new session. The format is described in docs/sql.md, "Over
@@ -161,14 +160,9 @@ async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) 
         Ok(Json(request)) => request,
         Err(rejection) => return rejection.into_response(),
     };
-    start.database = request.database;
-    if start.password.is_none() && start.token.is_none() {
-        start.user = request.user;
-    }
-    let login = match login {
-        Some(mut login) => adapter.admit_to(&mut login, &start).await.map(|()| login),
-        None => adapter.admit(&start).await,
-    };
+    let login = adapter
+        .admit_rest(login, &mut start, request.user, request.database)
+        .await;
     let login = match login {
         Ok(login) => login,
         Err(error) => return refusal(&error),
@@ -206,7 +200,7 @@ fn refusal(error: &SqlError) -> Response {
 }
 
 /// Who sends a request, and from where.
-fn session_start(request: &Request) -> SessionStart {
+fn session_start<B>(request: &Request<B>) -> SessionStart {
     let ends = request.extensions().get::<Ends>();
     SessionStart {
         client: ends.map(|ends| ends.client),
@@ -263,28 +257,11 @@ fn result(output: Output) -> Result<serde_json::Value, SqlError> {
 
 fn rows_body(mut rows: RowSet) -> Result<serde_json::Value, SqlError> {
     let (desc, names) = (Arc::clone(&rows.desc), rows.names.clone());
-    let context = repr::format::FormatCtx::default();
     let mut values = vec![];
     while let Some(row) = rows.next_row()? {
-        let cells: Vec<Option<String>> = row
-            .iter()
-            .zip(&desc.types)
-            .map(|(datum, column)| match &names {
-                _ if datum.is_null() => None,
-                Some(names) if catalog_fns::has_names(&column.ty) => {
-                    let arena = RowArena::new();
-                    let (ty, datum) = catalog_fns::with_names(&**names, &column.ty, datum, &arena);
-                    Some(repr::format::to_text(&ty, datum, &context))
-                }
-                _ => Some(repr::format::to_text(&column.ty, datum, &context)),
-            })
-            .collect();
-        values.push(cells);
+        values.push(values::cells(&row, &desc, names.as_deref()));
     }
-    let columns: Vec<_> = desc
-        .columns()
-        .map(|(name, column)| serde_json::json!({ "name": name, "type": column.ty.pg_name() }))
-        .collect();
+    let columns = values::columns(&desc);
     Ok(serde_json::json!({ "tag": rows.tag(), "columns": columns, "rows": values }))
 }
 

@@ -25,6 +25,7 @@ mod do_blocks;
 mod dumps;
 mod durability;
 mod errors;
+mod events;
 mod failover;
 mod foreign_keys;
 mod formation;

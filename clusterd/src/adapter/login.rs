@@ -143,8 +143,31 @@ impl Adapter {
         Ok(Some(login))
     }
 
-    /// Completes a login that [`Adapter::admit_head`] has begun.
-    pub(crate) async fn admit_to(&self, login: &mut Login, start: &SessionStart) -> Result<()> {
+    /// Completes the login of an HTTP request with the role and database that it names. Credentials
+    /// take precedence over that role.
+    pub(crate) async fn admit_rest(
+        &self,
+        login: Option<Login>,
+        start: &mut SessionStart,
+        user: Option<String>,
+        database: Option<String>,
+    ) -> Result<Login> {
+        let mut login = match login {
+            Some(login) => login,
+            None => self.login().await?,
+        };
+        if start.password.is_none() && start.token.is_none() {
+            start.user = user.unwrap_or_else(|| "clusterd".to_owned());
+        }
+        // Requests rarely name one, and the default of the Postgres protocol is the role's name.
+        let of_role = login.catalog.database_by_name(&start.user);
+        let first = login.catalog.databases.get(&DEFAULT_DATABASE);
+        start.database = database.or_else(|| Some(of_role.or(first)?.name.clone()));
+        self.admit_to(&mut login, start).await?;
+        Ok(login)
+    }
+
+    async fn admit_to(&self, login: &mut Login, start: &SessionStart) -> Result<()> {
         match self.needs_password(login, start)? {
             true => self.check_password(login, start).await,
             false => Ok(()),

@@ -145,6 +145,6 @@ fn streams_result(statement: &Statement) -> bool {
 pub(crate) fn no_stream() -> SqlError {
     SqlError::unsupported(
         "COPY, BACKUP and SUBSCRIBE over HTTP",
-        "Use the Postgres protocol.",
+        "Use the Postgres protocol, or GET /subscribe.",
     )
 }

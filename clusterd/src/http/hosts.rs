@@ -1,4 +1,4 @@
-//! Restricts the host names under which POST /sql answers.
+//! Restricts the host names under which POST /sql and GET /subscribe answer.
 //!
 //! A web page can let its own host name resolve to 127.0.0.1 (DNS rebinding). The visitor's browser
 //! then treats the database on the visitor's machine as part of the page's site, and lets the page
@@ -30,7 +30,7 @@ impl Hosts {
     /// Refuses requests for another host name, with a reason. Requests
     /// with an IP address or without a Host header are accepted, because they cannot result from
     /// DNS rebinding.
-    pub fn check(&self, request: &Request) -> Result<(), String> {
+    pub fn check<B>(&self, request: &Request<B>) -> Result<(), String> {
         let arrived = request.extensions().get::<Ends>();
         let is_checked = self.everywhere
             || arrived.is_none_or(|ends| ends.server.ip().to_canonical().is_loopback());
@@ -44,7 +44,7 @@ impl Hosts {
             let host = host.map_err(|_| "the Host header cannot be read\n".to_owned())?;
             if !self.answers_to(&host) {
                 return Err(format!(
-                    "POST /sql does not accept the host name {host}: use an IP address or localhost, or start the node with --http-hosts {host}\n"
+                    "this node does not accept the host name {host}: use an IP address or localhost, or start the node with --http-hosts {host}\n"
                 ));
             }
         }

@@ -108,7 +108,8 @@ async fn serve(opened: impl Future<Output = Option<(Stream, Ends)>>, router: Rou
             if is_encrypted {
                 request.extensions_mut().insert(OverTls);
             }
-            let asks = Asks::new(&busy);
+            let asks = Arc::new(Asks::new(&busy));
+            request.extensions_mut().insert(Arc::clone(&asks));
             let answer = router.call(request);
             async move {
                 let answer = answer.await;
@@ -239,8 +240,8 @@ impl Drop for Place {
     }
 }
 
-/// A request in progress.
-struct Asks(Arc<Place>);
+/// A request in progress. An answer that streams keeps it, so that its connection does not count as idle.
+pub(super) struct Asks(Arc<Place>);
 
 impl Asks {
     fn new(place: &Arc<Place>) -> Asks {

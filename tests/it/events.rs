@@ -1,0 +1,219 @@
+//! GET /subscribe: changes as server-sent events.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use serde_json::Value;
+
+use crate::mesh::form;
+use crate::node::{Node, column, refusal, run};
+use crate::rights::all;
+use crate::wait::{PATIENCE, soon, until};
+
+/// A client that keeps a copy of the result, as the documentation says to.
+#[derive(Default)]
+struct Copy {
+    rows: BTreeMap<String, i64>,
+    last_id: Option<String>,
+}
+
+struct Events {
+    status: String,
+    lines: std::io::Lines<BufReader<TcpStream>>,
+}
+
+impl Events {
+    /// HTTP/1.0, so that the body is not in chunks.
+    fn open(at: SocketAddr, query: &str, headers: &str) -> Events {
+        let query: String = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        let mut stream = TcpStream::connect(at).expect("a connection");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        write!(
+            stream,
+            "GET /subscribe?query={query} HTTP/1.0\r\n{headers}\r\n"
+        )
+        .expect("sent");
+        let mut lines = BufReader::new(stream).lines();
+        let status = lines.next().expect("a status").expect("text")[9..12].to_owned();
+        while !lines.next().expect("a head").expect("text").is_empty() {}
+        Events { status, lines }
+    }
+
+    /// The fields of the next event.
+    fn next(&mut self) -> BTreeMap<String, String> {
+        let lines = self.lines.by_ref().map(|line| line.expect("text"));
+        let field = |line: String| {
+            let (name, value) = line.split_once(": ").expect("a field");
+            (name.to_owned(), value.to_owned())
+        };
+        lines
+            .take_while(|line| !line.is_empty())
+            .map(field)
+            .collect()
+    }
+
+    /// The data of the next event of this kind.
+    fn data_of(&mut self, kind: &str) -> String {
+        loop {
+            let mut event = self.next();
+            if event["event"] == kind {
+                return event.remove("data").expect("data");
+            }
+        }
+    }
+}
+
+impl Copy {
+    /// Connects, and follows until it has these rows. Returns whether it could resume.
+    fn follow(&mut self, at: SocketAddr, query: &str, wanted: &[&str]) -> bool {
+        let id = self.last_id.as_ref();
+        let id = id.map(|id| format!("last-event-id: {id}\r\n"));
+        let mut events = Events::open(at, query, &id.unwrap_or_default());
+        assert_eq!(events.status, "200");
+        let start: Value = serde_json::from_str(&events.data_of("start")).expect("JSON");
+        let resumed = start["resumed"] == true;
+        if !resumed {
+            self.rows.clear();
+        }
+        let mut pending: Vec<Value> = vec![];
+        loop {
+            let event = events.next();
+            if event["event"] == "changes" {
+                pending.extend(serde_json::from_str::<Vec<Value>>(&event["data"]).expect("JSON"));
+                continue;
+            }
+            assert_eq!(event["event"], "progress", "{event:?}");
+            for change in pending.drain(..) {
+                let count = self.rows.entry(change["row"].to_string()).or_default();
+                *count += change["diff"].as_i64().expect("a count");
+            }
+            self.rows.retain(|_, count| *count != 0);
+            assert!(
+                self.rows.values().all(|count| *count == 1),
+                "{:?}",
+                self.rows
+            );
+            self.last_id = Some(event["id"].clone());
+            if self.rows.keys().eq(wanted) {
+                return resumed;
+            }
+        }
+    }
+}
+
+#[test]
+fn a_client_goes_on_at_another_node_and_is_told_if_it_cannot() {
+    run(async {
+        let (mesh, _dir) = form(3).await;
+        let sql = mesh.sql(0).await.expect("a session");
+        let setup = [
+            "create table t (k int primary key, v text)",
+            "insert into t values (1, E'a\\nb'), (2, null)",
+        ];
+        all(&sql, &setup).await;
+        // An open transaction keeps the history, however slow the machine is.
+        let keeper = mesh.sql(0).await.expect("a session");
+        all(&keeper, &["begin", "select from t"]).await;
+        let (mut copy, query) = (Copy::default(), "subscribe (select * from t where k < 9)");
+        let at = |node: usize| mesh.node(node).http_addr();
+        assert!(!copy.follow(at(1), query, &[r#"["1","a\nb"]"#, r#"["2",null]"#]));
+        all(
+            &sql,
+            &[
+                "delete from t where k = 1",
+                "insert into t values (3, 'c'), (9, 'x')",
+            ],
+        )
+        .await;
+        assert!(copy.follow(at(2), query, &[r#"["2",null]"#, r#"["3","c"]"#]));
+
+        all(&keeper, &["commit"]).await;
+        all(&sql, &["delete from t where k = 2"]).await;
+        let other = mesh.sql(2).await.expect("a session");
+        let past = format!(
+            "select from t as of {}",
+            copy.last_id.as_ref().expect("an id")
+        );
+        until("its history is gone", async || {
+            other.run(&past).await.is_err()
+        })
+        .await;
+        assert!(refusal(&other, &past).await.starts_with("22023"));
+        assert!(!copy.follow(at(2), query, &[r#"["3","c"]"#]));
+    });
+}
+
+#[test]
+fn only_subscriptions_run_and_they_end_with_their_client_or_their_right() {
+    run(async {
+        let node = Node::start();
+        let (sql, at) = (node.sql().await, node.server.http_addr());
+        let setup = [
+            "create table t as select g as k, repeat('x', 100) as v from generate_series(1, 5000) g",
+            "create role app login; grant select on t to app",
+        ];
+        all(&sql, &setup).await;
+        for (query, headers, status) in [
+            ("drop table t", "", "400"),
+            ("subscribe t; drop table t", "", "400"),
+            ("subscribe none", "", "400"),
+            ("subscribe t", "last-event-id: x\r\n", "400"),
+            ("subscribe t", "sec-fetch-site: cross-site\r\n", "403"),
+            ("subscribe t", "host: example.com\r\n", "403"),
+        ] {
+            assert_eq!(
+                Events::open(at, query, headers).status,
+                status,
+                "{query} {headers}"
+            );
+        }
+
+        // A large snapshot comes in parts, and UP TO ends the events.
+        let now: u64 = column(&sql, "select mz_now()")
+            .await
+            .parse()
+            .expect("a time");
+        let mut events = Events::open(at, &format!("subscribe t up to {}", now + 3_000_000), "");
+        let start = events.data_of("start");
+        assert!(
+            start.contains(r#"{"name":"k","type":"integer"}"#),
+            "{start}"
+        );
+        let mut parts = vec![];
+        loop {
+            let event = events.next();
+            match event["event"].as_str() {
+                "changes" => parts.push(event["data"].matches("diff").count()),
+                "progress" => assert!(event["id"] < (now + 3_000_000).to_string()),
+                other => break assert_eq!(other, "end"),
+            }
+        }
+        assert!(
+            parts.len() > 1 && parts.iter().sum::<usize>() == 5000,
+            "{parts:?}"
+        );
+
+        all(&sql, &["alter role clusterd password 'x'"]).await;
+        assert_eq!(Events::open(at, "subscribe t", "").status, "401");
+        let token = column(&sql, "create access token web for role app").await;
+        let token = format!("authorization: Bearer {token}\r\n");
+        let open = || {
+            let mut events = Events::open(at, "subscribe t with (snapshot = false)", &token);
+            events.data_of("progress");
+            events
+        };
+        let sessions = "select count(*) from pg_stat_activity where usename = 'app'";
+        let events = open();
+        assert_eq!(column(&sql, sessions).await, "1");
+        drop(events);
+        soon(&sql, sessions, "0").await;
+        let mut events = open();
+        all(&sql, &["revoke select on t from app"]).await;
+        assert!(events.data_of("failure").contains("42501"));
+        all(&sql, &["grant select on t to app"]).await;
+        let mut events = open();
+        all(&sql, &["drop access token web for role app"]).await;
+        assert!(events.data_of("failure").contains("57P01"));
+    });
+}
