@@ -8,6 +8,7 @@ use crate::names::quote;
 use repr::{Datum, RoleId, RowArena, SchemaId};
 use state::Catalog;
 use state::catalog::grants::{DefaultsFor, Grant, Privileges, usual_for_new};
+use state::catalog::types::TypeKind;
 use state::catalog::{Subject, is_dropped};
 
 /// One grant as an `aclitem`; a `*` follows what may be passed on.
@@ -121,6 +122,67 @@ const OF_SYSTEM: Grant = Grant {
     grantable: Privileges::NONE,
 };
 
+impl BuiltinCtx<'_> {
+    /// Whether the reader has the privileges of a role.
+    pub(super) fn has_role(&self, role: RoleId) -> bool {
+        self.reader.is_none_or(|rights| rights.have(role))
+    }
+
+    /// Whether the reader owns an object or has any privilege on it: the standard hides the others.
+    pub(super) fn has_any_privilege(&self, on: &Subject) -> bool {
+        self.reader.is_none_or(|rights| {
+            let mut all = Privileges::ALL.iter();
+            self.catalog.owns(rights, on)
+                || all.any(|(one, ..)| self.catalog.permits(rights, on, *one))
+        })
+    }
+}
+
+/// The standard shows what the reader's roles have granted, or were granted.
+fn is_shown(ctx: &BuiltinCtx<'_>, grant: &Grant, with_public: bool) -> bool {
+    match grant.to {
+        Some(to) => ctx.has_role(to) || ctx.has_role(grant.by),
+        None => with_public,
+    }
+}
+
+/// usage_privileges, of sequences and domains; role_usage_grants without what everybody may do.
+pub(super) fn usage_privileges(ctx: &BuiltinCtx<'_>, with_public: bool, table: &mut Table) {
+    let sequences = ctx.items().filter(|(_, item)| item.sequence().is_some());
+    let sequences =
+        sequences.map(|(schema, item)| (schema, &item.name, "SEQUENCE", Subject::Item(item.id)));
+    let domains = ctx
+        .catalog
+        .types
+        .iter()
+        .filter(|ty| matches!(ty.kind, TypeKind::Domain(_)));
+    let domains = domains.filter_map(|ty| {
+        let schema = ctx.schemas().find(|schema| schema.id == ty.schema)?;
+        Some((&**schema, &ty.name, "DOMAIN", Subject::Type(ty.id)))
+    });
+    let name_of = |role: RoleId| ctx.role_name(oid(role.0));
+    for (schema, name, kind, on) in sequences.chain(domains) {
+        for grant in ctx.catalog.grants_on(&on) {
+            if !grant.privileges.contains(Privileges::USAGE) || !is_shown(ctx, &grant, with_public)
+            {
+                continue;
+            }
+            let passes_on = grant.to == ctx.catalog.owner_of(&on)
+                || grant.grantable.contains(Privileges::USAGE);
+            table.add(&[
+                ("grantor", Datum::String(name_of(grant.by))),
+                ("grantee", Datum::String(grant.to.map_or("PUBLIC", name_of))),
+                ("object_catalog", Datum::String(ctx.database)),
+                ("object_schema", Datum::String(&schema.name)),
+                ("object_name", Datum::String(name)),
+                ("object_type", Datum::String(kind)),
+                ("privilege_type", Datum::String("USAGE")),
+                ("is_grantable", yes_or_no(passes_on)),
+            ]);
+        }
+    }
+}
+
 /// Tables and views with who may use them. `with_public`: also what everybody may do.
 fn granted<'a>(ctx: &BuiltinCtx<'a>, with_public: bool) -> Vec<(Object<'a>, Grant)> {
     let mut found = vec![];
@@ -134,7 +196,7 @@ fn granted<'a>(ctx: &BuiltinCtx<'a>, with_public: bool) -> Vec<(Object<'a>, Gran
             Kind::Item(item) => ctx.catalog.grants_on(&Subject::Item(item.id)),
         };
         let grants = grants.into_iter();
-        let shown = grants.filter(|grant| with_public || grant.to.is_some());
+        let shown = grants.filter(|grant| is_shown(ctx, grant, with_public));
         found.extend(shown.map(|grant| (object, grant)));
     }
     found

@@ -7,7 +7,7 @@ use super::table::{Table, attribute_number, yes_or_no};
 use crate::statement::shown_expr;
 use repr::Datum;
 use state::catalog::rules::{Action, ForeignKey};
-use state::catalog::{Item, ItemKind, KeyConstraint, Schema};
+use state::catalog::{Item, ItemKind, KeyConstraint, Schema, Subject};
 
 /// A constraint as the standard sees it: NOT NULL is a check, too.
 pub(super) struct Constraint<'a> {
@@ -56,6 +56,7 @@ pub(super) fn constraints<'a>(ctx: &BuiltinCtx<'a>) -> Vec<Constraint<'a>> {
         table: rule.table,
         kind: Standard::Rule(rule),
     }));
+    found.retain(|constraint| ctx.has_any_privilege(&Subject::Item(constraint.table.id)));
     found
 }
 

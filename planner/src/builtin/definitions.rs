@@ -425,6 +425,12 @@ pub(super) const INFORMATION_SCHEMA: &str = "
     result_cast_interval_precision int4?, result_cast_type_udt_catalog name?, result_cast_type_udt_schema name?,
     result_cast_type_udt_name name?, result_cast_scope_catalog name?, result_cast_scope_schema name?,
     result_cast_scope_name name?, result_cast_maximum_cardinality int4?, result_cast_dtd_identifier name?
+12180 v usage_privileges
+    grantor name?, grantee name?, object_catalog name?, object_schema name?, object_name name?, object_type varchar?, privilege_type varchar?,
+    is_grantable varchar?
+12181 v role_usage_grants
+    grantor name?, grantee name?, object_catalog name?, object_schema name?, object_name name?, object_type varchar?, privilege_type varchar?,
+    is_grantable varchar?
 12159 v table_privileges
     grantor name?, grantee name?, table_catalog name?, table_schema name?, table_name name?, privilege_type varchar?,
     is_grantable varchar?, with_hierarchy varchar?

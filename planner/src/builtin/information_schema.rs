@@ -1,12 +1,11 @@
 //! information_schema.
 
-use super::object::{Kind, Object};
+use super::object::{Kind, Object, oid};
 use super::sql_text::view_definition;
 use super::table::{Table, yes_or_no};
 use super::{BuiltinCtx, acl, constraint_views, usage};
 use repr::{Datum, NumericTypmod, SqlType};
 use state::catalog::access::predefined_roles;
-use state::catalog::grants::Privileges;
 use state::catalog::{Identity, Item, Subject, is_dropped};
 
 /// Relations that are not listed here describe objects that do not exist in this system; they are empty.
@@ -38,11 +37,15 @@ pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "role_column_grants" => acl::column_privileges(ctx, false, table),
         "routines" => usage::routines(ctx, table),
         "parameters" => usage::parameters(ctx, table),
+        "usage_privileges" => acl::usage_privileges(ctx, true, table),
+        "role_usage_grants" => acl::usage_privileges(ctx, false, table),
         "enabled_roles" => {
-            for role in ctx.catalog.roles.values().chain(predefined_roles()) {
+            let roles = ctx.catalog.roles.values().chain(predefined_roles());
+            for role in roles.filter(|role| ctx.has_role(role.id)) {
                 table.add(&[("role_name", Datum::String(&role.name))]);
             }
         }
+        "applicable_roles" => applicable_roles(ctx, table),
         "information_schema_catalog_name" => {
             table.add(&[("catalog_name", Datum::String(ctx.database))]);
         }
@@ -60,12 +63,21 @@ fn standard_relations<'a>(ctx: &BuiltinCtx<'a>) -> impl Iterator<Item = Object<'
 
 /// Whether the reader has any privilege on a relation: the standard hides the others.
 fn may_know(ctx: &BuiltinCtx<'_>, object: &Object<'_>) -> bool {
-    let (Some(rights), Kind::Item(item)) = (ctx.reader, object.kind) else {
-        return true;
-    };
-    let on = Subject::Item(item.id);
-    let mut all = Privileges::ALL.iter();
-    ctx.catalog.owns(rights, &on) || all.any(|(one, ..)| ctx.catalog.permits(rights, &on, *one))
+    match object.kind {
+        Kind::Item(item) => ctx.has_any_privilege(&Subject::Item(item.id)),
+        Kind::Builtin(_) | Kind::Key(..) | Kind::Composite(..) => true,
+    }
+}
+
+fn applicable_roles(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    let memberships = ctx.catalog.access.memberships();
+    for (member, of, terms) in memberships.filter(|(member, ..)| ctx.has_role(*member)) {
+        table.add(&[
+            ("grantee", Datum::String(ctx.role_name(oid(member.0)))),
+            ("role_name", Datum::String(ctx.role_name(oid(of.0)))),
+            ("is_grantable", yes_or_no(terms.admin)),
+        ]);
+    }
 }
 
 /// Whether the reader has the rights of the owner, who alone sees definitions.
@@ -128,7 +140,15 @@ fn views(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 }
 
 fn schemata(ctx: &BuiltinCtx<'_>, table: &mut Table) {
-    for (_, name, owner) in ctx.namespaces() {
+    let hidden = ctx
+        .schemas()
+        .filter(|schema| !ctx.has_any_privilege(&Subject::Schema(schema.id)));
+    let hidden: Vec<u32> = hidden.map(|schema| oid(schema.id.0)).collect();
+    for (_, name, owner) in ctx
+        .namespaces()
+        .into_iter()
+        .filter(|(id, ..)| !hidden.contains(id))
+    {
         table.add(&[
             ("catalog_name", Datum::String(ctx.database)),
             ("schema_name", Datum::String(name)),
