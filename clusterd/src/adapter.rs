@@ -18,6 +18,7 @@
 
 pub mod login;
 pub mod mail;
+mod own;
 pub mod pgwire;
 pub mod prepare;
 pub mod run;
@@ -86,6 +87,8 @@ pub struct SessionStart {
     pub port: Option<u16>,
     /// Whether the connection uses TLS.
     pub encrypted: bool,
+    /// How, if it is one of the Postgres protocol.
+    pub cipher: Option<crate::tls::Cipher>,
     /// Whether the client supports cancel keys of more than four bytes.
     pub long_key: bool,
     /// The operating system's default TCP keepalive settings for this connection.
@@ -148,6 +151,7 @@ pub struct Adapter {
     pub policy: Policy,
     pub failures: Failures,
     pub refused: Refused,
+    own_commits: own::OwnCommits,
     pub leases: Leases,
     /// Notifications, and news about the locks of this node's sessions.
     pub mail: Arc<Mail>,
@@ -223,6 +227,7 @@ impl Adapter {
             ),
             policy: Policy::of(&config),
             refused: Refused::default(),
+            own_commits: own::OwnCommits::default(),
             failures: Failures::new(Arc::clone(&host.clock)),
             sequences: Sequences::new(Arc::clone(&env), host.clone()),
             config,

@@ -121,8 +121,6 @@ impl Server {
         let groups = Arc::new(Groups::default());
         let (wal, env) =
             environment::open(&config, &host, &serving, &member, (&transport, &groups)).await?;
-        let certificate = certificate::follow(Arc::clone(&tls), Arc::clone(&env), host.clone());
-        drop(host.spawn.spawn("certificate", Box::pin(certificate)));
         if config.trust_clock {
             env.clocks().trust_own();
         }
@@ -153,6 +151,13 @@ impl Server {
             &member.data_dir,
         )?;
         keys.serve(&*transport);
+        let certificate = certificate::follow(
+            Arc::clone(&tls),
+            Arc::clone(&env),
+            Arc::clone(&keys),
+            host.clone(),
+        );
+        drop(host.spawn.spawn("certificate", Box::pin(certificate)));
         let level = level::follow(env.storage().clone(), move || quic.use_newest_version());
         drop(host.spawn.spawn("level", Box::pin(level)));
         env.share_commits(committer.clone());
@@ -224,7 +229,7 @@ impl Server {
             stopping,
         );
         // Nobody else sets it.
-        let _ = adapter.keys.set(keys);
+        let _ = adapter.keys.set(Arc::clone(&keys));
         let spawn = |name, future| drop(host.spawn.spawn(name, future));
         spawn("read-points", Box::pin(read_points.run()));
         spawn("forget-sessions", Box::pin(forget_task));
@@ -279,7 +284,7 @@ impl Server {
             socket_dir,
             user: passwords::first_superuser(env.storage().view().catalog()).to_owned(),
         };
-        certificate::renew(&tls, &env.storage().view(), &host);
+        certificate::renew(&tls, &env, &keys, &host);
         front.serve(Arc::clone(&adapter));
         Ok((
             Server {

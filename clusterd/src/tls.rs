@@ -96,6 +96,8 @@ struct Inputs {
     /// When `key` need not be replaced, in seconds since the Unix epoch. Empty if an issued one should
     /// replace it.
     good_at: Range<u64>,
+    /// The certificate of the authority with which `key` was issued.
+    issuer: Vec<u8>,
     /// The files when they were read last, or why they could not be read.
     seen: Result<Content, String>,
 }
@@ -123,6 +125,7 @@ impl Tls {
             key: Arc::new(key),
             clients: clients(&files, &content)?,
             good_at: 0..0,
+            issuer: vec![],
             seen: Ok(content),
         };
         let expires = gauge_f64(
@@ -158,12 +161,14 @@ impl Tls {
         now: u64,
     ) -> Result<(), TlsError> {
         let mut inputs = self.inputs.lock();
-        if !self.issues() || inputs.good_at.contains(&now) {
+        let is_good = inputs.good_at.contains(&now) && inputs.issuer == authority.certificate;
+        if !self.issues() || is_good {
             return Ok(());
         }
         let pair = issue::issue(environment, authority, &self.names, now)?;
         inputs.key = Arc::new(certified(pair)?);
         inputs.good_at = issue::good_at(now);
+        inputs.issuer.clone_from(&authority.certificate);
         self.replace(&inputs)
     }
 
@@ -309,6 +314,14 @@ pub async fn begins_with_handshake(stream: &TcpStream) -> io::Result<bool> {
     }
 }
 
+/// How a connection is encrypted.
+#[derive(Clone, Debug)]
+pub struct Cipher {
+    pub version: &'static str,
+    pub name: String,
+    pub bits: i32,
+}
+
 /// A connection after its TLS handshake.
 pub struct Encrypted {
     stream: TlsStream<Limited>,
@@ -323,6 +336,21 @@ impl Encrypted {
     /// See [`Limited::unlimit`].
     pub fn unlimit(&mut self) {
         self.stream.get_mut().0.unlimit();
+    }
+
+    /// The version of TLS and the cipher suite, by PostgreSQL's names, and the bits of the cipher's key.
+    pub fn cipher(&self) -> Option<Cipher> {
+        let suite = self.stream.get_ref().1.negotiated_cipher_suite()?;
+        let name = suite.suite().as_str()?.replace("TLS13_", "TLS_");
+        Some(Cipher {
+            version: if suite.tls13().is_some() {
+                "TLSv1.3"
+            } else {
+                "TLSv1.2"
+            },
+            bits: if name.contains("AES_128") { 128 } else { 256 },
+            name,
+        })
     }
 
     /// Whether the client has asked for this protocol by its ALPN name.

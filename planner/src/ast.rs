@@ -345,6 +345,8 @@ pub enum NodeChange {
 pub enum RenewKeys {
     /// `SECRETS KEY`
     Secrets,
+    /// `SERVER AUTHORITY`
+    ServerAuthority,
     /// `MESH AUTHORITY`
     Authority,
 }

@@ -141,6 +141,37 @@ fn the_lowest_matching_rule_decides_on_every_node() {
             assert!(found.starts_with(refused), "{statement}: {found}");
         }
 
+        // Nobody else can change whom a rule matches, for example to log in as a superuser.
+        all(
+            &admin,
+            &[
+                "create role boss createrole",
+                "grant staff to boss with admin option",
+                "alter database shop owner to boss",
+            ],
+        )
+        .await;
+        for statement in [
+            "grant staff to clusterd",
+            "grant ann to clusterd",
+            "create role twin in role staff role clusterd",
+            "revoke staff from ann",
+            "drop role staff",
+        ] {
+            let found = refusal(&admin, &format!("set role boss; {statement}")).await;
+            assert!(
+                found.contains("whom an authentication rule matches"),
+                "{statement}: {found}"
+            );
+        }
+        all(&admin, &["set role boss"]).await;
+        assert!(
+            refusal(&admin, "drop database shop")
+                .await
+                .starts_with("42501")
+        );
+        all(&admin, &["reset role"]).await;
+
         // A rule goes with its role or database, instead of matching everybody.
         all(
             &admin,
@@ -154,6 +185,12 @@ fn the_lowest_matching_rule_decides_on_every_node() {
         .await;
         let numbers = "select line_number from pg_hba_file_rules";
         assert_eq!(column(&admin, numbers).await, "30");
+        let event =
+            "select details from mz_audit_events where event_type = 'drop' and object_name = '10'";
+        assert_eq!(
+            column(&admin, event).await,
+            "for role staff from 127.0.1.0/24 method trust"
+        );
         assert_eq!(try_from(OFFICE, mesh.node(2), "ann", None).await, "28000");
         assert_eq!(try_from(HERE, mesh.node(2), "ann", Some("a")).await, "in");
     });
@@ -298,7 +335,15 @@ fn a_public_address_needs_passwords_and_tls_unless_it_is_called_insecure() {
         let refusal = || public.start().map(drop).expect_err("refused").to_string();
         assert!(refusal().contains("--insecure"));
         assert!(!dir.path().join("data").exists());
-        drop(private.start().expect("a node"));
+        let node = private.start().expect("a node");
+        // The first password does not depend on what sessions may do.
+        let sql = node.target().connect().await.expect("a session");
+        all(
+            &sql,
+            &["alter role all set default_transaction_read_only = on"],
+        )
+        .await;
+        drop(node);
         assert!(refusal().contains("--password-file"), "also with data");
 
         let file = dir.path().join("password");
@@ -315,7 +360,10 @@ fn a_public_address_needs_passwords_and_tls_unless_it_is_called_insecure() {
         let sql = Target::clusterd(at).connect_as("clusterd", right).await;
         all(
             &sql.expect("a session"),
-            &["alter role clusterd password 'new'"],
+            &[
+                "set default_transaction_read_only = off",
+                "alter role clusterd password 'new'",
+            ],
         )
         .await;
         drop(node);

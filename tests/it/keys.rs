@@ -48,8 +48,7 @@ fn the_authority_of_the_mesh_is_stored_encrypted_and_its_key_apart() {
         assert_eq!(found_in(&dir, key.as_bytes()), 1, "only in its own file");
         assert_eq!(found_in(&dir, &bytes), 0);
         assert!(!dir.join("mesh/ca.key.pem").exists());
-        // That of the certificates which clients see.
-        assert!(found_in(&dir, b"PRIVATE KEY-----\n") <= 2);
+        assert_eq!(found_in(&dir, b"PRIVATE KEY-----\n"), 0);
         let output = node.server.output();
         assert!(!output.contains(&key));
 
@@ -111,6 +110,11 @@ fn keys_and_certificates_are_replaced_and_no_statement_fails() {
         let replace = sql[first].run("alter system rotate mesh authority").await;
         replace.expect("a new authority");
         soon(&sql[first], KEYS, "2|3|3 2|3|3").await;
+        let events = "select event_type, object_type, coalesce(object_name, details) from mz_audit_events where object_type <> 'table' order by id";
+        assert_eq!(
+            column(&sql[first], events).await,
+            "drop|node|3 create|join token|NULL alter|system|rotate mesh authority"
+        );
         let at = mesh.node(first).launch().mesh_address().to_string();
         let join = |name: &str, token: &str| {
             let launch = Launch::new(binary(), dir.path().join(name)).mesh_addr(free_udp_addr());

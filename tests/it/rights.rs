@@ -303,7 +303,8 @@ const OTHER_NEEDS: [(&str, &str, &[&str]); 22] = [
 ];
 
 /// What no privilege allows: it is for owners, or for superusers.
-const NEVER: [&str; 23] = [
+const NEVER: [&str; 24] = [
+    "refresh materialized view m",
     "alter sequence q restart",
     "drop sequence q",
     "alter schema s rename to c",
@@ -382,6 +383,48 @@ fn statements_on_other_objects_need_their_privileges_and_no_others() {
                 let outcome = app.outcome(way, statement).await;
                 assert_eq!(outcome, "42501", "{way}: {statement}");
             }
+        }
+    });
+}
+
+/// The answers are PostgreSQL's.
+#[test]
+fn information_schema_shows_what_concerns_the_reader() {
+    run(async {
+        let node = Node::start();
+        let setup = "create role staff; create role ann login in role staff; create role bob;
+            create schema hidden; create table hidden.h (a int primary key);
+            create table t (a int primary key); create sequence q;
+            grant select, update on t to staff; grant insert on t to bob; grant usage on q to ann, bob; set role ann";
+        let sql = node.sql_after(setup).await;
+        for (query, wanted) in [
+            (
+                "role_name from information_schema.enabled_roles",
+                "ann staff",
+            ),
+            (
+                "grantee, role_name, is_grantable from information_schema.applicable_roles",
+                "ann|staff|NO",
+            ),
+            (
+                "privilege_type, grantee from information_schema.table_privileges where table_name = 't'",
+                "SELECT|staff UPDATE|staff",
+            ),
+            (
+                "grantee, object_type from information_schema.usage_privileges where object_name = 'q'",
+                "ann|SEQUENCE",
+            ),
+            (
+                "schema_name from information_schema.schemata where schema_name in ('public', 'hidden')",
+                "public",
+            ),
+            (
+                "constraint_name from information_schema.table_constraints where constraint_name in ('t_pkey', 'h_pkey')",
+                "t_pkey",
+            ),
+        ] {
+            let query = format!("select {query} order by 1");
+            assert_eq!(column(&sql, &query).await, wanted, "{query}");
         }
     });
 }

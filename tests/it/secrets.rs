@@ -89,6 +89,40 @@ fn a_secret_is_in_no_file_no_answer_and_no_log() {
 }
 
 #[test]
+fn a_mistake_shows_no_secret_and_no_password() {
+    run(async {
+        let node = Node::start();
+        let (sql, other) = (node.sql().await, node.sql().await);
+        for statement in [
+            "create secret s 'horse'",
+            "create secret s as 'horse'::int",
+            "create secret s as \"horse\"",
+            "create secret s as 'horse",
+            "create secret s as ('hor' || 'se')::uuid::text::bytea",
+            "create role r password horse",
+            "create role r password 'horse",
+            "alter role clusterd pasword 'horse'",
+            "do $$ begin create secret s 'horse'; end $$",
+        ] {
+            let error = sql.run(statement).await.expect_err(statement);
+            let shown = format!("{error:?}");
+            assert!(!shown.contains("horse"), "{statement}: {shown}");
+            let seen = column(&other, "select string_agg(query, '') from pg_stat_activity").await;
+            assert!(!seen.contains("horse"), "{statement}: {seen}");
+        }
+        let mut prepared = vec![];
+        for text in ["create secret s as 'horse'", "select 1 as password, 2"] {
+            prepared.push(sql.client().prepare(text).await.expect(text));
+        }
+        let listed = "select statement from pg_prepared_statements order by 1";
+        assert_eq!(
+            column(&sql, listed).await,
+            "create secret select 1 as password, 2"
+        );
+    });
+}
+
+#[test]
 fn a_restore_needs_the_key_and_an_old_key_opens_no_new_backup() {
     run(async {
         let node = Node::start();

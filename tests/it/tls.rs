@@ -284,6 +284,34 @@ fn all_nodes_have_certificates_of_one_authority() {
             })
             .await;
         }
+
+        // It stays when its key is encrypted anew, and users can replace it.
+        let open = tls
+            .connect(mesh.node(1).sql_addr())
+            .await
+            .expect("a session");
+        let how = "select version || ' ' || (cipher like 'TLS\\_%') || ' ' || (bits >= 128) from pg_stat_ssl where pid = pg_backend_pid()";
+        assert_eq!(value(&open, how).await, "TLSv1.3 true true");
+        let sql = mesh.sql(0).await.expect("a session");
+        sql.run("alter system rotate secrets key")
+            .await
+            .expect("a key");
+        let newest = "select min(secrets_key) from mz_internal.mz_node_keys";
+        crate::wait::soon(&sql, newest, "2").await;
+        assert_eq!(exported(mesh.node(2)), pem);
+        sql.run("alter system rotate server authority")
+            .await
+            .expect("an authority");
+        let new = Tls::trusting(&exported(mesh.node(2)));
+        for place in 0..3 {
+            let at = mesh.node(place).sql_addr();
+            until("its certificate is of the new authority", async || {
+                new.connect(at).await.is_ok()
+            })
+            .await;
+            assert!(tls.connect(at).await.is_err());
+        }
+        assert_eq!(value(&open, "select 1").await, "1");
     });
 }
 

@@ -185,6 +185,7 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Entered> {
     start.long_key = parameters.minor >= startup::LONG_KEYS_SINCE;
     start.tcp = keepalive.system();
     start.encrypted = matches!(stream, Stream::Tls(_));
+    start.cipher = stream.cipher();
     start.certified = stream.client_name();
     let login = async {
         take_parameters(&mut start, &parameters)?;

@@ -23,6 +23,7 @@ use crate::adapter::session::Session;
 use crate::adapter::session::context::Context;
 use crate::adapter::session::numbers::SessionNumbers;
 use crate::adapter::session::registry::CancelHandle;
+use crate::adapter::session::secrecy;
 use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::error::{Result, SqlError};
@@ -231,7 +232,8 @@ impl Session {
 
     pub fn parse(&self, sql: &str) -> Result<Vec<Parsed>> {
         let long = sql.len() > INLINE_TEXT_BYTES;
-        Ok(block_in_place_if(long, || planner::parse(sql))?)
+        let parsed = block_in_place_if(long, || planner::parse(sql));
+        parsed.map_err(|error| secrecy::without_secrets(error.into(), sql))
     }
 
     async fn prepare_text(
@@ -277,6 +279,7 @@ impl Session {
             let point = self.barrier_point().await?;
             planned = self.planner().plan(&point, source.clone(), Sources::Any);
         }
+        let planned = planned.map_err(|error| secrecy::without_secrets(error, &source.text));
         let (mut prepared, _) =
             planned.inspect_err(|error| self.remember_refusal(&source, error))?;
         prepared.desc = self.session_desc(&prepared)?.or(prepared.desc);

@@ -30,7 +30,7 @@ use crate::adapter::prepare::compile::Compiled;
 use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::Prepared;
 use crate::adapter::run::output::Output;
-use crate::adapter::session::Session;
+use crate::adapter::session::{Session, secrecy};
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::fair::Contended;
 use crate::adapter::transaction::read_point::ReadPoint;
@@ -47,7 +47,8 @@ impl Session {
         self.txn.accepts(&prepared.source.statement)?;
         self.settle_locks().await?;
         if let Statement::Do(block) = &*prepared.source.statement {
-            return self.run_do(block).await;
+            let done = self.run_do(block).await;
+            return done.map_err(|error| secrecy::without_secrets(error, &prepared.source.text));
         }
         self.adapter.metrics.statements.inc();
         let began = self.adapter.host.clock.now();

@@ -14,6 +14,7 @@ pub mod messages;
 pub mod numbers;
 pub mod registry;
 pub(crate) mod rights;
+pub(crate) mod secrecy;
 pub mod settings;
 
 use crate::adapter::login::{self, Login};
@@ -44,7 +45,6 @@ use state::catalog::Subject;
 use state::catalog::grants::Privileges;
 use state::catalog::settings::SettingsOf;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The parts of a session. Code that needs only one part is a method of that part.
@@ -161,7 +161,6 @@ impl Session {
         } = adapter
             .sessions
             .register(&start, login.proof, &database, &catalog)?;
-        activity.encrypted.store(start.encrypted, Ordering::Relaxed);
         // The role may have changed since the login was checked.
         let latest = Arc::clone(adapter.env.storage().view().catalog());
         if !login::has_same_logins(&latest, &catalog) {

@@ -10,6 +10,7 @@
 
 use crate::env::Env;
 use crate::error::SqlError;
+use crate::tls::{TlsError, issue};
 use bootstrap::{Certificates, DataDir, KeyRing, MemberJoinHandler, OpenError};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -21,7 +22,7 @@ use parking_lot::Mutex;
 use protocol::{Kind, Lane, SecretsKeys, SecretsKeysCall};
 use repr::Level;
 use state::command::Command;
-use state::keys::{KeyOp, MeshAuthority, NodeKeys, Sealed};
+use state::keys::{KeyOp, NodeKeys, Sealed, SealedAuthority};
 use state::{Authority, Node, NodeStatus, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -41,6 +42,8 @@ const STEPS_MAX: usize = 32;
 const KEYS_AT_ONCE: usize = 1024;
 /// What the private key of the mesh's authority is encrypted for.
 const FOR_AUTHORITY: &str = "mesh authority";
+/// The same for the authority of the certificates that clients see.
+const FOR_SERVER_AUTHORITY: &str = "server authority";
 
 /// Why a key could not be made, stored or used.
 #[derive(Debug, thiserror::Error)]
@@ -61,6 +64,8 @@ pub enum KeysError {
     Certificate(#[from] CaError),
     #[error(transparent)]
     Transport(#[from] StartError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
     #[error(transparent)]
     Env(#[from] SqlError),
 }
@@ -170,13 +175,14 @@ impl Keeper {
             trusts: keys.newest_authority(),
             certificate: keys.newest_authority(),
         };
-        let is_sealed = |authority: &MeshAuthority| authority.key.key == keys.current;
+        let is_sealed = |authority: &SealedAuthority| authority.key.key == keys.current;
         newest > 0
             && !self.is_founding.load(Ordering::Relaxed)
             && keys.current == newest
             && !keys.renew_secrets
             && keys.authorities.len() == 1
             && keys.authorities.values().all(is_sealed)
+            && keys.server.as_ref().is_some_and(is_sealed)
             && !state.authority_is_due()
             && state.secrets_to_reseal().next().is_none()
             && *self.trusted.lock() == [state.trusted_authorities()]
@@ -355,10 +361,10 @@ impl Keeper {
         state: &State,
         certificate: Vec<u8>,
         key_pem: &str,
-    ) -> Result<(u32, MeshAuthority), KeysError> {
+    ) -> Result<(u32, SealedAuthority), KeysError> {
         let key = self.seal(state, FOR_AUTHORITY, key_pem.as_bytes())?;
         let number = state.keys().newest_authority() + 1;
-        Ok((number, MeshAuthority { certificate, key }))
+        Ok((number, SealedAuthority { certificate, key }))
     }
 
     /// Makes new keys if they are due. Only ENV's leader does.
@@ -371,6 +377,9 @@ impl Keeper {
         }
         if newest != keys.current {
             return Ok(false);
+        }
+        if self.seal_server_authority(state).await? {
+            return Ok(true);
         }
         let mut is_lost = false;
         for (number, authority) in &keys.authorities {
@@ -397,6 +406,74 @@ impl Keeper {
                 .await;
         }
         self.reseal_secret(state).await
+    }
+
+    /// Gives the environment its first server authority, or encrypts that with the key that is in use.
+    async fn seal_server_authority(&self, state: &State) -> Result<bool, KeysError> {
+        let keys = state.keys();
+        let authority = match &keys.server {
+            Some(sealed) if sealed.key.key == keys.current => None,
+            // One that cannot be read stays until a user replaces it: clients would have to be told.
+            Some(_) => self.server_authority(state).ok().flatten(),
+            None => match state.server_authority() {
+                Some(unencrypted) => Some(unencrypted.clone()),
+                None => Some(issue::authority(state.environment())?),
+            },
+        };
+        match authority {
+            Some(authority) => self.put_server_authority(state, authority).await,
+            None => Ok(false),
+        }
+    }
+
+    /// Replaces the authority of the certificates that clients see.
+    ///
+    /// # Errors
+    /// If ENV cannot be reached.
+    pub async fn replace_server_authority(&self) -> Result<(), KeysError> {
+        let new = issue::authority(self.env.storage().view().environment())?;
+        // It fails if the old one is being encrypted anew.
+        loop {
+            let state = self.env.storage().view();
+            if state
+                .keys()
+                .server
+                .as_ref()
+                .is_some_and(|a| a.certificate == new.certificate)
+            {
+                return Ok(());
+            }
+            self.put_server_authority(&state, new.clone()).await?;
+        }
+    }
+
+    async fn put_server_authority(&self, state: &State, new: Authority) -> Result<bool, KeysError> {
+        let authority = SealedAuthority {
+            key: self.seal(state, FOR_SERVER_AUTHORITY, new.key_pem.as_bytes())?,
+            certificate: new.certificate,
+        };
+        let old = state
+            .keys()
+            .server
+            .as_ref()
+            .map(|old| old.key.fingerprint());
+        self.propose(KeyOp::ServerAuthority { old, authority })
+            .await
+    }
+
+    /// The authority of the certificates that clients see, with its private key, once there is one.
+    ///
+    /// # Errors
+    /// If this node cannot decrypt its key.
+    pub fn server_authority(&self, state: &State) -> Result<Option<Authority>, KeysError> {
+        let Some(sealed) = &state.keys().server else {
+            return Ok(None);
+        };
+        let key = self.open(FOR_SERVER_AUTHORITY, &sealed.key)?;
+        Ok(Some(Authority {
+            certificate: sealed.certificate.clone(),
+            key_pem: String::from_utf8(key).map_err(|_| Unreadable)?,
+        }))
     }
 
     /// Encrypts one more secret with the key that is in use.
@@ -426,7 +503,7 @@ impl Keeper {
         added.map(drop)
     }
 
-    fn next_authority(&self, state: &State) -> Result<(u32, MeshAuthority), KeysError> {
+    fn next_authority(&self, state: &State) -> Result<(u32, SealedAuthority), KeysError> {
         let new = ca::Authority::create(self.certificates.name().environment)?;
         tracing::info!("replacing the authority of the nodes' certificates");
         self.sealed_authority(state, new.certificate().to_vec(), &new.key_pem())

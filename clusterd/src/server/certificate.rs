@@ -3,11 +3,12 @@
 
 use crate::config::Config;
 use crate::env::Env;
-use crate::tls::{Files, Tls, TlsError, issue};
+use crate::node::keys::{Keeper, KeysError};
+use crate::tls::{Files, Tls, issue};
 use anyhow::{Context, Result};
 use host::Host;
 use repr::Level;
-use state::{Command, State};
+use state::State;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
@@ -15,8 +16,9 @@ use tokio::sync::oneshot;
 
 /// Interval between looks at the files and at the certificate's age.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
-/// The same while the environment has no server authority.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// How long a start waits for the authority, and how often it looks.
+const AUTHORITY_WITHIN: Duration = Duration::from_secs(5);
+const AUTHORITY_EVERY: Duration = Duration::from_millis(20);
 
 /// Reads the files, or makes a temporary certificate.
 pub(super) fn open(config: &Config, host: &Host) -> Result<Tls> {
@@ -29,43 +31,43 @@ pub(super) fn open(config: &Config, host: &Host) -> Result<Tls> {
     tls.context("the TLS certificates of the SQL and HTTP ports cannot be used")
 }
 
-/// The command that gives the environment a server authority, if it has none and all members know
-/// the command. Several nodes may propose one; the first one is used.
-pub(super) fn due(state: &State) -> Result<Option<Command>, TlsError> {
-    let is_due = state.server_authority().is_none() && state.catalog().level >= Level(1);
-    let create = || issue::authority(state.environment()).map(Command::ServerAuthority);
-    is_due.then(create).transpose()
+/// Waits a moment for the server authority of a new environment, or for its key on a new node: clients
+/// should be able to verify this node from the first connection on.
+pub(super) async fn await_authority(env: &Env, keys: &Keeper, host: &Host) {
+    let until = host.clock.now() + AUTHORITY_WITHIN;
+    let is_missing = |state: &State| {
+        state.catalog().level >= Level(1) && !matches!(keys.server_authority(state), Ok(Some(_)))
+    };
+    while is_missing(&env.storage().view()) && host.clock.now() < until {
+        host.clock.sleep(AUTHORITY_EVERY).await;
+        keys.work().await;
+    }
 }
 
-/// Replaces the temporary certificate by one of the server authority, if that is known, and an
-/// issued certificate that has become old.
-pub(super) fn renew(tls: &Tls, state: &State, host: &Host) {
-    if let Some(authority) = state.server_authority()
-        && let Err(error) = tls.issue(state.environment(), authority, seconds(host))
-    {
-        tracing::error!(%error, "issuing a certificate for the SQL and HTTP ports failed");
+/// Replaces the certificate by one of the server authority if it is temporary, old, or of an earlier
+/// authority.
+pub(super) fn renew(tls: &Tls, env: &Env, keys: &Keeper, host: &Host) {
+    let (state, own) = (env.storage().view(), env.node());
+    let issued = match keys.server_authority(&state) {
+        Ok(None) => return,
+        Ok(Some(authority)) => tls
+            .issue(state.environment(), &authority, seconds(host))
+            .map_err(Into::into),
+        // The node asks the others for it.
+        Err(KeysError::Missing(number)) if state.keys().of(own).secrets < number => return,
+        Err(error) => Err(error),
+    };
+    if let Err(error) = issued {
+        tracing::error!(%error, "issuing a certificate for the SQL and HTTP ports failed. If the key is lost: ALTER SYSTEM ROTATE SERVER AUTHORITY");
     }
 }
 
 /// Keeps the certificate up to date. Reads the files again after SIGHUP, and when they change.
-pub(super) async fn follow(tls: Arc<Tls>, env: Arc<Env>, host: Host) {
+pub(super) async fn follow(tls: Arc<Tls>, env: Arc<Env>, keys: Arc<Keeper>, host: Host) {
     let mut hang_up = signal(SignalKind::hangup()).ok();
+    let (_, mut changes) = env.storage().listen_for(|changes| changes.nodes_changed);
     loop {
-        // The view is dropped at once: it keeps old rows in memory.
-        let due = due(&env.storage().view());
-        match due {
-            Ok(None) => {}
-            Ok(Some(create)) => {
-                // It is proposed again after an error.
-                let _ = env.propose(&create).await;
-            }
-            Err(error) => tracing::error!(%error, "creating the server authority failed"),
-        }
-        renew(&tls, &env.storage().view(), &host);
-        let pause = match env.storage().view().server_authority() {
-            Some(_) => LOOK_EVERY,
-            None => LOOK_AGAIN,
-        };
+        renew(&tls, &env, &keys, &host);
         let signaled = async {
             match &mut hang_up {
                 Some(hang_up) => drop(hang_up.recv().await),
@@ -75,7 +77,8 @@ pub(super) async fn follow(tls: Arc<Tls>, env: Arc<Env>, host: Host) {
         tokio::select! {
             biased;
             () = signaled => {}
-            () = host.clock.sleep(pause) => {}
+            () = changes.wait() => drop(changes.drain()),
+            () = host.clock.sleep(LOOK_EVERY) => {}
         }
         reload(&tls, &host).await;
     }

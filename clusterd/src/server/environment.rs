@@ -186,10 +186,7 @@ impl Introduction<'_> {
         }
         // Nodes should be able to join from the beginning on.
         self.keys.work().await;
-        // Clients should be able to verify this node from the first connection on.
-        if let Some(create) = certificate::due(&env.storage().view())? {
-            self.propose(&create).await?;
-        }
+        certificate::await_authority(env, self.keys, host).await;
         if member.data_dir.identity().recovered {
             self.remove_the_lost().await?;
             member.data_dir.forget_recovery(host)?;

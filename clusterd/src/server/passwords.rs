@@ -1,20 +1,20 @@
 //! What a starting node does about passwords: it sets the first one, refuses to be public without
 //! any, and says so if it trusts its clients.
 
-use crate::adapter::session::Session;
-use crate::adapter::{Account, Adapter, SessionStart, login};
+use crate::adapter::{Adapter, login};
 use crate::config::Config;
-use crate::error::SqlError;
 use anyhow::{Context, Result, ensure};
 use repr::Level;
-use state::Catalog;
-use state::catalog::access::Verifier;
+use state::catalog::Role;
+use state::catalog::access::{RoleDetails, Verifier};
+use state::command::{CatalogOp, Check};
 use state::state::DEFAULT_ROLE;
+use state::{Catalog, Outcome};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Pause before the first password is tried again.
-const TRY_AGAIN: Duration = Duration::from_millis(500);
+const TRY_AGAIN: Duration = Duration::from_millis(100);
 
 /// What is stored of the password in `--password-file`.
 pub(super) fn read(config: &Config) -> Result<Option<Verifier>> {
@@ -29,41 +29,41 @@ pub(super) fn read(config: &Config) -> Result<Option<Verifier>> {
 
 /// Gives the first superuser this password unless it has one. Returns when it has one, or when the node stops.
 pub(super) async fn set_first(adapter: Arc<Adapter>, password: Verifier) {
-    let catalog = || Arc::clone(adapter.env.storage().view().catalog());
-    while !catalog().access.needs_passwords() && !*adapter.stopping.borrow() {
+    loop {
+        let catalog = Arc::clone(adapter.env.storage().view().catalog());
+        if catalog.access.needs_passwords() || *adapter.stopping.borrow() {
+            return;
+        }
         // Until all nodes run this release, there are no passwords.
-        if catalog().level >= Level(1) {
-            match try_to_set(&adapter, &catalog(), &password).await {
-                Ok(()) => return,
-                Err(error) => tracing::warn!(%error, "--password-file: trying again"),
+        if let Some(role) = catalog
+            .role(DEFAULT_ROLE)
+            .filter(|_| catalog.level >= Level(1))
+        {
+            let details = RoleDetails {
+                password: Some(password.clone()),
+                ..RoleDetails::clone(&catalog.access.of(DEFAULT_ROLE))
+            };
+            let set = CatalogOp::SetRole {
+                role: Role::clone(role),
+                details: Arc::new(details),
+            };
+            // Founders start together. Only one may succeed: another verifier would end the role's sessions.
+            let version = catalog.version;
+            match adapter
+                .commit_own(vec![set], vec![Check::CatalogUnchanged { version }])
+                .await
+            {
+                Ok(Outcome::Committed { .. }) => {
+                    return tracing::info!(
+                        role = role.name,
+                        "set the password from --password-file"
+                    );
+                }
+                outcome => tracing::debug!(?outcome, "--password-file: looking again"),
             }
         }
         adapter.host.clock.sleep(TRY_AGAIN).await;
     }
-}
-
-async fn try_to_set(
-    adapter: &Arc<Adapter>,
-    catalog: &Catalog,
-    Verifier(password): &Verifier,
-) -> Result<(), SqlError> {
-    let user = first_superuser(catalog).to_owned();
-    let role = planner::names::quote(&user).to_string();
-    let start = SessionStart {
-        user,
-        database: Some("postgres".to_owned()),
-        account: Some(Account {
-            name: None,
-            runs_node: true,
-        }),
-        ..SessionStart::default()
-    };
-    let mut session = Session::start(Arc::clone(adapter), start).await?;
-    // Founders start together. Only one may set it: each new verifier would end the role's sessions.
-    let statement = format!(
-        "DO $do$ BEGIN IF EXISTS (SELECT FROM pg_authid WHERE rolname = current_user AND rolpassword IS NULL) THEN ALTER ROLE {role} PASSWORD '{password}'; END IF; END $do$"
-    );
-    session.run_script(&statement).await.map(drop)
 }
 
 /// Refuses to serve a public address at which nobody could log in, and warns if anybody can.

@@ -1,6 +1,6 @@
 //! Certificates that nodes make themselves.
 //!
-//! The environment has one server authority, whose key is part of ENV's state. So all nodes can
+//! The environment has one server authority, whose key is in ENV's state, encrypted. So all nodes can
 //! issue certificates to themselves, and clients verify them with one file.
 
 use super::TlsError;

@@ -29,6 +29,9 @@ impl Front<'_> {
         if self.accept(&["SECRETS", "KEY"]) {
             return Ok(Statement::RenewKeys(RenewKeys::Secrets));
         }
+        if self.accept(&["SERVER", "AUTHORITY"]) {
+            return Ok(Statement::RenewKeys(RenewKeys::ServerAuthority));
+        }
         if self.accept(&["MESH", "AUTHORITY"]) {
             return Ok(Statement::RenewKeys(RenewKeys::Authority));
         }

@@ -230,6 +230,9 @@ impl StatementPlanner<'_> {
     /// RESTRICT: a database that still has objects stays.
     fn check_databases(&self, drop: &Drop, databases: &[DatabaseId]) -> Result<(), PlanError> {
         let catalog = self.session.catalog;
+        for database in databases {
+            self.check_rules_of_database(*database)?;
+        }
         for database in databases.iter().filter(|_| !drop.cascade) {
             let name = catalog.databases.get(database).map_or("", |d| &d.name);
             let schemas = catalog.schemas.values();
@@ -244,6 +247,13 @@ impl StatementPlanner<'_> {
 
     fn check_role_droppable(&self, role: &Role) -> Result<(), PlanError> {
         self.check_manages(role, "drop")?;
+        let mut memberships = self.session.catalog.access.memberships();
+        let mut rules = self.session.catalog.logins.rules.values();
+        if memberships.any(|(_, of, _)| of == role.id)
+            || rules.any(|rule| rule.role == Some(role.id))
+        {
+            self.check_rules_of_members(role.id)?;
+        }
         if role.name == self.session.session_user || role.name == self.session.current_user {
             return Err(PlanError::new("55006", "current user cannot be dropped"));
         }
@@ -550,13 +560,14 @@ impl StatementPlanner<'_> {
     pub(super) fn refresh(&self, name: &ObjectName) -> Result<Plan, PlanError> {
         let name = Name::new(name)?;
         let relation = self.session.resolve(&name)?;
-        let is_view = matches!(
-            &relation,
-            Relation::Item(item) if matches!(item.kind, ItemKind::MaterializedView(_))
-        );
-        if !is_view {
-            let message = format!("\"{}\" is not a materialized view", relation.name());
-            return Err(PlanError::new("0A000", message));
+        match &relation {
+            Relation::Item(item) if matches!(item.kind, ItemKind::MaterializedView(_)) => {
+                self.session.guard()?.check_owner(Subject::Item(item.id))?;
+            }
+            Relation::Item(_) | Relation::Builtin(_) => {
+                let message = format!("\"{}\" is not a materialized view", relation.name());
+                return Err(PlanError::new("0A000", message));
+            }
         }
         Ok(Plan::NoOp {
             tag: "REFRESH MATERIALIZED VIEW".to_owned(),

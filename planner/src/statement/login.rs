@@ -4,7 +4,7 @@ use super::{RolePlan, StatementPlanner};
 use crate::ast::{LoginStatement, ValidFor, position};
 use crate::error::{Notice, PlanError};
 use crate::parse::fold;
-use repr::RoleId;
+use repr::{DatabaseId, RoleId};
 use sqlparser::ast::Ident;
 use state::TokenHash;
 use state::catalog::logins::{LoginRule, Method, Origin};
@@ -140,6 +140,25 @@ impl StatementPlanner<'_> {
             valid_for_us: valid_for.map(duration).transpose()?,
         };
         Ok(changing("CREATE ACCESS TOKEN", change))
+    }
+
+    /// Only superusers decide who is matched by a rule. Otherwise whoever manages a role that a rule
+    /// trusts could make a superuser its member, and log in as that.
+    pub(super) fn check_rules_of_members(&self, role: RoleId) -> Result<(), PlanError> {
+        let roles = self.session.catalog.access.roles_of(role);
+        self.check_rules_stay(|rule| rule.role.is_some_and(|id| roles.contains(&id)))
+    }
+
+    /// The rules that name a database are dropped with it.
+    pub(super) fn check_rules_of_database(&self, database: DatabaseId) -> Result<(), PlanError> {
+        self.check_rules_stay(|rule| rule.database == Some(database))
+    }
+
+    fn check_rules_stay(&self, is_affected: impl Fn(&LoginRule) -> bool) -> Result<(), PlanError> {
+        match self.session.catalog.logins.rules.values().any(is_affected) {
+            true => self.check_superuser("change whom an authentication rule matches"),
+            false => Ok(()),
+        }
     }
 
     /// Who may change a role's password may change its tokens.

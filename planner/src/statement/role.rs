@@ -90,7 +90,11 @@ impl StatementPlanner<'_> {
             RoleStatement::Privileges(grant) => self.grant_statement(grant),
             RoleStatement::Login(statement) => self.login_statement(statement),
         };
-        Ok(Plan::Role(Box::new(plan?)))
+        let plan = plan?;
+        for (_, of, _) in &plan.memberships {
+            self.check_rules_of_members(*of)?;
+        }
+        Ok(Plan::Role(Box::new(plan)))
     }
 
     /// ALTER DATABASE ... SET, and ALTER ROLE with ALL or IN DATABASE.

@@ -37,9 +37,9 @@ impl fmt::Debug for Sealed {
 /// Tells apart keys without revealing them.
 pub type KeyHash = [u8; 32];
 
-/// An authority of the certificates by which nodes know each other.
+/// An authority of certificates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MeshAuthority {
+pub struct SealedAuthority {
     /// DER.
     pub certificate: Vec<u8>,
     /// The private key in PEM form.
@@ -66,12 +66,14 @@ pub struct Keys {
     /// time. 0 before there is one.
     pub current: u32,
     /// Two while one replaces the other.
-    pub authorities: BTreeMap<u32, MeshAuthority>,
+    pub authorities: BTreeMap<u32, SealedAuthority>,
     pub nodes: BTreeMap<NodeId, NodeKeys>,
     /// There should be a new key for secrets, because a node was removed or a user has asked for it.
     pub renew_secrets: bool,
     /// There should be a new authority, because a node was removed or a log has the key of this one.
     pub renew_authority: bool,
+    /// The authority of the certificates that clients see.
+    pub server: Option<SealedAuthority>,
 }
 
 /// A change of the environment's keys.
@@ -88,7 +90,7 @@ pub enum KeyOp {
     /// The next authority. The first one takes the place of [`crate::Command::Authority`].
     Authority {
         number: u32,
-        authority: MeshAuthority,
+        authority: SealedAuthority,
     },
     /// Asks for new keys.
     Renew { secrets: bool, authority: bool },
@@ -104,7 +106,14 @@ pub enum KeyOp {
     /// As [`KeyOp::Authority`], but only while [`crate::State::authority_is_due`].
     DueAuthority {
         number: u32,
-        authority: MeshAuthority,
+        authority: SealedAuthority,
+    },
+    /// The authority of the certificates that clients see, new or encrypted anew. Changes nothing unless
+    /// `old` is still the [`Sealed::fingerprint`] of its key. Takes the place of
+    /// [`crate::Command::ServerAuthority`].
+    ServerAuthority {
+        old: Option<u64>,
+        authority: SealedAuthority,
     },
 }
 

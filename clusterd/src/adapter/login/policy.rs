@@ -6,7 +6,9 @@
 //! 2. The authentication rule with the lowest number that matches.
 //! 3. An account on the Unix socket, or a client certificate, with the role's name is enough.
 //! 4. The node may trust the client, see [`Policy::trusts`].
-//! 5. The client needs the role's password, and TLS unless it is on this machine.
+//! 5. The client needs the role's password.
+//!
+//! A client on another machine also needs TLS, unless its rule says WITHOUT TLS or the node is insecure.
 
 use crate::adapter::SessionStart;
 use crate::config::Config;
@@ -73,8 +75,12 @@ impl Policy {
                 && rule.role.is_none_or(is_member)
                 && rule.database.is_none_or(|id| database == Some(id))
         };
+        let lacks_tls = !(self.insecure || start.encrypted || start.is_local());
         match catalog.logins.rules.iter().find(|(_, rule)| matches(rule)) {
             Some((number, rule)) => match rule.method {
+                Method::Trust | Method::Password if lacks_tls && rule.encrypted.is_none() => {
+                    Demand::Refused(Refusal::NoTls)
+                }
                 Method::Trust => Demand::Nothing,
                 Method::Password => Demand::Password,
                 Method::Peer if is_peer => Demand::Nothing,
@@ -84,9 +90,9 @@ impl Policy {
                 }
             },
             None if is_peer || is_certified => Demand::Nothing,
+            None if lacks_tls => Demand::Refused(Refusal::NoTls),
             None if self.trusts(catalog, role) => Demand::Trusted,
-            None if self.insecure || start.encrypted || start.is_local() => Demand::Password,
-            None => Demand::Refused(Refusal::NoTls),
+            None => Demand::Password,
         }
     }
 
@@ -191,6 +197,28 @@ mod tests {
         Arc::make_mut(&mut catalog.logins).had_password = true;
         assert_eq!(demands(PRIVATE, &catalog), closed);
         assert_eq!(demands(INSECURE, &catalog), [Demand::Trusted; 3]);
+    }
+
+    #[test]
+    fn only_a_rule_that_says_so_does_without_tls() {
+        let mut catalog = catalog();
+        for (encrypted, wanted) in [
+            (None, Demand::Refused(Refusal::NoTls)),
+            (Some(false), Demand::Password),
+        ] {
+            let rule = LoginRule {
+                role: None,
+                database: None,
+                from: None,
+                encrypted,
+                method: Method::Password,
+            };
+            Arc::make_mut(&mut catalog.logins).rules.insert(1, rule);
+            assert_eq!(
+                PUBLIC.demand(&catalog, &client("10.0.0.1:1", false), None),
+                wanted
+            );
+        }
     }
 
     #[test]

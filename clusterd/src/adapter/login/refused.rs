@@ -4,10 +4,7 @@
 
 use crate::adapter::Adapter;
 use parking_lot::Mutex;
-use repr::Level;
 use state::audit::{AuditEvent, REFUSE};
-use state::command::{CatalogOp, Session, Token};
-use state::{Outcome, Txn};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -18,8 +15,6 @@ const TELL_EVERY: Duration = Duration::from_secs(60);
 /// So many roles with their addresses are counted one by one.
 const KINDS_MAX: usize = 32;
 const NAME_CHARS_MAX: usize = 64;
-/// The session under which the node reports. Clients' sessions count up from 1.
-const SESSION: u64 = u64::MAX - 2;
 
 /// Refused logins since the last report.
 #[derive(Default)]
@@ -66,43 +61,13 @@ impl Refused {
 /// Reports refused logins until the node stops.
 pub(crate) async fn tell(adapter: Arc<Adapter>) {
     let mut stopping = adapter.stopping.clone();
-    let mut seq = 0;
     loop {
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return,
             () = adapter.host.clock.sleep(TELL_EVERY) => {}
         }
-        let state = adapter.env.storage().view();
-        if state.catalog().level < Level(1) {
-            continue;
-        }
-        let events = adapter.refused.take();
-        if events.is_empty() {
-            continue;
-        }
-        seq += 1;
-        let txn = Txn {
-            token: Token {
-                session: Session {
-                    gateway: adapter.gateway,
-                    number: SESSION,
-                },
-                seq,
-                base: state.applied(),
-            },
-            schema: vec![],
-            catalog_ops: vec![CatalogOp::Audit(events)],
-            checks: vec![],
-            writes: vec![],
-            staged: 0,
-        };
-        drop(state);
-        match adapter.committer.commit(txn).await {
-            Ok(Outcome::Committed { .. }) => {}
-            Ok(outcome) => tracing::warn!(?outcome, "refused logins were not noted"),
-            Err(error) => tracing::warn!(%error, "refused logins were not noted"),
-        }
+        adapter.note_events(adapter.refused.take()).await;
     }
 }
 

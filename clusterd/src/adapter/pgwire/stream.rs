@@ -1,7 +1,7 @@
 //! The connection to a client: plain TCP, or TLS.
 
-use crate::tls::Encrypted;
 use crate::tls::limited::Limited;
+use crate::tls::{Cipher, Encrypted};
 use bytes::BytesMut;
 use parking_lot::Mutex;
 use std::io::{self, IoSlice};
@@ -49,6 +49,13 @@ impl Stream {
         match self {
             Stream::Plain(_) => None,
             Stream::Tls(stream) => stream.client_name(),
+        }
+    }
+
+    pub fn cipher(&self) -> Option<Cipher> {
+        match self {
+            Stream::Plain(_) => None,
+            Stream::Tls(stream) => stream.cipher(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::adapter::prepare::compile::Compiled;
 use crate::adapter::session::Session;
+use crate::adapter::session::secrecy;
 use crate::adapter::transaction::block::{failed_transaction, is_end_of_transaction};
 use crate::error::{Result, SqlError};
 use planner::Variable;
@@ -180,7 +181,7 @@ impl Statements {
             let text = made.by.as_deref().unwrap_or(&prepared.source.text);
             table.add(&[
                 ("name", Datum::String(name)),
-                ("statement", Datum::String(text)),
+                ("statement", Datum::String(secrecy::stored(text))),
                 ("prepare_time", Datum::TimestampTz(made.at)),
                 ("parameter_types", types),
                 ("from_sql", Datum::Bool(made.by.is_some())),

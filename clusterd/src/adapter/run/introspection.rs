@@ -191,9 +191,17 @@ impl Session {
             "pg_settings" => self.setting_rows(&mut table),
             "pg_stat_activity" => self.activity_rows(catalog, &mut table),
             "pg_stat_ssl" => {
-                for Known { pid, activity, .. } in self.adapter.sessions.known() {
-                    let encrypted = activity.encrypted.load(Ordering::Relaxed);
-                    table.add(&[("pid", Datum::Int32(pid)), ("ssl", Datum::Bool(encrypted))]);
+                for known in self.adapter.sessions.known() {
+                    let mut row = vec![
+                        ("pid", Datum::Int32(known.pid)),
+                        ("ssl", Datum::Bool(known.encrypted)),
+                    ];
+                    if let Some(cipher) = &known.cipher {
+                        row.push(("version", Datum::String(cipher.version)));
+                        row.push(("cipher", Datum::String(&cipher.name)));
+                        row.push(("bits", Datum::Int32(cipher.bits)));
+                    }
+                    table.add(&row);
                 }
             }
             "pg_stat_gssapi" => {
@@ -291,6 +299,7 @@ impl Session {
                 database,
                 client,
                 activity,
+                ..
             } = session;
             let address = client.map(|client| client.ip().to_canonical().to_string());
             let address = address.as_deref().map_or(Datum::Null, Datum::String);

@@ -72,6 +72,13 @@ impl Session {
             NodeStatus::Active => {}
         }
         self.change(NodeOp::SetStatus { node: id, status }).await?;
+        let (action, details) = match status {
+            NodeStatus::Removed => ("drop", ""),
+            NodeStatus::Draining => ("alter", "drain"),
+            NodeStatus::Active => ("alter", "undrain"),
+        };
+        self.audit_alone((action, "node", node.to_string(), details.to_owned()))
+            .await;
         if status == NodeStatus::Removed {
             self.departure().await_departure(id).await?;
         }
@@ -136,6 +143,8 @@ impl Session {
                 break token;
             }
         };
+        self.audit_alone(("create", "join token", String::new(), String::new()))
+            .await;
         let desc = plan
             .desc()
             .ok_or_else(|| SqlError::internal("a token without a column"))?;
@@ -181,20 +190,24 @@ impl Session {
             return Err(SqlError::new(NOT_IN_PREREQUISITE_STATE, message)
                 .hint("It gets them when all nodes run this release."));
         }
-        match renew {
+        let _committing = self.cancel.commit();
+        let keys = self.adapter.keys.get().cloned();
+        let keys = keys.ok_or_else(|| SqlError::internal("a node without keys"))?;
+        let (what, replaced) = match renew {
             RenewKeys::Secrets => {
                 let (secrets, authority) = (true, false);
-                let renew = KeyOp::Renew { secrets, authority };
-                self.command(Command::Keys(renew)).await?;
+                self.command(Command::Keys(KeyOp::Renew { secrets, authority }))
+                    .await?;
+                ("secrets key", Ok(()))
             }
-            RenewKeys::Authority => {
-                let keys = self.adapter.keys.get();
-                let keys = keys.ok_or_else(|| SqlError::internal("a node without keys"))?;
-                let _committing = self.cancel.commit();
-                let replaced = keys.replace_authority().await;
-                replaced.map_err(|e| SqlError::new(NOT_IN_PREREQUISITE_STATE, e.to_string()))?;
+            RenewKeys::Authority => ("mesh authority", keys.replace_authority().await),
+            RenewKeys::ServerAuthority => {
+                ("server authority", keys.replace_server_authority().await)
             }
-        }
+        };
+        replaced.map_err(|e| SqlError::new(NOT_IN_PREREQUISITE_STATE, e.to_string()))?;
+        self.audit_alone(("alter", "system", String::new(), format!("rotate {what}")))
+            .await;
         Ok(Output::Complete("ALTER SYSTEM".to_owned()))
     }
 

@@ -1,12 +1,12 @@
 //! What each session is doing, for pg_stat_activity. Every statement is recorded, so this must be
 //! cheap: it copies at most 1 KiB of text.
 
+use super::secrecy;
 use host::Clock;
 use parking_lot::Mutex;
 use pgwire::messages::response::TransactionStatus;
 use repr::PgTimestamp;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 /// How much of a statement's text is kept, in bytes (`track_activity_query_size`).
 const QUERY_BYTES_MAX: usize = 1024;
@@ -47,8 +47,6 @@ impl Doing {
 pub struct Activity {
     clock: Arc<dyn Clock>,
     pub backend_start: PgTimestamp,
-    /// Whether the connection uses TLS.
-    pub encrypted: AtomicBool,
     doing: Mutex<Doing>,
 }
 
@@ -64,19 +62,17 @@ impl Activity {
         Activity {
             clock,
             backend_start,
-            encrypted: AtomicBool::new(false),
             doing: Mutex::new(doing),
         }
     }
 
     /// Records the start of a statement.
     pub fn set_active(&self, query: &str) {
-        let cut = query.floor_char_boundary(QUERY_BYTES_MAX);
-        let cut = hidden_from(&query[..cut]).unwrap_or(cut);
+        let shown = secrecy::shown(&query[..query.floor_char_boundary(QUERY_BYTES_MAX)]);
         let now = now(&*self.clock);
         let mut doing = self.doing.lock();
         doing.query.clear();
-        doing.query.push_str(&query[..cut]);
+        doing.query.push_str(shown);
         doing.query_start = Some(now);
         doing.state_change = Some(now);
         doing.phase = Phase::Active;
@@ -101,31 +97,6 @@ impl Activity {
 /// The start of the year 2000 if the clock is outside of the range of SQL timestamps.
 pub fn now(clock: &dyn Clock) -> PgTimestamp {
     PgTimestamp::from_unix_micros(clock.wall_us() as i64).unwrap_or(PgTimestamp(0))
-}
-
-/// Where the text ends that others may see: at a password, or at the value of a secret.
-fn hidden_from(query: &str) -> Option<usize> {
-    let is_definition = || {
-        ends_of("create", query)
-            .chain(ends_of("alter", query))
-            .next()
-    };
-    let secret = ends_of("secret", query).next();
-    let secret = secret.filter(|_| is_definition().is_some());
-    let password = ends_of("password", query).next();
-    password.into_iter().chain(secret).min()
-}
-
-/// The places behind a word, in upper or lower case.
-fn ends_of(word: &str, text: &str) -> impl Iterator<Item = usize> {
-    let (word, bytes) = (word.as_bytes(), text.as_bytes());
-    let first = word.first().copied().unwrap_or_default();
-    let starts = memchr::memchr2_iter(first, first.to_ascii_uppercase(), bytes);
-    starts.filter_map(move |at| {
-        let end = at + word.len();
-        let found = bytes.get(at..end)?;
-        found.eq_ignore_ascii_case(word).then_some(end)
-    })
 }
 
 #[cfg(test)]

@@ -2,16 +2,17 @@
 //!
 //! The events come from the operations, not from the statements: these may have secrets in them.
 
+use crate::adapter::Adapter;
 use crate::adapter::session::Session;
 use planner::builtin::privileges_text;
 use planner::names::quote;
 use repr::{GlobalId, Level, RoleId, SchemaId};
-use state::Catalog;
 use state::audit::AuditEvent;
 use state::catalog::external::{External, ExternalKind};
-use state::catalog::logins::AccessToken;
+use state::catalog::logins::{AccessToken, LoginRule, Origin};
 use state::catalog::{Item, ItemKind, Subject};
 use state::command::CatalogOp;
+use state::{Catalog, Outcome};
 use std::sync::Arc;
 
 /// A transaction that changes more notes how many more.
@@ -20,7 +21,7 @@ const EVENTS_MAX: usize = 100;
 const TEXT_BYTES_MAX: usize = 1024;
 
 /// What was done, to which kind of object, its name, and details.
-type Deed = (&'static str, &'static str, String, String);
+pub(crate) type Deed = (&'static str, &'static str, String, String);
 
 impl Session {
     /// Notes who changes the catalog, beside the changes of a transaction.
@@ -38,16 +39,43 @@ impl Session {
         if more > 0 {
             deeds.push(("alter", "object", String::new(), format!("{more} more")));
         }
-        let event = |(action, kind, object, details): Deed| AuditEvent {
+        let events: Vec<AuditEvent> = deeds.into_iter().map(|deed| self.event(deed)).collect();
+        (!events.is_empty()).then_some(CatalogOp::Audit(events))
+    }
+
+    /// Notes a change of nodes or keys, which is no part of a transaction.
+    pub(crate) async fn audit_alone(&mut self, deed: Deed) {
+        let events = vec![self.event(deed)];
+        log(&events);
+        self.adapter.note_events(events).await;
+    }
+
+    fn event(&self, (action, kind, object, details): Deed) -> AuditEvent {
+        AuditEvent {
             role: self.context.user.clone(),
             client: self.client.clone(),
             action: action.to_owned(),
             kind: kind.to_owned(),
             object: cut(object),
             details: cut(details),
-        };
-        let events: Vec<AuditEvent> = deeds.into_iter().map(event).collect();
-        (!events.is_empty()).then_some(CatalogOp::Audit(events))
+        }
+    }
+}
+
+impl Adapter {
+    /// Adds events to `mz_audit_events`, once all nodes know it.
+    pub(crate) async fn note_events(&self, events: Vec<AuditEvent>) {
+        if events.is_empty() || self.env.storage().view().catalog().level < Level(1) {
+            return;
+        }
+        match self
+            .commit_own(vec![CatalogOp::Audit(events)], vec![])
+            .await
+        {
+            Ok(Outcome::Committed { .. }) => {}
+            Ok(outcome) => tracing::warn!(?outcome, "events were not added to mz_audit_events"),
+            Err(error) => tracing::warn!(%error, "events were not added to mz_audit_events"),
+        }
     }
 }
 
@@ -188,6 +216,45 @@ impl Names<'_> {
         (action, kind, name, details)
     }
 
+    fn rule(&self, action: &'static str, number: u32, rule: &LoginRule) -> Deed {
+        let database = rule
+            .database
+            .map(|id| self.subject(&Subject::Database(id)).1);
+        let parts = [
+            rule.role
+                .map(|id| format!("for role {}", quote(&self.role(id)))),
+            database.map(|name| format!("in database {}", quote(&name))),
+            rule.from.map(|from| match from {
+                Origin::Local => "from local".to_owned(),
+                Origin::Network(network) => format!("from {network}"),
+            }),
+            rule.encrypted
+                .map(|is| if is { "with tls" } else { "without tls" }.to_owned()),
+            Some(format!("method {}", rule.method.name())),
+        ];
+        let details: Vec<String> = parts.into_iter().flatten().collect();
+        (
+            action,
+            "authentication rule",
+            number.to_string(),
+            details.join(" "),
+        )
+    }
+
+    /// An object, and the rules that go with it.
+    fn drop_with_rules(&self, on: &Subject, names_it: impl Fn(&LoginRule) -> bool) -> Vec<Deed> {
+        let rules = self
+            .catalog
+            .logins
+            .rules
+            .iter()
+            .filter(|(_, rule)| names_it(rule));
+        let rules = rules.map(|(number, rule)| self.rule("drop", *number, rule));
+        rules
+            .chain([self.about("drop", on, String::new())])
+            .collect()
+    }
+
     fn deeds(&self, op: &CatalogOp) -> Vec<Deed> {
         let none = String::new;
         let one = |action, kind, name: &str| vec![(action, kind, name.to_owned(), none())];
@@ -224,9 +291,11 @@ impl Names<'_> {
             CatalogOp::RenameItem { id, name } => item("alter", id, format!("now {}", quote(name))),
             CatalogOp::DropSchema(id) => vec![self.about("drop", &Subject::Schema(*id), none())],
             CatalogOp::DropCluster(id) => vec![self.about("drop", &Subject::Cluster(*id), none())],
-            CatalogOp::DropRole(id) => vec![self.about("drop", &Subject::Role(*id), none())],
+            CatalogOp::DropRole(id) => {
+                self.drop_with_rules(&Subject::Role(*id), |rule| rule.role == Some(*id))
+            }
             CatalogOp::DropDatabase(id) => {
-                vec![self.about("drop", &Subject::Database(*id), none())]
+                self.drop_with_rules(&Subject::Database(*id), |rule| rule.database == Some(*id))
             }
             CatalogOp::UpdateCluster(cluster) => one("alter", "cluster", &cluster.name),
             CatalogOp::AllowNodes { cluster, .. } => {
@@ -305,16 +374,13 @@ impl Names<'_> {
                 }
             }
             CatalogOp::SetLoginRule { number, rule } => {
-                let (action, method) = match rule {
-                    Some(rule) => ("create", rule.method.name()),
-                    None => ("drop", ""),
+                let (action, rule) = match rule {
+                    Some(rule) => ("create", Some(rule)),
+                    None => ("drop", self.catalog.logins.rules.get(number)),
                 };
-                vec![(
-                    action,
-                    "authentication rule",
-                    number.to_string(),
-                    method.to_owned(),
-                )]
+                rule.map(|rule| self.rule(action, *number, rule))
+                    .into_iter()
+                    .collect()
             }
             CatalogOp::SetAccessToken { hash, token } => {
                 let (action, token) = match token {

@@ -4,6 +4,7 @@ use crate::adapter::SessionStart;
 use crate::adapter::login::Proof;
 use crate::adapter::session::activity::Activity;
 use crate::error::{Result, SqlError};
+use crate::tls::Cipher;
 use futures::task::AtomicWaker;
 use host::metrics::{IntGauge, gauge};
 use host::{Clock, Instant, Rng};
@@ -278,6 +279,9 @@ pub struct Known {
     pub database: String,
     /// `None`: it is not known, or not a network address.
     pub client: Option<SocketAddr>,
+    /// Whether the connection uses TLS, and how.
+    pub encrypted: bool,
+    pub cipher: Option<Cipher>,
     pub activity: Arc<Activity>,
 }
 
@@ -384,6 +388,8 @@ impl Sessions {
             user: user.to_owned(),
             database: database.to_owned(),
             client: *client,
+            encrypted: start.encrypted,
+            cipher: start.cipher.clone(),
             activity: Arc::clone(&activity),
         };
         registry.by_pid.insert(

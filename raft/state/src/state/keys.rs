@@ -7,7 +7,7 @@ use super::State;
 use super::members::Refusal;
 use crate::catalog::external::{External, ExternalKind};
 use crate::command::Outcome;
-use crate::keys::{KeyHash, KeyOp, Keys, MeshAuthority, NodeKeys, Sealed};
+use crate::keys::{KeyHash, KeyOp, Keys, NodeKeys, Sealed, SealedAuthority};
 use crate::node::JoinToken;
 
 impl State {
@@ -18,7 +18,7 @@ impl State {
 
     /// The authority that signs the certificates of nodes, by the number and the certificate: the
     /// newest one that all nodes trust.
-    pub fn signing_authority(&self) -> Option<(u32, &MeshAuthority)> {
+    pub fn signing_authority(&self) -> Option<(u32, &SealedAuthority)> {
         let keys = self.keys();
         let trusted = |number: u32| self.present().all(|node| keys.of(node.id).trusts >= number);
         let mut newest_first = keys.authorities.iter().rev();
@@ -131,6 +131,12 @@ impl State {
                 }
                 self.add_authority(*number, authority)?;
             }
+            KeyOp::ServerAuthority { old, authority } => {
+                if self.keys().server.as_ref().map(|a| a.key.fingerprint()) == *old {
+                    self.members_mut().server_authority = None;
+                    self.keys_mut().server = Some(authority.clone());
+                }
+            }
             KeyOp::ResealSecret { id, old, new } => {
                 let value = self.catalog.externals.get(*id).and_then(|e| e.as_secret());
                 if value.is_some_and(|value| value.fingerprint() == *old) {
@@ -143,7 +149,7 @@ impl State {
                 keys.renew_authority |= authority;
             }
             KeyOp::ResealAuthority { number, old, new } => {
-                let is_old = |authority: &MeshAuthority| authority.key == *old;
+                let is_old = |authority: &SealedAuthority| authority.key == *old;
                 if self.keys().authorities.get(number).is_some_and(is_old) {
                     let authority = self.keys_mut().authorities.get_mut(number);
                     authority
@@ -155,7 +161,7 @@ impl State {
         Ok(())
     }
 
-    fn add_authority(&mut self, number: u32, authority: &MeshAuthority) -> Result<(), Refusal> {
+    fn add_authority(&mut self, number: u32, authority: &SealedAuthority) -> Result<(), Refusal> {
         is_next(number, self.keys().newest_authority())?;
         if self.keys().authorities.len() > 1 {
             return Err("the authority is being replaced".into());

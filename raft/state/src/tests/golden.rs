@@ -29,7 +29,7 @@ use crate::catalog::{
     Subject, View,
 };
 use crate::command::{CatalogOp, Check, Command, NodeOp, Outcome, Txn, Write};
-use crate::keys::{KeyOp, MeshAuthority, NodeKeys, Sealed};
+use crate::keys::{KeyOp, NodeKeys, Sealed, SealedAuthority};
 use crate::lock::{
     AdvisoryKey, LockMode, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Notification,
     Otherwise, ReadRow, Unlock,
@@ -311,7 +311,7 @@ fn keys_of_the_environment_keep_their_bytes() {
         bytes: vec![byte],
     };
     let node = NodeId(1);
-    let authority = MeshAuthority {
+    let authority = SealedAuthority {
         certificate: vec![1, 2],
         key: sealed(3, 4),
     };
@@ -351,6 +351,16 @@ fn keys_of_the_environment_keep_their_bytes() {
                 new: sealed(5, 6),
             },
             "01140401030104050106".to_owned(),
+        ),
+        (
+            KeyOp::ServerAuthority {
+                old: None,
+                authority: SealedAuthority {
+                    certificate: vec![1, 2],
+                    key: sealed(3, 4),
+                },
+            },
+            "01140700020102030104".to_owned(),
         ),
         (
             KeyOp::ResealSecret {
@@ -577,7 +587,7 @@ fn an_authority_that_is_not_due_keeps_its_bytes_and_is_refused() {
         key: 3,
         bytes: vec![4],
     };
-    let authority = MeshAuthority {
+    let authority = SealedAuthority {
         certificate: vec![1, 2],
         key,
     };

@@ -18,7 +18,7 @@ use crate::catalog::temporary::OnCommit;
 use crate::command::{
     CatalogOp, Check, Command, Gateway, NodeOp, Outcome, Session, Token, Txn, Write,
 };
-use crate::keys::{KeyOp, Keys, MeshAuthority, NodeKeys, Sealed};
+use crate::keys::{KeyOp, Keys, NodeKeys, Sealed, SealedAuthority};
 use crate::lock::{
     AdvisoryKey, LockMode, LockObject, LockRequest, LockScope, LockTarget, Notification, Otherwise,
     ReadRow, Unlock,
@@ -749,7 +749,7 @@ impl goldenscript::Runner for Runner {
                 let number = parse(args.next_pos())?;
                 let key = parse(args.next_pos())?;
                 let bytes = vec![1];
-                let authority = MeshAuthority {
+                let authority = SealedAuthority {
                     certificate: vec![1, 2],
                     key: Sealed { key, bytes },
                 };

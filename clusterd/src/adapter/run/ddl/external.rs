@@ -2,7 +2,7 @@
 //! anybody else sees them.
 
 use crate::adapter::prepare::compile::evaluate_constant;
-use crate::adapter::session::Session;
+use crate::adapter::session::{Session, secrecy};
 use crate::error::{Result, SqlError};
 use planner::statement::{ExternalPlan, SecretValue};
 use repr::Datum;
@@ -25,7 +25,8 @@ impl Session {
     ) -> Result<CatalogOp> {
         let mut external = External::clone(&plan.external);
         if let Some(value) = &plan.value {
-            let value = self.secret_value(value, catalog)?;
+            let value = self.secret_value(value, catalog);
+            let value = value.map_err(secrecy::without_quoted)?;
             self.has_key().await?;
             let keys = self.adapter.keys.get().ok_or_else(no_key)?;
             let state = self.adapter.env.storage().view();

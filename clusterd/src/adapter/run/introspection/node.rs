@@ -168,7 +168,7 @@ pub(super) fn hydration(adapter: &Adapter, catalog: &Catalog, table: &mut Table)
 /// The authority of the certificates that nodes show to clients, and whether this node has one of
 /// it.
 pub(super) fn server_authority(adapter: &Adapter, state: &State, table: &mut Table) {
-    if let Some(authority) = state.server_authority() {
+    if let Some(authority) = &state.keys().server {
         let certificate = mesh::ca::certificate_to_pem(&authority.certificate);
         table.add(&[
             ("certificate", Datum::String(&certificate)),
