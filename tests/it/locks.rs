@@ -755,3 +755,31 @@ fn a_frozen_node_loses_its_locks_before_it_can_write_again() {
         .await;
     });
 }
+
+/// Terraform's provider changes several things at a time, and locks the role that each concerns.
+#[test]
+fn locks_on_rows_of_the_catalog_do_not_conflict_with_other_changes() {
+    run(async {
+        let node = Node::start();
+        let (a, b) = (node.sql_after("create role app").await, node.sql().await);
+        let lock = "select pg_advisory_xact_lock(oid::bigint) from pg_roles where rolname = 'app'";
+        for (own, other, state) in [
+            ("create schema a1", "create schema b1", "00000"),
+            // The lock is no longer that of the role.
+            (
+                "create schema a2",
+                "drop role app; create role app",
+                "40001",
+            ),
+        ] {
+            for statement in ["begin", lock, own] {
+                assert_eq!(a.state(statement).await, "00000", "{statement}");
+            }
+            assert_eq!(b.state(other).await, "00000", "{other}");
+            assert_eq!(a.state("commit").await, state, "beside {other}");
+        }
+        let held = "select count(*) from pg_locks where locktype = 'advisory'";
+        let released = b.wait_for(held, SOON, |line| line == "0").await;
+        released.unwrap_or_else(|error| panic!("{error}"));
+    });
+}

@@ -287,10 +287,24 @@ impl Session {
             | Effect::Lock(_)
             | Effect::Steps(_) => None,
         });
-        match calls {
-            Some(calls) => Box::pin(self.answered_numbers(calls, rows, params, point)).await,
-            None => Ok(rows),
-        }
+        let Some(calls) = calls else {
+            return Ok(rows);
+        };
+        self.txn.history.note_calls(select, &rows);
+        Box::pin(self.answered_numbers(calls, rows, params, point)).await
+    }
+
+    /// The rows of a query with the arguments of its calls of sequences and locks, which are not made.
+    pub(crate) async fn rows_before_calls(
+        &mut self,
+        select: &CompiledSelect,
+        params: &Params,
+        point: &ReadPoint,
+    ) -> Result<Vec<Row>, Failure> {
+        let finishing = self.finishing(select, params, point.ts)?;
+        let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
+        self.finished_rows(&select.exec, finishing, params, point, None, &ANY_ANSWER)
+            .await
     }
 
     /// The LIMIT of a query.

@@ -15,7 +15,7 @@
 
 use crate::adapter::prepare::Sources;
 use crate::adapter::prepare::authorize::{Access, Occasion};
-use crate::adapter::prepare::compile::Compiled;
+use crate::adapter::prepare::compile::{Compiled, CompiledSelect};
 use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::{Prepared, Source};
 use crate::adapter::run::needs_read_point;
@@ -31,7 +31,7 @@ use crate::error::{Result, SqlError};
 use host::BoxFuture;
 use plan::scalar::catalog_fns::RegKind;
 use planner::Plan;
-use planner::statement::{CreateTableAsPlan, SequenceCalls};
+use planner::statement::{CreateTableAsPlan, Effect, SequenceCalls};
 use repr::{ColumnType, GlobalId, Row, ShardId};
 use state::Catalog;
 use state::catalog::{Item, ItemKind};
@@ -61,6 +61,8 @@ pub struct Steps {
     ops: usize,
     /// False if one of them cannot be checked by planning it again.
     pub complete: bool,
+    /// The hash for [`Answer::Locked`] of the statement that is running.
+    locked: Option<u64>,
 }
 
 #[derive(Clone, Debug)]
@@ -100,6 +102,9 @@ enum Answer {
     },
     /// For a query over system relations: a hash of its rows.
     OfCatalog { params: Params, hash: u64 },
+    /// For a query that takes advisory locks for rows of system relations, as Terraform does for
+    /// roles: a hash of the rows that say which locks. They are not taken again.
+    Locked { params: Params, hash: u64 },
 }
 
 impl Default for Steps {
@@ -108,6 +113,7 @@ impl Default for Steps {
             steps: vec![],
             ops: 0,
             complete: true,
+            locked: None,
         }
     }
 }
@@ -129,6 +135,11 @@ impl Steps {
             Step::Planned(_) | Step::Refused { .. } | Step::Undo { .. } => false,
         };
         self.complete && self.steps.iter().all(uses_nothing)
+    }
+
+    /// A query is about to make its calls for these rows.
+    pub fn note_calls(&mut self, select: &CompiledSelect, rows: &[Row]) {
+        self.locked = locks_by_catalog(select).map(|_| hash_of(rows));
     }
 
     fn push(&mut self, step: Step) {
@@ -183,7 +194,14 @@ impl Session {
             return;
         }
         let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        let answer = self.answer_of(prepared, params, &catalog, output, notices);
+        let locked = self.txn.history.locked.take();
+        let answer = match (locked, locks_of(&prepared.compiled), output) {
+            (Some(hash), Some(_), Output::Rows(rows)) if rows.names.is_none() => {
+                let params = params.clone();
+                Some(Answer::Locked { params, hash })
+            }
+            (_, _, _) => self.answer_of(prepared, params, &catalog, output, notices),
+        };
         self.txn.history.ops = self.txn.catalog_ops.len();
         match answer {
             Some(answer) => self.txn.history.push(Step::Planned(PlannedStep {
@@ -439,6 +457,13 @@ impl Session {
                 };
                 let rows = self.select_rows(select, params, point).await?;
                 hash_of(&rows) == *hash
+            }
+            Answer::Locked { params, hash } => {
+                let Compiled::Select(select) = &again.compiled else {
+                    return Ok(false);
+                };
+                locks_of(&old.compiled) == locks_by_catalog(select)
+                    && hash_of(&self.rows_before_calls(select, params, point).await?) == *hash
             }
             Answer::Changed { tag, notices, ops } => {
                 let Compiled::Plan(plan) = &again.compiled else {
@@ -706,8 +731,27 @@ fn reads_only_catalog(compiled: &Compiled) -> bool {
     let Compiled::Select(select) = compiled else {
         return false;
     };
+    select.effects.is_empty() && is_of_catalog(select)
+}
+
+fn is_of_catalog(select: &CompiledSelect) -> bool {
     let relations = &select.exec.depends_on;
-    select.effects.is_empty() && !relations.is_empty() && relations.iter().all(|id| id.is_system())
+    !relations.is_empty() && relations.iter().all(|id| id.is_system())
+}
+
+/// The calls of a query over system relations only, if advisory locks are all its side effects.
+fn locks_by_catalog(select: &CompiledSelect) -> Option<&SequenceCalls> {
+    let [Effect::Sequences(calls)] = &select.effects[..] else {
+        return None;
+    };
+    (is_of_catalog(select) && select.as_of.is_none() && calls.are_advisory_locks()).then_some(calls)
+}
+
+fn locks_of(compiled: &Compiled) -> Option<&SequenceCalls> {
+    match compiled {
+        Compiled::Select(select) => locks_by_catalog(select),
+        Compiled::Plan(_) | Compiled::Dml(_) | Compiled::With(_) => None,
+    }
 }
 
 /// A hash that does not depend on the order of the rows.

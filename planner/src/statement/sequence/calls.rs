@@ -61,6 +61,25 @@ impl SequenceCalls {
         })
     }
 
+    /// Whether all that they call are functions of advisory locks, whose meaning no catalog changes.
+    pub fn are_advisory_locks(&self) -> bool {
+        let mut values = self.columns.iter().flat_map(|column| &column.values);
+        values.all(|value| match value {
+            CalledValue::Next { .. } => false,
+            CalledValue::Expr(expr) => {
+                let mut has_others = false;
+                expr.visit(&mut |e| {
+                    if let ScalarExpr::Call { func, .. } = e {
+                        let def = func.def();
+                        has_others |= def.reads_catalog
+                            || def.asks_session && !def.name.starts_with("advisory_lock");
+                    }
+                });
+                !has_others
+            }
+        })
+    }
+
     /// The sequences that the text names.
     pub fn sequences(&self) -> BTreeSet<GlobalId> {
         let mut found = BTreeSet::new();
