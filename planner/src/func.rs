@@ -6,16 +6,18 @@
 mod aggregate;
 pub mod json;
 mod operator;
+mod reference;
 mod resolve;
 #[cfg(test)]
 mod robust;
-mod table;
+pub(crate) mod table;
 mod window;
 
 pub use aggregate::{AggregateCall, is_aggregate, is_regression, plan_aggregate};
 pub use operator::{OperatorTypes, binary, comparison_type, operator_types, unary};
+pub use reference::reference;
 pub use resolve::{Candidate, Choice, select};
-pub use window::{WINDOW_SIGNATURES, is_window_function, plan_window_function};
+pub use window::{is_window_function, plan_window_function};
 
 use crate::builtin;
 use crate::error::PlanError;
@@ -45,8 +47,7 @@ type Index = HashMap<&'static str, Vec<Signature>, BuildHasherDefault<DefaultHas
 
 fn parse_table(text: &'static str) -> Index {
     let mut index = Index::default();
-    for line in text.lines().map(str::trim).filter(|l| !l.is_empty()) {
-        let signature = parse_line(line);
+    for signature in parse_signatures(text) {
         index.entry(signature.name).or_default().push(signature);
     }
     index
@@ -56,7 +57,7 @@ fn parse_table(text: &'static str) -> Index {
 pub(crate) fn parse_signatures(text: &'static str) -> Vec<Signature> {
     text.lines()
         .map(str::trim)
-        .filter(|l| !l.is_empty())
+        .filter(|l| !l.is_empty() && !l.starts_with("# ") && !l.starts_with(": "))
         .map(parse_line)
         .collect()
 }

@@ -27,6 +27,7 @@ mod errors;
 mod failover;
 mod foreign_keys;
 mod formation;
+mod functions;
 mod habits;
 mod handover;
 mod introspection;

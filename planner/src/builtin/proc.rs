@@ -30,177 +30,6 @@ pub(super) struct Function {
 /// Functions get their OIDs in the order of their names, from here on.
 const FIRST_OID: u32 = 13_000;
 
-const AGGREGATES: &str = "
-array_agg(anyelement) anyarray aggregate_dummy
-array_agg(anyarray) anyarray aggregate_dummy
-avg(int2) numeric aggregate_dummy
-avg(int4) numeric aggregate_dummy
-avg(int8) numeric aggregate_dummy
-avg(numeric) numeric aggregate_dummy
-avg(float4) float8 aggregate_dummy
-avg(float8) float8 aggregate_dummy
-avg(interval) interval aggregate_dummy
-bool_and(bool) bool aggregate_dummy
-bool_or(bool) bool aggregate_dummy
-count() int8 aggregate_dummy
-count(any) int8 aggregate_dummy
-every(bool) bool aggregate_dummy
-mode(anyelement) anyelement aggregate_dummy
-percentile_cont(float8,float8) float8 aggregate_dummy
-percentile_cont(float8,interval) interval aggregate_dummy
-percentile_cont(_float8,float8) _float8 aggregate_dummy
-percentile_cont(_float8,interval) _interval aggregate_dummy
-percentile_disc(float8,anyelement) anyelement aggregate_dummy
-percentile_disc(_float8,anyelement) anyarray aggregate_dummy
-max(int8) int8 aggregate_dummy
-max(int4) int4 aggregate_dummy
-max(int2) int2 aggregate_dummy
-max(oid) oid aggregate_dummy
-max(float4) float4 aggregate_dummy
-max(float8) float8 aggregate_dummy
-max(date) date aggregate_dummy
-max(time) time aggregate_dummy
-max(timestamp) timestamp aggregate_dummy
-max(timestamptz) timestamptz aggregate_dummy
-max(interval) interval aggregate_dummy
-max(text) text aggregate_dummy
-max(numeric) numeric aggregate_dummy
-max(anyarray) anyarray aggregate_dummy
-max(bpchar) bpchar aggregate_dummy
-min(int8) int8 aggregate_dummy
-min(int4) int4 aggregate_dummy
-min(int2) int2 aggregate_dummy
-min(oid) oid aggregate_dummy
-min(float4) float4 aggregate_dummy
-min(float8) float8 aggregate_dummy
-min(date) date aggregate_dummy
-min(time) time aggregate_dummy
-min(timestamp) timestamp aggregate_dummy
-min(timestamptz) timestamptz aggregate_dummy
-min(interval) interval aggregate_dummy
-min(text) text aggregate_dummy
-min(numeric) numeric aggregate_dummy
-min(anyarray) anyarray aggregate_dummy
-min(bpchar) bpchar aggregate_dummy
-string_agg(text,text) text aggregate_dummy
-json_agg(anyelement) json aggregate_dummy
-json_object_agg(any,any) json aggregate_dummy
-jsonb_agg(anyelement) jsonb aggregate_dummy
-jsonb_object_agg(any,any) jsonb aggregate_dummy
-sum(int2) int8 aggregate_dummy
-sum(int4) int8 aggregate_dummy
-sum(int8) numeric aggregate_dummy
-sum(numeric) numeric aggregate_dummy
-sum(float4) float4 aggregate_dummy
-sum(float8) float8 aggregate_dummy
-sum(interval) interval aggregate_dummy
-bit_and(int2) int2 aggregate_dummy
-bit_and(int4) int4 aggregate_dummy
-bit_and(int8) int8 aggregate_dummy
-bit_or(int2) int2 aggregate_dummy
-bit_or(int4) int4 aggregate_dummy
-bit_or(int8) int8 aggregate_dummy
-bit_xor(int2) int2 aggregate_dummy
-bit_xor(int4) int4 aggregate_dummy
-bit_xor(int8) int8 aggregate_dummy
-stddev(int2) numeric aggregate_dummy
-stddev(int4) numeric aggregate_dummy
-stddev(int8) numeric aggregate_dummy
-stddev(numeric) numeric aggregate_dummy
-stddev(float4) float8 aggregate_dummy
-stddev(float8) float8 aggregate_dummy
-stddev_pop(int2) numeric aggregate_dummy
-stddev_pop(int4) numeric aggregate_dummy
-stddev_pop(int8) numeric aggregate_dummy
-stddev_pop(numeric) numeric aggregate_dummy
-stddev_pop(float4) float8 aggregate_dummy
-stddev_pop(float8) float8 aggregate_dummy
-stddev_samp(int2) numeric aggregate_dummy
-stddev_samp(int4) numeric aggregate_dummy
-stddev_samp(int8) numeric aggregate_dummy
-stddev_samp(numeric) numeric aggregate_dummy
-stddev_samp(float4) float8 aggregate_dummy
-stddev_samp(float8) float8 aggregate_dummy
-var_pop(int2) numeric aggregate_dummy
-var_pop(int4) numeric aggregate_dummy
-var_pop(int8) numeric aggregate_dummy
-var_pop(numeric) numeric aggregate_dummy
-var_pop(float4) float8 aggregate_dummy
-var_pop(float8) float8 aggregate_dummy
-var_samp(int2) numeric aggregate_dummy
-var_samp(int4) numeric aggregate_dummy
-var_samp(int8) numeric aggregate_dummy
-var_samp(numeric) numeric aggregate_dummy
-var_samp(float4) float8 aggregate_dummy
-var_samp(float8) float8 aggregate_dummy
-variance(int2) numeric aggregate_dummy
-variance(int4) numeric aggregate_dummy
-variance(int8) numeric aggregate_dummy
-variance(numeric) numeric aggregate_dummy
-variance(float4) float8 aggregate_dummy
-variance(float8) float8 aggregate_dummy
-";
-
-/// Functions that the planner itself knows.
-const OF_THE_PLANNER: &str = "
-aclexplode(_text) record aclexplode
-clock_timestamp() timestamptz clock_timestamp
-current_database() name current_database
-current_schema() name current_schema
-current_schemas(bool) _name current_schemas
-current_user() name current_user
-generate_series(int4,int4) int4 generate_series_int4
-generate_series(int4,int4,int4) int4 generate_series_step_int4
-generate_series(int8,int8) int8 generate_series_int8
-generate_series(int8,int8,int8) int8 generate_series_step_int8
-generate_series(numeric,numeric) numeric generate_series_numeric
-generate_series(numeric,numeric,numeric) numeric generate_series_step_numeric
-generate_series(timestamp,timestamp,interval) timestamp generate_series_timestamp
-generate_series(timestamptz,timestamptz,interval) timestamptz generate_series_timestamptz
-generate_subscripts(anyarray,int4) int4 generate_subscripts_nodir
-generate_subscripts(anyarray,int4,bool) int4 generate_subscripts
-json_array_elements(json) json json_array_elements
-json_array_elements_text(json) text json_array_elements_text
-json_each(json) record json_each
-json_each_text(json) record json_each_text
-json_object_keys(json) text json_object_keys
-json_populate_record(anyelement,json,bool) anyelement json_populate_record
-json_populate_recordset(anyelement,json,bool) anyelement json_populate_recordset
-json_to_record(json) record json_to_record
-json_to_recordset(json) record json_to_recordset
-jsonb_array_elements(jsonb) jsonb jsonb_array_elements
-jsonb_array_elements_text(jsonb) text jsonb_array_elements_text
-jsonb_each(jsonb) record jsonb_each
-jsonb_each_text(jsonb) record jsonb_each_text
-jsonb_object_keys(jsonb) text jsonb_object_keys
-jsonb_path_query(jsonb,jsonpath,jsonb,bool) jsonb jsonb_path_query
-jsonb_populate_record(anyelement,jsonb) anyelement jsonb_populate_record
-jsonb_populate_recordset(anyelement,jsonb) anyelement jsonb_populate_recordset
-jsonb_to_record(jsonb) record jsonb_to_record
-jsonb_to_recordset(jsonb) record jsonb_to_recordset
-now() timestamptz now
-pg_backend_pid() int4 pg_backend_pid
-pg_blocking_pids(int4) _int4 pg_blocking_pids
-pg_conf_load_time() timestamptz pg_conf_load_time
-pg_describe_object(oid,oid,int4) text pg_describe_object
-pg_export_snapshot() text pg_export_snapshot
-pg_options_to_table(_text) record pg_options_to_table
-pg_partition_ancestors(regclass) regclass pg_partition_ancestors
-pg_postmaster_start_time() timestamptz pg_postmaster_start_time
-pg_typeof(any) regtype pg_typeof
-regexp_matches(text,text) _text regexp_matches_no_flags
-regexp_matches(text,text,text) _text regexp_matches
-regexp_split_to_table(text,text) text regexp_split_to_table_no_flags
-regexp_split_to_table(text,text,text) text regexp_split_to_table
-session_user() name session_user
-statement_timestamp() timestamptz statement_timestamp
-string_to_table(text,text) text text_to_table
-string_to_table(text,text,text) text text_to_table_null
-transaction_timestamp() timestamptz now
-unnest(anyarray) anyelement array_unnest
-version() text pgsql_version
-";
-
 /// All functions, by OID.
 pub(super) fn functions() -> &'static [Function] {
     static FUNCTIONS: OnceLock<Vec<Function>> = OnceLock::new();
@@ -212,10 +41,10 @@ pub(super) fn functions() -> &'static [Function] {
         let aggregates: &'static [func::Signature] = aggregates();
         signatures.extend(aggregates.iter().map(|s| (s, "a")));
         static OTHERS: OnceLock<Vec<func::Signature>> = OnceLock::new();
-        let others = OTHERS.get_or_init(|| func::parse_signatures(OF_THE_PLANNER));
+        let others = OTHERS.get_or_init(|| func::parse_signatures(func::table::OF_THE_PLANNER));
         signatures.extend(others.iter().map(|s| (s, "f")));
         static WINDOWS: OnceLock<Vec<func::Signature>> = OnceLock::new();
-        let windows = WINDOWS.get_or_init(|| func::parse_signatures(func::WINDOW_SIGNATURES));
+        let windows = WINDOWS.get_or_init(|| func::parse_signatures(func::table::WINDOWS));
         signatures.extend(windows.iter().map(|s| (s, "w")));
         signatures.sort_by_key(|(s, _)| (s.name, postgres_name(s.func)));
         let numbered = signatures
@@ -255,7 +84,7 @@ fn postgres_name(name: &'static str) -> &'static str {
 
 fn aggregates() -> &'static [func::Signature] {
     static AGGREGATE_SIGNATURES: OnceLock<Vec<func::Signature>> = OnceLock::new();
-    AGGREGATE_SIGNATURES.get_or_init(|| func::parse_signatures(AGGREGATES))
+    AGGREGATE_SIGNATURES.get_or_init(|| func::parse_signatures(func::table::AGGREGATES))
 }
 
 pub(super) fn by_oid(oid: u32) -> Option<&'static Function> {

@@ -8,25 +8,6 @@ use crate::types::common_type;
 use plan::WindowFunc;
 use repr::SqlType;
 
-/// Their signatures, as `pg_proc` has them.
-pub const WINDOW_SIGNATURES: &str = "
-cume_dist() float8 window_cume_dist
-dense_rank() int8 window_dense_rank
-first_value(anyelement) anyelement window_first_value
-lag(anyelement) anyelement window_lag
-lag(anyelement,int4) anyelement window_lag_with_offset
-lag(anyelement,int4,anyelement) anyelement window_lag_with_offset_and_default
-last_value(anyelement) anyelement window_last_value
-lead(anyelement) anyelement window_lead
-lead(anyelement,int4) anyelement window_lead_with_offset
-lead(anyelement,int4,anyelement) anyelement window_lead_with_offset_and_default
-nth_value(anyelement,int4) anyelement window_nth_value
-ntile(int4) int4 window_ntile
-percent_rank() float8 window_percent_rank
-rank() int8 window_rank
-row_number() int8 window_row_number
-";
-
 fn of_name(name: &str) -> Option<WindowFunc> {
     Some(match name {
         "row_number" => WindowFunc::RowNumber,
