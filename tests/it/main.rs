@@ -30,6 +30,7 @@ mod formation;
 mod functions;
 mod habits;
 mod handover;
+mod inet;
 mod introspection;
 mod job_queues;
 mod joins;

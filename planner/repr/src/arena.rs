@@ -129,6 +129,7 @@ impl RowArena {
             Datum::TimestampTz(v) => Datum::TimestampTz(v),
             Datum::Interval(v) => Datum::Interval(v),
             Datum::Uuid(v) => Datum::Uuid(v),
+            Datum::Inet(v) => Datum::Inet(v),
             Datum::Oid(v) => Datum::Oid(v),
             Datum::MzTimestamp(v) => Datum::MzTimestamp(v),
         }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::arena::RowArena;
 use crate::array::{ArrayRef, RecordRef};
 use crate::enumeration::EnumRef;
+use crate::inet::Inet;
 use crate::json::JsonbRef;
 use crate::level::Level;
 use crate::numeric::{Numeric, NumericError, PackedDecimal};
@@ -75,6 +76,8 @@ pub enum Datum<'a> {
     Jsonb(JsonbRef<'a>),
     /// Of an enum type.
     Enum(EnumRef<'a>),
+    /// `inet` and `cidr`
+    Inet(Inet),
 }
 
 const _: () = assert!(size_of::<Datum<'static>>() <= 24);
@@ -107,6 +110,7 @@ impl Datum<'_> {
             | Datum::Interval(_)
             | Datum::Uuid(_)
             | Datum::Oid(_)
+            | Datum::Inet(_)
             | Datum::MzTimestamp(_) => SMALL,
         }
     }
@@ -162,6 +166,7 @@ impl<'a> Datum<'a> {
     unwrap!(/** The timestamptz. */ unwrap_timestamptz, TimestampTz, PgTimestamp);
     unwrap!(/** The interval. */ unwrap_interval, Interval, Interval);
     unwrap!(/** The uuid. */ unwrap_uuid, Uuid, Uuid);
+    unwrap!(/** The inet or cidr. */ unwrap_inet, Inet, Inet);
     unwrap!(/** The OID. */ unwrap_oid, Oid, u32);
     unwrap!(/** The mz_timestamp. */ unwrap_mz_timestamp, MzTimestamp, u64);
     unwrap!(/** The array. */ unwrap_array, Array, ArrayRef<'a>);
@@ -210,7 +215,7 @@ impl<'a> Datum<'a> {
     /// must not make one below that level.
     pub fn level(self) -> Level {
         match self {
-            Datum::Decimal(_) | Datum::Jsonb(_) | Datum::Enum(_) => Level(1),
+            Datum::Decimal(_) | Datum::Jsonb(_) | Datum::Enum(_) | Datum::Inet(_) => Level(1),
             Datum::Array(array) => array.iter().map(Datum::level).max().unwrap_or_default(),
             Datum::Record(record) => record.iter().map(Datum::level).max().unwrap_or_default(),
             Datum::Null
@@ -274,6 +279,7 @@ impl<'a> Datum<'a> {
             Datum::Record(_) => 18,
             Datum::Jsonb(_) => 19,
             Datum::Enum(_) => 20,
+            Datum::Inet(_) => 21,
             Datum::Null => u8::MAX,
         }
     }
@@ -352,6 +358,7 @@ impl Ord for Datum<'_> {
             (Datum::Record(a), Datum::Record(b)) => a.cmp(&b),
             (Datum::Jsonb(a), Datum::Jsonb(b)) => a.cmp(&b),
             (Datum::Enum(a), Datum::Enum(b)) => a.cmp(&b),
+            (Datum::Inet(a), Datum::Inet(b)) => a.cmp(&b),
             (a, b) => a.rank().cmp(&b.rank()),
         }
     }
@@ -383,6 +390,7 @@ impl Hash for Datum<'_> {
             Datum::Record(v) => v.iter().for_each(|field| field.hash(state)),
             Datum::Jsonb(v) => v.hash(state),
             Datum::Enum(v) => v.hash(state),
+            Datum::Inet(v) => v.hash(state),
         }
     }
 }

@@ -24,6 +24,7 @@ use std::fmt;
 use crate::arena::RowArena;
 use crate::datum::Datum;
 use crate::error::FormatError;
+use crate::inet::Inet;
 use crate::json;
 use crate::time::{Date, Interval, PgTimestamp, Time, TimeZone};
 use crate::types::{IntervalTypmod, SqlType};
@@ -231,6 +232,7 @@ pub fn parse_datum_by<'a>(
             (times.interval)(text, Some(*typmod), ctx).map(Datum::Interval)
         }
         SqlType::Uuid => number::parse_uuid(text).map(Datum::Uuid),
+        SqlType::Inet | SqlType::Cidr => Inet::parse(text, *ty == SqlType::Cidr).map(Datum::Inet),
         SqlType::Oid => number::parse_oid(text, "oid").map(Datum::Oid),
         SqlType::Xid => number::parse_oid(text, "xid").map(Datum::Oid),
         SqlType::Cid => number::parse_oid(text, "cid").map(Datum::Oid),
@@ -306,6 +308,7 @@ pub fn write_text(
         Datum::TimestampTz(v) => datetime_out::write_timestamptz(v, ctx, out),
         Datum::Interval(v) => interval_out::write(v, ctx.interval_style, out),
         Datum::Uuid(v) => number::write_uuid(v, out),
+        Datum::Inet(v) => write!(out, "{v}"),
         Datum::Oid(0) if writes_dash(ty) => out.write_str("-"),
         Datum::Oid(v) => number::write_int(v.into(), out),
         Datum::MzTimestamp(v) => write!(out, "{v}"),

@@ -28,6 +28,7 @@ pub fn order_prefix(value: Datum<'_>) -> u64 {
         | Datum::Interval(_)
         | Datum::Array(_)
         | Datum::Record(_)
+        | Datum::Inet(_)
         | Datum::Jsonb(_) => 0,
     }
 }

@@ -123,6 +123,10 @@ pub enum SqlType {
     Enum(Arc<EnumType>),
     /// A type that a user has made by CREATE TYPE ... AS. Its values are records.
     Composite(Arc<CompositeType>),
+    /// `inet`
+    Inet,
+    /// `cidr`
+    Cidr,
 }
 
 /// One row of the table of types.
@@ -171,9 +175,11 @@ static TYPES: &[TypeInfo] = types! {
     SqlType::Cid, 29, 1012, "cid", "cid", 4, 'U';
     SqlType::OidVector, 30, 1013, "oidvector", "oidvector", -1, 'A';
     SqlType::Json, 114, 199, "json", "json", -1, 'U';
+    SqlType::Cidr, 650, 651, "cidr", "cidr", -1, 'I';
     SqlType::Float32, 700, 1021, "float4", "real", 4, 'N';
     SqlType::Float64, 701, 1022, "float8", "double precision", 8, 'N', preferred;
     SqlType::Unknown, 705, 0, "unknown", "unknown", -2, 'X';
+    SqlType::Inet, 869, 1041, "inet", "inet", -1, 'I', preferred;
     SqlType::Char(None), 1042, 1014, "bpchar", "character", -1, 'S';
     SqlType::Varchar(None), 1043, 1015, "varchar", "character varying", -1, 'S';
     SqlType::Date, 1082, 1182, "date", "date", 4, 'D';
@@ -574,6 +580,8 @@ impl SqlType {
             | SqlType::Json
             | SqlType::Jsonb
             | SqlType::JsonPath
+            | SqlType::Inet
+            | SqlType::Cidr
             | SqlType::Enum(_) => false,
         }
     }
@@ -628,6 +636,8 @@ impl SqlType {
             | SqlType::Cid
             | SqlType::Json
             | SqlType::JsonPath
+            | SqlType::Inet
+            | SqlType::Cidr
             | SqlType::Enum(_) => false,
         }
     }
@@ -638,6 +648,8 @@ impl SqlType {
             SqlType::Json
             | SqlType::Jsonb
             | SqlType::JsonPath
+            | SqlType::Inet
+            | SqlType::Cidr
             | SqlType::Enum(_)
             | SqlType::Composite(_) => Level(1),
             SqlType::Array(element) => element.level(),

@@ -537,6 +537,14 @@ fn golden_bytes() {
             Datum::Uuid(repr::Uuid([5; 16])),
             "3005050505050505050505050505050505",
         ),
+        (
+            Datum::Inet(repr::Inet::parse("10.1.2.3/8", false).unwrap()),
+            "40 0008 000000000000000000000000 0a010203",
+        ),
+        (
+            Datum::Inet(repr::Inet::parse("fd00::/16", true).unwrap()),
+            "40 0310 fd000000000000000000000000000000",
+        ),
         (Datum::Oid(0), "31"),
         (Datum::Oid(16384), "330040"),
         (Datum::MzTimestamp(2), "360200000000000000"),

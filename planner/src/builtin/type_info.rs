@@ -61,6 +61,8 @@ json i x f json_in 321 json_out 322 json_recv 323 json_send 324
 float4 i p t float4in 200 float4out 201 float4recv 2424 float4send 2425
 float8 d p t float8in 214 float8out 215 float8recv 2426 float8send 2427
 unknown c p f unknownin 109 unknownout 110 unknownrecv 2416 unknownsend 2417
+cidr i m f cidr_in 1267 cidr_out 1427 cidr_recv 2498 cidr_send 2499
+inet i m f inet_in 910 inet_out 911 inet_recv 2496 inet_send 2497
 bpchar i x f bpcharin 1044 bpcharout 1045 bpcharrecv 2430 bpcharsend 2431
 varchar i x f varcharin 1046 varcharout 1047 varcharrecv 2432 varcharsend 2433
 date i p t date_in 1084 date_out 1085 date_recv 2468 date_send 2469
@@ -272,6 +274,7 @@ bpchar 10004 bpchar_ops 426
 bytea 10006 bytea_ops 428
 char 10007 char_ops 429
 float4 10012 float4_ops 1970
+inet 10015 inet_ops 1974
 interval 10022 interval_ops 1982
 name 10028 name_ops 1994
 oidvector 10032 oidvector_ops 1991
@@ -322,6 +325,7 @@ pub(super) fn operator_class(ty: &SqlType) -> u32 {
         SqlType::Array(_) => SqlType::AnyArray,
         SqlType::Composite(_) | SqlType::Record(_) => SqlType::Record(vec![]),
         SqlType::Varchar(_) => SqlType::Text,
+        SqlType::Cidr => SqlType::Inet,
         ty if crate::types::cast::is_oid_like(ty) => SqlType::Oid,
         other => other.clone(),
     };
@@ -388,6 +392,7 @@ const OPERATOR_FAMILIES: &[(u32, &str)] = &[
     (429, "char_ops"),
     (434, "datetime_ops"),
     (1970, "float_ops"),
+    (1974, "network_ops"),
     (1976, "integer_ops"),
     (1982, "interval_ops"),
     (1988, "numeric_ops"),

@@ -121,6 +121,7 @@ pub fn plan_aggregate(
             let ty = match &arg.ty {
                 // PostgreSQL has these for text only.
                 SqlType::Varchar(_) | SqlType::Name => SqlType::Text,
+                SqlType::Cidr => SqlType::Inet,
                 SqlType::Bool
                 | SqlType::Uuid
                 | SqlType::Record(_)

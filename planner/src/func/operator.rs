@@ -118,6 +118,17 @@ const OPERATORS: &str = "
 #-(jsonb,_text) jsonb jsonb_delete_path
 @?(jsonb,jsonpath) bool jsonb_path_exists_opr
 @@(jsonb,jsonpath) bool jsonb_path_match_opr
+<<(inet,inet) bool network_sub
+<<=(inet,inet) bool network_subeq
+>>(inet,inet) bool network_sup
+>>=(inet,inet) bool network_supeq
+&&(inet,inet) bool network_overlap
+~(inet) inet inetnot
+&(inet,inet) inet inetand
+|(inet,inet) inet inetor
++(inet,int8) inet inetpl
+-(inet,int8) inet inetmi_int8
+-(inet,inet) int8 inetmi
 ";
 
 pub(super) fn all() -> &'static Index {
@@ -174,7 +185,8 @@ fn compares_as_itself(ty: &SqlType) -> bool {
         ty,
         SqlType::Unknown | SqlType::Any | SqlType::AnyElement | SqlType::Void
     );
-    let other = matches!(ty, SqlType::Varchar(_)) || is_oid_like(ty) && *ty != SqlType::Oid;
+    let other =
+        matches!(ty, SqlType::Varchar(_) | SqlType::Cidr) || is_oid_like(ty) && *ty != SqlType::Oid;
     !pseudo && !other && is_comparable(ty)
 }
 
@@ -548,7 +560,11 @@ fn general(
     position: usize,
 ) -> Result<Typed, PlanError> {
     let types = [left.ty.clone(), right.ty.clone()];
-    let signatures = with_commuted(op);
+    let mut signatures = with_commuted(op);
+    // Views of release 0.1.0 may have `'{a}' && '{b}'`, which has to stay an overlap of arrays.
+    if coercer.stored && op == "&&" && types.iter().all(|ty| *ty == SqlType::Unknown) {
+        signatures.retain(|s| s.args[0] != SqlType::Inet);
+    }
     let same_type = match (&types[0], &types[1]) {
         (SqlType::Unknown, SqlType::Unknown) => None,
         (SqlType::Unknown, t) | (t, SqlType::Unknown) => Some([t.clone(), t.clone()]),
@@ -655,6 +671,7 @@ fn commuted_name(func: &'static str) -> &'static str {
         "timestamp_pl_interval" => "commuted:timestamp_pl_interval",
         "timestamptz_pl_interval" => "commuted:timestamptz_pl_interval",
         "time_pl_interval" => "commuted:time_pl_interval",
+        "inetpl" => "commuted:inetpl",
         other => other,
     }
 }

@@ -181,6 +181,13 @@ fn values(ty: &SqlType) -> Vec<&'static str> {
             "{}",
             "{\"a\": [1, 2], \"1\": null}",
         ],
+        T::Inet | T::Cidr => vec![
+            "0.0.0.0/0",
+            "10.1.2.3/8",
+            "255.255.255.255",
+            "::/0",
+            "ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff",
+        ],
         T::JsonPath => vec![
             "$",
             "strict $.a[last]",
@@ -198,7 +205,7 @@ fn values(ty: &SqlType) -> Vec<&'static str> {
     }
 }
 
-const TYPES: [fn() -> SqlType; 29] = [
+const TYPES: [fn() -> SqlType; 31] = [
     || SqlType::Bool,
     || SqlType::Int16,
     || SqlType::Int32,
@@ -225,6 +232,8 @@ const TYPES: [fn() -> SqlType; 29] = [
     || SqlType::Json,
     || SqlType::Jsonb,
     || SqlType::JsonPath,
+    || SqlType::Inet,
+    || SqlType::Cidr,
     || SqlType::Int32.array_of(),
     || SqlType::Text.array_of(),
     || SqlType::Float64.array_of(),

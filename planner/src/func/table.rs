@@ -489,6 +489,26 @@ jsonb_path_query_first(jsonb,jsonpath,jsonb) jsonb jsonb_path_query_first
 jsonb_path_query_first(jsonb,jsonpath,jsonb,bool) jsonb jsonb_path_query_first
 : All that a path finds, as an array; the first of it.
 
+# Network addresses
+host(inet) text network_host
+: The address without its prefix.
+masklen(inet) int4 network_masklen
+: The length of the prefix.
+set_masklen(inet,int4) inet inet_set_masklen
+set_masklen(cidr,int4) cidr cidr_set_masklen
+: The value with another length of the prefix.
+network(inet) cidr network_network
+: The network of the address.
+broadcast(inet) inet network_broadcast
+: The last address of the network.
+netmask(inet) inet network_netmask
+hostmask(inet) inet network_hostmask
+: The address in which the bits of the prefix are set, or all others.
+family(inet) int4 network_family
+: 4 or 6.
+inet_same_family(inet,inet) bool inet_same_family
+: Whether both are IPv4, or both IPv6.
+
 # Sequences
 nextval(regclass) int8 nextval_oid
 : Draws the next number.
@@ -886,6 +906,7 @@ min(text) text aggregate_dummy
 min(numeric) numeric aggregate_dummy
 min(anyarray) anyarray aggregate_dummy
 min(bpchar) bpchar aggregate_dummy
+min(inet) inet aggregate_dummy
 max(int8) int8 aggregate_dummy
 max(int4) int4 aggregate_dummy
 max(int2) int2 aggregate_dummy
@@ -901,6 +922,7 @@ max(text) text aggregate_dummy
 max(numeric) numeric aggregate_dummy
 max(anyarray) anyarray aggregate_dummy
 max(bpchar) bpchar aggregate_dummy
+max(inet) inet aggregate_dummy
 : The least or greatest value.
 bool_and(bool) bool aggregate_dummy
 every(bool) bool aggregate_dummy

@@ -4,7 +4,7 @@
 //! method by method: a new version of the library may have more of them, and each has a default that suits no database in particular.
 
 use super::lex::keyword;
-use sqlparser::ast::{BinaryOperator, ColumnOption, Expr, UnaryOperator};
+use sqlparser::ast::{BinaryOperator, ColumnOption, DataType, Expr, TypedString, UnaryOperator};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -48,7 +48,7 @@ impl Dialect for Postgres {
             Token::AtSign => (UnaryOperator::PGAbs, OTHER),
             Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, OTHER),
             Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, OTHER),
-            _ => return None,
+            _ => return typed_constant(parser),
         };
         if is_spelled_out(token) {
             precedence = OTHER;
@@ -248,6 +248,27 @@ impl Dialect for Postgres {
         supports_unicode_string_literal,
         supports_xml_expressions,
     );
+}
+
+/// `inet '10.0.0.1'`: the library reads such constants only of the types that it knows.
+fn typed_constant(parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
+    const TYPES: [&str; 6] = ["bpchar", "cidr", "inet", "jsonpath", "name", "oid"];
+    let (first, second) = (parser.peek_token_ref(), parser.peek_nth_token_ref(1));
+    let (Token::Word(word), Token::SingleQuotedString(_)) = (&first.token, &second.token) else {
+        return None;
+    };
+    TYPES
+        .iter()
+        .find(|ty| word.value.eq_ignore_ascii_case(ty))?;
+    let name = vec![word.to_ident(first.span)];
+    parser.advance_token();
+    Some(parser.parse_value().map(|value| {
+        Expr::TypedString(TypedString {
+            data_type: DataType::Custom(name.into(), vec![]),
+            value,
+            uses_odbc_syntax: false,
+        })
+    }))
 }
 
 /// All of `a OR b OR c`, or of ANDs, as a balanced tree: generated conditions have thousands of terms, and trees are walked by recursion.

@@ -244,7 +244,8 @@ mod tests {
             .filter(|name| {
                 let func = Func::get(name);
                 let older = func.at_level(Level(0)).or_else(|| by_text(func));
-                older.is_none() != (NEW.contains(name) || name.contains("json"))
+                let mut new_types = ["json", "inet", "cidr", "network_"].iter();
+                older.is_none() != (NEW.contains(name) || new_types.any(|ty| name.contains(ty)))
             })
             .collect();
         assert!(unexpected.is_empty(), "{unexpected:?}");

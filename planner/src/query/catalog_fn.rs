@@ -229,6 +229,8 @@ impl QueryPlanner<'_> {
         match arg.ty {
             // With its padding.
             SqlType::Char(_) => cast::call("relabel", vec![arg.expr], SqlType::Text),
+            // Without the prefix of a single host.
+            SqlType::Inet => cast::call("cast_to_text", vec![arg.expr], SqlType::Text),
             // `t` or `f`.
             SqlType::Bool => cast::call("cast_to_text", vec![arg.expr], SqlType::Name),
             _ => self

@@ -501,6 +501,8 @@ fn has_one_text(ty: &SqlType) -> bool {
             | SqlType::Numeric(_)
             | SqlType::Oid
             | SqlType::Uuid
+            | SqlType::Inet
+            | SqlType::Cidr
     ) || is_string(ty)
 }
 

@@ -104,6 +104,8 @@ pub fn cast_context(from: &SqlType, to: &SqlType) -> Option<CastContext> {
         (T::Composite(from), T::Record(to)) if from.types == *to => Implicit,
         // The fields decide: see `Coercer::composite`.
         (T::Record(_), T::Composite(_)) => Implicit,
+        (T::Cidr, T::Inet) => Implicit,
+        (T::Inet, T::Cidr) => Assignment,
         (T::Json, T::Jsonb) | (T::Jsonb, T::Json) => Assignment,
         (
             T::Jsonb,
@@ -142,6 +144,8 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
             let text = apply(expr, from, &T::Text)?;
             return apply(text, &T::Text, to);
         }
+        (T::Inet, T::Cidr) => "network_network".to_owned(),
+        (T::Inet, T::Text | T::Varchar(_) | T::Char(_)) => "network_show".to_owned(),
         // The type of the call says which.
         (T::Jsonb, to) if !is_string(to) => "jsonb_to_value".to_owned(),
         (T::Int64, T::MzTimestamp) => "int8_as_mz_timestamp".to_owned(),

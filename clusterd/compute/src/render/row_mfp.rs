@@ -417,6 +417,7 @@ fn constant(row: &Row) -> Option<Datum<'static>> {
         Datum::TimestampTz(v) => Some(Datum::TimestampTz(v)),
         Datum::Interval(v) => Some(Datum::Interval(v)),
         Datum::Uuid(v) => Some(Datum::Uuid(v)),
+        Datum::Inet(v) => Some(Datum::Inet(v)),
         Datum::Oid(v) => Some(Datum::Oid(v)),
         Datum::MzTimestamp(v) => Some(Datum::MzTimestamp(v)),
         Datum::String(_)

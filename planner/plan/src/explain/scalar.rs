@@ -63,6 +63,7 @@ pub(super) fn datum_text(datum: Datum<'_>, ty: &SqlType) -> String {
         | Datum::TimestampTz(_)
         | Datum::Interval(_)
         | Datum::Uuid(_)
+        | Datum::Inet(_)
         | Datum::Array(_)
         | Datum::Record(_)
         | Datum::Jsonb(_)

@@ -45,6 +45,7 @@ mod fraction;
 mod hash;
 mod hypothetical;
 mod identifier;
+mod inet;
 mod integer;
 mod interval;
 mod json;
@@ -285,6 +286,7 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         hash::TABLE,
         hypothetical::TABLE,
         identifier::TABLE,
+        inet::TABLE,
         interval::TABLE,
         lookup_hash::TABLE,
         normal_form::TABLE,

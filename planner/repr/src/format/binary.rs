@@ -9,6 +9,7 @@ use crate::arena::RowArena;
 use crate::array::{ARRAY_DIMS_MAX, ArrayDim, ArrayRef, RecordRef};
 use crate::datum::{Datum, Uuid};
 use crate::error::FormatError;
+use crate::inet::Inet;
 use crate::json;
 use crate::numeric::{Decimal, Numeric, NumericBinaryError, NumericError, fit_typmod};
 use crate::time::{Date, Interval, PgTimestamp, Time};
@@ -121,6 +122,10 @@ fn read<'a>(
         SqlType::Interval => Datum::Interval(read_interval(reader)?),
         SqlType::IntervalOf(typmod) => Datum::Interval(typmod.apply(read_interval(reader)?)),
         SqlType::Uuid => Datum::Uuid(Uuid(reader.array()?)),
+        SqlType::Inet | SqlType::Cidr => {
+            let bytes = reader.take(reader.rest.len())?;
+            Datum::Inet(Inet::from_binary(bytes, *ty == SqlType::Cidr)?)
+        }
         SqlType::Oid
         | SqlType::Xid
         | SqlType::Cid
@@ -351,6 +356,7 @@ pub fn write_binary(ty: &SqlType, datum: Datum<'_>, out: &mut BytesMut) {
             out.put_i32(v.months);
         }
         Datum::Uuid(v) => out.put_slice(&v.0),
+        Datum::Inet(v) => out.put_slice(&v.to_binary()),
         Datum::Oid(v) => out.put_u32(v),
         Datum::MzTimestamp(v) => out.put_u64(v),
         Datum::Array(v) => write_array(ty, v, out),

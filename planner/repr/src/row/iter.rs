@@ -4,6 +4,7 @@ use super::{RowRef, tag};
 use crate::array::{ArrayRef, RecordRef};
 use crate::datum::{Datum, Uuid};
 use crate::enumeration::EnumRef;
+use crate::inet::Inet;
 use crate::json::JsonbRef;
 use crate::numeric::{Numeric, PackedDecimal};
 use crate::time::{Date, Interval, PgTimestamp, Time};
@@ -110,6 +111,11 @@ impl<'a> DatumIter<'a> {
         Datum::Numeric(Numeric::from_packed(high, low, scale))
     }
 
+    #[inline(never)]
+    fn inet(&mut self) -> Datum<'a> {
+        Datum::Inet(Inet::unpack(self.fixed()).expect("rows are valid"))
+    }
+
     #[inline]
     fn interval(&mut self) -> Datum<'a> {
         let [m0, m1, m2, m3, d0, d1, d2, d3, micros @ ..] = self.fixed::<16>();
@@ -173,6 +179,7 @@ impl<'a> DatumIter<'a> {
             }
             tag::INTERVAL => *slot = self.interval(),
             tag::UUID => *slot = Datum::Uuid(Uuid(self.fixed())),
+            tag::INET => *slot = self.inet(),
             tag::MZ_TIMESTAMP => *slot = Datum::MzTimestamp(u64::from_le_bytes(self.fixed())),
             tag::BYTES => {
                 let length = usize::from(self.rest[1]);

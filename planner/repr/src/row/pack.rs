@@ -55,6 +55,7 @@ impl RowPacker {
                 self.buffer.extend_from_slice(&v.micros.to_le_bytes());
             }
             Datum::Uuid(v) => self.push_fixed(tag::UUID, v.0),
+            Datum::Inet(v) => self.push_fixed(tag::INET, v.pack()),
             Datum::Oid(v) => self.push_oid(v),
             Datum::MzTimestamp(v) => self.push_fixed(tag::MZ_TIMESTAMP, v.to_le_bytes()),
             Datum::Array(v) => self.push_sized(tag::ARRAY, v.as_bytes()),

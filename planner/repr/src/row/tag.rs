@@ -55,6 +55,8 @@ pub(super) const JSONB: u8 = 0x3d;
 pub(super) const JSONB_LONG: u8 = 0x3e;
 /// An enum value after 1 byte of length. Nodes of the first release do not know it.
 pub(super) const ENUM: u8 = 0x3f;
+/// An `inet` or `cidr` in 18 bytes. Nodes of the first release do not know it.
+pub(super) const INET: u8 = 0x40;
 /// `STRING + n`: a string of n = 0..=127 bytes.
 pub(super) const STRING: u8 = 0x80;
 pub(super) const STRING_SHORT_MAX: usize = 127;
@@ -92,6 +94,7 @@ pub(super) const WIDTH: [u8; 256] = {
     width[TIMESTAMPTZ as usize] = 9;
     width[INTERVAL as usize] = 17;
     width[UUID as usize] = 17;
+    width[INET as usize] = 19;
     width[MZ_TIMESTAMP as usize] = 9;
     let mut n = 0;
     while n <= STRING_SHORT_MAX {

@@ -85,6 +85,7 @@ impl<'a> Validator<'a> {
                 self.nested(offset + width, depth)?;
             }
             tag::TIME => check_time(datum).map_err(malformed)?,
+            tag::INET => check_inet(&datum[1..]).map_err(malformed)?,
             // Any bits are a value.
             _ => {}
         }
@@ -130,6 +131,11 @@ impl<'a> Validator<'a> {
         }
         Ok(())
     }
+}
+
+fn check_inet(body: &[u8]) -> Result<(), &'static str> {
+    let value = body.try_into().ok().and_then(crate::inet::Inet::unpack);
+    value.map(|_| ()).ok_or("address and prefix disagree")
 }
 
 fn variable_width(bytes: &[u8], offset: usize) -> Result<usize, ReprError> {

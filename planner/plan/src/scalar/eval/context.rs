@@ -62,6 +62,8 @@ fn type_of(datum: Datum<'_>) -> SqlType {
         Datum::TimestampTz(_) => SqlType::TimestampTz(None),
         Datum::Interval(_) => SqlType::Interval,
         Datum::Uuid(_) => SqlType::Uuid,
+        Datum::Inet(value) if value.is_cidr() => SqlType::Cidr,
+        Datum::Inet(_) => SqlType::Inet,
         Datum::Oid(_) => SqlType::Oid,
         Datum::MzTimestamp(_) => SqlType::MzTimestamp,
         Datum::Array(array) => {

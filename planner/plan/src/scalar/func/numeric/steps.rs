@@ -80,6 +80,7 @@ pub(in crate::scalar::func) fn to_text(datum: Datum<'_>) -> usize {
         | Datum::TimestampTz(_)
         | Datum::Interval(_)
         | Datum::Uuid(_)
+        | Datum::Inet(_)
         | Datum::Oid(_)
         | Datum::MzTimestamp(_)
         | Datum::Enum(_) => 0,
