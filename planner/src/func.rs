@@ -25,7 +25,7 @@ use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
 use crate::types::equality::check_equality;
-use crate::types::missing::instead_of_function;
+use crate::types::missing::unsupported_function;
 use repr::SqlType;
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
@@ -248,10 +248,8 @@ fn ambiguous(name: &str, types: &[SqlType], position: usize) -> PlanError {
 }
 
 pub fn no_function(name: &str, types: &[SqlType], position: usize) -> PlanError {
-    let instead = instead_of_function(name).filter(|_| overloads(name).is_empty());
-    if let Some(instead) = instead {
-        let error = PlanError::unsupported(format!("function {name}"));
-        return error.with_hint(instead).at(position);
+    if let Some(error) = unsupported_function(name).filter(|_| overloads(name).is_empty()) {
+        return error.at(position);
     }
     let message = format!("function {} does not exist", describe(name, types));
     let error = PlanError::new("42883", message).at(position);

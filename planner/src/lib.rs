@@ -13,6 +13,7 @@ pub mod ast;
 pub mod builtin;
 pub mod error;
 pub mod explain_hir;
+mod extension;
 pub mod func;
 pub mod hir;
 pub mod lower;

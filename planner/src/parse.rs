@@ -26,6 +26,7 @@ mod like;
 mod lock;
 mod locking;
 mod merge;
+mod misspelled;
 mod node;
 mod notify;
 mod option;
@@ -290,7 +291,7 @@ impl<'s> Front<'s> {
             return self.drop_type(kind);
         }
         let Some(kind) = self.object_kind() else {
-            return self.unsupported_kind("DROP");
+            return self.drop_other();
         };
         if kind == ObjectKind::Index {
             self.accept(&["CONCURRENTLY"]);
@@ -314,6 +315,39 @@ impl<'s> Front<'s> {
             cascade,
             force,
         }))
+    }
+
+    /// Migrations and dumps drop things IF EXISTS before they make them. Of some kinds there never are any.
+    fn drop_other(&mut self) -> Parse<Statement> {
+        const TAGS: [&str; 13] = [
+            "DROP AGGREGATE",
+            "DROP EVENT TRIGGER",
+            "DROP EXTENSION",
+            "DROP FOREIGN TABLE",
+            "DROP FUNCTION",
+            "DROP POLICY",
+            "DROP PROCEDURE",
+            "DROP PUBLICATION",
+            "DROP ROUTINE",
+            "DROP RULE",
+            "DROP SERVER",
+            "DROP STATISTICS",
+            "DROP TRIGGER",
+        ];
+        for tag in TAGS {
+            let kind = &tag["DROP ".len()..];
+            let words: Vec<&str> = kind.split(' ').chain(["IF", "EXISTS"]).collect();
+            if self.accept(&words) {
+                let name = self.object_name()?;
+                self.skip_rest();
+                let warning = format!("{} {name} does not exist, skipping", kind.to_lowercase());
+                return Ok(Statement::NoOp(NoOp {
+                    tag,
+                    warning: Some(warning),
+                }));
+            }
+        }
+        self.unsupported_kind("DROP")
     }
 
     fn truncate(&mut self) -> Parse<Statement> {
@@ -673,6 +707,20 @@ impl<'s> Front<'s> {
                 let error = PlanError::unsupported("WHERE CURRENT OF");
                 Some(error.with_hint("Name the row by its key."))
             }
+            [.., close]
+                if close.token == Token::RParen
+                    && is_keyword(token, Keyword::WITH)
+                    && before
+                        .iter()
+                        .any(|t| is_word(t, "primary") || is_word(t, "unique")) =>
+            {
+                let error = PlanError::unsupported("a storage parameter of a key");
+                Some(error.with_hint("Leave WITH (...) out: it would change nothing."))
+            }
+            [.., mutually] if is_word(token, "recursive") && is_word(mutually, "mutually") => {
+                let error = PlanError::unsupported("WITH MUTUALLY RECURSIVE");
+                Some(error.with_hint("Use WITH RECURSIVE, in a query or a plain view."))
+            }
             [.., close] if close.token == Token::RParen && is_keyword(token, Keyword::AS) => {
                 let mut depth = 0_usize;
                 let open = before.iter().rposition(|t| {
@@ -693,7 +741,7 @@ impl<'s> Front<'s> {
         };
         match refused {
             Some(error) => error.at(crate::ast::position(token.span)),
-            None => self.source.syntax_error(token),
+            None => misspelled::with_hint(self.source.syntax_error(token), &before, token),
         }
     }
 

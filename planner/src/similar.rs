@@ -1,5 +1,7 @@
 //! "Did you mean": the name that a misspelled one resembles most.
 
+use crate::error::PlanError;
+
 /// More edits than these are no misspelling.
 const DISTANCE_MAX: usize = 3;
 
@@ -21,6 +23,18 @@ pub fn closest_of_many<'a>(
     // Two letters that changed places count as two edits.
     let edits_max = edits_max.max(2 * usize::from(name.chars().count() > 3));
     closest(name, candidates).filter(|found| distance(name, found) <= edits_max)
+}
+
+/// The error of an unknown option, with a hint if its name resembles a known one.
+pub(crate) fn did_you_mean<'a>(
+    error: PlanError,
+    name: &str,
+    known: impl IntoIterator<Item = &'a str>,
+) -> PlanError {
+    match closest_of_many(name, known.into_iter()) {
+        Some(similar) => error.with_hint(format!("Perhaps you meant \"{similar}\".")),
+        None => error,
+    }
 }
 
 /// The hint of an unknown setting.

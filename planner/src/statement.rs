@@ -22,6 +22,7 @@ mod index;
 mod like;
 mod locked;
 mod merge;
+mod method;
 mod node;
 mod other;
 mod owned;

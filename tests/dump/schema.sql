@@ -70,6 +70,11 @@ CREATE TABLE staff.employee_skill (employee_id integer NOT NULL REFERENCES staff
 -- Customer care
 CREATE TABLE ticket (id bigserial PRIMARY KEY, customer_id bigint REFERENCES customer, order_id bigint REFERENCES orders, assigned_to integer REFERENCES staff.employee, subject text NOT NULL, priority smallint NOT NULL DEFAULT 3, closed boolean NOT NULL DEFAULT false);
 CREATE TABLE ticket_message (id bigserial PRIMARY KEY, ticket_id bigint NOT NULL REFERENCES ticket ON DELETE CASCADE, from_staff boolean NOT NULL, body text NOT NULL, sent_at timestamp with time zone NOT NULL DEFAULT now());
+CREATE TABLE visit (id bigserial PRIMARY KEY, address inet NOT NULL DEFAULT '::1' CHECK (NOT address << '0.0.0.0/8'), net cidr, pages text[], facts jsonb, day date);
+CREATE INDEX ON visit USING gin (facts jsonb_path_ops, pages);
+CREATE INDEX ON visit USING gist (net inet_ops);
+CREATE INDEX ON visit USING brin (day) WITH (pages_per_range = 16);
+INSERT INTO visit (address, net) VALUES ('10.1.2.3', '10.1.2.3/32'), ('fd00::1/64', 'fd00::/8');
 
 -- The blog
 CREATE TABLE blog.author (id serial PRIMARY KEY, employee_id integer UNIQUE REFERENCES staff.employee, pen_name text NOT NULL);

@@ -263,3 +263,80 @@ fn databases_with_equal_types_come_and_go() {
         );
     });
 }
+
+/// What others have fails with 0A000 and says what to use. What nobody has fails as in PostgreSQL, and names what it resembles.
+#[test]
+fn refusals_say_what_to_write_instead() {
+    let node = Node::start();
+    run(async {
+        let sql = node.sql_after("create table t (a int)").await;
+        for (statement, state, hint) in [
+            ("create table u (a citext)", "0A000", "lower(value)"),
+            ("create table u (a public.citext)", "0A000", "lower(value)"),
+            ("create table u (a hstore)", "0A000", "jsonb"),
+            (
+                "create table u (a time(3) with time zone)",
+                "0A000",
+                "timestamptz",
+            ),
+            ("create table u (a uint4)", "0A000", "signed"),
+            ("create table u (a int) inherits (t)", "0A000", "LIKE"),
+            (
+                "create table u (a int) partition by range (a)",
+                "0A000",
+                "one table",
+            ),
+            (
+                "create table u (a int, exclude (a with =))",
+                "0A000",
+                "UNIQUE",
+            ),
+            (
+                "alter table t add primary key (a) with (fillfactor = 90)",
+                "0A000",
+                "Leave WITH",
+            ),
+            ("create database d lc_collate 'de_DE'", "0A000", "locale C"),
+            (
+                "alter database clusterd allow_connections false",
+                "0A000",
+                "REVOKE CONNECT",
+            ),
+            (
+                "select * from t tablesample system (1)",
+                "0A000",
+                "random()",
+            ),
+            ("select public.gen_salt('bf')", "0A000", "in the program"),
+            ("select similarity('a', 'b')", "0A000", "ILIKE"),
+            ("select pg_stat_clear_snapshot()", "0A000", "pg_proc"),
+            ("select list_agg(a) from t", "0A000", "array"),
+            (
+                "with mutually recursive x (a int) as (select 1) select 1",
+                "0A000",
+                "WITH RECURSIVE",
+            ),
+            (
+                "create table u (a numeric primary key, b int references u)",
+                "0A000",
+                "refers to",
+            ),
+            ("selec 1", "42601", "SELECT"),
+            ("create tabel u ()", "42601", "TABLE"),
+            ("explain (verbos) select 1", "42601", "verbose"),
+            ("copy t to stdout (formt csv)", "42601", "format"),
+            (
+                "create table u () with (filfactor = 50)",
+                "22023",
+                "fillfactor",
+            ),
+            ("select pg_advisory_lok(1)", "42883", "pg_advisory_lock"),
+        ] {
+            let error = sql.run(statement).await.expect_err(statement);
+            let error = error.as_db_error().expect("an error of the server");
+            assert_eq!(error.code().code(), state, "{statement}");
+            let said = error.hint().unwrap_or_default();
+            assert!(said.contains(hint), "{statement}: {said}");
+        }
+    });
+}

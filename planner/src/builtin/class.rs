@@ -5,7 +5,7 @@ use super::object::{Kind, Object, keys_of};
 use super::row_type;
 use super::sql_text::view_definition;
 use super::table::{Table, array, attribute_number};
-use super::type_info::{BTREE, HASH, HEAP, collation, collation_by_name, storage};
+use super::type_info::{BTREE, HEAP, collation, collation_by_name, index_method, storage};
 use super::{BuiltinCtx, acl};
 use crate::statement::{collation_of, index_column_names, index_form, parameters_of, shown_expr};
 use repr::{Datum, GlobalId, RowArena, SqlType};
@@ -33,7 +33,7 @@ pub(super) fn pg_class(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         };
         let access = match (kind, part) {
             ("r" | "m", _) => HEAP,
-            ("i", Part::Index(index)) if index_form(rules, index).method == "hash" => HASH,
+            ("i", Part::Index(index)) => index_method(index_form(rules, index).method),
             ("i", _) => BTREE,
             _ => 0,
         };

@@ -5,20 +5,9 @@ use super::object::SYSTEM_OWNER;
 use super::table::Table;
 use super::type_info::{all_types, type_schema};
 use super::{all, schema_oid};
+use crate::extension::AVAILABLE;
 use crate::session::{MZ_CATALOG, MZ_INTERNAL, PG_CATALOG};
 use repr::Datum;
-
-/// Name, version, description, whether PostgreSQL trusts it.
-const AVAILABLE: [(&str, &str, &str, bool); 3] = [
-    ("pgcrypto", "1.3", "cryptographic functions", true),
-    ("plpgsql", "1.0", "PL/pgSQL procedural language", true),
-    (
-        "uuid-ossp",
-        "1.1",
-        "generate universally unique identifiers (UUIDs)",
-        true,
-    ),
-];
 
 pub(super) fn pg_available_extensions(table: &mut Table) {
     for (name, version, comment, _) in AVAILABLE {

@@ -12,7 +12,23 @@ use std::sync::OnceLock;
 /// Access methods, by PostgreSQL's OIDs.
 pub(super) const HEAP: u32 = 2;
 pub(super) const BTREE: u32 = 403;
-pub(super) const HASH: u32 = 405;
+const GIST: u32 = 783;
+const GIN: u32 = 2742;
+
+const INDEX_METHODS: [(u32, &str); 6] = [
+    (BTREE, "btree"),
+    (405, "hash"),
+    (GIST, "gist"),
+    (GIN, "gin"),
+    (3580, "brin"),
+    (4000, "spgist"),
+];
+
+/// The OID of the access method that an index was declared with.
+pub(super) fn index_method(name: &str) -> u32 {
+    let found = INDEX_METHODS.iter().find(|(_, known)| *known == name);
+    found.map_or(BTREE, |(oid, _)| *oid)
+}
 
 /// The collations `default` and `C`; both sort by bytes here.
 const DEFAULT_COLLATION: u32 = 100;
@@ -337,12 +353,16 @@ pub(crate) fn is_operator_class(name: &str) -> bool {
     name == "enum_ops" || operator_classes().iter().any(|class| class.name == name)
 }
 
-/// Classes that are not those of a type: name, OID, type, family.
-const OTHER_CLASSES: [(&str, u32, SqlType, u32); 4] = [
-    ("text_pattern_ops", 4217, SqlType::Text, 2095),
-    ("varchar_pattern_ops", 4218, SqlType::Text, 2095),
-    ("bpchar_pattern_ops", 4219, SqlType::Char(None), 2097),
-    ("varchar_ops", 10044, SqlType::Text, 1994),
+/// Classes that are not those of a type: name, OID, type, family, access method.
+const OTHER_CLASSES: [(&str, u32, SqlType, u32, u32); 8] = [
+    ("text_pattern_ops", 4217, SqlType::Text, 2095, BTREE),
+    ("varchar_pattern_ops", 4218, SqlType::Text, 2095, BTREE),
+    ("bpchar_pattern_ops", 4219, SqlType::Char(None), 2097, BTREE),
+    ("varchar_ops", 10044, SqlType::Text, 1994, BTREE),
+    ("inet_ops", 10017, SqlType::Inet, 3550, GIST),
+    ("jsonb_path_ops", 10091, SqlType::Jsonb, 4037, GIN),
+    ("gin_trgm_ops", 12511, SqlType::Text, 12513, GIN),
+    ("gist_trgm_ops", 12512, SqlType::Text, 12514, GIST),
 ];
 
 /// The class that an index key was declared with.
@@ -367,10 +387,10 @@ pub(super) fn pg_opclass(table: &mut Table) {
             ("opcdefault", Datum::TRUE),
         ]);
     }
-    for (name, oid, ty, family) in &OTHER_CLASSES {
+    for (name, oid, ty, family, method) in &OTHER_CLASSES {
         table.add(&[
             ("oid", Datum::Oid(*oid)),
-            ("opcmethod", Datum::Oid(BTREE)),
+            ("opcmethod", Datum::Oid(*method)),
             ("opcname", Datum::String(name)),
             (
                 "opcnamespace",
@@ -409,10 +429,17 @@ const OPERATOR_FAMILIES: &[(u32, &str)] = &[
 ];
 
 pub(super) fn pg_opfamily(table: &mut Table) {
-    for (oid, name) in OPERATOR_FAMILIES {
+    let of_btree = OPERATOR_FAMILIES
+        .iter()
+        .map(|(oid, name)| (*oid, *name, BTREE));
+    let others = OTHER_CLASSES
+        .into_iter()
+        .filter(|(.., method)| *method != BTREE);
+    let others = others.map(|(name, _, _, family, method)| (family, name, method));
+    for (oid, name, method) in of_btree.chain(others) {
         table.add(&[
-            ("oid", Datum::Oid(*oid)),
-            ("opfmethod", Datum::Oid(BTREE)),
+            ("oid", Datum::Oid(oid)),
+            ("opfmethod", Datum::Oid(method)),
             ("opfname", Datum::String(name)),
             (
                 "opfnamespace",
@@ -461,11 +488,8 @@ pub(super) fn pg_collation(table: &mut Table) {
 }
 
 pub(super) fn pg_am(table: &mut Table) {
-    for (oid, name, kind) in [
-        (HEAP, "heap", "t"),
-        (BTREE, "btree", "i"),
-        (HASH, "hash", "i"),
-    ] {
+    let of_indexes = INDEX_METHODS.map(|(oid, name)| (oid, name, "i"));
+    for (oid, name, kind) in [(HEAP, "heap", "t")].into_iter().chain(of_indexes) {
         table.add(&[
             ("oid", Datum::Oid(oid)),
             ("amname", Datum::String(name)),

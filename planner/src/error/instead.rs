@@ -196,8 +196,25 @@ const INSTEAD: &[(&str, &str)] = &[
         "A UNIQUE index on expressions excludes equal values.",
     ),
     (
+        "the extension citext",
+        "Use text, and compare lower(value). A UNIQUE index on lower(column) makes it a key.",
+    ),
+    ("the extension hstore", "Use jsonb."),
+    (
         "the extension",
         "SELECT name FROM pg_available_extensions lists the extensions that there are.",
+    ),
+    (
+        "a partitioned table",
+        "Leave PARTITION BY out and use one table, or a view with UNION ALL over several.",
+    ),
+    (
+        "INHERITS",
+        "Use LIKE to copy the columns, and a view with UNION ALL to read all tables.",
+    ),
+    (
+        "a database with",
+        "Leave the option out: databases start empty, with the encoding UTF8 and the locale C, and take all connections.",
     ),
     (
         "a temporary materialized view",
@@ -225,6 +242,7 @@ const INSTEAD: &[(&str, &str)] = &[
         "Use SET NULL, or a default that is a constant.",
     ),
     // Queries.
+    ("TABLESAMPLE", "Use WHERE random() < fraction."),
     ("TABLE in this place", "Write SELECT * FROM the table."),
     (
         "AS OF in CREATE TABLE AS",

@@ -12,6 +12,7 @@ use sqlparser::tokenizer::Token;
 use state::catalog::Identity;
 
 const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (MEMORY LIMIT, PLACEMENT) and RENAME TO.";
+const DATABASE_HINT: &str = "ALTER DATABASE can RENAME TO, OWNER TO, SET and RESET. REVOKE CONNECT keeps roles out, and DROP DATABASE ... WITH (FORCE) ends their sessions.";
 const HINT: &str = "It can be renamed, moved to another schema and given to another owner; materialized views and indexes can REPLAN.";
 
 impl Front<'_> {
@@ -89,6 +90,7 @@ impl Front<'_> {
             None => {
                 let hint = match kind {
                     ObjectKind::Cluster => CLUSTER_HINT,
+                    ObjectKind::Database => DATABASE_HINT,
                     _ => HINT,
                 };
                 self.skip_rest();

@@ -2,6 +2,7 @@
 
 use super::{Front, Parse, fold};
 use crate::ast::{Comment, CommentOn, NoOp, Statement, TypeKeyword};
+use crate::extension::is_built_in;
 
 impl Front<'_> {
     pub(super) fn comment(&mut self) -> Parse<Statement> {
@@ -39,11 +40,11 @@ impl Front<'_> {
         Ok(Statement::Comment(Comment { on, text }))
     }
 
-    /// Dumps describe the extension that every PostgreSQL database has.
+    /// Dumps describe their extensions.
     fn comment_on_other(&mut self) -> Parse<Statement> {
         if self.peek_words(&["EXTENSION"]) {
             self.expect("EXTENSION")?;
-            if fold(&self.ident()?) == "plpgsql" {
+            if is_built_in(&fold(&self.ident()?)) {
                 self.skip_rest();
                 return Ok(Statement::NoOp(NoOp {
                     tag: "COMMENT",

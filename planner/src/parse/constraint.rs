@@ -2,7 +2,7 @@
 //!
 //! Its grammar lacks the columns of ON DELETE SET NULL and NULLS NOT DISTINCT for one column. These words are taken out of the tokens
 //! first, and planning gets them beside the library's syntax, with their positions. It also lacks NOT VALID, which says nothing in CREATE
-//! TABLE: there are no rows that could violate the constraint.
+//! TABLE: there are no rows that could violate the constraint. Clauses on where and how rows are stored are taken out, too.
 
 use super::Front;
 use crate::ast::{ConstraintNotes, position};
@@ -57,6 +57,13 @@ impl Front<'_> {
                 }
             {
                 2
+            } else if let Some(count) = storage_words(
+                &next,
+                at.checked_sub(1)
+                    .map(|before| &tokens[significant[before]].token),
+                creates,
+            ) {
+                count
             } else {
                 at += 1;
                 continue;
@@ -73,6 +80,26 @@ impl Front<'_> {
         }
         notes
     }
+}
+
+/// How many of the next tokens are a clause that says how rows are stored, if they are one.
+fn storage_words(next: &[&Token], before: Option<&Token>, creates: bool) -> Option<usize> {
+    let is_word = |at: usize| matches!(next.get(at), Some(Token::Word(_)));
+    let ends_at = |at: usize| next.len() == at;
+    if starts(next, &["USING", "INDEX", "TABLESPACE"]) && is_word(3) {
+        return Some(4);
+    }
+    // Not a column with the name `compression`, which would follow a comma or a parenthesis.
+    let is_compression = ["PGLZ", "LZ4"]
+        .iter()
+        .any(|method| starts(next, &["COMPRESSION", method]));
+    let follows_type = before.is_some_and(|before| {
+        !matches!(before, Token::Comma | Token::LParen) && !starts(&[before], &["SET"])
+    });
+    let of_table = starts(next, &["USING", "HEAP"])
+        || starts(next, &["WITHOUT", "OIDS"])
+        || starts(next, &["TABLESPACE"]) && is_word(1) && ends_at(2);
+    (is_compression && follows_type || creates && of_table).then_some(2)
 }
 
 fn starts(tokens: &[&Token], words: &[&str]) -> bool {

@@ -6,6 +6,7 @@ use crate::ast::{
     WithOption, sql,
 };
 use crate::error::PlanError;
+use crate::extension::is_built_in;
 use crate::names::quote;
 use sqlparser::ast::{Expr, Ident, OrderBySort};
 use sqlparser::tokenizer::Token;
@@ -59,7 +60,7 @@ impl Front<'_> {
                 let name = self.ident()?;
                 let mut owner = None;
                 if let Some(option) = self.database_options(&mut owner)? {
-                    return Ok(self.unsupported(&format!("this {option} option of a database")));
+                    return Ok(self.unsupported(&format!("a database with this {option} option")));
                 }
                 Ok(Statement::CreateDatabase {
                     name,
@@ -71,13 +72,11 @@ impl Front<'_> {
                 self.expect("CREATE")?;
                 Err(self.unexpected())
             }
-            "EXTENSION" if self.word(n + 1).as_deref() == Some("IF") => self.create_extension(),
-            "FUNCTION" | "PROCEDURE" | "TRIGGER" | "EXTENSION" | "AGGREGATE" | "OPERATOR"
-            | "RULE" | "POLICY" | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS" | "COLLATION"
-            | "CAST" | "CONVERSION" | "LANGUAGE" | "TABLESPACE" | "SERVER" | "FOREIGN"
-            | "EVENT" | "TEXT" | "ACCESS" | "SINK" => {
-                Ok(self.unsupported(&format!("CREATE {kind}")))
-            }
+            "EXTENSION" => self.create_extension(),
+            "FUNCTION" | "PROCEDURE" | "TRIGGER" | "AGGREGATE" | "OPERATOR" | "RULE" | "POLICY"
+            | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS" | "COLLATION" | "CAST"
+            | "CONVERSION" | "LANGUAGE" | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT"
+            | "TEXT" | "ACCESS" | "SINK" => Ok(self.unsupported(&format!("CREATE {kind}"))),
             _ => {
                 self.expect("CREATE")?;
                 Err(self.unexpected())
@@ -91,7 +90,7 @@ impl Front<'_> {
         self.expect("EXTENSION")?;
         self.accept(&["IF", "NOT", "EXISTS"]);
         let name = super::fold(&self.ident()?);
-        if !["plpgsql", "pgcrypto", "uuid-ossp"].contains(&name.as_str()) {
+        if !is_built_in(&name) {
             return Ok(self.unsupported(&format!("the extension {name}")));
         }
         self.skip_rest();
@@ -252,18 +251,6 @@ impl Front<'_> {
             true => Some(self.ident()?),
             false => None,
         };
-        if let Some(method) = method.as_ref().map(super::fold)
-            && matches!(method.as_str(), "brin" | "gin" | "gist" | "spgist")
-        {
-            self.skip_rest();
-            return Ok(Statement::Unsupported {
-                what: format!("CREATE INDEX ... USING {method}"),
-                hint: Some(
-                    "Queries work without it. An index on an expression such as (j ->> 'id') serves lookups."
-                        .to_owned(),
-                ),
-            });
-        }
         let (mut options, mut classes) = (vec![], vec![]);
         let keys = match default && !self.peek_is(&Token::LParen) {
             true => None,

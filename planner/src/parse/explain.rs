@@ -2,7 +2,12 @@
 
 use super::{Front, Parse};
 use crate::ast::{Explain, ExplainFormat, ExplainStage, ExplainTarget, Statement};
+use crate::similar::did_you_mean;
 use sqlparser::tokenizer::Token;
+
+const OPTIONS: [&str; 9] = [
+    "analyze", "buffers", "costs", "format", "settings", "summary", "timing", "verbose", "wal",
+];
 
 impl Front<'_> {
     pub(super) fn explain(&mut self) -> Parse<Statement> {
@@ -44,7 +49,15 @@ impl Front<'_> {
                     explain.format = self.explain_format(word.as_deref())?;
                 }
                 "analyze" | "analyse" => explain.analyze = option.as_bool().unwrap_or(true),
-                _ => {}
+                name if OPTIONS.contains(&name) => {}
+                name => {
+                    let message = format!("unrecognized EXPLAIN option \"{name}\"");
+                    return Err(did_you_mean(
+                        crate::PlanError::new("42601", message),
+                        name,
+                        OPTIONS,
+                    ));
+                }
             }
         }
         Ok(())

@@ -413,6 +413,9 @@ impl QueryPlanner<'_> {
                     lateral,
                 })
             }
+            TableFactor::Table {
+                sample: Some(_), ..
+            } => Err(PlanError::unsupported("TABLESAMPLE")),
             _ => Err(PlanError::unsupported("this kind of FROM item")),
         }
     }

@@ -9,6 +9,7 @@ use crate::ast::sql::{
     FunctionArguments, ObjectName, ObjectNamePart, OrderByExpr, Spanned,
 };
 use crate::error::PlanError;
+use crate::extension;
 use crate::func::{self, AggregateCall};
 use crate::hir::{HirAggregate, HirScalar};
 use crate::names::is_system_schema;
@@ -16,6 +17,7 @@ use crate::parse::{fold, is_variadic};
 use crate::types::cast;
 use crate::types::coerce::Typed;
 use crate::types::equality::{check_equality, check_order};
+use crate::types::missing::unsupported_function;
 use crate::types::scale::fixed_scale;
 use plan::AggregateFunc;
 use plan::mir::ColumnOrder;
@@ -56,9 +58,13 @@ pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), PlanEr
     match parts.as_slice() {
         [name] => Ok((fold(name), at)),
         [schema, name] if is_system_schema(&fold(schema)) => Ok((fold(name), at)),
+        [_, name] if extension::has_function(&fold(name)) => Ok((fold(name), at)),
         [.., schema, name] => {
             let message = format!("function {}.{}() does not exist", fold(schema), fold(name));
-            Err(PlanError::new("42883", message).at(at))
+            let missing = || PlanError::new("42883", message);
+            Err(unsupported_function(&fold(name))
+                .unwrap_or_else(missing)
+                .at(at))
         }
         [] => Err(PlanError::unsupported("a function without a name")),
     }

@@ -3,6 +3,7 @@
 use super::{CopyFormat, CopyHeader, CopyOptions};
 use crate::ast::{OptionValue, WithOption};
 use crate::error::PlanError;
+use crate::similar::did_you_mean;
 use repr::{Encoding, RelationDesc};
 
 /// What is copied.
@@ -137,7 +138,11 @@ fn check_names(options: &[WithOption]) -> Result<(), PlanError> {
                     return Err(malformed(format!("{name} requires a parameter")));
                 }
             }
-            other => return Err(malformed(format!("option \"{other}\" not recognized"))),
+            other => {
+                let error = malformed(format!("option \"{other}\" not recognized"));
+                let known = "format header freeze delimiter null quote escape force_quote force_not_null force_null encoding";
+                return Err(did_you_mean(error, other, known.split(' ')));
+            }
         }
         if options[..i].iter().any(|before| before.name == name) {
             return Err(malformed("conflicting or redundant options"));

@@ -2,10 +2,12 @@
 //! that an index includes. The catalog keeps it for dumps, and for those who ask.
 
 use super::StatementPlanner;
+use super::method::{self, BTREE};
 use crate::ast::sql::{Expr, ObjectName, SqlOption, UnaryOperator, Value};
 use crate::ast::{CreateIndex, WithOption, position};
 use crate::error::PlanError;
 use crate::parse::fold;
+use crate::similar::did_you_mean;
 use crate::types::cast::is_string;
 use repr::{GlobalId, RelationDesc, SqlType};
 use state::catalog::IndexKey;
@@ -48,6 +50,11 @@ const OF_TABLES: &[(&str, Values)] = &[
 const OF_INDEXES: &[(&str, Values)] = &[
     ("fillfactor", Values::Integer(10, 100)),
     ("deduplicate_items", Values::Bool),
+    ("fastupdate", Values::Bool),
+    ("gin_pending_list_limit", Values::Number),
+    ("buffering", Values::Bool),
+    ("pages_per_range", Values::Integer(1, 131_072)),
+    ("autosummarize", Values::Bool),
 ];
 
 /// Other operator classes than those of the types. All of them order by bytes, as text does here anyway.
@@ -58,14 +65,14 @@ const CLASSES: [&str; 4] = [
     "varchar_ops",
 ];
 
-const BTREE: &str = "btree";
-const HASH: &str = "hash";
-
 /// A parameter as the catalog has it: `fillfactor=70`.
 fn parameter(known: &[(&str, Values)], name: &str, value: &str) -> Result<String, PlanError> {
     let refused = |message: String| PlanError::new("22023", message);
     let found = known.iter().find(|(known, _)| *known == name);
-    let (_, values) = found.ok_or_else(|| refused(format!("unrecognized parameter \"{name}\"")))?;
+    let (_, values) = found.ok_or_else(|| {
+        let error = refused(format!("unrecognized parameter \"{name}\""));
+        did_you_mean(error, name, known.iter().map(|(known, _)| *known))
+    })?;
     match values {
         Values::Integer(min, max) => {
             let invalid = || {
@@ -242,25 +249,11 @@ impl StatementPlanner<'_> {
         desc: &RelationDesc,
     ) -> Result<Vec<Rule>, PlanError> {
         let method = create.method.as_ref().map(fold);
-        let is_hash = method.as_deref() == Some(HASH);
-        if is_hash {
-            let refused = |what: &str| {
-                let message = format!("access method \"hash\" does not support {what}");
-                Err(PlanError::new("0A000", message).with_hint("Leave USING out."))
-            };
-            if create.unique {
-                return refused("unique indexes");
-            }
-            if keys.len() > 1 {
-                return refused("multicolumn indexes");
-            }
-            if create.options.iter().any(|option| *option != 0) {
-                return refused("ASC/DESC options");
-            }
-        }
+        let method = method.filter(|method| !method::is_usual(method));
         let mut attributes = vec![];
-        if is_hash {
-            attributes.push(Attribute::Method(HASH.to_owned()));
+        if let Some(method) = &method {
+            method::check_options(method, create)?;
+            attributes.push(Attribute::Method(method.clone()));
         }
         let mut classes = vec![];
         for (i, class) in create.classes.iter().enumerate() {
@@ -300,6 +293,9 @@ fn operator_class(
     ty: Option<&SqlType>,
     method: Option<&str>,
 ) -> Result<String, PlanError> {
+    if let Some(method) = method.filter(|method| method::has_own_classes(method)) {
+        return method::operator_class(method, class, ty);
+    }
     let Some(class) = class else {
         return Ok(String::new());
     };
@@ -308,17 +304,12 @@ fn operator_class(
         if is_text {
             return Ok(class.to_owned());
         }
-        let ty = ty.map_or_else(String::new, SqlType::base_name);
-        let message = format!("operator class \"{class}\" does not accept data type {ty}");
-        return Err(PlanError::new("42804", message));
+        return Err(method::wrong_class(class, ty));
     }
     if crate::builtin::is_operator_class(class) {
         return Ok(String::new());
     }
-    let method = method.unwrap_or(BTREE);
-    let message =
-        format!("operator class \"{class}\" does not exist for access method \"{method}\"");
-    Err(PlanError::new("42704", message))
+    Err(method::no_class(class, method.unwrap_or(BTREE)))
 }
 
 fn attributes(rules: &[Rule], wanted: Part) -> impl Iterator<Item = &Attribute> {

@@ -1,6 +1,7 @@
 //! CREATE INDEX.
 
 use super::declared::unique_rule;
+use super::method::is_method;
 use super::rules::is_immutable;
 use super::stored::independent_expr;
 use super::taken::free_name;
@@ -24,7 +25,7 @@ impl StatementPlanner<'_> {
     pub(super) fn create_index(&self, create: &CreateIndex) -> Result<Plan, PlanError> {
         if let Some(method) = &create.method {
             let name = fold(method);
-            if !matches!(name.as_str(), "btree" | "hash" | "arrangement") {
+            if !is_method(&name) {
                 let message = format!("access method \"{name}\" does not exist");
                 return Err(PlanError::new("42704", message).at(position(method.span)));
             }

@@ -446,6 +446,7 @@ pub(super) fn table_constraint(
             let kind = kind.checked(deferral(key.characteristics)?);
             (&key.name, kind, &key.columns)
         }
+        TableConstraint::Exclude(_) => return Err(PlanError::unsupported("an EXCLUDE constraint")),
         _ => return Err(PlanError::unsupported("this table constraint")),
     };
     let mut positions = vec![];

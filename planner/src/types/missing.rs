@@ -1,4 +1,4 @@
-//! Types of PostgreSQL that are not supported, and what to use in their place.
+//! Types and functions of PostgreSQL, its common extensions and Materialize that are not supported, and what to use in their place.
 
 use crate::error::PlanError;
 
@@ -11,43 +11,95 @@ const MISSING: &[(&str, &str, &str)] = &[
     ),
     (
         "timetz",
-        "",
+        "timetz",
         "Use timestamptz, or time with another column for the zone.",
     ),
     (
         "bit varbit",
-        "",
+        "bit varbit",
         "Use integers or bytea, which have functions for single bits.",
     ),
-    ("money", "cash_words", "Use numeric."),
+    ("money", "money cash_words", "Use numeric."),
     (
-        "inet cidr macaddr macaddr8",
-        "abbrev broadcast host hostmask masklen netmask network set_masklen inet_same_family inet_merge macaddr8_set7bit",
+        "macaddr macaddr8",
+        "macaddr macaddr8 macaddr8_set7bit",
         "Use text.",
     ),
     (
         "tsvector tsquery regconfig regdictionary",
-        "to_tsvector to_tsquery plainto_tsquery phraseto_tsquery websearch_to_tsquery ts_rank ts_rank_cd ts_headline ts_delete ts_filter ts_rewrite setweight numnode querytree tsvector_to_array array_to_tsvector json_to_tsvector jsonb_to_tsvector get_current_ts_config ts_debug ts_lexize ts_parse ts_stat",
+        "to_tsvector to_tsquery plainto_tsquery phraseto_tsquery websearch_to_tsquery ts_rank ts_rank_cd ts_headline ts_delete ts_filter ts_rewrite setweight numnode querytree tsvector_to_array array_to_tsvector json_to_tsvector jsonb_to_tsvector get_current_ts_config ts_debug ts_lexize strip ts_token_type ts_parse ts_stat",
         "Use ILIKE or regular expressions.",
     ),
     (
         "point line lseg box path polygon circle",
-        "point line lseg box path polygon circle area center diagonal diameter height width isclosed isopen npoints pclose popen radius slope bound_box",
+        "point line lseg box path polygon circle area center diagonal diameter height width isclosed isopen npoints pclose popen radius slope bound_box ishorizontal isvertical isparallel isperp",
         "Use columns of type double precision.",
     ),
     (
         "xml",
-        "xmlagg xmlcomment xmlconcat xpath xpath_exists xml_is_well_formed xml_is_well_formed_document xml_is_well_formed_content table_to_xml query_to_xml cursor_to_xml schema_to_xml database_to_xml",
+        "xml xmlexists xmlagg xmlcomment xmlconcat xpath xpath_exists xml_is_well_formed xml_is_well_formed_document xml_is_well_formed_content table_to_xml query_to_xml cursor_to_xml schema_to_xml database_to_xml table_to_xmlschema query_to_xmlschema cursor_to_xmlschema schema_to_xmlschema database_to_xmlschema table_to_xml_and_xmlschema query_to_xml_and_xmlschema schema_to_xml_and_xmlschema database_to_xml_and_xmlschema",
         "Use text.",
+    ),
+    (
+        "tid",
+        "currtid2",
+        "Rows have no place of their own. Use the primary key.",
+    ),
+    (
+        "xid8 txid_snapshot pg_snapshot pg_lsn",
+        "pg_lsn",
+        "Use mz_timestamp. mz_now() is the time of the transaction.",
+    ),
+    ("refcursor", "", "Use text for the name of a cursor."),
+    // Of extensions.
+    (
+        "citext",
+        "",
+        "Use text, and compare lower(value). A UNIQUE index on lower(column) makes it a key.",
+    ),
+    (
+        "hstore",
+        "hstore akeys avals skeys svals hstore_to_json hstore_to_jsonb",
+        "Use jsonb.",
+    ),
+    (
+        "ltree lquery ltxtquery",
+        "nlevel subpath",
+        "Use an array of text.",
+    ),
+    (
+        "vector halfvec geometry geography",
+        "",
+        "Use an array of real, or columns of type double precision.",
+    ),
+    // Of Materialize.
+    (
+        "uint2 uint4 uint8",
+        "",
+        "Use a signed integer or numeric, with a CHECK constraint.",
+    ),
+    (
+        "list map",
+        "list_agg list_append list_prepend list_cat list_length list_length_max list_n_layers list_remove map_agg map_build map_length",
+        "Use an array in place of a list, and jsonb in place of a map.",
     ),
 ];
 
 const OF_TRANSACTIONS: &str = "txid_current txid_current_if_assigned txid_current_snapshot txid_status txid_visible_in_snapshot txid_snapshot_xip txid_snapshot_xmax txid_snapshot_xmin pg_current_xact_id pg_current_xact_id_if_assigned pg_current_snapshot pg_snapshot_xip pg_snapshot_xmax pg_snapshot_xmin pg_visible_in_snapshot pg_xact_status pg_xact_commit_timestamp pg_last_committed_xact";
 
 /// Functions of PostgreSQL about its own server, and some that nobody has missed yet.
-const OF_POSTGRES: &str = "current_query timeofday inet_server_port pg_backup_start pg_backup_stop pg_collation_for pg_column_compression pg_column_size pg_control_checkpoint pg_control_system pg_create_restore_point pg_current_logfile pg_current_wal_lsn pg_get_object_address pg_identify_object pg_index_column_has_property pg_is_wal_replay_paused pg_jit_available pg_last_wal_receive_lsn pg_last_wal_replay_lsn pg_last_xact_replay_timestamp pg_listening_channels pg_log_backend_memory_contexts pg_ls_dir pg_notification_queue_usage pg_promote pg_read_binary_file pg_read_file pg_relation_filepath pg_relation_is_updatable pg_reload_conf pg_rotate_logfile pg_safe_snapshot_blocking_pids pg_sequence_parameters pg_sleep_for pg_sleep_until pg_stat_file pg_stat_get_activity pg_stat_reset pg_switch_wal pg_timezone_abbrevs pg_trigger_depth pg_wal_lsn_diff pg_walfile_name row_security_active setseed to_ascii";
+const OF_POSTGRES: &str = "current_query timeofday inet_server_port pg_backup_start pg_backup_stop pg_collation_for pg_column_compression pg_column_size pg_control_checkpoint pg_control_system pg_create_restore_point pg_current_logfile pg_current_wal_lsn pg_get_object_address pg_identify_object pg_index_column_has_property pg_is_wal_replay_paused pg_jit_available pg_last_wal_receive_lsn pg_last_wal_replay_lsn pg_last_xact_replay_timestamp pg_listening_channels pg_log_backend_memory_contexts pg_ls_dir pg_notification_queue_usage pg_promote pg_read_binary_file pg_read_file pg_relation_filepath pg_relation_is_updatable pg_reload_conf pg_rotate_logfile pg_safe_snapshot_blocking_pids pg_sequence_parameters pg_sleep_for pg_sleep_until pg_stat_file pg_stat_get_activity pg_stat_reset pg_switch_wal pg_timezone_abbrevs pg_trigger_depth pg_wal_lsn_diff pg_walfile_name row_security_active setseed to_ascii abbrev inet_merge amvalidate getpgusername has_parameter_privilege makeaclitem mxid_age oidvectortypes pg_collation_actual_version pg_config pg_cursor pg_database_collation_actual_version pg_drop_replication_slot pg_encoding_max_length pg_filenode_relation pg_get_backend_memory_contexts pg_get_catalog_foreign_keys pg_get_multixact_members pg_get_publication_tables pg_get_replica_identity_index pg_get_replication_slots pg_get_shmem_allocations pg_get_statisticsobjdef_expressions pg_hba_file_rules pg_ident_file_mappings pg_identify_object_as_address pg_import_system_collations pg_index_has_property pg_indexam_has_property pg_lock_status pg_partition_root pg_prepared_statement pg_prepared_xact pg_settings_get_flags pg_show_all_file_settings pg_tablespace_databases pg_xact_commit_timestamp_origin to_regoper to_regoperator";
 
-const OF_LARGE_OBJECTS: &str = "lo_from_bytea lo_get lo_put lo_create lo_creat lo_open lo_close lo_unlink lo_import lo_export loread lowrite";
+/// How the names of whole families of such functions begin.
+const FAMILIES_OF_POSTGRES: &str = "brin_ gin_ pg_control_ pg_copy_ pg_create_ pg_current_wal_ pg_event_trigger_ pg_extension_ pg_get_wal_ pg_logical_ pg_ls_ pg_replication_ pg_stat_ pg_wal";
+
+const OF_MATERIALIZE: &str = "mz_version mz_version_num mz_uptime mz_environment_id mz_is_superuser mz_row_size csv_extract regexp_extract crc32 seahash kafka_murmur2 constant_time_eq date_bin_hopping timezone_offset try_parse_monotonic_iso8601_timestamp has_role has_secret_privilege has_connection_privilege";
+
+const OF_PGCRYPTO: &str = "crypt gen_salt gen_random_bytes encrypt decrypt encrypt_iv decrypt_iv armor dearmor pgp_sym_encrypt pgp_sym_decrypt pgp_pub_encrypt pgp_pub_decrypt";
+
+const OF_SIMILAR_TEXTS: &str = "similarity word_similarity strict_word_similarity show_trgm show_limit set_limit unaccent levenshtein soundex";
+
+const OF_LARGE_OBJECTS: &str = "lo_from_bytea lo_get lo_put lo_create lo_creat lo_open lo_close lo_unlink lo_import lo_export loread lowrite lo_lseek lo_lseek64 lo_tell lo_tell64 lo_truncate lo_truncate64";
 
 fn has(names: &str, name: &str) -> bool {
     names.split(' ').any(|one| one == name)
@@ -62,7 +114,7 @@ pub(super) fn unsupported_type(name: &str) -> PlanError {
     let error = PlanError::unsupported(format!("type {name}"));
     let base = name.split('(').next().unwrap_or(name).trim();
     let base = match base {
-        "time with time zone" => "timetz",
+        "time" | "time with time zone" => "timetz",
         "bit varying" => "varbit",
         base => base,
     };
@@ -72,15 +124,35 @@ pub(super) fn unsupported_type(name: &str) -> PlanError {
     }
 }
 
-/// What to use in place of a function of PostgreSQL that is missing with its type.
-pub(crate) fn instead_of_function(name: &str) -> Option<&'static str> {
+/// 0A000 with a hint, if it is a function that others have.
+pub(crate) fn unsupported_function(name: &str) -> Option<PlanError> {
+    let hint = instead_of_function(name)?;
+    Some(PlanError::unsupported(format!("function {name}")).with_hint(hint))
+}
+
+fn instead_of_function(name: &str) -> Option<&'static str> {
+    if has(OF_PGCRYPTO, name) {
+        return Some(
+            "Compute the value in the program. Of pgcrypto there are digest, hmac and gen_random_uuid.",
+        );
+    }
+    if has(OF_SIMILAR_TEXTS, name) {
+        return Some("Use ILIKE, regular expressions or translate.");
+    }
+    if name.starts_with("uuid_generate_v1") {
+        return Some("Use gen_random_uuid().");
+    }
     if has(OF_LARGE_OBJECTS, name) {
         return Some("Use a column of type bytea in place of large objects.");
     }
     if has(OF_TRANSACTIONS, name) {
         return Some("Transactions have no numbers. mz_now() is the time of the one that runs.");
     }
-    if has(OF_POSTGRES, name) {
+    let mut families = FAMILIES_OF_POSTGRES.split(' ');
+    if has(OF_POSTGRES, name)
+        || has(OF_MATERIALIZE, name)
+        || families.any(|begin| name.starts_with(begin))
+    {
         return Some("SELECT proname FROM pg_proc lists the functions that there are.");
     }
     let family = MISSING

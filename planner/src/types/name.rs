@@ -90,11 +90,7 @@ pub(super) fn access_privileges(data_type: &DataType) -> Option<SqlType> {
 /// Types that PostgreSQL has and we do not.
 fn is_known_elsewhere(name: &str) -> bool {
     let base = name.split(['(', ' ']).next().unwrap_or(name);
-    is_missing(base)
-        || matches!(
-            base,
-            "time" | "hstore" | "pg_lsn" | "serial" | "bigserial" | "smallserial"
-        )
+    is_missing(base) || matches!(base, "time" | "serial" | "bigserial" | "smallserial")
 }
 
 fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, PlanError> {
@@ -114,6 +110,10 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, PlanError>
     let qualified = match parts.pop() {
         None => false,
         Some((schema, _)) if schema == "pg_catalog" || schema == "mz_catalog" => true,
+        // Dumps name the schema into which an extension was installed.
+        Some((schema, _)) if schema == "public" && is_missing(&base) => {
+            return Err(unsupported_type(&base).at(position));
+        }
         Some((schema, _)) => {
             return Err(PlanError::type_not_found(&format!("{schema}.{base}")).at(position));
         }

@@ -282,11 +282,13 @@ fn check_types(
         _ if from.same_base(to) => PlanError::new(
             "0A000",
             "foreign key constraint {} on character without a length is not supported",
-        ),
+        )
+        .with_hint("Give both columns a length, or the type text."),
         Some(CastContext::Implicit) => PlanError::new(
             "0A000",
             "foreign key constraint {} between columns of these types is not supported",
-        ),
+        )
+        .with_hint("Give the column the type of the one that it refers to."),
         Some(CastContext::Assignment | CastContext::Explicit) | None => {
             PlanError::new("42804", "foreign key constraint {} cannot be implemented")
         }
