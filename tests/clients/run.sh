@@ -3,6 +3,7 @@
 #   run.sh [group ...]      groups: the functions below, and haproxy with KIT_NODES="host:port ..." (default: all)
 #   KIT_CASE=glob           only the cases whose name matches (a whole name for tokio-postgres)
 #   KIT_PY=python with py/requirements.txt, KIT_NODE=directory with node_modules for js/package.json, KIT_RUST=the built rust/ kit
+#   KIT_DBT=python with py/dbt-requirements.txt, KIT_JDBC=the driver's jar (default: Debian's), for a JDK 17 or later
 # Prints one PASS, FAIL or SKIP line per case. A group that cannot run is a FAIL.
 cd "$(dirname "$0")" || exit 2
 . ./lib.sh
@@ -14,7 +15,9 @@ group() {
   pgbench) bash sh/pgbench.sh ;;
   stream) bash stream/stream.sh ;;
   haproxy) bash lb/haproxy.sh ;;
-  psycopg3 | asyncpg | sqlalchemy | django) timeout 300 "$PY" "py/$1_cases.py" ;;
+  psycopg2 | psycopg3 | asyncpg | sqlalchemy | django) timeout 300 "$PY" "py/$1_cases.py" ;;
+  dbt) KIT_TIMEOUT=$((3 * KIT_TIMEOUT)) timeout 300 "${KIT_DBT:-$PY}" py/postgres_dbt_cases.py ;;
+  jdbc) timeout 300 java -cp "${KIT_JDBC:-/usr/share/java/postgresql.jar}" java/Jdbc.java ;;
   node-pg) js pg.mjs ;;
   orms) js orms.mjs ;;
   activerecord) timeout 300 ruby -W0 ruby/activerecord.rb ;;
