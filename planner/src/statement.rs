@@ -23,6 +23,7 @@ mod like;
 mod locked;
 mod login;
 mod merge;
+mod method;
 mod node;
 mod other;
 mod owned;

@@ -12,7 +12,23 @@ use std::sync::OnceLock;
 /// Access methods, by PostgreSQL's OIDs.
 pub(super) const HEAP: u32 = 2;
 pub(super) const BTREE: u32 = 403;
-pub(super) const HASH: u32 = 405;
+const GIST: u32 = 783;
+const GIN: u32 = 2742;
+
+const INDEX_METHODS: [(u32, &str); 6] = [
+    (BTREE, "btree"),
+    (405, "hash"),
+    (GIST, "gist"),
+    (GIN, "gin"),
+    (3580, "brin"),
+    (4000, "spgist"),
+];
+
+/// The OID of the access method that an index was declared with.
+pub(super) fn index_method(name: &str) -> u32 {
+    let found = INDEX_METHODS.iter().find(|(_, known)| *known == name);
+    found.map_or(BTREE, |(oid, _)| *oid)
+}
 
 /// The collations `default` and `C`; both sort by bytes here.
 const DEFAULT_COLLATION: u32 = 100;
@@ -61,6 +77,8 @@ json i x f json_in 321 json_out 322 json_recv 323 json_send 324
 float4 i p t float4in 200 float4out 201 float4recv 2424 float4send 2425
 float8 d p t float8in 214 float8out 215 float8recv 2426 float8send 2427
 unknown c p f unknownin 109 unknownout 110 unknownrecv 2416 unknownsend 2417
+cidr i m f cidr_in 1267 cidr_out 1427 cidr_recv 2498 cidr_send 2499
+inet i m f inet_in 910 inet_out 911 inet_recv 2496 inet_send 2497
 bpchar i x f bpcharin 1044 bpcharout 1045 bpcharrecv 2430 bpcharsend 2431
 varchar i x f varcharin 1046 varcharout 1047 varcharrecv 2432 varcharsend 2433
 date i p t date_in 1084 date_out 1085 date_recv 2468 date_send 2469
@@ -272,6 +290,7 @@ bpchar 10004 bpchar_ops 426
 bytea 10006 bytea_ops 428
 char 10007 char_ops 429
 float4 10012 float4_ops 1970
+inet 10015 inet_ops 1974
 interval 10022 interval_ops 1982
 name 10028 name_ops 1994
 oidvector 10032 oidvector_ops 1991
@@ -322,6 +341,7 @@ pub(super) fn operator_class(ty: &SqlType) -> u32 {
         SqlType::Array(_) => SqlType::AnyArray,
         SqlType::Composite(_) | SqlType::Record(_) => SqlType::Record(vec![]),
         SqlType::Varchar(_) => SqlType::Text,
+        SqlType::Cidr => SqlType::Inet,
         ty if crate::types::cast::is_oid_like(ty) => SqlType::Oid,
         other => other.clone(),
     };
@@ -333,12 +353,16 @@ pub(crate) fn is_operator_class(name: &str) -> bool {
     name == "enum_ops" || operator_classes().iter().any(|class| class.name == name)
 }
 
-/// Classes that are not those of a type: name, OID, type, family.
-const OTHER_CLASSES: [(&str, u32, SqlType, u32); 4] = [
-    ("text_pattern_ops", 4217, SqlType::Text, 2095),
-    ("varchar_pattern_ops", 4218, SqlType::Text, 2095),
-    ("bpchar_pattern_ops", 4219, SqlType::Char(None), 2097),
-    ("varchar_ops", 10044, SqlType::Text, 1994),
+/// Classes that are not those of a type: name, OID, type, family, access method.
+const OTHER_CLASSES: [(&str, u32, SqlType, u32, u32); 8] = [
+    ("text_pattern_ops", 4217, SqlType::Text, 2095, BTREE),
+    ("varchar_pattern_ops", 4218, SqlType::Text, 2095, BTREE),
+    ("bpchar_pattern_ops", 4219, SqlType::Char(None), 2097, BTREE),
+    ("varchar_ops", 10044, SqlType::Text, 1994, BTREE),
+    ("inet_ops", 10017, SqlType::Inet, 3550, GIST),
+    ("jsonb_path_ops", 10091, SqlType::Jsonb, 4037, GIN),
+    ("gin_trgm_ops", 12511, SqlType::Text, 12513, GIN),
+    ("gist_trgm_ops", 12512, SqlType::Text, 12514, GIST),
 ];
 
 /// The class that an index key was declared with.
@@ -363,10 +387,10 @@ pub(super) fn pg_opclass(table: &mut Table) {
             ("opcdefault", Datum::TRUE),
         ]);
     }
-    for (name, oid, ty, family) in &OTHER_CLASSES {
+    for (name, oid, ty, family, method) in &OTHER_CLASSES {
         table.add(&[
             ("oid", Datum::Oid(*oid)),
-            ("opcmethod", Datum::Oid(BTREE)),
+            ("opcmethod", Datum::Oid(*method)),
             ("opcname", Datum::String(name)),
             (
                 "opcnamespace",
@@ -388,6 +412,7 @@ const OPERATOR_FAMILIES: &[(u32, &str)] = &[
     (429, "char_ops"),
     (434, "datetime_ops"),
     (1970, "float_ops"),
+    (1974, "network_ops"),
     (1976, "integer_ops"),
     (1982, "interval_ops"),
     (1988, "numeric_ops"),
@@ -404,10 +429,17 @@ const OPERATOR_FAMILIES: &[(u32, &str)] = &[
 ];
 
 pub(super) fn pg_opfamily(table: &mut Table) {
-    for (oid, name) in OPERATOR_FAMILIES {
+    let of_btree = OPERATOR_FAMILIES
+        .iter()
+        .map(|(oid, name)| (*oid, *name, BTREE));
+    let others = OTHER_CLASSES
+        .into_iter()
+        .filter(|(.., method)| *method != BTREE);
+    let others = others.map(|(name, _, _, family, method)| (family, name, method));
+    for (oid, name, method) in of_btree.chain(others) {
         table.add(&[
-            ("oid", Datum::Oid(*oid)),
-            ("opfmethod", Datum::Oid(BTREE)),
+            ("oid", Datum::Oid(oid)),
+            ("opfmethod", Datum::Oid(method)),
             ("opfname", Datum::String(name)),
             (
                 "opfnamespace",
@@ -456,11 +488,8 @@ pub(super) fn pg_collation(table: &mut Table) {
 }
 
 pub(super) fn pg_am(table: &mut Table) {
-    for (oid, name, kind) in [
-        (HEAP, "heap", "t"),
-        (BTREE, "btree", "i"),
-        (HASH, "hash", "i"),
-    ] {
+    let of_indexes = INDEX_METHODS.map(|(oid, name)| (oid, name, "i"));
+    for (oid, name, kind) in [(HEAP, "heap", "t")].into_iter().chain(of_indexes) {
         table.add(&[
             ("oid", Datum::Oid(oid)),
             ("amname", Datum::String(name)),
