@@ -517,6 +517,7 @@ fn tell(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetSettings { .. }
         | CatalogOp::SetLoginRule { .. }
         | CatalogOp::SetAccessToken { .. }
+        | CatalogOp::AllowConnections { .. }
         | CatalogOp::PutExternal(_)
         | CatalogOp::DropExternals(_) => {}
     }

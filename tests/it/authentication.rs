@@ -429,3 +429,21 @@ fn scram_messages_out_of_order_are_refused() {
         said(&node.server, "expected SASLResponse");
     });
 }
+
+#[test]
+fn a_database_can_be_closed_to_new_sessions() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after("create database shop; alter database shop allow_connections false")
+            .await;
+        let enter = async || try_from(HERE, &node.server, "clusterd/shop", None).await;
+        assert_eq!(enter().await, "55000");
+        let open = "select datname from pg_database where datallowconn";
+        assert_eq!(column(&sql, open).await, "clusterd");
+        let own = refusal(&sql, "alter database clusterd allow_connections false").await;
+        assert!(own.starts_with("22023"), "{own}");
+        all(&sql, &["alter database shop with allow_connections = true"]).await;
+        assert_eq!(enter().await, "in");
+    });
+}

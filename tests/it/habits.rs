@@ -298,7 +298,7 @@ fn refusals_say_what_to_write_instead() {
             ),
             ("create database d lc_collate 'de_DE'", "0A000", "locale C"),
             (
-                "alter database clusterd allow_connections false",
+                "alter database clusterd connection limit 0",
                 "0A000",
                 "REVOKE CONNECT",
             ),

@@ -303,7 +303,8 @@ const OTHER_NEEDS: [(&str, &str, &[&str]); 22] = [
 ];
 
 /// What no privilege allows: it is for owners, or for superusers.
-const NEVER: [&str; 24] = [
+const NEVER: [&str; 25] = [
+    "alter database clusterd allow_connections true",
     "refresh materialized view m",
     "alter sequence q restart",
     "drop sequence q",
@@ -958,6 +959,7 @@ fn an_infrastructure_tool_makes_and_removes_roles_and_privileges() {
             &[
                 r#"ALTER DEFAULT PRIVILEGES FOR ROLE "app" IN SCHEMA "shop" REVOKE ALL ON TABLES FROM "readers""#,
                 r#"REVOKE ALL PRIVILEGES ON DATABASE "shop" FROM "readers""#,
+                r#"ALTER DATABASE "shop" ALLOW_CONNECTIONS false"#,
                 "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = 'shop' AND pid <> pg_backend_pid()",
                 r#"DROP DATABASE "shop""#,
                 r#"REASSIGN OWNED BY "app" TO "clusterd""#,

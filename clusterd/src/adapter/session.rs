@@ -110,6 +110,11 @@ impl Session {
         }
         let of_database = catalog.database_by_name(&database).map(|d| d.id);
         if let Some(id) = of_database {
+            if catalog.logins.closed.contains(&id) {
+                let message =
+                    format!("database \"{database}\" is not currently accepting connections");
+                return Err(login.refusal(SqlError::fatal("55000", message)));
+            }
             let guard = Guard::of(&catalog, &start.user)?;
             if guard
                 .check(Subject::Database(id), Privileges::CONNECT)
@@ -141,7 +146,9 @@ impl Session {
             };
             match is_allowed.and_then(|()| settings.set_base(name, value)) {
                 Ok(()) => {}
-                Err(error) if error.kind() == Kind::UndefinedObject => {
+                Err(error)
+                    if error.kind() == Kind::UndefinedObject || settings::is_missing(name) =>
+                {
                     messages.notice(Notice::warning(
                         "42704",
                         format!("{}: ignored", error.message),

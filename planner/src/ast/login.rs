@@ -29,6 +29,11 @@ pub enum LoginStatement {
         role: Option<Ident>,
         if_exists: bool,
     },
+    /// `ALTER DATABASE name ALLOW_CONNECTIONS value`.
+    AllowConnections {
+        database: Ident,
+        allowed: bool,
+    },
 }
 
 /// `VALID FOR 'interval'`: the text and its position.

@@ -52,7 +52,10 @@ pub(super) fn pg_database(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ),
             ("encoding", Datum::Int32(UTF8)),
             ("datlocprovider", Datum::String("c")),
-            ("datallowconn", Datum::TRUE),
+            (
+                "datallowconn",
+                Datum::Bool(!ctx.catalog.logins.closed.contains(&database.id)),
+            ),
             ("datconnlimit", Datum::Int32(-1)),
             ("dattablespace", Datum::Oid(DEFAULT_TABLESPACE)),
             ("datcollate", Datum::String("C")),

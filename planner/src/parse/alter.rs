@@ -12,7 +12,7 @@ use sqlparser::tokenizer::Token;
 use state::catalog::Identity;
 
 const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (MEMORY LIMIT, PLACEMENT) and RENAME TO.";
-const DATABASE_HINT: &str = "ALTER DATABASE can RENAME TO, OWNER TO, SET and RESET. REVOKE CONNECT keeps roles out, and DROP DATABASE ... WITH (FORCE) ends their sessions.";
+const DATABASE_HINT: &str = "ALTER DATABASE can RENAME TO, OWNER TO, SET, RESET and ALLOW_CONNECTIONS. REVOKE CONNECT keeps roles out, and DROP DATABASE ... WITH (FORCE) ends their sessions.";
 const HINT: &str = "It can be renamed, moved to another schema and given to another owner; materialized views and indexes can REPLAN.";
 
 impl Front<'_> {
@@ -67,6 +67,12 @@ impl Front<'_> {
         if kind == ObjectKind::Database && sets && !self.peek_words(&["SET", "TABLESPACE"]) {
             let database = self.single(name)?;
             return self.session_setting(None, Some(database));
+        }
+        if kind == ObjectKind::Database
+            && (self.accept(&["ALLOW_CONNECTIONS"]) || self.accept(&["WITH", "ALLOW_CONNECTIONS"]))
+        {
+            let database = self.single(name)?;
+            return self.allow_connections(database);
         }
         if kind == ObjectKind::Cluster
             && let Some(change) = self.cluster_change()?

@@ -1,4 +1,4 @@
-//! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN.
+//! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN, and whether a database accepts sessions.
 
 use super::{Front, Parse};
 use crate::ast::{LoginStatement, RoleStatement, Statement, position};
@@ -82,6 +82,22 @@ impl Front<'_> {
             name: self.ident()?,
             role: self.for_role()?,
         })
+    }
+
+    /// What comes after ALTER DATABASE ... ALLOW_CONNECTIONS.
+    pub(super) fn allow_connections(&mut self, database: Ident) -> Parse<Statement> {
+        self.accept_token(&Token::Eq);
+        let allowed = match self.setting_value()?.to_lowercase().as_str() {
+            "true" | "on" | "1" => true,
+            "false" | "off" | "0" => false,
+            _ => {
+                return Err(PlanError::new(
+                    "42601",
+                    "allow_connections requires a Boolean value",
+                ));
+            }
+        };
+        statement(LoginStatement::AllowConnections { database, allowed })
     }
 
     /// A positive integer of four bytes, like a line number in `pg_hba_file_rules`.

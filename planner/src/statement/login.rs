@@ -1,4 +1,4 @@
-//! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN.
+//! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN, and whether a database accepts sessions.
 
 use super::{RolePlan, StatementPlanner};
 use crate::ast::{LoginStatement, ValidFor, position};
@@ -7,6 +7,7 @@ use crate::parse::fold;
 use repr::{DatabaseId, RoleId};
 use sqlparser::ast::Ident;
 use state::TokenHash;
+use state::catalog::Subject;
 use state::catalog::logins::{LoginRule, Method, Origin};
 
 /// Each login looks through the rules.
@@ -14,7 +15,7 @@ const RULES_MAX: usize = 1_000;
 /// Every role can make tokens, and every node keeps them in memory.
 const TOKENS_OF_ROLE_MAX: usize = 100;
 
-/// A change of the rules or tokens.
+/// A change of who can log in.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LoginChange {
     /// `None` drops the rule.
@@ -26,6 +27,7 @@ pub enum LoginChange {
         valid_for_us: Option<u64>,
     },
     DropToken(TokenHash),
+    AllowConnections(DatabaseId, bool),
 }
 
 impl StatementPlanner<'_> {
@@ -68,6 +70,21 @@ impl StatementPlanner<'_> {
                 role,
                 valid_for,
             } => self.create_access_token(name, role.as_ref(), valid_for.as_ref()),
+            LoginStatement::AllowConnections { database, allowed } => {
+                let id = self.database_named(database)?;
+                self.session.guard()?.check_owner(Subject::Database(id))?;
+                // So one database stays open.
+                if !allowed && self.session.database()?.id == id {
+                    return Err(PlanError::new(
+                        "22023",
+                        "cannot disallow connections for current database",
+                    ));
+                }
+                Ok(changing(
+                    "ALTER DATABASE",
+                    LoginChange::AllowConnections(id, *allowed),
+                ))
+            }
             LoginStatement::DropToken {
                 name,
                 role,

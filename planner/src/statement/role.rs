@@ -441,7 +441,9 @@ impl RolePlan {
                 name: name.clone(),
                 expires_us: valid_for_us.map(|us| now_us.saturating_add(us)),
             }),
-            LoginChange::Rule(..) | LoginChange::DropToken(_) => None,
+            LoginChange::Rule(..)
+            | LoginChange::DropToken(_)
+            | LoginChange::AllowConnections(..) => None,
         }
     }
 

@@ -429,6 +429,11 @@ pub enum CatalogOp {
         hash: TokenHash,
         token: Option<AccessToken>,
     },
+    /// Whether a database accepts new sessions.
+    AllowConnections {
+        database: DatabaseId,
+        allowed: bool,
+    },
 }
 
 impl CatalogOp {

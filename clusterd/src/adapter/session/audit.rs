@@ -393,6 +393,10 @@ impl Names<'_> {
                 };
                 token.map(deed).into_iter().collect()
             }
+            CatalogOp::AllowConnections { database, allowed } => {
+                let details = format!("allow_connections {allowed}");
+                vec![self.about("alter", &Subject::Database(*database), details)]
+            }
             CatalogOp::SetOwner { on, owner } => {
                 let details = format!("owner {}", quote(&self.role(*owner)));
                 vec![self.about("alter", on, details)]

@@ -1,5 +1,7 @@
 //! Session settings: names, defaults, checks, and their effect on text formats.
 
+mod missing;
+
 use crate::adapter::mail::Mail;
 use crate::error::{Result, SqlError};
 use parking_lot::Mutex;
@@ -1080,12 +1082,20 @@ fn find(name: &str) -> Result<&'static SettingDef> {
 
 /// The error of a setting that does not exist.
 pub fn unknown(name: &str) -> SqlError {
+    if let Some(refusal) = missing::refusal(name) {
+        return refusal;
+    }
     let message = format!("unrecognized configuration parameter \"{name}\"");
     let error = SqlError::new("42704", message);
     match similar(name) {
         Some(similar) => error.hint(did_you_mean_setting(similar)),
         None => error,
     }
+}
+
+/// Whether only PostgreSQL has this setting.
+pub fn is_missing(name: &str) -> bool {
+    missing::refusal(name).is_some()
 }
 
 fn similar(name: &str) -> Option<&'static str> {
@@ -1544,6 +1554,10 @@ mod tests {
     fn bad_values_are_named() {
         let mut s = Settings::new("me");
         assert_eq!(s.set("nosuch", "1", false).err().unwrap().sqlstate, "42704");
+        assert_eq!(
+            s.set("WAL_Buffers", "1", false).err().unwrap().sqlstate,
+            "0A000"
+        );
         assert_eq!(
             s.set("statement_timeout", "5 parsecs", false)
                 .err()

@@ -4,7 +4,7 @@
 use crate::node::TokenHash;
 use repr::{DatabaseId, Network, RoleId};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The rules and tokens of an environment.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -14,6 +14,8 @@ pub struct Logins {
     pub tokens: BTreeMap<TokenHash, AccessToken>,
     /// Some role has a password, or has had one.
     pub had_password: bool,
+    /// The databases that accept no new sessions.
+    pub closed: BTreeSet<DatabaseId>,
 }
 
 /// Which clients have to prove what. `None` matches every client.
@@ -88,5 +90,6 @@ impl Logins {
 
     pub(crate) fn forget_database(&mut self, database: DatabaseId) {
         self.rules.retain(|_, rule| rule.database != Some(database));
+        self.closed.remove(&database);
     }
 }

@@ -214,6 +214,9 @@ impl State {
             CatalogOp::SetAccessToken { hash, token } => {
                 self.set_access_token(hash, token.as_ref())
             }
+            CatalogOp::AllowConnections { database, allowed } => {
+                self.allow_connections(*database, *allowed)
+            }
             CatalogOp::SetGrants { on, grants } => self.set_grants(*on, grants),
             CatalogOp::SetSettings { of, values } => {
                 let catalog = self.catalog_mut();

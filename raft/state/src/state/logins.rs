@@ -4,6 +4,7 @@ use super::State;
 use crate::catalog::logins::{AccessToken, LoginRule, Logins};
 use crate::command::Outcome;
 use crate::node::TokenHash;
+use repr::DatabaseId;
 use std::sync::Arc;
 
 impl State {
@@ -45,6 +46,21 @@ impl State {
             return Err(Outcome::CatalogMoved);
         }
         self.logins_mut().tokens.insert(*hash, token.clone());
+        Ok(())
+    }
+
+    pub(super) fn allow_connections(
+        &mut self,
+        database: DatabaseId,
+        allowed: bool,
+    ) -> Result<(), Outcome> {
+        if !self.catalog.databases.contains_key(&database) {
+            return Err(Outcome::CatalogMoved);
+        }
+        match allowed {
+            true => self.logins_mut().closed.remove(&database),
+            false => self.logins_mut().closed.insert(database),
+        };
         Ok(())
     }
 

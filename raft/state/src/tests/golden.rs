@@ -678,6 +678,10 @@ fn authentication_rules_and_access_tokens_keep_their_bytes() {
             hash: [9; 32],
             token: Some(access_token),
         },
+        CatalogOp::AllowConnections {
+            database: DEFAULT_DATABASE,
+            allowed: false,
+        },
     ];
     let command = batch(3000, vec![create]);
     let bytes = command.encode();

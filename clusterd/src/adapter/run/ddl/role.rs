@@ -78,6 +78,12 @@ impl Session {
                 hash: *hash,
                 token: None,
             }),
+            Some(LoginChange::AllowConnections(database, allowed)) => {
+                ops.push(CatalogOp::AllowConnections {
+                    database: *database,
+                    allowed: *allowed,
+                })
+            }
             // See `Session::create_access_token`.
             Some(LoginChange::NewToken { .. }) | None => {}
         }
