@@ -11,8 +11,8 @@ use serde_json::Value;
 const HEAVY: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("quinn", &["mesh"]),
-    // Connections between nodes, and those of clients.
-    ("rustls", &["mesh", "clusterd"]),
+    // Connections between nodes, those of clients, and those to other systems.
+    ("rustls", &["mesh", "clusterd", "connect"]),
     ("rcgen", &["mesh", "clusterd"]),
     ("pgwire", &["clusterd"]),
     ("axum", &["clusterd"]),
@@ -290,6 +290,7 @@ fn guarded_crates_have_their_clippy_bans() {
         "mesh",
         "clusterd/controller",
         "clusterd/storage",
+        "clusterd/connect",
     ];
     for folder in folders {
         let path = root().join(folder).join("clippy.toml");

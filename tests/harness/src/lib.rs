@@ -12,6 +12,7 @@
 pub mod answer;
 pub mod files;
 pub mod mesh;
+pub mod postgres;
 pub mod server;
 pub mod sql;
 pub mod watchdog;

@@ -1,0 +1,291 @@
+//! The changes of several transactions as one set of rows to add and remove.
+//!
+//! An upstream server does not send everything: an UPDATE lacks large values that it has left unchanged, and the old rows of an UPDATE or a DELETE are only keys. The rest is what
+//! the database has stored, changed by what the batch has changed already. A batch keeps, for every key that it touches, what was there before and what is there now. In the end it
+//! [asks](Batch::wanted) for the stored rows and [returns](Batch::finish) the difference. So a row that was changed a thousand times costs one lookup and two rows.
+
+use std::collections::BTreeMap;
+use std::mem;
+
+use repr::{Datum, Row, RowArena, RowPacker};
+
+use crate::postgres::Table;
+use crate::{Error, TableChanges, TableId};
+
+/// One change of a table, with rows of this database. Keys are canonical.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    Insert(NewRow),
+    Update { key: Row, new: NewRow },
+    Delete { key: Row },
+    Truncate,
+}
+
+/// A row that an INSERT or an UPDATE has made.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NewRow {
+    pub key: Row,
+    pub row: Row,
+    /// Columns that are null in `row` because the UPDATE has not changed them, ascending. None of the key.
+    pub unchanged: Vec<usize>,
+}
+
+impl Change {
+    /// How much memory it takes, about.
+    pub(crate) fn bytes(&self) -> usize {
+        let rows = match self {
+            Change::Insert(new) => new.key.byte_len() + new.row.byte_len(),
+            Change::Update { key, new } => key.byte_len() + new.key.byte_len() + new.row.byte_len(),
+            Change::Delete { key } => key.byte_len(),
+            Change::Truncate => 0,
+        };
+        mem::size_of::<Change>() + rows
+    }
+}
+
+/// Changes of whole transactions.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    tables: BTreeMap<TableId, Changed>,
+    bytes: usize,
+}
+
+/// What a batch does to a table.
+#[derive(Debug, Default)]
+struct Changed {
+    /// The table was emptied; `keys` tells what happened afterwards.
+    is_truncated: bool,
+    keys: BTreeMap<Row, Entry>,
+}
+
+/// What a batch does to the row with a key.
+#[derive(Debug)]
+struct Entry {
+    /// Whether the table had such a row before the batch.
+    was_stored: bool,
+    now: Now,
+}
+
+#[derive(Debug)]
+enum Now {
+    Gone,
+    Row(Row),
+    /// Columns `unchanged` are those of the row that was stored under `origin`.
+    Partial {
+        row: Row,
+        unchanged: Vec<usize>,
+        origin: Row,
+    },
+}
+
+/// The stored rows that a batch has asked for: by table, each with its key.
+pub(crate) type Stored = BTreeMap<TableId, BTreeMap<Row, Row>>;
+
+/// A change does not fit the table, in words that follow "the table differs".
+type Difference = &'static str;
+
+impl Batch {
+    /// The size of all changes that went into it; zero only without any.
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds a change of a committed transaction, in the order of commits.
+    pub(crate) fn add(&mut self, id: TableId, table: &Table, change: Change) -> Result<(), Error> {
+        self.bytes += change.bytes();
+        let changed = self.tables.entry(id).or_default();
+        changed.add(change).map_err(|difference| Error::Diverged {
+            id,
+            table: table.full_name(),
+            difference,
+        })
+    }
+
+    /// The keys whose stored rows are needed, by table.
+    pub(crate) fn wanted(&self) -> Vec<(TableId, Vec<Row>)> {
+        let stored = |(key, entry): (&Row, &Entry)| entry.was_stored.then(|| key.clone());
+        let wanted = |(id, changed): (&TableId, &Changed)| {
+            let keys: Vec<Row> = changed.keys.iter().filter_map(stored).collect();
+            (!keys.is_empty()).then_some((*id, keys))
+        };
+        self.tables.iter().filter_map(wanted).collect()
+    }
+
+    /// The difference between before and after.
+    pub(crate) fn finish(
+        self,
+        mut stored: Stored,
+        tables: &BTreeMap<TableId, Table>,
+    ) -> Result<Vec<TableChanges>, Error> {
+        let mut all = vec![];
+        for (id, changed) in self.tables {
+            let truncate = changed.is_truncated;
+            let stored = stored.remove(&id).unwrap_or_default();
+            let rows = changed.finish(&stored).map_err(|difference| {
+                let table = tables.get(&id).map(Table::full_name);
+                Error::Diverged {
+                    id,
+                    table: table.unwrap_or_default(),
+                    difference,
+                }
+            })?;
+            if truncate || !rows.is_empty() {
+                all.push(TableChanges {
+                    table: id,
+                    truncate,
+                    rows,
+                });
+            }
+        }
+        Ok(all)
+    }
+}
+
+impl Changed {
+    fn add(&mut self, change: Change) -> Result<(), Difference> {
+        match change {
+            Change::Insert(new) => {
+                let now = Now::Row(new.row);
+                self.put(new.key, now)
+            }
+            Change::Update { key, new } => {
+                let old = self.remove(&key)?;
+                let now = old.changed_to(key, new.row, new.unchanged);
+                self.put(new.key, now)
+            }
+            Change::Delete { key } => self.remove(&key).map(drop),
+            Change::Truncate => {
+                self.is_truncated = true;
+                self.keys.clear();
+                Ok(())
+            }
+        }
+    }
+
+    /// Takes away the row with a key and returns it.
+    fn remove(&mut self, key: &Row) -> Result<Old, Difference> {
+        if let Some(entry) = self.keys.get_mut(key) {
+            return match mem::replace(&mut entry.now, Now::Gone) {
+                Now::Gone => Err("a row was changed after it was deleted"),
+                old @ (Now::Row(_) | Now::Partial { .. }) => Ok(Old::Changed(old)),
+            };
+        }
+        if self.is_truncated {
+            return Err("a row was changed after the table was emptied");
+        }
+        let entry = Entry {
+            was_stored: true,
+            now: Now::Gone,
+        };
+        self.keys.insert(key.clone(), entry);
+        Ok(Old::Stored)
+    }
+
+    /// Adds a row under a key that has none.
+    fn put(&mut self, key: Row, now: Now) -> Result<(), Difference> {
+        let entry = self.keys.entry(key).or_insert(Entry {
+            was_stored: false,
+            now: Now::Gone,
+        });
+        match entry.now {
+            Now::Gone => {
+                entry.now = now;
+                Ok(())
+            }
+            Now::Row(_) | Now::Partial { .. } => Err("a key was inserted twice"),
+        }
+    }
+
+    fn finish(self, stored: &BTreeMap<Row, Row>) -> Result<Vec<(Row, i64)>, Difference> {
+        const MISSING: Difference = "a row that was changed upstream is missing here";
+        let mut rows = vec![];
+        for (key, entry) in self.keys {
+            let old = match entry.was_stored {
+                true => Some(stored.get(&key).ok_or(MISSING)?),
+                false => None,
+            };
+            let new = match entry.now {
+                Now::Gone => None,
+                Now::Row(row) => Some(row),
+                Now::Partial {
+                    row,
+                    unchanged,
+                    origin,
+                } => {
+                    let origin = stored.get(&origin).ok_or(MISSING)?;
+                    Some(filled(&row, &unchanged, origin))
+                }
+            };
+            if old != new.as_ref() {
+                rows.extend(old.map(|old| (old.clone(), -1)));
+                rows.extend(new.map(|new| (new, 1)));
+            }
+        }
+        Ok(rows)
+    }
+}
+
+/// A row that an UPDATE has replaced.
+enum Old {
+    /// As the database has it.
+    Stored,
+    /// As the batch has left it.
+    Changed(Now),
+}
+
+impl Old {
+    /// The row after an UPDATE of the one with `key`.
+    fn changed_to(self, key: Row, row: Row, unchanged: Vec<usize>) -> Now {
+        if unchanged.is_empty() {
+            return Now::Row(row);
+        }
+        match self {
+            Old::Stored => Now::Partial {
+                row,
+                unchanged,
+                origin: key,
+            },
+            Old::Changed(Now::Row(old)) => Now::Row(filled(&row, &unchanged, &old)),
+            Old::Changed(Now::Partial {
+                row: old,
+                unchanged: missing,
+                origin,
+            }) => {
+                let row = filled(&row, &unchanged, &old);
+                let still = |column: &usize| missing.contains(column);
+                let unchanged: Vec<usize> = unchanged.into_iter().filter(still).collect();
+                match unchanged.is_empty() {
+                    true => Now::Row(row),
+                    false => Now::Partial {
+                        row,
+                        unchanged,
+                        origin,
+                    },
+                }
+            }
+            Old::Changed(Now::Gone) => unreachable!("a removed row was there"),
+        }
+    }
+}
+
+/// `row` with the columns `unchanged` of `old`.
+fn filled(row: &Row, unchanged: &[usize], old: &Row) -> Row {
+    let mut packer = RowPacker::with_capacity(row.byte_len() + old.byte_len());
+    for (column, (new, old)) in row.iter().zip(old.iter()).enumerate() {
+        packer.push(match unchanged.contains(&column) {
+            true => old,
+            false => new,
+        });
+    }
+    packer.finish_row()
+}
+
+/// The canonical key of a row.
+pub(crate) fn key_of(table: &Table, datums: &[Datum<'_>]) -> Row {
+    let arena = RowArena::new();
+    let canonical = |at: &usize| datums[*at].key_canonical(&table.columns[*at].ty, &arena);
+    Row::pack(table.key.iter().map(canonical))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,230 @@
+//! PostgreSQL, 15 or later, as an upstream server.
+
+mod copy;
+mod inspect;
+pub(crate) mod pgoutput;
+mod received;
+mod rows;
+mod size;
+mod slot;
+mod source;
+mod stream;
+mod tls;
+mod upstream;
+mod watch;
+mod wire;
+
+use std::future::pending;
+use std::sync::Arc;
+
+use host::Clock;
+
+pub use inspect::{Found, FoundColumn, FoundTable, inspect};
+pub use slot::drop_slot;
+pub use source::{Column, Limits, Source, Table};
+pub use upstream::{Tls, TlsMode, Upstream};
+
+use crate::{Claim, Error, Position, State, StatusSender, Target, TargetError};
+use copy::Readers;
+use wire::{Connection, Purpose};
+
+/// What the parts of a run share.
+#[derive(Clone, Copy)]
+pub(crate) struct Surroundings<'a> {
+    pub source: &'a Source,
+    pub target: &'a dyn Target,
+    pub status: &'a StatusSender,
+    pub clock: &'a Arc<dyn Clock>,
+}
+
+impl Surroundings<'_> {
+    /// Shows a stage of a copy, during which the tables fall behind.
+    fn enter(self, state: State) {
+        self.status.send_modify(|status| {
+            status.enter(state);
+            status.behind_since_us.get_or_insert(self.clock.wall_us());
+        });
+    }
+}
+
+/// Why [`follow`] has returned without an error.
+pub(crate) enum Followed {
+    /// There is no table to follow, and no slot any more.
+    Nothing,
+    /// Tables were copied, and are to be followed now.
+    Copied,
+}
+
+/// Copies the tables that need it. If there are none, keeps the tables up to date for as long as the connection holds. `claim` moves with every commit.
+pub(crate) async fn follow(
+    surroundings: Surroundings<'_>,
+    claim: &mut Claim,
+) -> Result<Followed, Error> {
+    let Surroundings {
+        source,
+        target,
+        status,
+        clock,
+    } = surroundings;
+    let mut connection = Connection::open(&source.upstream, Purpose::Replication, clock).await?;
+    slot::take(&mut connection, &source.slot, Some(target)).await?;
+    slot::end_temporary(&mut connection, &source.slot).await?;
+    let old = source.only(|id| claim.copied.contains(id));
+    let new = source.only(|id| !claim.copied.contains(id) && !claim.failed.contains(id));
+    if old.tables.is_empty() {
+        // The server would keep its log for nobody.
+        slot::drop_existing(&mut connection, &source.slot).await?;
+        if new.tables.is_empty() {
+            return Ok(Followed::Nothing);
+        }
+    }
+    // Tables and publications of another server say nothing about these.
+    let (system, _) = inspect::identify(&mut connection).await?;
+    if let Some(Position {
+        system: expected, ..
+    }) = claim.position
+        && expected != system
+        && !old.tables.is_empty()
+    {
+        return Err(Error::OtherSystem {
+            expected,
+            found: system,
+        });
+    }
+    let found = inspect::find(&mut connection, &source.publication).await?;
+    old.check(&found.tables)?;
+    new.check(&found.tables)?;
+    let of = |source| Surroundings {
+        source,
+        ..surroundings
+    };
+    match claim.position.as_mut().filter(|_| !old.tables.is_empty()) {
+        None => claim.position = Some(first_copy(of(&new), &mut connection, &found).await?),
+        Some(position) => {
+            slot::check(&mut connection, &source.slot, &found, *position).await?;
+            // What comes from now on is not part of an earlier timeline.
+            position.timeline = found.timeline;
+            if new.tables.is_empty() {
+                status.send_modify(|status| {
+                    status.enter(State::Streaming);
+                    status.applied = position.lsn;
+                });
+                let watch = Box::pin(watch::watch(&old, status, clock));
+                stream::stream(of(&old), connection, position, None, watch).await?;
+            } else {
+                later_copy(of(&old), of(&new), connection, &found, position).await?;
+            }
+        }
+    }
+    claim.copied.extend(new.tables.keys());
+    Ok(Followed::Copied)
+}
+
+/// Creates the slot and copies the tables as they were at its position.
+async fn first_copy(
+    surroundings: Surroundings<'_>,
+    connection: &mut Connection,
+    found: &Found,
+) -> Result<Position, Error> {
+    let Surroundings { source, clock, .. } = surroundings;
+    size::check(connection, source, found).await?;
+    surroundings.enter(State::CreatingSlot);
+    let (lsn, snapshot) = slot::create(connection, &source.slot).await?;
+    let position = Position {
+        system: found.system,
+        timeline: found.timeline,
+        lsn,
+    };
+    let copied = async {
+        let readers = Readers::join(source, found, &snapshot, clock).await?;
+        commit_copy(surroundings, readers, position).await
+    };
+    let copied = copied.await;
+    // The server would keep its log for nobody. But the commit of a deposed run may have happened, and needs the slot then.
+    if copied.as_ref().is_err_and(is_lasting)
+        && let Err(error) = slot::drop_existing(connection, &source.slot).await
+    {
+        tracing::warn!(
+            slot = source.slot,
+            error = error.with_causes(),
+            "cannot drop the replication slot"
+        );
+    }
+    copied.map(|()| position)
+}
+
+/// Adds the tables of `new` to those of `old`: takes a snapshot, brings the old tables to its position, and copies the new ones.
+async fn later_copy(
+    old: Surroundings<'_>,
+    new: Surroundings<'_>,
+    mut connection: Connection,
+    found: &Found,
+    position: &mut Position,
+) -> Result<(), Error> {
+    let Surroundings { source, clock, .. } = new;
+    let of_new_tables = |error: Error| match is_lasting(&error) {
+        true => Error::NotCopied {
+            tables: source.tables.keys().copied().collect(),
+            source: Box::new(error),
+        },
+        false => error,
+    };
+    let checked = size::check(&mut connection, source, found).await;
+    checked.map_err(of_new_tables)?;
+    new.enter(State::CreatingSlot);
+    let mut maker = Connection::open(&source.upstream, Purpose::Replication, clock).await?;
+    let (lsn, snapshot) = slot::create_temporary(&mut maker, &source.slot).await?;
+    if lsn < position.lsn {
+        let text = "a new snapshot is older than what it has sent";
+        return Err(Error::Protocol(text.to_owned()));
+    }
+    let readers = Readers::join(source, found, &snapshot, clock).await?;
+    drop(maker);
+    new.enter(State::Copying);
+    stream::stream(old, connection, position, Some(lsn), Box::pin(pending())).await?;
+    if position.lsn != lsn {
+        let text = "a snapshot lies within a commit record";
+        return Err(Error::Protocol(text.to_owned()));
+    }
+    let copied = commit_copy(new, readers, *position).await;
+    copied.map_err(of_new_tables)
+}
+
+async fn commit_copy(
+    surroundings: Surroundings<'_>,
+    readers: Readers<'_>,
+    position: Position,
+) -> Result<(), Error> {
+    surroundings.enter(State::Copying);
+    readers.copy(surroundings).await?;
+    let tables = surroundings.source.tables.keys().copied().collect();
+    Ok(surroundings.target.commit(vec![], position, tables).await?)
+}
+
+/// Whether another run would meet the error, too.
+fn is_lasting(error: &Error) -> bool {
+    error.is_final() && !matches!(error, Error::Target(TargetError::Deposed))
+}
+
+/// Checks that the tables of `source`, which were selected from `found`, can be copied together.
+///
+/// # Errors
+/// If they are too large, or the role may not read them.
+pub async fn check_copy(
+    source: &Source,
+    found: &Found,
+    clock: &Arc<dyn Clock>,
+) -> Result<(), Error> {
+    source.check(&found.tables)?;
+    let mut connection = Connection::open(&source.upstream, Purpose::Queries, clock).await?;
+    size::check(&mut connection, source, found).await
+}
+
+/// Logs in to a server, and does nothing there.
+///
+/// # Errors
+/// If it cannot be reached, or refuses the login.
+pub async fn try_login(upstream: &Upstream, clock: &Arc<dyn Clock>) -> Result<(), Error> {
+    let connection = Connection::open(upstream, Purpose::Queries, clock).await;
+    connection.map(drop)
+}

@@ -1,0 +1,275 @@
+//! From messages to whole transactions: what was received and is not committed yet. Pure.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::Arc;
+
+use super::pgoutput::{Column, Message, Old, Relation, Tuple, Value, decode};
+use super::rows::{Field, RowReader};
+use super::source::{Source, Table};
+use crate::batch::{Batch, Change};
+use crate::{Error, Lsn, TableId};
+
+/// Collects transactions.
+pub(super) struct Received {
+    /// Whole transactions.
+    ready: Batch,
+    /// Everything that was committed upstream before this place is in `ready`, or was taken from it.
+    complete: Lsn,
+    /// What `complete` was at the last `take`.
+    taken: Lsn,
+    /// Transactions that were committed here or later are not wanted.
+    end: Lsn,
+    /// The transaction that is being received.
+    open: Option<Open>,
+    /// The published tables by OID, as they were described last; `None` for those that the source does not have.
+    relations: BTreeMap<u32, Option<Arc<Described>>>,
+    reader: RowReader,
+}
+
+#[derive(Default)]
+struct Open {
+    changes: Vec<(TableId, Change)>,
+    bytes: usize,
+}
+
+/// How messages describe one of the source's tables.
+struct Described {
+    id: TableId,
+    /// How many columns a row has upstream.
+    width: usize,
+    /// Where each column of our table is.
+    places: Vec<Place>,
+}
+
+#[derive(Clone, Copy)]
+struct Place {
+    at: usize,
+    /// Whether the replica identity has the column.
+    in_key: bool,
+}
+
+/// What is to be committed next.
+pub(super) struct Ready {
+    pub batch: Batch,
+    pub lsn: Lsn,
+}
+
+impl Received {
+    /// Nothing yet; the stream begins at `start`, and may have an end.
+    pub(super) fn new(start: Lsn, end: Option<Lsn>) -> Received {
+        Received {
+            ready: Batch::default(),
+            complete: start,
+            taken: start,
+            end: end.unwrap_or(Lsn(u64::MAX)),
+            open: None,
+            relations: BTreeMap::new(),
+            reader: RowReader::default(),
+        }
+    }
+
+    /// The size of the changes that could be committed.
+    pub(super) fn ready_bytes(&self) -> usize {
+        self.ready.bytes()
+    }
+
+    /// Up to where everything was received.
+    pub(super) fn complete(&self) -> Lsn {
+        self.complete
+    }
+
+    /// Whether everything that is wanted was received. No more messages may be passed then.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.complete >= self.end
+    }
+
+    /// Takes out all whole transactions.
+    pub(super) fn take(&mut self) -> Ready {
+        self.taken = self.complete;
+        Ready {
+            batch: mem::take(&mut self.ready),
+            lsn: self.complete,
+        }
+    }
+
+    /// The server has sent everything before this place. While it sends a transaction, that does not include the transaction's end.
+    pub(super) fn keepalive(&mut self, end: Lsn) {
+        if self.open.is_none() {
+            self.complete = self.complete.max(end.min(self.end));
+        }
+    }
+
+    /// Takes in one message of `pgoutput`. After an error, what is ready can still be taken.
+    pub(super) fn message(&mut self, source: &Source, bytes: &[u8]) -> Result<(), Error> {
+        let after = self.complete;
+        match decode(bytes).map_err(|source| Error::Decode { after, source })? {
+            Message::Begin { commit } if commit >= self.end => self.complete = self.end,
+            Message::Begin { commit } => {
+                self.reader.place = crate::Place::Transaction(commit);
+                self.open = Some(Open::default());
+            }
+            Message::Commit { end } => {
+                let open = self.open.take().ok_or_else(outside)?;
+                for (id, change) in open.changes {
+                    if let Err(error) = self.ready.add(id, &source.tables[&id], change) {
+                        // The batch has half of this transaction.
+                        self.ready = Batch::default();
+                        self.complete = self.taken;
+                        return Err(error);
+                    }
+                }
+                self.complete = self.complete.max(end);
+            }
+            Message::Relation(relation) => {
+                let described = describe(source, &relation)?;
+                self.relations
+                    .insert(relation.table, described.map(Arc::new));
+            }
+            Message::Insert { table, new } => {
+                if let Some((described, table)) = self.ours(source, table)? {
+                    let fields = described.fields(&new, None)?;
+                    let new = self.reader.read(table, fields)?;
+                    self.push(source, described.id, Change::Insert(new))?;
+                }
+            }
+            Message::Update { table, old, new } => {
+                if let Some((described, table)) = self.ours(source, table)? {
+                    let new = described.fields(&new, old.as_ref())?;
+                    let new = self.reader.read(table, new)?;
+                    let key = match &old {
+                        None => new.key.clone(),
+                        Some(Old::Key(old) | Old::Row(old)) => {
+                            self.reader.read_key(table, described.fields(old, None)?)?
+                        }
+                    };
+                    self.push(source, described.id, Change::Update { key, new })?;
+                }
+            }
+            Message::Delete { table, old } => {
+                if let Some((described, table)) = self.ours(source, table)? {
+                    let (Old::Key(old) | Old::Row(old)) = &old;
+                    let key = self.reader.read_key(table, described.fields(old, None)?)?;
+                    self.push(source, described.id, Change::Delete { key })?;
+                }
+            }
+            Message::Truncate { tables } => {
+                for table in tables {
+                    if let Some((described, _)) = self.ours(source, table)? {
+                        self.push(source, described.id, Change::Truncate)?;
+                    }
+                }
+            }
+            Message::Origin | Message::Type | Message::Logical => {}
+        }
+        Ok(())
+    }
+
+    /// The source's table with this OID; `None` if it has none.
+    fn ours<'s>(
+        &self,
+        source: &'s Source,
+        oid: u32,
+    ) -> Result<Option<(Arc<Described>, &'s Table)>, Error> {
+        match self.relations.get(&oid) {
+            None => Err(Error::Protocol("a change of an unknown table".to_owned())),
+            Some(None) => Ok(None),
+            Some(Some(described)) => Ok(Some((described.clone(), &source.tables[&described.id]))),
+        }
+    }
+
+    fn push(&mut self, source: &Source, id: TableId, change: Change) -> Result<(), Error> {
+        let open = self.open.as_mut().ok_or_else(outside)?;
+        open.bytes += change.bytes();
+        open.changes.push((id, change));
+        let bytes_max = source.limits.transaction_bytes_max;
+        match open.bytes > bytes_max {
+            true => Err(Error::LongTransaction {
+                place: self.reader.place,
+                bytes_max,
+            }),
+            false => Ok(()),
+        }
+    }
+}
+
+fn outside() -> Error {
+    Error::Protocol("a change outside of a transaction".to_owned())
+}
+
+impl Described {
+    /// The values of our columns in an upstream row. An unchanged one may be part of the old row.
+    fn fields<'a>(
+        &self,
+        new: &'a Tuple<'a>,
+        old: Option<&'a Old<'a>>,
+    ) -> Result<impl Fn(usize) -> Field<'a>, Error> {
+        let has_width = |tuple: &Tuple<'_>| tuple.len() == self.width;
+        let is_valid = match old {
+            None => true,
+            Some(Old::Key(old) | Old::Row(old)) => has_width(old),
+        };
+        if !is_valid || !has_width(new) {
+            return Err(Error::Protocol(
+                "a row has other columns than its table".to_owned(),
+            ));
+        }
+        let field = |value: &Value<'a>| match value {
+            Value::Null => Field::Null,
+            Value::Unchanged => Field::Unchanged,
+            Value::Text(text) => Field::Text(text),
+        };
+        Ok(move |column: usize| {
+            let Place { at, in_key } = self.places[column];
+            match (&new[at], old) {
+                (Value::Unchanged, Some(Old::Row(old))) => field(&old[at]),
+                (Value::Unchanged, Some(Old::Key(old))) if in_key => field(&old[at]),
+                (value, _) => field(value),
+            }
+        })
+    }
+}
+
+/// Where the columns of a table are in messages; `None` if it is not one of the source's.
+fn describe(source: &Source, relation: &Relation<'_>) -> Result<Option<Described>, Error> {
+    let mut tables = source.tables.iter();
+    let Some((id, table)) = tables.find(|(_, table)| table.oid == relation.table) else {
+        return Ok(None);
+    };
+    let changed = |change| Error::Changed {
+        id: *id,
+        table: table.full_name(),
+        change,
+    };
+    let mut places = vec![];
+    for (at, column) in table.columns.iter().enumerate() {
+        let name = &column.name;
+        let is_it = |found: &Column<'_>| found.name == name;
+        let place = relation.columns.iter().position(is_it);
+        let place = place.ok_or_else(|| changed(format!("column {name:?} is gone")))?;
+        let found = &relation.columns[place];
+        if (found.type_oid, found.typmod) != column.upstream_type {
+            return Err(changed(format!("column {name:?} has another type")));
+        }
+        if table.key.contains(&at) && !found.in_key {
+            return Err(changed("its key has other columns".to_owned()));
+        }
+        places.push(Place {
+            at: place,
+            in_key: found.in_key,
+        });
+    }
+    // With a key of more columns, two rows upstream could have one key here. REPLICA IDENTITY FULL names all columns.
+    let in_key = relation.columns.iter().filter(|found| found.in_key).count();
+    if in_key != table.key.len() && in_key != relation.columns.len() {
+        return Err(changed("its key has other columns".to_owned()));
+    }
+    Ok(Some(Described {
+        id: *id,
+        width: relation.columns.len(),
+        places,
+    }))
+}
+
+#[cfg(test)]
+mod tests;

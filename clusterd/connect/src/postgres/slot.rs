@@ -1,0 +1,201 @@
+//! The replication slot of a source: the place up to which the upstream server keeps its log for it.
+//!
+//! A slot has one reader, and a runner that was replaced may still be there, or come back. So whoever works with a slot holds an advisory lock in the same session, and has
+//! verified its claim after taking the lock. Its successor ends that session before it does anything.
+
+use std::sync::Arc;
+
+use host::Clock;
+
+use super::inspect::{Found, number, one, text};
+use super::upstream::Upstream;
+use super::wire::{Connection, Purpose};
+use crate::error::{quote_name, quote_text};
+use crate::{Error, Lsn, Position, Target};
+
+/// The first half of the lock's key, so that it differs from those of applications.
+const LOCK_CLASS: i32 = 0x636c_7573;
+/// How often the lock is tried. Its holder may be a runner that was just replaced and connects again.
+const LOCK_ATTEMPTS: usize = 5;
+
+/// Makes this session the only one that works with the slot. `target` is `None` if the source does not exist any more.
+pub(super) async fn take(
+    connection: &mut Connection,
+    slot: &str,
+    target: Option<&dyn Target>,
+) -> Result<(), Error> {
+    let key = format!("{LOCK_CLASS}, hashtext({})", quote_text(slot));
+    let lock = format!("select pg_try_advisory_lock({key})");
+    let end_holder = format!(
+        "select pg_terminate_backend(pid, 10000) from pg_locks where locktype = 'advisory' and granted and pid <> pg_backend_pid()
+           and database = (select oid from pg_database where datname = current_database())
+           and (classid, objid, objsubid) = ({LOCK_CLASS}::oid, (hashtext({})::bigint & 4294967295)::oid, 2)",
+        quote_text(slot)
+    );
+    for _ in 0..LOCK_ATTEMPTS {
+        let is_taken = text(&one(connection.query(&lock).await?)?, 0)? == "t";
+        if let Some(target) = target {
+            target.verify_claim().await?;
+        }
+        if is_taken {
+            return Ok(());
+        }
+        tracing::info!(slot, "ending the session of an earlier runner");
+        connection.query(&end_holder).await?;
+    }
+    Err(Error::SlotBusy {
+        slot: slot.to_owned(),
+    })
+}
+
+/// Creates the slot. Returns its position and the name of a snapshot of the database at that position, which others can join until this connection is used again.
+pub(super) async fn create(
+    connection: &mut Connection,
+    slot: &str,
+) -> Result<(Lsn, String), Error> {
+    drop_existing(connection, slot).await?;
+    export(connection, slot, "").await
+}
+
+/// The same with a slot that ends with this connection, for the snapshot alone. The caller has taken `slot` and called [`end_temporary`].
+pub(super) async fn create_temporary(
+    connection: &mut Connection,
+    slot: &str,
+) -> Result<(Lsn, String), Error> {
+    export(connection, &temporary_name(slot), "TEMPORARY").await
+}
+
+/// Ends the temporary slot of an earlier runner, which may wait for a long transaction.
+pub(super) async fn end_temporary(connection: &mut Connection, slot: &str) -> Result<(), Error> {
+    let sql = format!(
+        "select pg_terminate_backend(active_pid, 10000) from pg_replication_slots where slot_name = {} and temporary",
+        quote_text(&temporary_name(slot))
+    );
+    connection.query(&sql).await.map(drop)
+}
+
+fn temporary_name(slot: &str) -> String {
+    format!("{slot}_copy")
+}
+
+async fn export(
+    connection: &mut Connection,
+    slot: &str,
+    kind: &str,
+) -> Result<(Lsn, String), Error> {
+    let name = quote_name(slot);
+    let command =
+        format!("CREATE_REPLICATION_SLOT {name} {kind} LOGICAL pgoutput (SNAPSHOT 'export')");
+    let created = one(connection.query_unlimited(&command).await?)?;
+    Ok((number(&created, 1)?, text(&created, 2)?))
+}
+
+/// Drops the slot if it exists. A slot that cannot be this source's is left alone.
+pub(super) async fn drop_existing(connection: &mut Connection, slot: &str) -> Result<(), Error> {
+    let name = quote_text(slot);
+    let sql = format!(
+        "select plugin is not distinct from 'pgoutput' and database = current_database() from pg_replication_slots where slot_name = {name}"
+    );
+    match connection.query(&sql).await?.first() {
+        None => Ok(()),
+        Some(is_ours) if text(is_ours, 0)? == "t" => {
+            let sql = format!("select pg_drop_replication_slot({name})");
+            connection.query(&sql).await.map(drop)
+        }
+        Some(_) => Err(Error::SlotTaken {
+            slot: slot.to_owned(),
+        }),
+    }
+}
+
+/// Checks that the slot still has all changes after `position`. PostgreSQL would start at a later place without a word.
+pub(super) async fn check(
+    connection: &mut Connection,
+    slot: &str,
+    found: &Found,
+    position: Position,
+) -> Result<(), Error> {
+    if found.timeline != position.timeline {
+        check_timeline(connection, found.timeline, position).await?;
+    }
+    let sql = format!(
+        "select confirmed_flush_lsn, wal_status from pg_replication_slots where slot_name = {}",
+        quote_text(slot)
+    );
+    let slot = slot.to_owned();
+    let rows = connection.query(&sql).await?;
+    let Some(state) = rows.first() else {
+        return Err(Error::SlotGone { slot });
+    };
+    let status = text(state, 1)?;
+    if status == "lost" {
+        let reason = "the log that it needs was removed (see max_slot_wal_keep_size)".to_owned();
+        return Err(Error::SlotLost { slot, reason });
+    }
+    let confirmed: Lsn = number(state, 0)?;
+    match confirmed > position.lsn {
+        true => Err(Error::SlotAhead {
+            slot,
+            confirmed,
+            position: position.lsn,
+        }),
+        false => Ok(()),
+    }
+}
+
+/// Whether the server's present timeline contains the position on an earlier one.
+async fn check_timeline(
+    connection: &mut Connection,
+    timeline: u32,
+    position: Position,
+) -> Result<(), Error> {
+    let other = Error::OtherTimeline { timeline };
+    if timeline < position.timeline {
+        return Err(other);
+    }
+    let command = format!("TIMELINE_HISTORY {timeline}");
+    let history = text(&one(connection.query(&command).await?)?, 1)?;
+    match end_of_timeline(&history, position.timeline) {
+        Some(end) if position.lsn <= end => Ok(()),
+        _ => Err(other),
+    }
+}
+
+/// Where a timeline ends, according to the history file of a later one: lines of a timeline, the position of the switch to the next one, and a reason.
+fn end_of_timeline(history: &str, timeline: u32) -> Option<Lsn> {
+    history.lines().find_map(|line| {
+        let mut words = line.split_whitespace();
+        let is_wanted = words.next()?.parse() == Ok(timeline);
+        let end = words.next()?.parse().ok()?;
+        is_wanted.then_some(end)
+    })
+}
+
+/// Drops the slot of a source that is no longer needed, so that the upstream server does not keep its log for it. Ends its runner's session if there is one.
+///
+/// # Errors
+/// If the server cannot be reached or does not drop it.
+pub async fn drop_slot(
+    upstream: &Upstream,
+    slot: &str,
+    clock: &Arc<dyn Clock>,
+) -> Result<(), Error> {
+    let mut connection = Connection::open(upstream, Purpose::Replication, clock).await?;
+    take(&mut connection, slot, None).await?;
+    end_temporary(&mut connection, slot).await?;
+    drop_existing(&mut connection, slot).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_history_of_a_timeline_tells_where_earlier_ones_end() {
+        let history = "1\t0/3000060\tno recovery target specified\n\n2\t1/5000000\tbefore 2026-12-01 00:00:00+00\n";
+        assert_eq!(end_of_timeline(history, 1), Some(Lsn(0x300_0060)));
+        assert_eq!(end_of_timeline(history, 2), Some(Lsn(0x1_0500_0000)));
+        assert_eq!(end_of_timeline(history, 3), None);
+        assert_eq!(end_of_timeline("", 1), None);
+    }
+}

@@ -1,0 +1,86 @@
+//! What a source takes from an upstream server.
+
+use std::collections::BTreeMap;
+
+use repr::SqlType;
+
+use super::upstream::Upstream;
+use crate::TableId;
+
+/// A source: a publication of an upstream server, and the tables that it fills.
+#[derive(Clone, Debug)]
+pub struct Source {
+    pub upstream: Upstream,
+    pub publication: String,
+    /// The replication slot. The source creates it, and nobody else may use it.
+    pub slot: String,
+    pub tables: BTreeMap<TableId, Table>,
+    pub limits: Limits,
+}
+
+impl Source {
+    /// The source with some of its tables.
+    pub(crate) fn only(&self, is_wanted: impl Fn(&TableId) -> bool) -> Source {
+        let mut source = self.clone();
+        source.tables.retain(|id, _| is_wanted(id));
+        source
+    }
+}
+
+/// A table as it was upstream when its copy here was created. [`super::FoundTable::select`] makes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Table {
+    /// Its OID upstream: a new name does not matter, a new table of the same name does.
+    pub oid: u32,
+    /// See [`super::FoundTable::published_by`].
+    pub published_by: u32,
+    pub schema: String,
+    pub name: String,
+    /// The columns of rows here.
+    pub columns: Vec<Column>,
+    /// Which columns tell the rows apart, upstream and here.
+    pub key: Vec<usize>,
+}
+
+impl Table {
+    /// Its name in messages.
+    pub(crate) fn full_name(&self) -> String {
+        format!("{}.{}", self.schema, self.name)
+    }
+}
+
+/// A column of a [`Table`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Column {
+    pub name: String,
+    /// Its `attnum` upstream: a new column of the same name has another one.
+    pub number: i16,
+    /// Its type here.
+    pub ty: SqlType,
+    /// Its type upstream: OID and modifier.
+    pub upstream_type: (u32, i32),
+}
+
+/// How much a run may take at once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// Size of all tables that are copied together. They come in one transaction.
+    pub copy_bytes_max: u64,
+    /// Connections that copy at the same time.
+    pub copy_readers: usize,
+    /// Whole upstream transactions are gathered into one commit up to this size. While a commit runs and as much is waiting, nothing is read from the socket.
+    pub batch_bytes: usize,
+    /// Size of the changes of one upstream transaction. They are in memory until its end.
+    pub transaction_bytes_max: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Limits {
+        Limits {
+            copy_bytes_max: 1 << 30,
+            copy_readers: 4,
+            batch_bytes: 1 << 20,
+            transaction_bytes_max: 1 << 30,
+        }
+    }
+}

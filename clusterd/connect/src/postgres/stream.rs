@@ -1,0 +1,266 @@
+//! The stream of changes after the first copy.
+//!
+//! One loop reads what the upstream server sends, and collects whole transactions while those before them are being committed. It answers the server also while a commit takes long,
+//! and tells it only of positions that are committed.
+
+use std::future::pending;
+use std::time::Duration;
+
+use host::{BoxFuture, Instant};
+
+use super::Surroundings;
+use super::received::{Ready, Received};
+use super::source::Source;
+use super::wire::Connection;
+use crate::batch::Stored;
+use crate::error::quote_name;
+use crate::{Error, Lsn, Position, Target};
+
+/// How often the server hears from us. It ends connections that are silent for `wal_sender_timeout`, a minute by default.
+const FEEDBACK_INTERVAL: Duration = Duration::from_secs(1);
+/// After this time without news we ask the server where it is.
+const ASK_AFTER: Duration = Duration::from_secs(5);
+/// After this time without an answer the connection is given up.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// Without changes in the tables, the position is committed this often, so that the server need not keep its log for us.
+const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Microseconds from 1970 to 2000, from where the server counts.
+const SERVER_EPOCH_US: u64 = 946_684_800_000_000;
+
+/// Follows the changes after `position`, and moves it with each commit, until it is `end`. An error may also come from `watch`; what was received before is committed first.
+pub(super) async fn stream(
+    surroundings: Surroundings<'_>,
+    mut connection: Connection,
+    position: &mut Position,
+    end: Option<Lsn>,
+    mut watch: BoxFuture<'_, Error>,
+) -> Result<(), Error> {
+    let Surroundings { source, clock, .. } = surroundings;
+    let publication = quote_name(&source.publication).replace('\'', "''");
+    let command = format!(
+        "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names '{publication}')",
+        quote_name(&source.slot),
+        position.lsn
+    );
+    connection.copy_both(&command).await?;
+    let mut stream = Stream {
+        surroundings,
+        connection,
+        received: Received::new(position.lsn, end),
+        position: *position,
+        committing: None,
+        heard_at: clock.now(),
+        committed_at: clock.now(),
+    };
+    let mut tick = clock.sleep(FEEDBACK_INTERVAL);
+    let mut failed: Option<Error> = None;
+    loop {
+        if stream.committing.is_none() {
+            stream.commit_next();
+        }
+        if stream.committing.is_none() {
+            if let Some(error) = failed {
+                return Err(error);
+            }
+            if stream.received.is_at_end() {
+                return Ok(());
+            }
+            stream.show_applied();
+        }
+        let is_reading = failed.is_none() && !stream.is_full();
+        let step = tokio::select! {
+            biased;
+            committed = finished(&mut stream.committing) => {
+                stream.committing = None;
+                stream.committed(committed?);
+                *position = stream.position;
+                stream.tell(false).await
+            }
+            () = &mut tick => {
+                tick = clock.sleep(FEEDBACK_INTERVAL);
+                stream.tick(is_reading).await
+            }
+            error = &mut watch, if failed.is_none() => Err(error),
+            data = stream.connection.data(), if is_reading => match data {
+                Ok(data) => stream.receive(&data).await,
+                Err(error) => Err(error),
+            },
+        };
+        failed = failed.or(step.err());
+    }
+}
+
+struct Stream<'a> {
+    surroundings: Surroundings<'a>,
+    connection: Connection,
+    received: Received,
+    /// The last committed position.
+    position: Position,
+    committing: Option<Committing<'a>>,
+    /// When the server last sent something.
+    heard_at: Instant,
+    committed_at: Instant,
+}
+
+type Committing<'a> = BoxFuture<'a, Result<Committed, Error>>;
+
+struct Committed {
+    lsn: Lsn,
+    rows: u64,
+    bytes: u64,
+}
+
+/// Waits for a commit; without one for ever.
+async fn finished(committing: &mut Option<Committing<'_>>) -> Result<Committed, Error> {
+    match committing {
+        Some(committing) => committing.await,
+        None => pending().await,
+    }
+}
+
+impl Stream<'_> {
+    /// Whether enough is waiting for the commit that runs, or all that is wanted.
+    fn is_full(&self) -> bool {
+        self.received.ready_bytes() >= self.surroundings.source.limits.batch_bytes
+            || self.received.is_at_end()
+    }
+
+    /// Nothing waits for a commit, so the tables have all that was received.
+    fn show_applied(&self) {
+        let applied = self.received.complete();
+        self.surroundings.status.send_if_modified(|status| {
+            status.applied = applied;
+            // Only the watch reads it, and it does not wait for it.
+            false
+        });
+    }
+
+    /// Begins to commit what there is.
+    fn commit_next(&mut self) {
+        let Surroundings {
+            clock,
+            source,
+            target,
+            ..
+        } = self.surroundings;
+        let is_idle = clock.now().since(self.committed_at) >= IDLE_COMMIT_INTERVAL;
+        let has_moved = self.received.complete() > self.position.lsn;
+        if self.received.ready_bytes() > 0 || (has_moved && (is_idle || self.received.is_at_end()))
+        {
+            let ready = self.received.take();
+            let position = Position {
+                lsn: ready.lsn,
+                ..self.position
+            };
+            self.committing = Some(Box::pin(commit(source, target, ready, position)));
+        }
+    }
+
+    fn committed(&mut self, committed: Committed) {
+        self.position.lsn = committed.lsn;
+        self.committed_at = self.surroundings.clock.now();
+        self.surroundings.status.send_modify(|status| {
+            status.applied = committed.lsn;
+            status.rows += committed.rows;
+            status.bytes += committed.bytes;
+        });
+    }
+
+    /// Takes in everything that has arrived, up to the size of a batch.
+    async fn receive(&mut self, first: &[u8]) -> Result<(), Error> {
+        let clock = self.surroundings.clock;
+        self.heard_at = clock.now();
+        let mut is_asked = self.take_in(first)?;
+        while !self.is_full()
+            && let Some(data) = self.connection.buffered_data()?
+        {
+            is_asked |= self.take_in(&data)?;
+        }
+        match is_asked {
+            true => self.tell(false).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Takes in a message. Returns whether the server wants an answer.
+    fn take_in(&mut self, data: &[u8]) -> Result<bool, Error> {
+        match data {
+            // Places in the log, and the time of sending, come before the message.
+            [b'w', rest @ ..] if rest.len() >= 24 => {
+                self.received
+                    .message(self.surroundings.source, &rest[24..])?;
+                Ok(false)
+            }
+            [b'k', rest @ ..] if rest.len() == 17 => {
+                let (end, rest) = rest.split_first_chunk().expect("17 bytes");
+                self.received.keepalive(Lsn(u64::from_be_bytes(*end)));
+                Ok(rest[8] != 0)
+            }
+            _ => Err(Error::Protocol(
+                "an unknown message of replication".to_owned(),
+            )),
+        }
+    }
+
+    async fn tick(&mut self, is_reading: bool) -> Result<(), Error> {
+        let now = self.surroundings.clock.now();
+        if !is_reading {
+            // Nobody listens, so silence means nothing.
+            self.heard_at = now;
+        }
+        let silence = now.since(self.heard_at);
+        if silence >= SILENCE_MAX {
+            return Err(Error::Timeout {
+                what: "replication",
+                seconds: SILENCE_MAX.as_secs(),
+            });
+        }
+        self.tell(silence >= ASK_AFTER).await
+    }
+
+    /// Tells the server what was received and committed, and asks it to answer at once or not.
+    async fn tell(&mut self, ask: bool) -> Result<(), Error> {
+        let committed = self.position.lsn.0.to_be_bytes();
+        let received = self.received.complete().0.to_be_bytes();
+        let wall = self.surroundings.clock.wall_us();
+        let time = wall.saturating_sub(SERVER_EPOCH_US).to_be_bytes();
+        let parts: [&[u8]; 6] = [
+            b"r",
+            &received,
+            &committed,
+            &committed,
+            &time,
+            &[u8::from(ask)],
+        ];
+        self.connection.send_data(&parts.concat()).await
+    }
+}
+
+/// Looks up what the changes need, and commits them with their position.
+async fn commit(
+    source: &Source,
+    target: &dyn Target,
+    ready: Ready,
+    position: Position,
+) -> Result<Committed, Error> {
+    let mut stored = Stored::new();
+    for (table, keys) in ready.batch.wanted() {
+        let rows = target.lookup(table, keys.clone()).await?;
+        assert_eq!(rows.len(), keys.len(), "a lookup answers for every key");
+        let found = keys.into_iter().zip(rows);
+        let found = found.filter_map(|(key, row)| Some((key, row?)));
+        stored.insert(table, found.collect());
+    }
+    let changes = ready.batch.finish(stored, &source.tables)?;
+    let rows = changes.iter().flat_map(|changes| &changes.rows);
+    let (count, bytes) = rows.fold((0, 0), |(count, bytes), (row, _)| {
+        (count + 1, bytes + row.byte_len() as u64)
+    });
+    target.commit(changes, position, vec![]).await?;
+    Ok(Committed {
+        lsn: position.lsn,
+        rows: count,
+        bytes,
+    })
+}

@@ -1,0 +1,414 @@
+//! A connection to an upstream server: login, queries by text, COPY, and the two-way copy mode in which replication runs.
+//!
+//! Connections for replication also run SQL, so one small client serves for all.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes, BytesMut};
+use fallible_iterator::FallibleIterator;
+use host::Clock;
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::backend::{ErrorFields, Header, Message};
+use postgres_protocol::message::frontend;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+
+use super::tls;
+use super::upstream::{TlsMode, Upstream};
+use crate::error::{Error, ServerError};
+
+/// Time for connecting, TLS and login together.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time for a query about the catalog or the state of the server.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// A peer that has answered nothing for this long is gone.
+const PEER_TIMEOUT: Duration = Duration::from_secs(30);
+/// PostgreSQL sends a row of a table in one message, and allows 1 GiB for a value.
+const MESSAGE_BYTES_MAX: usize = 256 << 20;
+/// How much is read from the socket at once.
+const READ_BYTES: usize = 64 << 10;
+
+/// Settings that the text forms of values depend on, and time limits that a long copy would hit. Those of the role and the database do not apply then.
+const SETTINGS: &[(&str, &str)] = &[
+    ("client_encoding", "UTF8"),
+    ("DateStyle", "ISO, MDY"),
+    ("IntervalStyle", "postgres"),
+    ("TimeZone", "UTC"),
+    ("extra_float_digits", "3"),
+    ("bytea_output", "hex"),
+    ("search_path", "pg_catalog"),
+    ("statement_timeout", "0"),
+    ("idle_in_transaction_session_timeout", "0"),
+    ("idle_session_timeout", "0"),
+    // A policy for rows then causes an error instead of an incomplete copy.
+    ("row_security", "off"),
+    ("application_name", "clusterd"),
+];
+
+/// What a connection is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// SQL and commands of replication. The server allows few of these (`max_wal_senders`), and only to roles with the right to replicate.
+    Replication,
+    /// SQL.
+    Queries,
+}
+
+/// A row of an answer, as text.
+pub(super) type TextRow = Vec<Option<String>>;
+
+trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
+
+/// A connection after its login.
+pub(super) struct Connection {
+    stream: Box<dyn Duplex>,
+    is_encrypted: bool,
+    input: BytesMut,
+    output: BytesMut,
+    clock: Arc<dyn Clock>,
+}
+
+/// A message of the server that is not a mere notice.
+enum Incoming {
+    Known(Message),
+    /// The connection is now in two-way copy mode.
+    CopyBoth,
+}
+
+impl Connection {
+    pub(super) async fn open(
+        upstream: &Upstream,
+        purpose: Purpose,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<Connection, Error> {
+        let opening = async {
+            let stream = reach(upstream).await?;
+            let mut connection = Connection::over(upstream, stream, clock.clone()).await?;
+            connection.log_in(upstream, purpose).await?;
+            Ok(connection)
+        };
+        within(&**clock, CONNECT_TIMEOUT, "connecting", opening).await
+    }
+
+    async fn over(
+        upstream: &Upstream,
+        mut stream: TcpStream,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Connection, Error> {
+        let is_encrypted = upstream.tls.mode != TlsMode::Disable;
+        let stream: Box<dyn Duplex> = if is_encrypted {
+            let mut request = BytesMut::new();
+            frontend::ssl_request(&mut request);
+            stream.write_all(&request).await.map_err(Error::Lost)?;
+            // Exactly one byte: more would come from somebody in between.
+            if stream.read_u8().await.map_err(Error::Lost)? != b'S' {
+                return Err(Error::NoTls);
+            }
+            Box::new(tls::encrypt(&upstream.tls, &upstream.host, stream).await?)
+        } else {
+            Box::new(stream)
+        };
+        Ok(Connection {
+            stream,
+            is_encrypted,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            clock,
+        })
+    }
+
+    async fn log_in(&mut self, upstream: &Upstream, purpose: Purpose) -> Result<(), Error> {
+        let names = [
+            ("user", upstream.user.as_str()),
+            ("database", &upstream.database),
+        ];
+        let replication = match purpose {
+            Purpose::Replication => "database",
+            Purpose::Queries => "off",
+        };
+        let parameters = names.into_iter().chain(SETTINGS.iter().copied());
+        let parameters = parameters.chain([("replication", replication)]);
+        frontend::startup_message(parameters, &mut self.output).map_err(invalid)?;
+        self.flush().await?;
+        let password = || {
+            let password = upstream.password.as_deref();
+            password.ok_or(Error::Login("it asks for a password, and there is none"))
+        };
+        loop {
+            match self.receive_known().await? {
+                Message::AuthenticationOk | Message::BackendKeyData(_) => {}
+                Message::ReadyForQuery(_) => return Ok(()),
+                Message::AuthenticationCleartextPassword if !self.is_encrypted => {
+                    return Err(Error::Login(
+                        "it asks for the password in clear text, without TLS",
+                    ));
+                }
+                Message::AuthenticationCleartextPassword => {
+                    self.send_password(password()?).await?;
+                }
+                Message::AuthenticationMd5Password(request) => {
+                    let user = upstream.user.as_bytes();
+                    let hash = md5_hash(user, password()?.as_bytes(), request.salt());
+                    self.send_password(&hash).await?;
+                }
+                Message::AuthenticationSasl(_) => self.log_in_by_scram(password()?).await?,
+                _ => return Err(Error::Login("it asks for an unknown kind of login")),
+            }
+        }
+    }
+
+    async fn send_password(&mut self, text: &str) -> Result<(), Error> {
+        frontend::password_message(text.as_bytes(), &mut self.output).map_err(invalid)?;
+        self.flush().await
+    }
+
+    async fn log_in_by_scram(&mut self, password: &str) -> Result<(), Error> {
+        let mut scram = ScramSha256::new(password.as_bytes(), ChannelBinding::unsupported());
+        frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), &mut self.output)
+            .map_err(invalid)?;
+        self.flush().await?;
+        let Message::AuthenticationSaslContinue(answer) = self.receive_known().await? else {
+            return Err(Error::Login("SCRAM was interrupted"));
+        };
+        scram.update(answer.data()).map_err(invalid)?;
+        frontend::sasl_response(scram.message(), &mut self.output).map_err(invalid)?;
+        self.flush().await?;
+        let Message::AuthenticationSaslFinal(answer) = self.receive_known().await? else {
+            return Err(Error::Login("SCRAM was interrupted"));
+        };
+        scram
+            .finish(answer.data())
+            .map_err(|_| Error::Login("it does not know the password itself"))
+    }
+
+    /// Runs one statement and returns its rows.
+    pub(super) async fn query(&mut self, sql: &str) -> Result<Vec<TextRow>, Error> {
+        let clock = self.clock.clone();
+        within(&*clock, QUERY_TIMEOUT, "a query", self.query_unlimited(sql)).await
+    }
+
+    /// As [`Connection::query`], but waits for as long as it takes.
+    pub(super) async fn query_unlimited(&mut self, sql: &str) -> Result<Vec<TextRow>, Error> {
+        frontend::query(sql, &mut self.output).map_err(invalid)?;
+        self.flush().await?;
+        let mut rows = vec![];
+        loop {
+            match self.receive_known().await? {
+                Message::DataRow(row) => {
+                    let mut ranges = row.ranges();
+                    let mut values = vec![];
+                    while let Some(range) = next(&mut ranges)? {
+                        let text = range.map(|range| {
+                            let bytes = row.buffer().get(range).unwrap_or_default();
+                            String::from_utf8_lossy(bytes).into_owned()
+                        });
+                        values.push(text);
+                    }
+                    rows.push(values);
+                }
+                Message::ReadyForQuery(_) => return Ok(rows),
+                Message::RowDescription(_)
+                | Message::CommandComplete(_)
+                | Message::EmptyQueryResponse => {}
+                _ => return Err(Error::Protocol("unexpected answer to a query".to_owned())),
+            }
+        }
+    }
+
+    /// Begins COPY ... TO STDOUT. Its data follows by [`Connection::copied`].
+    pub(super) async fn copy_out(&mut self, sql: &str) -> Result<(), Error> {
+        frontend::query(sql, &mut self.output).map_err(invalid)?;
+        self.flush().await?;
+        match self.receive_known().await? {
+            Message::CopyOutResponse(_) => Ok(()),
+            _ => Err(Error::Protocol("unexpected answer to COPY".to_owned())),
+        }
+    }
+
+    /// The next line that COPY has written; `None` after the last one.
+    pub(super) async fn copied(&mut self) -> Result<Option<Bytes>, Error> {
+        loop {
+            match self.receive_known().await? {
+                Message::CopyData(data) => return Ok(Some(data.into_bytes())),
+                Message::CopyDone | Message::CommandComplete(_) => {}
+                Message::ReadyForQuery(_) => return Ok(None),
+                _ => return Err(Error::Protocol("unexpected message in COPY".to_owned())),
+            }
+        }
+    }
+
+    /// Begins replication by a command.
+    pub(super) async fn copy_both(&mut self, command: &str) -> Result<(), Error> {
+        frontend::query(command, &mut self.output).map_err(invalid)?;
+        self.flush().await?;
+        match self.receive().await? {
+            Incoming::CopyBoth => Ok(()),
+            Incoming::Known(_) => {
+                let text = "unexpected answer to START_REPLICATION";
+                Err(Error::Protocol(text.to_owned()))
+            }
+        }
+    }
+
+    /// Sends data in two-way copy mode.
+    pub(super) async fn send_data(&mut self, data: &[u8]) -> Result<(), Error> {
+        let message = frontend::CopyData::new(data).map_err(invalid)?;
+        message.write(&mut self.output);
+        self.flush().await
+    }
+
+    /// The next data in two-way copy mode. Loses nothing when dropped while it waits.
+    pub(super) async fn data(&mut self) -> Result<Bytes, Error> {
+        loop {
+            if let Some(data) = self.buffered_data()? {
+                return Ok(data);
+            }
+            self.fill().await?;
+        }
+    }
+
+    /// Data that has arrived already.
+    pub(super) fn buffered_data(&mut self) -> Result<Option<Bytes>, Error> {
+        match self.parse()? {
+            None => Ok(None),
+            Some(Incoming::Known(Message::CopyData(data))) => Ok(Some(data.into_bytes())),
+            // The server ends replication when it stops.
+            Some(_) => Err(Error::Lost(io::ErrorKind::UnexpectedEof.into())),
+        }
+    }
+
+    async fn receive_known(&mut self) -> Result<Message, Error> {
+        match self.receive().await? {
+            Incoming::Known(message) => Ok(message),
+            Incoming::CopyBoth => Err(Error::Protocol("unexpected copy mode".to_owned())),
+        }
+    }
+
+    async fn receive(&mut self) -> Result<Incoming, Error> {
+        loop {
+            if let Some(message) = self.parse()? {
+                return Ok(message);
+            }
+            self.fill().await?;
+        }
+    }
+
+    async fn fill(&mut self) -> Result<(), Error> {
+        self.input.reserve(READ_BYTES);
+        match self.stream.read_buf(&mut self.input).await {
+            Ok(0) => Err(Error::Lost(io::ErrorKind::UnexpectedEof.into())),
+            Ok(_) => Ok(()),
+            Err(error) => Err(Error::Lost(error)),
+        }
+    }
+
+    /// The next message, if it has arrived as a whole. Reports of errors become errors; after one the connection is not used any more.
+    fn parse(&mut self) -> Result<Option<Incoming>, Error> {
+        loop {
+            let Some(header) = Header::parse(&self.input).map_err(invalid)? else {
+                return Ok(None);
+            };
+            let length = usize::try_from(header.len()).unwrap_or(usize::MAX);
+            if length > MESSAGE_BYTES_MAX {
+                let text = format!("a message of {length} bytes, at most {MESSAGE_BYTES_MAX}");
+                return Err(Error::Protocol(text));
+            }
+            // CopyBothResponse, which the library does not know.
+            if header.tag() == b'W' {
+                if self.input.len() <= length {
+                    return Ok(None);
+                }
+                self.input.advance(1 + length);
+                return Ok(Some(Incoming::CopyBoth));
+            }
+            match Message::parse(&mut self.input).map_err(invalid)? {
+                None => return Ok(None),
+                Some(Message::ErrorResponse(body)) => {
+                    return Err(Error::Server(Box::new(server_error(body.fields())?)));
+                }
+                Some(
+                    Message::NoticeResponse(_)
+                    | Message::ParameterStatus(_)
+                    | Message::NotificationResponse(_),
+                ) => {}
+                Some(message) => return Ok(Some(Incoming::Known(message))),
+            }
+        }
+    }
+
+    async fn flush(&mut self) -> Result<(), Error> {
+        let output = self.output.split();
+        self.stream.write_all(&output).await.map_err(Error::Lost)?;
+        self.stream.flush().await.map_err(Error::Lost)
+    }
+}
+
+/// Opens a socket to the first address that answers.
+async fn reach(upstream: &Upstream) -> Result<TcpStream, Error> {
+    let mut failed = Error::Resolve {
+        host: upstream.host.clone(),
+        source: io::ErrorKind::NotFound.into(),
+    };
+    for address in upstream.addresses().await? {
+        match TcpStream::connect(address).await.and_then(keep_alive) {
+            Ok(stream) => return Ok(stream),
+            Err(source) => failed = Error::Connect { address, source },
+        }
+    }
+    Err(failed)
+}
+
+/// Has the kernel notice that the peer is gone.
+fn keep_alive(stream: TcpStream) -> io::Result<TcpStream> {
+    let socket = SockRef::from(&stream);
+    let probes = TcpKeepalive::new()
+        .with_time(PEER_TIMEOUT / 3)
+        .with_interval(PEER_TIMEOUT / 6)
+        .with_retries(4);
+    socket.set_tcp_keepalive(&probes)?;
+    socket.set_tcp_user_timeout(Some(PEER_TIMEOUT))?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+/// Runs a future for a limited time.
+pub(super) async fn within<T>(
+    clock: &dyn Clock,
+    limit: Duration,
+    what: &'static str,
+    work: impl Future<Output = Result<T, Error>>,
+) -> Result<T, Error> {
+    tokio::select! {
+        biased;
+        result = work => result,
+        () = clock.sleep(limit) => Err(Error::Timeout { what, seconds: limit.as_secs() }),
+    }
+}
+
+fn invalid(error: io::Error) -> Error {
+    Error::Protocol(error.to_string())
+}
+
+fn next<I: FallibleIterator<Error = io::Error>>(items: &mut I) -> Result<Option<I::Item>, Error> {
+    items.next().map_err(invalid)
+}
+
+fn server_error(mut fields: ErrorFields<'_>) -> Result<ServerError, Error> {
+    let mut error = ServerError::default();
+    while let Some(field) = next(&mut fields)? {
+        let value = String::from_utf8_lossy(field.value_bytes()).into_owned();
+        match field.type_() {
+            b'C' => error.sqlstate = value,
+            b'M' => error.message = value,
+            b'D' => error.detail = Some(value),
+            b'H' => error.hint = Some(value),
+            _ => {}
+        }
+    }
+    Ok(error)
+}

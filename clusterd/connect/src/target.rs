@@ -1,0 +1,90 @@
+//! The database's side, as this crate sees it.
+
+use std::collections::BTreeSet;
+
+use host::BoxFuture;
+use repr::{Diff, GlobalId, Row};
+
+use crate::{Error, Position};
+
+/// A table that a source writes.
+pub type TableId = GlobalId;
+
+/// What changes in one table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TableChanges {
+    pub table: TableId,
+    /// First the table is emptied. What was staged for it before is dropped.
+    pub truncate: bool,
+    /// Rows with their multiplicity, 1 or -1. A removed row is exactly one that the table has.
+    pub rows: Vec<(Row, Diff)>,
+}
+
+/// How far a source has come.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Claim {
+    /// The last committed position; `None`: nothing was copied yet.
+    pub position: Option<Position>,
+    /// The tables that have the rows of that position.
+    pub copied: BTreeSet<TableId>,
+    /// The tables that were given up. Those in neither set have to be copied.
+    pub failed: BTreeSet<TableId>,
+}
+
+/// Where changes go. Implemented by the database, and by a model in tests.
+///
+/// A source writes its tables alone. Its runner calls `claim` once, then the other methods, one at a time; only calls of `stage` may overlap.
+pub trait Target: Send + Sync {
+    /// Takes over the source: from now on, all calls of earlier claims fail with [`TargetError::Deposed`]. Drops what they have staged.
+    fn claim(&self) -> BoxFuture<'_, Result<Claim, TargetError>>;
+
+    /// Succeeds only if nobody else had taken over the source before this call.
+    fn verify_claim(&self) -> BoxFuture<'_, Result<(), TargetError>>;
+
+    /// The stored rows with these primary keys, in the same order, as of this source's last commit. Each key has the columns of [`crate::postgres::Table::key`] in their order and is canonical
+    /// ([`repr::Datum::key_canonical`]).
+    fn lookup(
+        &self,
+        table: TableId,
+        keys: Vec<Row>,
+    ) -> BoxFuture<'_, Result<Vec<Option<Row>>, TargetError>>;
+
+    /// Hands over changes ahead of the next commit, which includes them, before its own. Until then nobody sees them. This is how a first copy arrives, which is too large for one call.
+    fn stage(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>>;
+
+    /// Drops what was staged. No later commit includes it.
+    fn unstage(&self) -> BoxFuture<'_, ()>;
+
+    /// Commits changes and the new position in one transaction. From now on the tables `copied` count as copied. After an error nothing of it was, nor will be, committed.
+    /// Only [`TargetError::Deposed`] may leave the outcome open: the next claim learns it.
+    fn commit(
+        &self,
+        changes: Vec<TableChanges>,
+        position: Position,
+        copied: Vec<TableId>,
+    ) -> BoxFuture<'_, Result<(), TargetError>>;
+
+    /// Notes that these tables do not follow the position any more. They keep their rows.
+    fn give_up<'a>(
+        &'a self,
+        tables: &'a [TableId],
+        why: &'a Error,
+    ) -> BoxFuture<'a, Result<(), TargetError>>;
+}
+
+/// Why the database did not do what the runner asked for.
+#[derive(Debug, thiserror::Error)]
+pub enum TargetError {
+    /// Another runner has taken over the source, or this one has lost track of its commits.
+    #[error("another runner has taken over the source")]
+    Deposed,
+    /// It may work later: there is no majority, for example.
+    #[error("cannot write to the tables of the source")]
+    Unavailable(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// It works when there is room again.
+    #[error("there is no room for the rows of the source")]
+    Full(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// It will never work, for example because a row is too large.
+    #[error("the tables of the source do not take the changes")]
+    Refused(#[source] Box<dyn std::error::Error + Send + Sync>),
+}

@@ -1,0 +1,138 @@
+//! Sources against a real PostgreSQL server, with a model for the database that they write.
+//!
+//! `CONNECT_SEED=7 cargo test -p connect --test it -- random` repeats the choices of a run, but not its timing.
+
+mod faults;
+mod model;
+mod refusals;
+mod server;
+mod values;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use connect::postgres::{Limits, Source, inspect};
+use connect::{Ended, Status, StatusSender, run};
+use host::{BoxFuture, Clock, Instant, RealClock};
+use model::{Access, Database};
+use server::{Server, rows};
+use tokio::task::JoinHandle;
+use tokio_postgres::Client;
+
+/// How long a test waits for something that should happen soon.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+fn clock() -> Arc<dyn Clock> {
+    Arc::new(RealClock::new())
+}
+
+/// A clock that is ten times as fast as the real one.
+struct FastClock(RealClock);
+
+const FAST: u32 = 10;
+
+impl Clock for FastClock {
+    fn wall_us(&self) -> u64 {
+        self.0.wall_us()
+    }
+
+    fn now(&self) -> Instant {
+        Instant::from_nanos(self.0.now().as_nanos() * u64::from(FAST))
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
+        self.0.sleep(duration / FAST)
+    }
+}
+
+fn fast_clock() -> Arc<dyn Clock> {
+    Arc::new(FastClock(RealClock::new()))
+}
+
+/// A source with all tables of publication `p`.
+async fn source(server: &Server) -> Source {
+    let upstream = server::upstream(server);
+    let found = inspect(&upstream, "p", &clock())
+        .await
+        .expect("a publication");
+    let mut tables = BTreeMap::new();
+    for (number, table) in (1..).zip(&found.tables) {
+        tables.insert(
+            repr::GlobalId(number),
+            table.select(&[], &[]).expect("a table"),
+        );
+    }
+    Source {
+        upstream,
+        publication: "p".to_owned(),
+        slot: "clusterd_1".to_owned(),
+        tables,
+        limits: Limits::default(),
+    }
+}
+
+/// A run that goes on in the background.
+struct Runner {
+    task: JoinHandle<Ended>,
+    status: StatusSender,
+}
+
+impl Runner {
+    fn start(source: &Source, access: Arc<Access>, clock: Arc<dyn Clock>) -> Runner {
+        let status = StatusSender::new(Status::default());
+        let run = run(source.clone(), access, clock, status.clone());
+        Runner {
+            task: tokio::spawn(run),
+            status,
+        }
+    }
+
+    /// Waits for a status.
+    async fn until(&self, what: &str, condition: impl FnMut(&Status) -> bool) -> Status {
+        let mut status = self.status.subscribe();
+        let status = soon(what, status.wait_for(condition)).await;
+        status.expect("the sender lives").clone()
+    }
+
+    /// Waits for its end.
+    async fn ended(mut self) -> Ended {
+        soon("the end of the run", &mut self.task)
+            .await
+            .expect("no panic")
+    }
+}
+
+impl Drop for Runner {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
+    let result = tokio::time::timeout(PATIENCE, future).await;
+    result.unwrap_or_else(|_| panic!("this did not happen: {what}"))
+}
+
+/// Waits until the database has what the server has, table by table.
+async fn until_equal(client: &Client, source: &Source, database: &Database) {
+    for (id, table) in &source.tables {
+        let columns: Vec<String> = table
+            .columns
+            .iter()
+            .map(|c| format!("\"{}\"", c.name))
+            .collect();
+        let sql = format!(
+            "select {} from \"{}\".\"{}\"",
+            columns.join(","),
+            table.schema,
+            table.name
+        );
+        let mut expected = rows(client, &sql).await;
+        expected.sort();
+        let equal = database.until(|| database.text(*id) == expected);
+        if tokio::time::timeout(PATIENCE, equal).await.is_err() {
+            assert_eq!(database.text(*id), expected, "{}", table.name);
+        }
+    }
+}

@@ -1,0 +1,276 @@
+//! The database's side as a model in memory, which checks what it is given.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use connect::postgres::Table;
+use connect::{Claim, Error, Position, TableChanges, TableId, Target, TargetError};
+use host::BoxFuture;
+use repr::format::to_text;
+use repr::{Datum, FormatCtx, Row, RowArena};
+use tokio::sync::watch;
+
+/// Rows by their canonical keys.
+type Rows = BTreeMap<Row, Row>;
+
+/// The tables of a source.
+pub struct Database {
+    tables: BTreeMap<TableId, Table>,
+    state: Mutex<State>,
+    /// Counts commits, for those who wait for them.
+    commits: watch::Sender<u64>,
+}
+
+#[derive(Default)]
+struct State {
+    progress: Claim,
+    /// Why tables were given up.
+    failures: BTreeMap<TableId, String>,
+    rows: BTreeMap<TableId, Rows>,
+    staged: Vec<TableChanges>,
+    /// The number of the last claim.
+    claims: u64,
+}
+
+/// Runs at a step of a runner. What it waits for delays the runner.
+pub type Hook = Arc<dyn Fn(Step) -> BoxFuture<'static, Result<(), TargetError>> + Send + Sync>;
+
+/// A step of a runner in the database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    Claim,
+    Verify,
+    Lookup,
+    Stage,
+    /// Before a commit takes effect.
+    Commit,
+    /// After it has.
+    Committed,
+}
+
+/// One runner's access to the database.
+pub struct Access {
+    database: Arc<Database>,
+    claim: AtomicU64,
+    hook: Hook,
+}
+
+impl Database {
+    pub fn new(tables: &BTreeMap<TableId, Table>) -> Arc<Database> {
+        Arc::new(Database {
+            tables: tables.clone(),
+            state: Mutex::default(),
+            commits: watch::Sender::new(0),
+        })
+    }
+
+    /// For a runner that nothing disturbs.
+    pub fn access(self: &Arc<Self>) -> Arc<Access> {
+        self.access_with(Arc::new(|_| Box::pin(async { Ok(()) })))
+    }
+
+    pub fn access_with(self: &Arc<Self>, hook: Hook) -> Arc<Access> {
+        Arc::new(Access {
+            database: self.clone(),
+            claim: AtomicU64::new(0),
+            hook,
+        })
+    }
+
+    pub fn position(&self) -> Option<Position> {
+        self.state().progress.position
+    }
+
+    /// Sets the position to another one.
+    pub fn set_position(&self, position: Position) {
+        self.state().progress.position = Some(position);
+    }
+
+    /// Why a table was given up.
+    pub fn failure(&self, id: TableId) -> Option<String> {
+        self.state().failures.get(&id).cloned()
+    }
+
+    pub fn is_copied(&self, id: TableId) -> bool {
+        self.state().progress.copied.contains(&id)
+    }
+
+    /// The rows of a table as text, sorted.
+    pub fn text(&self, id: TableId) -> Vec<Vec<Option<String>>> {
+        let columns = &self.tables[&id].columns;
+        let settings = FormatCtx::default();
+        let state = self.state();
+        let rows = state
+            .rows
+            .get(&id)
+            .into_iter()
+            .flat_map(|rows| rows.values());
+        let text = |row: &Row| {
+            let value = |(datum, column): (Datum<'_>, &connect::postgres::Column)| {
+                (!datum.is_null()).then(|| to_text(&column.ty, datum, &settings))
+            };
+            row.iter().zip(columns).map(value).collect()
+        };
+        let mut rows: Vec<Vec<Option<String>>> = rows.map(text).collect();
+        rows.sort();
+        rows
+    }
+
+    /// Waits until a condition holds after a commit.
+    pub async fn until(&self, condition: impl Fn() -> bool) {
+        let mut commits = self.commits.subscribe();
+        while !condition() {
+            commits.changed().await.expect("the sender lives");
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().expect("no panic while locked")
+    }
+}
+
+impl State {
+    fn apply(&mut self, tables: &BTreeMap<TableId, Table>, changes: TableChanges) {
+        let TableChanges {
+            table,
+            truncate,
+            rows,
+        } = changes;
+        let stored = self.rows.entry(table).or_default();
+        if truncate {
+            stored.clear();
+        }
+        let definition = &tables[&table];
+        let (removed, added): (Vec<_>, Vec<_>) = rows.into_iter().partition(|(_, diff)| *diff < 0);
+        for (row, diff) in removed {
+            assert_eq!(diff, -1);
+            let old = stored.remove(&key(definition, &row));
+            assert_eq!(old, Some(row), "a removed row is one of the table");
+        }
+        for (row, diff) in added {
+            assert_eq!(diff, 1);
+            let old = stored.insert(key(definition, &row), row);
+            assert_eq!(old, None, "a new row has a new key");
+        }
+    }
+}
+
+fn key(table: &Table, row: &Row) -> Row {
+    let arena = RowArena::new();
+    let datums = row.unpack();
+    let canonical = |at: &usize| datums[*at].key_canonical(&table.columns[*at].ty, &arena);
+    Row::pack(table.key.iter().map(canonical))
+}
+
+impl Access {
+    /// The state, if this runner is still the one.
+    fn own(&self) -> Result<MutexGuard<'_, State>, TargetError> {
+        let state = self.database.state();
+        match state.claims == self.claim.load(Ordering::Relaxed) {
+            true => Ok(state),
+            false => Err(TargetError::Deposed),
+        }
+    }
+}
+
+impl Target for Access {
+    fn claim(&self) -> BoxFuture<'_, Result<Claim, TargetError>> {
+        Box::pin(async {
+            (self.hook)(Step::Claim).await?;
+            let mut state = self.database.state();
+            state.claims += 1;
+            state.staged.clear();
+            self.claim.store(state.claims, Ordering::Relaxed);
+            Ok(state.progress.clone())
+        })
+    }
+
+    fn verify_claim(&self) -> BoxFuture<'_, Result<(), TargetError>> {
+        Box::pin(async {
+            (self.hook)(Step::Verify).await?;
+            self.own().map(drop)
+        })
+    }
+
+    fn lookup(
+        &self,
+        table: TableId,
+        keys: Vec<Row>,
+    ) -> BoxFuture<'_, Result<Vec<Option<Row>>, TargetError>> {
+        Box::pin(async move {
+            (self.hook)(Step::Lookup).await?;
+            let state = self.own()?;
+            let rows = state.rows.get(&table);
+            let find = |key| rows.and_then(|rows| rows.get(&key).cloned());
+            Ok(keys.into_iter().map(find).collect())
+        })
+    }
+
+    fn stage(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>> {
+        Box::pin(async move {
+            (self.hook)(Step::Stage).await?;
+            let mut state = self.own()?;
+            for change in changes {
+                if change.truncate {
+                    state.staged.retain(|staged| staged.table != change.table);
+                }
+                state.staged.push(change);
+            }
+            Ok(())
+        })
+    }
+
+    fn unstage(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if let Ok(mut state) = self.own() {
+                state.staged.clear();
+            }
+        })
+    }
+
+    fn give_up<'a>(
+        &'a self,
+        tables: &'a [TableId],
+        why: &'a Error,
+    ) -> BoxFuture<'a, Result<(), TargetError>> {
+        Box::pin(async move {
+            let mut state = self.own()?;
+            for id in tables {
+                state.progress.copied.remove(id);
+                state.progress.failed.insert(*id);
+                state.failures.insert(*id, why.with_causes());
+            }
+            self.database.commits.send_modify(|commits| *commits += 1);
+            Ok(())
+        })
+    }
+
+    fn commit(
+        &self,
+        changes: Vec<TableChanges>,
+        position: Position,
+        copied: Vec<TableId>,
+    ) -> BoxFuture<'_, Result<(), TargetError>> {
+        Box::pin(async move {
+            (self.hook)(Step::Commit).await?;
+            {
+                let mut state = self.own()?;
+                assert!(
+                    state
+                        .progress
+                        .position
+                        .is_none_or(|old| old.lsn <= position.lsn)
+                );
+                let staged = std::mem::take(&mut state.staged);
+                for change in staged.into_iter().chain(changes) {
+                    state.apply(&self.database.tables, change);
+                }
+                state.progress.position = Some(position);
+                state.progress.copied.extend(copied);
+            }
+            self.database.commits.send_modify(|commits| *commits += 1);
+            (self.hook)(Step::Committed).await
+        })
+    }
+}
