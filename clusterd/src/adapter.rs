@@ -323,6 +323,15 @@ impl Adapter {
         transport.serve_calls(Lane::Control, Kind::CANCEL, Arc::new(cancel));
     }
 
+    /// What it takes to reach the other systems that `state` names.
+    pub(crate) fn outside<'a>(&'a self, state: &'a state::State) -> crate::upstream::Outside<'a> {
+        crate::upstream::Outside {
+            state,
+            node: self.gateway.node,
+            keys: self.keys.get(),
+        }
+    }
+
     pub fn transient_id(&self) -> GlobalId {
         GlobalId(self.transient.fetch_add(1, Ordering::Relaxed))
     }

@@ -171,6 +171,10 @@ pub struct StartArgs {
     /// balancer stops sending clients. A second SIGTERM ends the wait.
     #[arg(long, env = "CLUSTERD_DRAIN_SECONDS")]
     pub drain_seconds: Option<u32>,
+    /// Threads that decode what sources receive, 1 to 64. Each source uses one at a time. By default
+    /// a quarter of the processors.
+    #[arg(long, env = "CLUSTERD_CONNECTOR_THREADS")]
+    pub connector_threads: Option<u32>,
     /// For how many seconds a node without contact to the others answers reads in `serializable` mode
     /// to roles that are no superusers: it does not hear what is revoked. 30 by default.
     #[arg(long, env = "CLUSTERD_STALE_RIGHTS_SECONDS")]
@@ -254,6 +258,8 @@ pub struct Config {
     pub memory_limit: Option<String>,
     pub election: String,
     pub drain_seconds: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connector_threads: Option<u32>,
     pub stale_rights_seconds: u32,
     pub log_filter: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -331,6 +337,7 @@ impl StartArgs {
                 .or(file.election)
                 .unwrap_or_else(|| "lan".to_owned()),
             drain_seconds: self.drain_seconds.or(file.drain_seconds).unwrap_or(0),
+            connector_threads: self.connector_threads.or(file.connector_threads),
             stale_rights_seconds: self
                 .stale_rights_seconds
                 .or(file.stale_rights_seconds)
@@ -461,6 +468,10 @@ impl Config {
             self.memory_limit.is_none() || limit >= Some(MEMORY_LIMIT_BYTES_MIN),
             "--memory-limit must be a size such as 4GB, and at least {}MB",
             MEMORY_LIMIT_BYTES_MIN >> 20
+        );
+        ensure!(
+            self.connector_threads.is_none_or(|n| (1..=64).contains(&n)),
+            "--connector-threads must be from 1 to 64"
         );
         ensure!(
             self.drain_seconds <= DRAIN_SECONDS_MAX,

@@ -365,6 +365,10 @@ impl Env {
     /// Refuses a transaction that could increase the stored data while disk or memory is nearly
     /// full.
     pub fn admits(&self, txn: &Txn) -> Result<()> {
+        // A source that only writes its own rows has to be able to say that it lacks space.
+        if txn.token.session.number >= RUNNER_SESSIONS_FROM && txn.writes.len() == 1 {
+            return Ok(());
+        }
         self.check_space(|| txn_grows(txn), || adds_rows(&txn.writes))
     }
 
@@ -502,6 +506,9 @@ fn adds_rows(writes: &[state::command::Write]) -> bool {
     }
     inserted && (rows >= 0 || bytes > 0)
 }
+
+/// The sessions of sources' runners have numbers from here on. Those of clients count up from 1.
+pub(crate) const RUNNER_SESSIONS_FROM: u64 = 1 << 62;
 
 fn txn_grows(txn: &Txn) -> bool {
     let creates = txn.catalog_ops.iter().any(|op| {

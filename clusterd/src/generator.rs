@@ -5,7 +5,7 @@ use crate::error::{Kind, Result};
 use crate::named;
 use host::Instant;
 use repr::{Datum, Diff, GlobalId, Row, ShardId, Timestamp};
-use state::catalog::{ItemKind, LoadGenerator, Source};
+use state::catalog::{ItemKind, Origin, Source};
 use state::command::{Check, Session, Token, Write};
 use state::{Outcome, State, Txn};
 use std::collections::BTreeMap;
@@ -78,6 +78,13 @@ pub async fn run(adapter: Arc<Adapter>) {
                 | ItemKind::Sequence(_) => None,
             });
         for (id, version, source) in sources {
+            // The others have runners: see `connector`.
+            let Origin::Counter {
+                tick_interval_us, ..
+            } = &source.origin
+            else {
+                continue;
+            };
             let now = adapter.host.clock.now();
             let counter = counters.entry(id).or_insert(Counter {
                 count: None,
@@ -96,9 +103,6 @@ pub async fn run(adapter: Arc<Adapter>) {
                 base: state.applied(),
             };
             // A late tick does not shorten the next interval.
-            let LoadGenerator::Counter {
-                tick_interval_us, ..
-            } = &source.generator;
             counter.due = now + Duration::from_micros(*tick_interval_us);
             let count = counter
                 .count
@@ -166,9 +170,12 @@ impl Count {
     }
 
     fn tick(&self, token: Token, object: (GlobalId, u64), source: &Source) -> Txn {
-        let LoadGenerator::Counter {
-            max_cardinality, ..
-        } = &source.generator;
+        let max_cardinality = match &source.origin {
+            Origin::Counter {
+                max_cardinality, ..
+            } => *max_cardinality,
+            Origin::Postgres(_) => None,
+        };
         let row = |n: i64| Row::pack_slice(&[Datum::Int64(n)]);
         let mut updates: Vec<(Row, Diff)> = vec![(row(self.next), 1)];
         if let Some(max) = max_cardinality.and_then(|m| i64::try_from(m).ok())

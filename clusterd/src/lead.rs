@@ -362,6 +362,11 @@ impl Clusters {
         self.sites.read().get(&cluster).map(Arc::clone)
     }
 
+    /// The epoch in which this node leads the CLUSTER, if it does.
+    pub fn led_epoch(&self, cluster: ClusterId) -> Option<protocol::compute::Epoch> {
+        Some(self.known_site(cluster)?.leading()?.epoch)
+    }
+
     fn all_sites(&self) -> Vec<Arc<Site>> {
         self.sites.read().values().map(Arc::clone).collect()
     }

@@ -22,6 +22,7 @@ mod backup;
 )]
 pub mod cli;
 pub mod config;
+pub mod connector;
 pub mod env;
 pub mod error;
 mod fatal;
@@ -39,6 +40,7 @@ pub mod replica;
 pub mod server;
 mod serving;
 pub mod tls;
+mod upstream;
 
 use anyhow::{Context, Result};
 use config::{Cli, CliCommand, ConfigCommand, StartArgs};

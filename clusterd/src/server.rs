@@ -244,6 +244,10 @@ impl Server {
             "sources",
             Box::pin(crate::generator::run(Arc::clone(&adapter))),
         );
+        spawn(
+            "connectors",
+            Box::pin(crate::connector::run(Arc::clone(&adapter))),
+        );
         let refused = crate::adapter::login::refused::tell(Arc::clone(&adapter));
         spawn("refused-logins", Box::pin(refused));
         let follow_roles = crate::adapter::login::follow_roles(Arc::clone(&adapter));

@@ -15,7 +15,9 @@ pub use block::{
     Block, BlockStatement, Command, Condition, Declaration, Destination, Handler, Loop, LoopKind,
     Raise, RaiseOption, Rows, Severity, Target, VariableType,
 };
-pub use external::{ExternalChange, ExternalStatement};
+pub use external::{
+    ColumnWishes, ExternalChange, ExternalStatement, IngestStatement, UpstreamTables,
+};
 pub use grant::{GrantStatement, GrantTerms, GrantedOn};
 use repr::Timestamp;
 pub use role::{Password, RoleOption, RoleSetting, RoleStatement};
@@ -166,6 +168,7 @@ pub enum Statement {
     Role(Box<RoleStatement>),
     /// About secrets and connections.
     External(Box<ExternalStatement>),
+    Ingest(Box<IngestStatement>),
 }
 
 /// The hint for statements of two-phase commit.

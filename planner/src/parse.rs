@@ -21,6 +21,7 @@ mod explain;
 mod external;
 mod grant;
 mod hoist;
+mod ingest;
 mod lex;
 mod like;
 mod lock;
@@ -97,6 +98,7 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, PlanError> {
         lex::check_complexity(group)?;
         let mut front = Front::new(&source, group.to_vec());
         let statement = front.whole_statement();
+        let statement = statement.map_err(|error| ingest::not_supported(group, error));
         let statement = statement.map_err(|error| match semicolon {
             Some(token) if error.is_at_end() => source.syntax_error(token),
             Some(_) | None => error,

@@ -19,6 +19,7 @@ mod external;
 mod given;
 mod grant;
 mod index;
+mod ingest;
 mod like;
 mod locked;
 mod merge;
@@ -49,6 +50,10 @@ pub use external::{ExternalPlan, SecretValue};
 pub(crate) use external::{connection_sql, kind_of as external_kind, system_name};
 pub use given::{PAIRS, is_given};
 pub(crate) use index::index_column_names;
+pub use ingest::{
+    IngestPlan, Progress, SourceProgress, TableProgress, WantedTable, WantedTables, name_taken,
+    postgres_source, source_type, upstream_of, upstream_table,
+};
 pub use locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use role::{RoleChange, RolePlan};
 pub use rules::{Broken, KeyPart, RowRules, default_value, key_parts};
@@ -352,6 +357,7 @@ pub enum Plan {
     Type(Box<TypePlan>),
     Role(Box<RolePlan>),
     External(Box<ExternalPlan>),
+    Ingest(Box<IngestPlan>),
     /// VALIDATE CONNECTION
     Validate(GlobalId),
 }
@@ -996,6 +1002,7 @@ impl Plan {
             | Plan::Type(_)
             | Plan::Role(_)
             | Plan::External(_)
+            | Plan::Ingest(_)
             | Plan::Validate(_) => None,
         }
     }
@@ -1067,6 +1074,7 @@ impl<'a> StatementPlanner<'a> {
             Statement::AlterSequence(alter) => self.alter_sequence(alter),
             Statement::Type(statement) => self.type_statement(statement),
             Statement::Role(statement) => self.role_statement(statement),
+            Statement::Ingest(statement) => self.ingest_statement(statement),
             Statement::External(statement) => self.external_statement(statement),
             Statement::Update(update) => self.update(update, params),
             Statement::Delete(delete) => self.delete(delete, params),

@@ -13,7 +13,7 @@ use crate::releases;
 use crate::wait::{said, soon, until};
 
 /// Has a running node write a backup.
-fn back_up(server: &Server, out: &Path) -> String {
+pub(crate) fn back_up(server: &Server, out: &Path) -> String {
     let (addr, out) = (server.sql_addr().to_string(), out.display().to_string());
     printed(&["backup", "--sql-addr", &addr, "--out", &out])
 }
@@ -24,7 +24,7 @@ fn restore(file: &Path, data_dir: &Path) -> Output {
 }
 
 /// What a restore prints, which must succeed.
-fn restored(file: &Path, data_dir: &Path) -> String {
+pub(crate) fn restored(file: &Path, data_dir: &Path) -> String {
     let Output {
         status,
         stdout,

@@ -57,6 +57,7 @@ mod runaway;
 mod savepoints;
 mod secrets;
 mod sequences;
+mod sources;
 mod start;
 mod statement_values;
 mod strangers;

@@ -15,7 +15,8 @@ fn metrics_are_those_of_the_documentation() {
     run(async {
         let text = include_str!("../../docs/metrics.md");
         let documented: BTreeSet<&str> = quoted(text)
-            .filter(|name| name.starts_with("clusterd_"))
+            // Those of sources need one: see `sources.rs`.
+            .filter(|name| name.starts_with("clusterd_") && !name.starts_with("clusterd_source_"))
             .map(|name| name.split('{').next().unwrap_or(name))
             .collect();
         let (mesh, _dir) = form(3).await;

@@ -1,7 +1,7 @@
 //! TLS on the SQL and HTTP ports: who can verify a node, who is refused, and how certificates are replaced.
 
 mod client;
-mod files;
+pub(crate) mod files;
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;

@@ -11,6 +11,7 @@ pub mod cursor;
 pub(crate) mod ddl;
 pub(crate) mod dml;
 mod explain;
+mod ingest;
 pub(crate) mod introspection;
 mod merge;
 pub(crate) mod new_rows;
@@ -234,6 +235,8 @@ impl Session {
             }
             Plan::Declare(declare) => Ok(self.declare(declare, text, params, point).await?),
             Plan::ChangeNode(change) => Ok(self.change_node(change, point).await?),
+            Plan::Ingest(ingest) => Ok(Box::pin(self.ingest(ingest, point)).await?),
+            Plan::Validate(connection) => Ok(self.validate_connection(*connection, point).await?),
             Plan::RenewKeys(renew) => Ok(self.renew_keys(*renew, point).await?),
             Plan::CreateJoinToken { valid_for_us } => {
                 Ok(self.create_join_token(*valid_for_us, plan, point).await?)
@@ -291,6 +294,7 @@ pub(crate) fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Type(_)
         | Statement::Role(_)
         | Statement::External(_)
+        | Statement::Ingest(_)
         | Statement::InsertOverriding { .. } => true,
         Statement::Show(show) => !matches!(
             show,

@@ -32,7 +32,7 @@ pub mod savepoint;
 pub(crate) mod scratch;
 pub(crate) mod sequences;
 mod snapshot;
-mod stage;
+pub(crate) mod stage;
 mod temporary;
 mod turn;
 

@@ -495,6 +495,10 @@ pub(super) const MZ_INTERNAL: &str = "
     replica_id int8, cluster_id int8, node_id int8, ready bool, hydrated bool?, dataflows int8?, hydrated_dataflows int8?, workers int8?, leaves bool
 12260 r mz_hydration_statuses
     object_id text, cluster_id int8, replica_id int8, hydrated bool, read_percent int4, bytes int8
+12280 r mz_source_statuses
+    id text, name text, type text, source_id text, status text, error text?, hint text?, node_id int8?, slot text?, position text?
+12281 r mz_source_statistics
+    id text, name text, rows int8, bytes int8, rows_per_second int8, bytes_per_second int8, lag_bytes int8, lag_seconds float8
 12261 r mz_sequence_values
     sequence_id oid, last_value int8, log_cnt int8, is_called bool
 12262 r mz_server_authority

@@ -3,7 +3,7 @@
 use super::object::{Kind, oid};
 use super::table::{Table, array};
 use super::{BuiltinCtx, acl};
-use crate::statement::{connection_sql, external_kind, system_name};
+use crate::statement::{connection_sql, external_kind, source_type, system_name};
 use repr::{ClusterId, Datum, PgTimestamp, RowArena};
 use state::Node;
 use state::audit::AuditEvent;
@@ -279,7 +279,7 @@ fn sources(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("oid", Datum::Oid(oid(item.id.0))),
             ("schema_id", Datum::Oid(oid(schema.id.0))),
             ("name", Datum::String(&item.name)),
-            ("type", Datum::String("load-generator")),
+            ("type", Datum::String(source_type(item))),
             ("cluster_id", number(source.cluster.0)),
             ("owner_id", Datum::Oid(oid(item.owner.0))),
             ("create_sql", Datum::String(&item.create_sql)),

@@ -68,6 +68,7 @@ fn zero(ty: &SqlType) -> Datum<'static> {
         SqlType::Int64 => Datum::Int64(0),
         SqlType::MzTimestamp => Datum::MzTimestamp(0),
         SqlType::Float32 => Datum::Float32(0.0),
+        SqlType::Float64 => Datum::Float64(0.0),
         SqlType::Oid | SqlType::Xid | SqlType::RegProc => Datum::Oid(0),
         SqlType::Bytea => Datum::Bytes(&[]),
         SqlType::Int2Vector | SqlType::OidVector | SqlType::Array(_) => {

@@ -64,7 +64,7 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "CREATE SUBSCRIPTION",
-        "Read the changes of the other server with a program, and write them with COPY or INSERT.",
+        "CREATE SOURCE ... FROM POSTGRES follows a publication of another server.",
     ),
     (
         "CREATE FOREIGN",
@@ -80,7 +80,15 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "CREATE SOURCE FROM",
-        "Write to a table with COPY FROM STDIN, or use FROM LOAD GENERATOR COUNTER.",
+        "Sources can be made FROM POSTGRES and FROM LOAD GENERATOR COUNTER. Write other data with COPY FROM STDIN.",
+    ),
+    (
+        "SHOW SINKS",
+        "SUBSCRIBE streams the changes of a table or a view to a client.",
+    ),
+    (
+        "SHOW SUBSOURCES",
+        "mz_internal.mz_source_statuses lists the tables of each source.",
     ),
     (
         "CREATE INDEX with",

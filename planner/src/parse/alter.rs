@@ -12,6 +12,7 @@ use sqlparser::tokenizer::Token;
 use state::catalog::Identity;
 
 const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (MEMORY LIMIT, PLACEMENT) and RENAME TO.";
+const SOURCE_HINT: &str = "ALTER SOURCE can REFRESH, RENAME TO, SET SCHEMA and OWNER TO. CREATE TABLE ... FROM SOURCE adds a table, DROP TABLE removes one.";
 const HINT: &str = "It can be renamed, moved to another schema and given to another owner; materialized views and indexes can REPLAN.";
 
 impl Front<'_> {
@@ -55,6 +56,9 @@ impl Front<'_> {
                 to,
             }));
         }
+        if kind == ObjectKind::Source && self.accept(&["REFRESH"]) {
+            return self.refresh_source(name, if_exists);
+        }
         if self.accept(&["REPLAN"]) {
             return Ok(Statement::Replan(Replan {
                 kind,
@@ -89,6 +93,7 @@ impl Front<'_> {
             None => {
                 let hint = match kind {
                     ObjectKind::Cluster => CLUSTER_HINT,
+                    ObjectKind::Source => SOURCE_HINT,
                     _ => HINT,
                 };
                 self.skip_rest();

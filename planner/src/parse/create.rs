@@ -140,6 +140,9 @@ impl Front<'_> {
     }
 
     fn create_table(&mut self) -> Parse<Statement> {
+        if self.peek_table_from_source() {
+            return self.create_table_from_source();
+        }
         if self.peek_create_table_as() {
             return self.create_table_as();
         }
@@ -363,6 +366,9 @@ impl Front<'_> {
         let name = self.object_name()?;
         let cluster = self.in_cluster()?;
         self.expect("FROM")?;
+        if self.accept(&["POSTGRES"]) {
+            return self.postgres_source(name, if_not_exists, cluster);
+        }
         if !self.accept(&["LOAD", "GENERATOR"]) {
             return self.unsupported_after("CREATE SOURCE FROM");
         }

@@ -29,6 +29,9 @@ impl Front<'_> {
         if self.accept(&["ALL"]) {
             return Ok(Statement::Show(Show::All));
         }
+        if self.peek_words(&["SINKS"]) || self.peek_words(&["SUBSOURCES"]) {
+            return self.unsupported_after("SHOW");
+        }
         match self.show_kind() {
             Some(kind) => Ok(Statement::Show(Show::Objects(self.show_objects(kind)?))),
             None => Ok(Statement::Show(Show::Variable(self.variable_name()?))),

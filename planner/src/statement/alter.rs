@@ -195,6 +195,9 @@ impl<'a> StatementPlanner<'a> {
         let ItemKind::Table(table) = &item.kind else {
             return self.alter_other(item, kind, actions);
         };
+        if !actions.iter().all(|a| matches!(a, AlterAction::Owner(_))) {
+            super::ingest::check_not_upstream(self.session.catalog, item)?;
+        }
         let mut draft = self.draft(item, table);
         let mut ordered: Vec<&AlterAction> = actions.iter().collect();
         ordered.sort_by_key(|action| pass(action));

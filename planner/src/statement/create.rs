@@ -14,7 +14,7 @@ use crate::types::coerce::Typed;
 use repr::{Datum, GlobalId, ShardId, SqlType};
 use state::catalog::Subject;
 use state::catalog::grants::Privileges;
-use state::catalog::{Column, Item, ItemKind, LoadGenerator, Source};
+use state::catalog::{Column, Item, ItemKind, Origin, Source};
 use std::collections::BTreeSet;
 
 impl StatementPlanner<'_> {
@@ -134,7 +134,7 @@ impl StatementPlanner<'_> {
                     nullable: false,
                 }],
                 cluster: self.session.cluster(cluster.as_deref())?.id,
-                generator: LoadGenerator::Counter {
+                origin: Origin::Counter {
                     tick_interval_us,
                     max_cardinality,
                 },

@@ -377,7 +377,7 @@ pub(crate) fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
             Attribute::Included(included) => form.included = included,
             Attribute::Parameters(parameters) => form.parameters = parameters,
             Attribute::Unique => form.is_unique = true,
-            Attribute::Collation(_) => {}
+            Attribute::Collation(_) | Attribute::Upstream(_) => {}
         }
     }
     form

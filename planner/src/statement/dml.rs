@@ -1,6 +1,7 @@
 //! INSERT, UPDATE, DELETE.
 
 use super::drawn::DrawnDefault;
+use super::ingest::check_not_upstream;
 use super::rules::{RowRules, generated_columns};
 use super::sequence::calls::{lower_rows, take_calls};
 use super::stored::plan_default;
@@ -131,14 +132,18 @@ impl<'a> StatementPlanner<'a> {
                 Err(PlanError::new("42501", message).at(name.position))
             }
             Relation::Item(item) => match &item.kind {
-                ItemKind::Table(table) => Ok(Target {
-                    item,
-                    table,
-                    desc: item_desc(item).unwrap_or_default(),
-                    generated: generated_columns(self.session.catalog, item),
-                    inherited: self.inherited_defaults(item),
-                    shown: None,
-                }),
+                ItemKind::Table(table) => {
+                    check_not_upstream(self.session.catalog, item)
+                        .map_err(|e| e.at(name.position))?;
+                    Ok(Target {
+                        item,
+                        table,
+                        desc: item_desc(item).unwrap_or_default(),
+                        generated: generated_columns(self.session.catalog, item),
+                        inherited: self.inherited_defaults(item),
+                        shown: None,
+                    })
+                }
                 ItemKind::View(view)
                     if ["insert into", "update", "delete from"].contains(&verb) =>
                 {

@@ -6,6 +6,7 @@
 //! its rows, and the CLUSTER that computes its answer.
 
 use super::external::{ExternalPlan, kind_of};
+use super::ingest::{IngestPlan, WantedTables};
 use super::{
     AlterPlan, CopyToSource, CreateItemPlan, DeclareSource, InsertPlan, MergeKind, Plan,
     StatementPlanner, TypeStep, is_given,
@@ -476,6 +477,7 @@ impl<'a> Guard<'a> {
             Plan::Explain(explain) => self.check_plan(&explain.target, None),
             Plan::Type(plan) => self.check_type(&plan.step),
             Plan::External(plan) => self.check_external(plan),
+            Plan::Ingest(plan) => self.check_ingest(plan),
             Plan::Validate(connection) => {
                 self.check(Subject::External(*connection), Privileges::USAGE)
             }
@@ -589,6 +591,29 @@ impl<'a> Guard<'a> {
         match tables.find(|table| !may_lock(table)) {
             None => Ok(()),
             Some(table) => Err(denied(&name_of(self.catalog, &table))),
+        }
+    }
+
+    fn check_ingest(&self, plan: &IngestPlan) -> Result<(), PlanError> {
+        match plan.is_new {
+            true => {
+                self.check_creates_in(plan.source.schema)?;
+                self.check_clusters(cluster_of(&plan.source))?;
+                let connections = plan.source.depends_on.iter().copied();
+                let mut connections = connections.map(Subject::External);
+                connections.try_for_each(|on| self.check(on, Privileges::USAGE))?;
+            }
+            false => self.check_owner(Subject::Item(plan.source.id))?,
+        }
+        match &plan.tables {
+            WantedTables::All(schema) | WantedTables::Schemas(_, schema) => {
+                self.check_creates_in(*schema)
+            }
+            WantedTables::Again(_) => Ok(()),
+            WantedTables::Named(tables) => {
+                let mut tables = tables.iter();
+                tables.try_for_each(|table| self.check_creates_in(table.into.0))
+            }
         }
     }
 

@@ -3,7 +3,8 @@
 
 mod relations;
 
-use super::external::{connection_sql, kind_of};
+use super::external::{connection_sql, kind_of, system_name};
+use super::ingest::{origin_sql, source_type};
 use super::rules::{key_parts, predicate_of};
 use super::{ParamTypes, Plan, SelectPlan, StatementPlanner};
 use crate::ast::{ObjectKind, Show, ShowFilter, ShowKind, ShowObjects};
@@ -18,7 +19,8 @@ use plan::Finishing;
 use plan::mir::ColumnOrder;
 use repr::{Datum, RelationDesc, Row, RowPacker, SqlType};
 use state::Catalog;
-use state::catalog::{Item, ItemKind, LoadGenerator, Schema};
+use state::catalog::external::External;
+use state::catalog::{Item, ItemKind, Origin, Schema};
 use std::sync::Arc;
 
 /// A cell of a list.
@@ -146,31 +148,37 @@ impl StatementPlanner<'_> {
                 };
                 let externals = catalog.externals.iter();
                 let externals = externals.filter(|e| e.schema == schema && kind_of(e) == kind);
-                let mut names: Vec<&String> = externals.map(|external| &external.name).collect();
-                names.sort_unstable();
+                let mut externals: Vec<_> = externals.collect();
+                externals.sort_unstable_by_key(|external| &external.name);
+                let row = |external: &Arc<External>| {
+                    let to = external
+                        .as_connection()
+                        .map(|c| system_name(c.to).to_owned());
+                    let cells = [external.name.clone()].into_iter().chain(to);
+                    cells.map(Cell::Text).collect()
+                };
+                let to = (kind == ObjectKind::Connection).then(|| text("type"));
                 List {
-                    columns: vec![text("name")],
-                    rows: names
-                        .into_iter()
-                        .map(|name| vec![Cell::Text(name.clone())])
-                        .collect(),
+                    columns: [text("name")].into_iter().chain(to).collect(),
+                    rows: externals.into_iter().map(row).collect(),
                 }
             }
             ShowKind::MaterializedViews => List {
                 columns: vec![text("name"), text("cluster")],
                 rows: self.named_with_cluster(show, ObjectKind::MaterializedView)?,
             },
-            ShowKind::Sources => List {
-                columns: vec![text("name"), text("type"), text("cluster")],
-                rows: self
-                    .named_with_cluster(show, ObjectKind::Source)?
-                    .into_iter()
-                    .map(|mut row| {
-                        row.insert(1, Cell::Text("load-generator".to_owned()));
-                        row
-                    })
-                    .collect(),
-            },
+            ShowKind::Sources => {
+                let row = |item: &Arc<Item>| {
+                    let kind = source_type(item).to_owned();
+                    let cells = [item.name.clone(), kind, self.cluster_name(item)];
+                    cells.map(Cell::Text).into()
+                };
+                let items = self.items(show, Some(ObjectKind::Source))?;
+                List {
+                    columns: vec![text("name"), text("type"), text("cluster")],
+                    rows: items.iter().map(row).collect(),
+                }
+            }
             ShowKind::Objects => List {
                 columns: vec![text("name"), text("type")],
                 rows: self
@@ -516,10 +524,19 @@ pub fn create_sql(catalog: &Catalog, item: &Item) -> String {
             sql
         }
         ItemKind::Source(source) => {
-            let LoadGenerator::Counter {
-                tick_interval_us,
-                max_cardinality,
-            } = &source.generator;
+            let (tick_interval_us, max_cardinality) = match &source.origin {
+                Origin::Counter {
+                    tick_interval_us,
+                    max_cardinality,
+                } => (tick_interval_us, max_cardinality),
+                Origin::Postgres(origin) => {
+                    return format!(
+                        "CREATE SOURCE {name} IN CLUSTER {} FROM {}",
+                        cluster(&source.cluster),
+                        origin_sql(catalog, origin)
+                    );
+                }
+            };
             let mut options = vec![format!("TICK INTERVAL '{} microseconds'", tick_interval_us)];
             options.extend(max_cardinality.map(|n| format!("MAX CARDINALITY {n}")));
             format!(

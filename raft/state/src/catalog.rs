@@ -19,7 +19,8 @@ pub mod types;
 pub use comment::Subject;
 pub use item::{
     Column, ColumnDefault, DeferrableKey, Index, IndexKey, Item, ItemKind, KeyConstraint,
-    KeyConstraintKind, LoadGenerator, MaterializedView, Plan, Source, Table, View, is_dropped,
+    KeyConstraintKind, MaterializedView, Origin, Plan, PostgresSource, Source, Table, View,
+    is_dropped,
 };
 pub use items::Items;
 pub use sequence::{Identity, Sequence, SequenceOwner, SequencePosition};

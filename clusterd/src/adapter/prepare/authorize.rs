@@ -185,6 +185,11 @@ impl<'a> Access<'a> {
             Plan::Type(plan) => writes(plan.tag),
             Plan::Role(plan) => writes(plan.tag),
             Plan::External(plan) => writes(plan.tag),
+            // The upstream server is asked meanwhile.
+            Plan::Ingest(plan) => Access {
+                alone: Some(plan.tag),
+                ..writes(plan.tag)
+            },
             Plan::CreateMaterializedView(create) => Access {
                 reads: Cow::Borrowed(&create.item.depends_on),
                 clusters: create

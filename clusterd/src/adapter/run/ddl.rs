@@ -101,7 +101,7 @@ impl Session {
                 self.change_type(plan, point, &catalog)?;
                 return Ok(Output::Complete(tag.to_owned()));
             }
-            Plan::External(plan) => vec![self.put_external(plan, &catalog).await?],
+            Plan::External(plan) => vec![self.put_external(plan, point, &catalog).await?],
             _ => self.catalog_ops(plan, &catalog)?,
         };
         let replaces_view = matches!(plan, Plan::CreateView(_));

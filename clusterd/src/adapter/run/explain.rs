@@ -246,6 +246,16 @@ impl Session {
             | SelectPath::Table { .. } => None,
         };
         explain_inputs(&select.exec, point, info.as_ref(), &mut text);
+        let items = point.state.catalog().items.values();
+        let is_read = |item: &&std::sync::Arc<state::catalog::Item>| {
+            item.shard()
+                .is_some_and(|shard| select.exec.shards.contains(&shard))
+        };
+        for table in items.filter(is_read) {
+            if let Some(line) = self.source_line(&point.state, table) {
+                let _ = writeln!(text, "                       upstream: {line}");
+            }
+        }
         Ok(text)
     }
 

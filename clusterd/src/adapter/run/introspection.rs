@@ -3,6 +3,7 @@
 mod locks;
 mod node;
 pub(crate) mod reused;
+mod sources;
 mod time_zones;
 
 use crate::adapter::run::introspection::reused::{Seen, SystemRelation};
@@ -215,6 +216,8 @@ impl Session {
             "mz_cluster_leaders" => node::cluster_leaders(&self.adapter, &mut table),
             "mz_replica_statuses" => node::replica_statuses(&self.adapter, &view.state, &mut table),
             "mz_hydration_statuses" => node::hydration(&self.adapter, catalog, &mut table),
+            "mz_source_statuses" => self.source_statuses(&view.state, &mut table),
+            "mz_source_statistics" => self.source_statistics(&view.state, &mut table),
             "mz_mesh_links" => node::mesh_links(&self.adapter, &mut table),
             "mz_server_authority" => {
                 node::server_authority(&self.adapter, &view.state, &mut table);

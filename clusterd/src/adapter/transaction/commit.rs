@@ -131,6 +131,7 @@ impl Session {
         };
         let indexes = created_indexes(&txn.catalog_ops);
         let temporary_schema = created_schema(&txn.catalog_ops);
+        let slots = self.slots_of_dropped(&txn.catalog_ops);
         // From here on the statement cannot be cancelled: its outcome is decided by the log.
         let committing = self.cancel.commit();
         if txn_bytes(&txn) > CHUNK_BYTES
@@ -186,6 +187,9 @@ impl Session {
         }
         if failed.is_none() && !indexes.is_empty() {
             Box::pin(self.adapter.clusters.settle_indexes(&indexes)).await;
+        }
+        if failed.is_none() && !slots.is_empty() {
+            Box::pin(self.drop_slots(slots)).await;
         }
         drop(committing);
         failed.map_or(Ok(()), Err)

@@ -129,7 +129,7 @@ impl Session {
 }
 
 /// Splits writes into chunks of about [`CHUNK_BYTES`].
-fn into_chunks(writes: Vec<Write>) -> VecDeque<Vec<Write>> {
+pub(crate) fn into_chunks(writes: Vec<Write>) -> VecDeque<Vec<Write>> {
     let (mut chunks, mut chunk, mut bytes) = (VecDeque::new(), vec![], 0);
     for write in writes {
         let (shard, mut truncate) = (write.shard, write.truncate);

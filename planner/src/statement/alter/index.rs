@@ -30,6 +30,7 @@ impl StatementPlanner<'_> {
                 .with_hint("An index that is not UNIQUE serves the same queries."));
         };
         self.check_rules_known("CREATE UNIQUE INDEX")?;
+        crate::statement::ingest::check_not_upstream(self.session.catalog, on)?;
         if create.cluster.is_some() {
             return Err(PlanError::unsupported("a CLUSTER for a UNIQUE index")
                 .with_hint("Every node has it, because writes need it."));

@@ -10,6 +10,7 @@ use crate::error::PlanError;
 use crate::names::{Name, Relation, quote};
 use crate::parse::fold;
 use crate::statement::StatementPlanner;
+use crate::statement::upstream_of;
 use crate::types::cast::{CastContext, cast_context, is_string};
 use repr::{GlobalId, SqlType};
 use state::Catalog;
@@ -160,6 +161,11 @@ impl StatementPlanner<'_> {
             };
             let message = format!("constraints on {kind} tables may reference only {kind} tables");
             return Err(PlanError::new("42P16", message));
+        }
+        if upstream_of(catalog, found.id).is_some() {
+            let what = format!("a foreign key to \"{}\", which a source writes", found.name);
+            return Err(PlanError::unsupported(what)
+                .with_hint("Leave it out: the other system deletes rows without asking."));
         }
         match &found.kind {
             ItemKind::Table(table) => Ok(Referenced {

@@ -250,17 +250,27 @@ pub struct Source {
     pub shard: ShardId,
     pub columns: Vec<Column>,
     pub cluster: ClusterId,
-    pub generator: LoadGenerator,
+    pub origin: Origin,
 }
 
+/// Where the rows of a source come from.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum LoadGenerator {
-    /// Adds one row `counter int8` per tick. With `max_cardinality`, only that many of the last
-    /// rows are kept.
+pub enum Origin {
+    /// A load generator. Adds one row `counter int8` per tick. With `max_cardinality`, only that
+    /// many of the last rows are kept.
     Counter {
         tick_interval_us: u64,
         max_cardinality: Option<u64>,
     },
+    /// A publication of a PostgreSQL server. Its tables are tables here; the rows of the source
+    /// itself say how far it has come. From feature level 1 on.
+    Postgres(PostgresSource),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PostgresSource {
+    pub connection: GlobalId,
+    pub publication: String,
 }
 
 impl Item {

@@ -513,7 +513,9 @@ impl State {
             && catalog.roles.contains_key(&item.owner)
             && item.depends_on.iter().all(|id| {
                 let read = catalog.items.get(id);
-                id.is_system() || read.is_some_and(|read| self.outlives(read, item))
+                id.is_system()
+                    || catalog.externals.get(*id).is_some()
+                    || read.is_some_and(|read| self.outlives(read, item))
             })
             && runs_on(item).is_none_or(|cluster| catalog.clusters.contains_key(&cluster))
             && item.plan().is_none_or(|plan| {

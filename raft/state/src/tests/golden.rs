@@ -24,8 +24,8 @@ use crate::catalog::temporary::OnCommit;
 use crate::catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
 use crate::catalog::{
     Cluster, Column, ColumnDefault, Database, Identity, Item, ItemKind, KeyConstraintKind,
-    LoadGenerator, MaterializedView, Plan, Role, Schema, SequenceOwner, SequencePosition, Source,
-    Subject, View,
+    MaterializedView, Origin, Plan, Role, Schema, SequenceOwner, SequencePosition, Source, Subject,
+    View,
 };
 use crate::command::{CatalogOp, Check, Command, NodeOp, Outcome, Txn, Write};
 use crate::keys::{KeyOp, MeshAuthority, NodeKeys, Sealed};
@@ -63,7 +63,7 @@ fn every_kind_of_item() -> Vec<Arc<Item>> {
         arranged_by: vec![0],
         unique_keys: vec![vec![0]],
     };
-    let generator = LoadGenerator::Counter {
+    let generator = Origin::Counter {
         tick_interval_us: 7,
         max_cardinality: Some(8),
     };
@@ -71,7 +71,7 @@ fn every_kind_of_item() -> Vec<Arc<Item>> {
         shard: ShardId(9),
         columns,
         cluster: ClusterId(1),
-        generator,
+        origin: generator,
     };
     let mut with_default = Item::clone(&table(16384, "t", &[&[0], &[1, 0]]));
     if let ItemKind::Table(table) = &mut with_default.kind {
@@ -558,6 +558,80 @@ fn declared_attributes_keep_their_bytes() {
     assert_eq!(
         hex,
         "0101fbb80b010101010101000117fb004006060000010d66696c6c666163746f723d37300601010101430602fb74400204686173680602fb7440030110746578745f7061747465726e5f6f70730602fb74400401010602fb744005000000"
+    );
+}
+
+#[test]
+fn sources_and_their_tables_keep_their_bytes() {
+    use crate::catalog::PostgresSource;
+    use crate::catalog::external::{Connection, ConnectionValue, External, ExternalKind, System};
+    use crate::catalog::rules::{UpstreamColumn, UpstreamTable};
+
+    let (connection, source) = (GlobalId(20_000), GlobalId(20_001));
+    let host = ("host".to_owned(), ConnectionValue::Text("db".into()));
+    let external = External {
+        id: connection,
+        schema: DEFAULT_SCHEMA,
+        name: "pg".into(),
+        owner: DEFAULT_ROLE,
+        kind: ExternalKind::Connection(Connection {
+            to: System::Postgres,
+            options: [host].into(),
+        }),
+    };
+    let item = Item {
+        depends_on: [connection].into(),
+        kind: ItemKind::Source(Source {
+            shard: ShardId(source.0),
+            columns: vec![],
+            cluster: *with_tables().catalog().clusters.keys().next().unwrap(),
+            origin: Origin::Postgres(PostgresSource {
+                connection,
+                publication: "p".into(),
+            }),
+        }),
+        ..Item::clone(&table(source.0, "shop", &[]))
+    };
+    let upstream = UpstreamTable {
+        source,
+        oid: 1,
+        published_by: 2,
+        schema: "s".into(),
+        name: "t".into(),
+        columns: vec![UpstreamColumn {
+            name: "c".into(),
+            number: 3,
+            ty: (4, -1),
+        }],
+        copy: 5,
+    };
+    let mut create = txn(token(1, 2, 2));
+    create.catalog_ops = vec![
+        CatalogOp::PutExternal(Arc::new(external)),
+        CatalogOp::CreateItem(Arc::new(item)),
+        CatalogOp::SetRules {
+            table: GlobalId(16384),
+            rules: vec![Rule::Declared(Declared {
+                part: Part::Table,
+                with: Attribute::Upstream(upstream),
+            })],
+        },
+    ];
+    let command = batch(3000, vec![create]);
+    let bytes = command.encode();
+    assert_eq!(Command::decode(&bytes).unwrap(), command);
+    let sent = (bytes.len(), xxh3_64(&bytes));
+    let mut state = with_tables();
+    let outcomes = state.apply(3, &command).outcomes;
+    assert_eq!(outcomes, [Outcome::Committed { ts: 3000 }]);
+    let mut bytes = vec![];
+    state.write_snapshot(&mut bytes).unwrap();
+    let stored = (bytes.len(), xxh3_64(&bytes));
+    let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
+    assert_eq!(restored.catalog(), state.catalog());
+    assert_eq!(
+        (sent, stored),
+        ((105, 16312211204467756067), (400, 4558367802631721978))
     );
 }
 

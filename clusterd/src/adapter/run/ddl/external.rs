@@ -3,6 +3,7 @@
 
 use crate::adapter::prepare::compile::evaluate_constant;
 use crate::adapter::session::Session;
+use crate::adapter::transaction::read_point::ReadPoint;
 use crate::error::{Result, SqlError};
 use planner::statement::{ExternalPlan, SecretValue};
 use repr::Datum;
@@ -21,6 +22,7 @@ impl Session {
     pub(super) async fn put_external(
         &self,
         plan: &ExternalPlan,
+        point: &ReadPoint,
         catalog: &Arc<Catalog>,
     ) -> Result<CatalogOp> {
         let mut external = External::clone(&plan.external);
@@ -32,6 +34,9 @@ impl Session {
             let sealed = keys.seal(&state, &external.purpose(), &value);
             let sealed = sealed.map_err(|error| no_key().detail(error.to_string()))?;
             external.kind = ExternalKind::Secret(sealed);
+        }
+        if plan.is_tried {
+            self.try_connection(point, &external).await?;
         }
         Ok(CatalogOp::PutExternal(Arc::new(external)))
     }

@@ -1,0 +1,196 @@
+//! What sources do, according to the rows that their runners commit. Every node has them.
+
+use crate::adapter::session::Session;
+use crate::upstream::{self, RunnerId};
+use planner::builtin::Table;
+use planner::statement::rights::Guard;
+use planner::statement::{Progress, SourceProgress, postgres_source, source_type, upstream_of};
+use repr::{Datum, GlobalId, NodeId, PgTimestamp};
+use state::State;
+use state::catalog::grants::Privileges;
+use state::catalog::{Item, Subject};
+use std::sync::Arc;
+
+fn number(n: u64) -> Datum<'static> {
+    Datum::Int64(i64::try_from(n).unwrap_or(i64::MAX))
+}
+
+fn text(text: Option<&str>) -> Datum<'_> {
+    text.map_or(Datum::Null, Datum::String)
+}
+
+/// What is known of a source.
+struct Seen {
+    source: SourceProgress,
+    progress: Progress,
+    node: Option<NodeId>,
+}
+
+impl Seen {
+    /// Status, error and hint of one of its tables.
+    fn table(&self, id: GlobalId, copy: u64) -> (&str, Option<&str>, Option<&str>) {
+        let table = self.progress.tables.get(&id);
+        let status = self.source.status.as_str();
+        match table.filter(|table| table.copy == copy) {
+            Some(table) if table.error.is_some() => {
+                ("failed", table.error.as_deref(), table.hint.as_deref())
+            }
+            Some(_) | None => (status, None, None),
+        }
+    }
+}
+
+impl Session {
+    pub(super) fn source_statuses(&self, state: &State, table: &mut Table) {
+        let catalog = state.catalog();
+        let guard = Guard::of(catalog, self.context.role()).ok();
+        for item in self.sources_here(state) {
+            let id = item.id.to_string();
+            let mut row = vec![
+                ("id", Datum::String(&id)),
+                ("name", Datum::String(&item.name)),
+                ("type", Datum::String(source_type(item))),
+                ("source_id", Datum::String(&id)),
+            ];
+            if postgres_source(item).is_none() {
+                let leader = self.adapter.env.leader();
+                row.push(("status", Datum::String("running")));
+                row.push(("node_id", leader.map_or(Datum::Null, |n| number(n.0))));
+                table.add(&row);
+                continue;
+            }
+            // Errors can contain values of rows.
+            let may_read = |guard: &Guard<'_>| {
+                guard
+                    .check(Subject::Item(item.id), Privileges::SELECT)
+                    .is_ok()
+            };
+            let hidden =
+                (!guard.as_ref().is_some_and(may_read)).then_some("<insufficient privilege>");
+            let seen = self.seen(state, item);
+            let slot = upstream::slot(state, item.id);
+            let node = ("node_id", seen.node.map_or(Datum::Null, |n| number(n.0)));
+            let error = seen.source.error.as_deref();
+            row.extend([
+                ("status", Datum::String(&seen.source.status)),
+                ("error", text(error.map(|error| hidden.unwrap_or(error)))),
+                ("hint", text(seen.source.hint.as_deref())),
+                node,
+                ("slot", Datum::String(&slot)),
+                ("position", text(seen.source.position.as_deref())),
+            ]);
+            table.add(&row);
+            for (fed, copy) in upstream::copies(catalog, item.id) {
+                let (status, error, hint) = seen.table(fed, copy);
+                table.add(&[
+                    ("id", Datum::String(&fed.to_string())),
+                    ("name", text(catalog.item(fed).map(|fed| fed.name.as_str()))),
+                    ("type", Datum::String("table")),
+                    ("source_id", Datum::String(&id)),
+                    ("status", Datum::String(status)),
+                    ("error", text(error.map(|error| hidden.unwrap_or(error)))),
+                    ("hint", text(hint)),
+                    node,
+                ]);
+            }
+        }
+    }
+
+    pub(super) fn source_statistics(&self, state: &State, table: &mut Table) {
+        let sources = self.sources_here(state);
+        for item in sources.filter(|item| postgres_source(item).is_some()) {
+            let source = self.seen(state, item).source;
+            table.add(&[
+                ("id", Datum::String(&item.id.to_string())),
+                ("name", Datum::String(&item.name)),
+                ("rows", number(source.rows)),
+                ("bytes", number(source.bytes)),
+                ("rows_per_second", number(source.rows_per_second)),
+                ("bytes_per_second", number(source.bytes_per_second)),
+                ("lag_bytes", number(source.lag_bytes)),
+                (
+                    "lag_seconds",
+                    Datum::Float64(self.lag_seconds(&source).into()),
+                ),
+            ]);
+        }
+    }
+
+    /// For EXPLAIN TIMESTAMP: how up to date a table is that a source writes.
+    pub(crate) fn source_line(&self, state: &State, table: &Item) -> Option<String> {
+        let upstream = upstream_of(state.catalog(), table.id)?;
+        let source = state.catalog().item(upstream.source)?;
+        let seen = self.seen(state, source);
+        Some(format!(
+            "table {} of source {}: {}, lag {} bytes, {:.1} s",
+            table.name,
+            source.name,
+            seen.table(table.id, upstream.copy).0,
+            seen.source.lag_bytes,
+            self.lag_seconds(&seen.source)
+        ))
+    }
+
+    fn lag_seconds(&self, source: &SourceProgress) -> f64 {
+        let since = source.behind_since;
+        let us = since.map_or(0, |since| self.adapter.now().0.saturating_sub(since.0));
+        us.max(0) as f64 / 1e6
+    }
+
+    /// The sources of the session's database.
+    fn sources_here<'a>(&self, state: &'a State) -> impl Iterator<Item = &'a Arc<Item>> {
+        let catalog = state.catalog();
+        let database = catalog.database_by_name(&self.context.database);
+        let database = database.map(|database| database.id);
+        catalog
+            .items
+            .sources()
+            .filter(move |item| catalog.schemas.get(&item.schema).map(|s| s.database) == database)
+    }
+
+    /// The rows of a source, corrected by what its runner cannot say: that it is gone or out of date.
+    fn seen(&self, state: &State, item: &Item) -> Seen {
+        let shard = item.shard();
+        let mut progress = shard
+            .map(|shard| Progress::read(state, shard))
+            .unwrap_or_default();
+        let mut source = progress.source.take().unwrap_or_default();
+        let runner = RunnerId::parse(&source.runner);
+        let runner = runner.filter(|runner| runner.era == RunnerId::era_of(state));
+        let gateway = runner
+            .map(|runner| runner.session.gateway)
+            .filter(|gateway| {
+                let node = state.nodes().get(&gateway.node);
+                node.is_some_and(|node| node.incarnation == gateway.incarnation)
+            });
+        let node = gateway.map(|gateway| gateway.node);
+        let neighbours = self.adapter.neighbours.known();
+        let silent_since = node.and_then(|node| neighbours.get(&node)?.silent_since);
+        let copies = upstream::copies(state.catalog(), item.id);
+        let is_known = |(id, copy)| progress.tables.get(id).is_some_and(|t| t.copy == copy);
+        let awaits_copy = !copies.iter().map(|(id, copy)| (id, *copy)).all(is_known);
+        let is_settled = matches!(source.status.as_str(), "running" | "created");
+        if node.is_none() || is_settled && awaits_copy {
+            source.status = "starting".to_owned();
+            (source.error, source.hint) = (None, None);
+        } else if let Some((node, since)) = node.zip(silent_since) {
+            source.status = "stalled".to_owned();
+            source.error = Some(format!(
+                "node {node}, which runs the source, does not answer"
+            ));
+            source.hint = Some("The next leader of its CLUSTER takes over.".to_owned());
+            let silence = self.adapter.host.clock.now().since(since).as_micros();
+            let since = self
+                .adapter
+                .now()
+                .0
+                .saturating_sub(i64::try_from(silence).unwrap_or(0));
+            source.behind_since.get_or_insert(PgTimestamp(since));
+        }
+        Seen {
+            source,
+            progress,
+            node,
+        }
+    }
+}
