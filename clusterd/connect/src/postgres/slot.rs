@@ -16,7 +16,9 @@ use crate::{Error, Lsn, Position, Target};
 /// The first half of the lock's key, so that it differs from those of applications.
 const LOCK_CLASS: i32 = 0x636c_7573;
 /// How often the lock is tried. Its holder may be a runner that was just replaced and connects again.
-const LOCK_ATTEMPTS: usize = 5;
+const LOCK_ATTEMPTS: usize = 40;
+/// How long an attempt waits for the holder's end. A session whose client is frozen blocks while it says that it ends, and has to be told again.
+const END_WITHIN_MS: u32 = 300;
 
 /// Makes this session the only one that works with the slot. `target` is `None` if the source does not exist any more.
 pub(super) async fn take(
@@ -27,7 +29,7 @@ pub(super) async fn take(
     let key = format!("{LOCK_CLASS}, hashtext({})", quote_text(slot));
     let lock = format!("select pg_try_advisory_lock({key})");
     let end_holder = format!(
-        "select pg_terminate_backend(pid, 10000) from pg_locks where locktype = 'advisory' and granted and pid <> pg_backend_pid()
+        "select pg_terminate_backend(pid, {END_WITHIN_MS}) from pg_locks where locktype = 'advisory' and granted and pid <> pg_backend_pid()
            and database = (select oid from pg_database where datname = current_database())
            and (classid, objid, objsubid) = ({LOCK_CLASS}::oid, (hashtext({})::bigint & 4294967295)::oid, 2)",
         quote_text(slot)
