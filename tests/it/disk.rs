@@ -27,7 +27,7 @@ pub fn namespace() -> Option<Vec<&'static str>> {
         })
 }
 
-fn node_on_small_disk() -> Option<Node> {
+pub(crate) fn node_on_small_disk() -> Option<Node> {
     let Some(mut words) = namespace() else {
         // Not `eprintln!`: what a passed test prints is not shown.
         let _ = writeln!(
@@ -48,7 +48,7 @@ fn node_on_small_disk() -> Option<Node> {
 }
 
 /// Inserts until the server refuses; its SQLSTATE and the number of acknowledged rows.
-async fn fill(sql: &Sql) -> (String, usize) {
+pub(crate) async fn fill(sql: &Sql) -> (String, usize) {
     let value = "x".repeat(500_000);
     for n in 0..4 * DISK_MB {
         let state = sql

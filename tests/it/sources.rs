@@ -241,6 +241,14 @@ fn a_restored_environment_leaves_the_slot_of_the_old_one_alone() {
         let (_server, upstream, node, sql) = connected(SHOP).await;
         all(
             &sql,
+            &[
+                "create secret word as 'w'",
+                "alter connection pg set (password secret word)",
+            ],
+        )
+        .await;
+        all(
+            &sql,
             &["create source shop from postgres connection pg (publication 'shop') for all tables"],
         )
         .await;
@@ -252,6 +260,13 @@ fn a_restored_environment_leaves_the_slot_of_the_old_one_alone() {
         change(&upstream, "delete from orders where id < 10").await;
         let copy = harness::Launch::new(binary(), dir).start().expect("a node");
         let other = copy.target().connect().await.expect("a session");
+        soon(
+            &other,
+            &status("status, error", "shop"),
+            "stalled|secret \"word\" cannot be read",
+        )
+        .await;
+        all(&other, &["alter secret word as 'w'"]).await;
         soon(&other, &status("status", "shop"), "failed").await;
         let hint = column(&other, &status("hint", "shop")).await;
         assert!(hint.contains("restored from a backup"), "{hint}");

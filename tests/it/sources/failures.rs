@@ -3,6 +3,7 @@
 use harness::postgres::Postgres;
 
 use super::{SLOTS, change, connected, connection, one, soon_equal, status};
+use crate::disk::{fill, node_on_small_disk};
 use crate::node::{column, refusal, run};
 use crate::rights::all;
 use crate::wait::{said, soon, until};
@@ -161,5 +162,32 @@ fn refresh_mends_a_changed_table_a_bad_value_and_a_dropped_slot() {
             refusal(&sql, "alter source s refresh table a").await,
             "55000: table public.a has changed upstream: column \"v\" is gone or has another type; hint: Drop the table here and create it again."
         );
+    });
+}
+
+#[test]
+fn a_source_pauses_on_a_full_disk_and_loses_nothing() {
+    let Some(node) = node_on_small_disk() else {
+        return;
+    };
+    run(async {
+        let server = Postgres::start("");
+        let upstream = server.client().await;
+        change(&upstream, TWO).await;
+        let sql = node
+            .sql_after("create table big (k int primary key, v text)")
+            .await;
+        let source = "create source s from postgres connection pg (publication 'p') for tables (a)";
+        all(&sql, &[&connection("pg", &server), source]).await;
+        soon(&sql, A, "1:1").await;
+        let paused = status("status, error like '%disk is nearly full%'", "s");
+        assert_eq!(fill(&sql).await.0, "53100");
+        until("the source pauses", async || {
+            change(&upstream, "insert into a select max(id) + 1, 0 from a").await;
+            column(&sql, &paused).await == "paused|t"
+        })
+        .await;
+        all(&sql, &["drop table big"]).await;
+        soon_equal(&sql, &upstream, A).await;
     });
 }

@@ -2,6 +2,11 @@
 //!
 //! `CONNECT_SEED=7 cargo test -p connect --test it -- random` repeats the choices of a run, but not its timing.
 
+#![allow(
+    clippy::disallowed_methods,
+    reason = "the server is real, so deadlines are in real time"
+)]
+
 mod faults;
 mod model;
 mod refusals;

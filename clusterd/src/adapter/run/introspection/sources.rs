@@ -108,10 +108,7 @@ impl Session {
                 ("rows_per_second", number(source.rows_per_second)),
                 ("bytes_per_second", number(source.bytes_per_second)),
                 ("lag_bytes", number(source.lag_bytes)),
-                (
-                    "lag_seconds",
-                    Datum::Float64(self.lag_seconds(&source).into()),
-                ),
+                ("lag_seconds", Datum::Float64(self.lag_seconds(&source))),
             ]);
         }
     }
