@@ -2,7 +2,7 @@
 //!
 //! What this is: a SQL client that breaks things and then checks what a correct server must still show. `kill9` kills the process under load,
 //! `flip` damages its files, `writeback` lets its disk fail, `random` compares its ways of answering; `mesh`, `failover` and `cancel` do the same to several nodes;
-//! `upgrade` brings them to another release while they serve.
+//! `upgrade` brings them to another release while they serve; `source` breaks them while they follow a PostgreSQL server.
 //! What this is not: a part of the server; it links none of it.
 //!
 //! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if everything was checked and held.
@@ -13,6 +13,7 @@ mod flip;
 mod kill9;
 mod mesh;
 mod random;
+mod source;
 mod upgrade;
 mod writeback;
 
@@ -43,6 +44,8 @@ enum Command {
     Mesh(mesh::Options),
     /// Nodes of one release are replaced one by one by those of the next, under load.
     Upgrade(upgrade::Options),
+    /// Nodes fail while they follow a PostgreSQL server: nothing may be lost, repeated or seen in halves.
+    Source(source::Options),
     /// Random queries: the view, the interpreter and PostgreSQL must agree.
     Random(random::Options),
 }
@@ -67,6 +70,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Failover(options) => failover::run(&options).await,
         Command::Mesh(options) => mesh::run(&options).await,
         Command::Upgrade(options) => upgrade::run(&options).await,
+        Command::Source(options) => source::run(&options).await,
         Command::Random(options) => random::run(&options).await,
     }
 }
