@@ -7,6 +7,7 @@
 mod busy;
 mod careless;
 mod conflicts;
+mod connect;
 mod etcd;
 mod goals;
 mod measure;
@@ -37,6 +38,8 @@ enum Command {
     OneShot(one_shot::Options),
     /// Many clients that increment one row, and transactions that change the catalog at the same time, beside PostgreSQL 15.
     Conflicts(conflicts::Options),
+    /// A source: its first copy against pg_dump, its changes against a PostgreSQL subscriber, and the time until a commit is in a view.
+    Connect(connect::Options),
     /// Resident memory while a small table with two views is updated again and again.
     Memory(memory::Options),
     /// Time from start to the first answer over a directory that a killed server left.
@@ -69,6 +72,7 @@ async fn run(command: Command) -> Result<()> {
         Command::SideBySide(options) => side_by_side::run(&options).await,
         Command::OneShot(options) => one_shot::run(&options).await,
         Command::Conflicts(options) => conflicts::run(&options).await,
+        Command::Connect(options) => connect::run(&options).await,
         Command::Memory(options) => memory::run(&options).await,
         Command::Recovery(options) => recovery::run(&options).await,
         Command::Busy(options) => busy::run(&options).await,

@@ -16,6 +16,11 @@ pub struct Postgres {
 impl Postgres {
     /// initdb and start below `dir`. Root runs it as the user `postgres`.
     pub fn start(bin: &Path, dir: &Path) -> Result<Postgres> {
+        Postgres::start_with(bin, dir, "")
+    }
+
+    /// The same with further options of the server.
+    pub fn start_with(bin: &Path, dir: &Path, more: &str) -> Result<Postgres> {
         std::fs::create_dir_all(dir)?;
         let postgres = Postgres {
             bin: bin.to_owned(),
@@ -39,7 +44,7 @@ impl Postgres {
             ],
         )?;
         let options = format!(
-            "-p {} -c listen_addresses=127.0.0.1 -c unix_socket_directories={} -c max_connections=200",
+            "-p {} -c listen_addresses=127.0.0.1 -c unix_socket_directories={} -c max_connections=200 {more}",
             postgres.addr.port(),
             dir.display()
         );
