@@ -16,7 +16,9 @@ pub use block::{
     Block, BlockStatement, Command, Condition, Declaration, Destination, Handler, Loop, LoopKind,
     Raise, RaiseOption, Rows, Severity, Target, VariableType,
 };
-pub use external::{ExternalChange, ExternalStatement};
+pub use external::{
+    ColumnWishes, ExternalChange, ExternalStatement, IngestStatement, UpstreamTables,
+};
 pub use grant::{GrantStatement, GrantTerms, GrantedOn};
 pub use login::{LoginStatement, ValidFor};
 use repr::Timestamp;
@@ -168,6 +170,7 @@ pub enum Statement {
     Role(Box<RoleStatement>),
     /// About secrets and connections.
     External(Box<ExternalStatement>),
+    Ingest(Box<IngestStatement>),
 }
 
 /// The hint for statements of two-phase commit.

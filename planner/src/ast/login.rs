@@ -1,7 +1,7 @@
 //! Statements about how clients log in.
 
 use sqlparser::ast::Ident;
-use state::catalog::logins::{Method, Origin};
+use state::catalog::logins::{ClientOrigin, Method};
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum LoginStatement {
@@ -10,7 +10,7 @@ pub enum LoginStatement {
         number: u32,
         role: Option<Ident>,
         database: Option<Ident>,
-        from: Option<Origin>,
+        from: Option<ClientOrigin>,
         encrypted: Option<bool>,
         method: Method,
     },

@@ -3,7 +3,7 @@
 use super::BuiltinCtx;
 use super::table::{Table, array};
 use repr::{Datum, PgTimestamp, RowArena};
-use state::catalog::logins::Origin;
+use state::catalog::logins::ClientOrigin;
 
 /// The authentication rules, as the lines of `pg_hba.conf` that mean the same. A rule for the Unix socket
 /// and the network has the type `all`.
@@ -17,18 +17,18 @@ pub(super) fn pg_hba_file_rules(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             array(std::iter::once(name), &arena)
         };
         let kind = match (rule.from, rule.encrypted) {
-            (Some(Origin::Local), _) => "local",
+            (Some(ClientOrigin::Local), _) => "local",
             (_, Some(true)) => "hostssl",
             (_, Some(false)) => "hostnossl",
-            (Some(Origin::Network(_)), None) => "host",
+            (Some(ClientOrigin::Network(_)), None) => "host",
             (None, None) => "all",
         };
         let (address, mask) = match rule.from {
-            Some(Origin::Network(network)) => (
+            Some(ClientOrigin::Network(network)) => (
                 text(network.first().to_string()),
                 text(network.mask().to_string()),
             ),
-            Some(Origin::Local) => (Datum::Null, Datum::Null),
+            Some(ClientOrigin::Local) => (Datum::Null, Datum::Null),
             None => (Datum::String("all"), Datum::Null),
         };
         let database = rule.database.and_then(|id| catalog.databases.get(&id));

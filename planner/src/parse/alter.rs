@@ -13,6 +13,7 @@ use state::catalog::Identity;
 
 const CLUSTER_HINT: &str = "ALTER CLUSTER can SET (WORKERS n, REPLICATION FACTOR n, MEMORY LIMIT 'size', PLACEMENT (node, ...)), RESET (MEMORY LIMIT, PLACEMENT) and RENAME TO.";
 const DATABASE_HINT: &str = "ALTER DATABASE can RENAME TO, OWNER TO, SET, RESET and ALLOW_CONNECTIONS. REVOKE CONNECT keeps roles out, and DROP DATABASE ... WITH (FORCE) ends their sessions.";
+const SOURCE_HINT: &str = "ALTER SOURCE can REFRESH, RENAME TO, SET SCHEMA and OWNER TO. CREATE TABLE ... FROM SOURCE adds a table, DROP TABLE removes one.";
 const HINT: &str = "It can be renamed, moved to another schema and given to another owner; materialized views and indexes can REPLAN.";
 
 impl Front<'_> {
@@ -56,6 +57,9 @@ impl Front<'_> {
                 to,
             }));
         }
+        if kind == ObjectKind::Source && self.accept(&["REFRESH"]) {
+            return self.refresh_source(name, if_exists);
+        }
         if self.accept(&["REPLAN"]) {
             return Ok(Statement::Replan(Replan {
                 kind,
@@ -97,6 +101,7 @@ impl Front<'_> {
                 let hint = match kind {
                     ObjectKind::Cluster => CLUSTER_HINT,
                     ObjectKind::Database => DATABASE_HINT,
+                    ObjectKind::Source => SOURCE_HINT,
                     _ => HINT,
                 };
                 self.skip_rest();

@@ -6,7 +6,7 @@ use crate::error::PlanError;
 use repr::Network;
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
-use state::catalog::logins::{Method, Origin};
+use state::catalog::logins::{ClientOrigin, Method};
 
 /// The methods, also by the names that they have in `pg_hba.conf`.
 const METHODS: [(&str, Method); 6] = [
@@ -121,13 +121,13 @@ impl Front<'_> {
         }
     }
 
-    fn origin(&mut self) -> Parse<Origin> {
+    fn origin(&mut self) -> Parse<ClientOrigin> {
         if self.accept(&["LOCAL"]) {
-            return Ok(Origin::Local);
+            return Ok(ClientOrigin::Local);
         }
         let at = position(self.parser.peek_token_ref().span);
         let network = self.string()?.parse::<Network>();
         let network = network.map_err(|error| PlanError::new("22P02", error.to_string()).at(at))?;
-        Ok(Origin::Network(network))
+        Ok(ClientOrigin::Network(network))
     }
 }

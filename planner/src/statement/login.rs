@@ -8,7 +8,7 @@ use repr::{DatabaseId, RoleId};
 use sqlparser::ast::Ident;
 use state::TokenHash;
 use state::catalog::Subject;
-use state::catalog::logins::{LoginRule, Method, Origin};
+use state::catalog::logins::{ClientOrigin, LoginRule, Method};
 
 /// Each login looks through the rules.
 const RULES_MAX: usize = 1_000;
@@ -110,7 +110,7 @@ impl StatementPlanner<'_> {
             let message = format!("there can be at most {RULES_MAX} authentication rules");
             return Err(PlanError::new("54000", message));
         }
-        let is_local = rule.from == Some(Origin::Local);
+        let is_local = rule.from == Some(ClientOrigin::Local);
         let contradiction = match rule.method {
             Method::Peer if !is_local => Some("METHOD PEER needs FROM LOCAL"),
             Method::Certificate if is_local || rule.encrypted == Some(false) => {

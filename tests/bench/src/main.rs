@@ -9,6 +9,7 @@ mod busy;
 mod careless;
 mod catalog;
 mod conflicts;
+mod connect;
 mod etcd;
 mod goals;
 mod measure;
@@ -43,6 +44,8 @@ enum Command {
     Conflicts(conflicts::Options),
     /// Connecting, psql's \d and DDL in a catalog of 5,000 objects, compared with one of 50.
     Catalog(catalog::Options),
+    /// A source: its first copy against pg_dump, its changes against a PostgreSQL subscriber, and the time until a commit is in a view.
+    Connect(connect::Options),
     /// Resident memory while a small table with two views is updated again and again.
     Memory(memory::Options),
     /// Time from start to the first answer over a directory that a killed server left.
@@ -77,6 +80,7 @@ async fn run(command: Command) -> Result<()> {
         Command::OneShot(options) => one_shot::run(&options).await,
         Command::Conflicts(options) => conflicts::run(&options).await,
         Command::Catalog(options) => catalog::run(&options).await,
+        Command::Connect(options) => connect::run(&options).await,
         Command::Memory(options) => memory::run(&options).await,
         Command::Recovery(options) => recovery::run(&options).await,
         Command::Busy(options) => busy::run(&options).await,

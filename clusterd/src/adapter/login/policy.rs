@@ -14,7 +14,7 @@ use crate::adapter::SessionStart;
 use crate::config::Config;
 use repr::{DatabaseId, RoleId};
 use state::Catalog;
-use state::catalog::logins::{LoginRule, Method, Origin};
+use state::catalog::logins::{ClientOrigin, LoginRule, Method};
 use state::state::DEFAULT_ROLE;
 
 /// What the flags of a node say about logins.
@@ -130,8 +130,8 @@ impl Policy {
 
 fn fits_connection(rule: &LoginRule, start: &SessionStart) -> bool {
     let is_from = |origin| match origin {
-        Origin::Local => start.account.is_some(),
-        Origin::Network(network) => start.client.is_some_and(|at| network.contains(at.ip())),
+        ClientOrigin::Local => start.account.is_some(),
+        ClientOrigin::Network(network) => start.client.is_some_and(|at| network.contains(at.ip())),
     };
     rule.from.is_none_or(is_from) && rule.encrypted.is_none_or(|is| is == start.encrypted)
 }
@@ -227,7 +227,7 @@ mod tests {
         let rule = |database, method| LoginRule {
             role: None,
             database,
-            from: Some(Origin::Network("10.0.0.0/8".parse().unwrap())),
+            from: Some(ClientOrigin::Network("10.0.0.0/8".parse().unwrap())),
             encrypted: None,
             method,
         };

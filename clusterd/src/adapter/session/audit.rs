@@ -9,7 +9,7 @@ use planner::names::quote;
 use repr::{GlobalId, Level, RoleId, SchemaId};
 use state::audit::AuditEvent;
 use state::catalog::external::{External, ExternalKind};
-use state::catalog::logins::{AccessToken, LoginRule, Origin};
+use state::catalog::logins::{AccessToken, ClientOrigin, LoginRule};
 use state::catalog::{Item, ItemKind, Subject};
 use state::command::CatalogOp;
 use state::{Catalog, Outcome};
@@ -225,8 +225,8 @@ impl Names<'_> {
                 .map(|id| format!("for role {}", quote(&self.role(id)))),
             database.map(|name| format!("in database {}", quote(&name))),
             rule.from.map(|from| match from {
-                Origin::Local => "from local".to_owned(),
-                Origin::Network(network) => format!("from {network}"),
+                ClientOrigin::Local => "from local".to_owned(),
+                ClientOrigin::Network(network) => format!("from {network}"),
             }),
             rule.encrypted
                 .map(|is| if is { "with tls" } else { "without tls" }.to_owned()),

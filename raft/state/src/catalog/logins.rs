@@ -24,14 +24,14 @@ pub struct LoginRule {
     /// This role and its members.
     pub role: Option<RoleId>,
     pub database: Option<DatabaseId>,
-    pub from: Option<Origin>,
+    pub from: Option<ClientOrigin>,
     /// Whether the connection uses TLS.
     pub encrypted: Option<bool>,
     pub method: Method,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Origin {
+pub enum ClientOrigin {
     /// The Unix socket.
     Local,
     Network(Network),
