@@ -387,7 +387,7 @@ fn keys_of_the_environment_keep_their_bytes() {
     }
     let mut bytes = vec![];
     state.write_snapshot(&mut bytes).unwrap();
-    assert_eq!((bytes.len(), xxh3_64(&bytes)), (200, 1560992624597372320));
+    assert_eq!((bytes.len(), xxh3_64(&bytes)), (207, 5272819454742342810));
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
     assert_eq!(restored.keys(), state.keys());
     assert_eq!(restored.keys().authorities[&1].key, sealed(5, 6));
@@ -716,7 +716,7 @@ fn roles_keep_their_bytes() {
     let stored = (bytes.len(), xxh3_64(&bytes));
     assert_eq!(
         (sent, stored),
-        ((101, 10035022356630148051), (389, 8719576157864575143))
+        ((101, 10035022356630148051), (390, 1017546178799953155))
     );
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
     assert_eq!(restored.catalog(), state.catalog());
@@ -769,7 +769,7 @@ fn authentication_rules_and_access_tokens_keep_their_bytes() {
     let stored = (bytes.len(), xxh3_64(&bytes));
     assert_eq!(
         (sent, stored),
-        ((80, 2232910437492256268), (352, 8801205504885642275))
+        ((83, 16282906950581189842), (354, 1808874820225364113))
     );
     let restored = State::read_snapshot(&mut &bytes[..]).unwrap();
     assert_eq!(restored.catalog(), state.catalog());
