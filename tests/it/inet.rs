@@ -38,11 +38,52 @@ fn addresses_wait_for_all_nodes_to_know_them() {
         for statement in [
             "create table u (a inet)",
             "create table u (a cidr[])",
+            // Older nodes could not read the types of its columns.
+            "create view v as select a::inet from t",
+            "create view v as select array[a::jsonb] from t",
             "create materialized view m as select a::inet from t",
             "create materialized view m as select a from t where a::inet > '10.0.0.1'",
             "create materialized view m as select count(distinct a::inet) from t",
         ] {
             assert_eq!(sql.state(statement).await, "0A000", "{statement}");
         }
+    });
+}
+
+#[test]
+fn operands_without_a_type_and_lists_of_networks() {
+    run(async {
+        let node = Node::start();
+        let sql = node
+            .sql_after("create table n (c cidr primary key); insert into n values ('10.0.0.0/8')")
+            .await;
+        for (query, wanted) in [
+            (
+                "select c = '10.0.0.1/8', c < '10.0.0.1/8', c = '10.0.0.0/8' from n",
+                "f|t|t",
+            ),
+            ("select c from n where c = '10.0.0.0/8'", "10.0.0.0/8"),
+            (
+                "select inet '10.1.1.1' <<= any (select c from n), inet '::1' << all (select c from n)",
+                "t|f",
+            ),
+            // As in release 0.1.0.
+            ("select '{a}' && '{a,b}'", "t"),
+        ] {
+            assert_eq!(column(&sql, query).await, wanted, "{query}");
+        }
+        for index in [
+            "(c) with (fastupdate = on)",
+            "using brin (c) with (fillfactor = 50)",
+        ] {
+            assert_eq!(
+                sql.state(&format!("create index on n {index}")).await,
+                "22023"
+            );
+        }
+        assert_eq!(
+            sql.state("select inet '::1' <<= any ('{::/0}')").await,
+            "0A000"
+        );
     });
 }

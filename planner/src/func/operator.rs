@@ -413,6 +413,10 @@ pub fn comparison_type(left: &SqlType, right: &SqlType) -> Option<SqlType> {
     let bare = |t: &SqlType| t.without_typmod();
     match (left, right) {
         (SqlType::Unknown, SqlType::Unknown) => Some(SqlType::Text),
+        // A cidr has no comparisons of its own.
+        (SqlType::Unknown, SqlType::Cidr) | (SqlType::Cidr, SqlType::Unknown) => {
+            Some(SqlType::Inet)
+        }
         (SqlType::Unknown, ty) | (ty, SqlType::Unknown) => Some(bare(ty)),
         (SqlType::Record(a), SqlType::Record(b)) if a.len() == b.len() => Some(left.clone()),
         (SqlType::Composite(_), SqlType::Record(_)) => Some(left.clone()),
@@ -561,8 +565,8 @@ fn general(
 ) -> Result<Typed, PlanError> {
     let types = [left.ty.clone(), right.ty.clone()];
     let mut signatures = with_commuted(op);
-    // Views of release 0.1.0 may have `'{a}' && '{b}'`, which has to stay an overlap of arrays.
-    if coercer.stored && op == "&&" && types.iter().all(|ty| *ty == SqlType::Unknown) {
+    // In release 0.1.0 `'{a}' && '{b}'` is an overlap of arrays, which it has to stay.
+    if op == "&&" && types.iter().all(|ty| *ty == SqlType::Unknown) {
         signatures.retain(|s| s.args[0] != SqlType::Inet);
     }
     let same_type = match (&types[0], &types[1]) {

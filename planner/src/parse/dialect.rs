@@ -109,6 +109,18 @@ impl Dialect for Postgres {
         if !quantified || matches!(precedence, NONE | OPERAND) {
             return None;
         }
+        // The library knows ANY and ALL only after comparisons.
+        if matches!(
+            token.token,
+            Token::ShiftLeft
+                | Token::ShiftRight
+                | Token::Overlap
+                | Token::AtArrow
+                | Token::ArrowAt
+                | Token::CustomBinaryOperator(_)
+        ) {
+            return Some(any_or_all(parser, left));
+        }
         // The library reads what is in the parentheses as if it stood there without them.
         let is_query = matches!(
             &parser.peek_nth_token_ref(3).token,
@@ -372,6 +384,25 @@ fn all_of(parser: &mut Parser, left: &Expr, op: BinaryOperator) -> Result<Expr, 
         left: Box::new(left.clone()),
         compare_op: op,
         right: Box::new(right),
+    })
+}
+
+/// An operator, ANY, SOME or ALL, and what follows them.
+fn any_or_all(parser: &mut Parser, left: &Expr) -> Result<Expr, ParserError> {
+    let op = BinaryOperator::PGCustomBinaryOperator(vec![parser.next_token().token.to_string()]);
+    let is_any = keyword(&parser.next_token()) != Some(Keyword::ALL);
+    Ok(match all_of(parser, left, op)? {
+        Expr::AllOp {
+            left,
+            compare_op,
+            right,
+        } if is_any => Expr::AnyOp {
+            left,
+            compare_op,
+            right,
+            is_some: false,
+        },
+        all => all,
     })
 }
 

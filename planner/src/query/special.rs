@@ -555,7 +555,10 @@ impl QueryPlanner<'_> {
             "!~~*" => "texticnlike",
             _ => {
                 let place = kind.to_uppercase();
-                return Err(PlanError::unsupported(format!("{symbol} {place} (array)")).at(at));
+                let hint = format!("Write {symbol} {place} (SELECT unnest(array)).");
+                return Err(PlanError::unsupported(format!("{symbol} {place} (array)"))
+                    .with_hint(hint)
+                    .at(at));
             }
         };
         // A constant of unknown type is an array of the left side's type.

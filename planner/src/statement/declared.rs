@@ -14,6 +14,7 @@ use state::catalog::IndexKey;
 use state::catalog::rules::{Attribute, Declared, Part, Rule};
 
 /// The values that a storage parameter takes.
+#[derive(Clone, Copy)]
 enum Values {
     Integer(i64, i64),
     Number,
@@ -274,7 +275,11 @@ impl StatementPlanner<'_> {
         if !included.is_empty() {
             attributes.push(Attribute::Included(included));
         }
-        let given = parameters(OF_INDEXES, &create.parameters)?;
+        let method = method.as_deref().unwrap_or(BTREE);
+        let known = OF_INDEXES
+            .iter()
+            .filter(|(name, _)| method::has_parameter(method, name));
+        let given = parameters(&known.copied().collect::<Vec<_>>(), &create.parameters)?;
         if !given.is_empty() {
             attributes.push(Attribute::Parameters(given));
         }

@@ -1,7 +1,7 @@
 //! The access methods of PostgreSQL's indexes, and their operator classes.
 //!
-//! Every index is an arrangement by its keys, whatever its method: a method changes no answer. What PostgreSQL would refuse is refused here,
-//! too, so that dumps load there.
+//! Every index is an arrangement by its keys, whatever its method: a method changes no answer. What PostgreSQL would refuse when the index is
+//! created is refused here, too, so that dumps load there. The types of keys that are expressions are not checked.
 
 use crate::ast::CreateIndex;
 use crate::error::PlanError;
@@ -81,6 +81,17 @@ pub(super) fn is_usual(method: &str) -> bool {
 /// Whether its operator classes are others than those by which values are ordered.
 pub(super) fn has_own_classes(method: &str) -> bool {
     matches!(method, GIN | GIST | SPGIST | BRIN)
+}
+
+/// Whether indexes of a method have this storage parameter.
+pub(super) fn has_parameter(method: &str, name: &str) -> bool {
+    match name {
+        "fillfactor" => !matches!(method, GIN | BRIN),
+        "fastupdate" | "gin_pending_list_limit" => method == GIN,
+        "buffering" => method == GIST,
+        "pages_per_range" | "autosummarize" => method == BRIN,
+        _ => is_usual(method),
+    }
 }
 
 /// Refuses what only a btree can do.

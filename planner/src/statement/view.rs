@@ -65,6 +65,9 @@ impl StatementPlanner<'_> {
             false => lower(hir)?,
         };
         name_columns(&mut desc, create)?;
+        for column in &desc.types {
+            crate::plans::level::check_type(&column.ty, self.session.catalog.level)?;
+        }
         let depends_on: BTreeSet<GlobalId> = mir
             .depends_on()
             .into_iter()
