@@ -3,7 +3,7 @@
 use crate::error::{Result, SqlError};
 use crate::node::keys::Keeper;
 use connect::postgres::{Column, Limits, Source, Table, Tls, TlsMode, Upstream};
-use planner::statement::{postgres_source, upstream_of};
+use planner::statement::postgres_source;
 use protocol::compute::Epoch;
 use repr::{GlobalId, NodeId};
 use state::catalog::external::{Connection, ConnectionValue, External};
@@ -194,7 +194,7 @@ pub(crate) fn source(outside: Outside<'_>, item: &Item) -> Result<Source> {
 /// The tables that a source writes.
 pub(crate) fn tables(catalog: &Catalog, source: GlobalId) -> BTreeMap<GlobalId, Table> {
     let fed = |item: &Arc<Item>| {
-        let upstream = upstream_of(catalog, item.id)?;
+        let upstream = catalog.rules.upstream_of(item.id)?;
         let ItemKind::Table(table) = &item.kind else {
             return None;
         };
@@ -223,7 +223,7 @@ pub(crate) fn tables(catalog: &Catalog, source: GlobalId) -> BTreeMap<GlobalId, 
 
 /// The tables that a source writes, each with the copy that it is to have.
 pub(crate) fn copies(catalog: &Catalog, source: GlobalId) -> BTreeMap<GlobalId, u64> {
-    let copy = |item: &Arc<Item>| Some((item.id, upstream_of(catalog, item.id)?.copy));
+    let copy = |item: &Arc<Item>| Some((item.id, catalog.rules.upstream_of(item.id)?.copy));
     catalog.dependents_of(source).filter_map(copy).collect()
 }
 

@@ -54,7 +54,7 @@ pub use given::{PAIRS, is_given};
 pub(crate) use index::index_column_names;
 pub use ingest::{
     IngestPlan, Progress, SourceProgress, TableProgress, WantedTable, WantedTables, name_taken,
-    postgres_source, source_type, upstream_of, upstream_table,
+    postgres_source, source_type, upstream_table,
 };
 pub use locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use login::LoginChange;

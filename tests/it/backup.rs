@@ -24,7 +24,7 @@ fn restore(file: &Path, data_dir: &Path) -> Output {
 }
 
 /// What a restore prints, which must succeed.
-pub(crate) fn restored(file: &Path, data_dir: &Path) -> String {
+fn restored(file: &Path, data_dir: &Path) -> String {
     let Output {
         status,
         stdout,

@@ -10,7 +10,7 @@ use harness::Sql;
 use harness::postgres::Postgres;
 use tokio_postgres::Client;
 
-use crate::backup::{back_up, restored};
+use crate::backup::back_up;
 use crate::node::{Node, binary, column, refusal, run};
 use crate::rights::all;
 use crate::wait::{soon, until};
@@ -256,7 +256,8 @@ fn a_restored_environment_leaves_the_slot_of_the_old_one_alone() {
         let before = column(&sql, SUMS).await;
         let (file, dir) = (node.beside("backup"), node.beside("restored"));
         back_up(&node.server, &file);
-        restored(&file, &dir);
+        let [from, to] = [&file, &dir].map(|path| path.to_str().expect("a path"));
+        crate::command::printed(&["restore", from, "--data-dir", to, "--without-secrets"]);
         change(&upstream, "delete from orders where id < 10").await;
         let copy = harness::Launch::new(binary(), dir).start().expect("a node");
         let other = copy.target().connect().await.expect("a session");

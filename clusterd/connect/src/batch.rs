@@ -144,6 +144,9 @@ impl Batch {
 impl Changed {
     fn add(&mut self, change: Change) -> Result<(), Difference> {
         match change {
+            Change::Insert(new) if !new.unchanged.is_empty() => Err(
+                "a row has entered the publication's filter without its large values, which only REPLICA IDENTITY FULL sends",
+            ),
             Change::Insert(new) => {
                 let now = Now::Row(new.row);
                 self.put(new.key, now)

@@ -132,6 +132,10 @@ pub enum Error {
         "the upstream server has failed over to timeline {timeline}, which lacks changes that this source has"
     )]
     OtherTimeline { timeline: u32 },
+    #[error(
+        "the log of the upstream server ends at {end}, before this source's position {position}"
+    )]
+    SetBack { end: Lsn, position: Lsn },
 
     #[error(transparent)]
     Target(#[from] TargetError),
@@ -230,6 +234,7 @@ impl Error {
             | Error::SlotAhead { .. }
             | Error::OtherSystem { .. }
             | Error::OtherTimeline { .. }
+            | Error::SetBack { .. }
             | Error::Target(TargetError::Deposed | TargetError::Refused(_)) => true,
         }
     }
@@ -279,7 +284,9 @@ impl Error {
             Error::SlotBusy { .. } => {
                 "Find out which session it is: see pg_replication_slots there."
             }
-            Error::SlotTaken { .. } => "Drop that slot, or use another name.",
+            Error::SlotTaken { .. } => {
+                "If the connection has named another database before, drop the slot there with pg_drop_replication_slot. Then run ALTER SOURCE ... REFRESH."
+            }
             Error::TooLarge { .. } => {
                 "Add the tables one after another with CREATE TABLE ... FROM SOURCE, exclude columns, or publish only some rows."
             }
@@ -296,6 +303,7 @@ impl Error {
             | Error::SlotAhead { .. }
             | Error::OtherSystem { .. }
             | Error::OtherTimeline { .. }
+            | Error::SetBack { .. }
             | Error::Target(TargetError::Refused(_)) => COPY_ANEW,
             Error::Value { .. } => {
                 "Correct the value upstream and run ALTER SOURCE ... REFRESH TABLE. Or create the table again, with the column in TEXT COLUMNS or in EXCLUDE COLUMNS."

@@ -250,6 +250,10 @@ impl QueryPlanner<'_> {
             return Err(clause.cannot_be_applied_to("the nullable side of an outer join"));
         }
         let what = match &item.kind {
+            // Its source would have to wait, with all its tables.
+            ItemKind::Table(_) if self.session.catalog.rules.upstream_of(item.id).is_some() => {
+                "a source's table"
+            }
             ItemKind::Table(table) => return Ok(Some((item, table))),
             ItemKind::MaterializedView(_) => "materialized view",
             ItemKind::Source(_) => "source",

@@ -154,8 +154,12 @@ impl<'a> StatementPlanner<'a> {
             }
             source => source?,
         };
-        let is_its =
-            |id: &GlobalId| upstream_of(catalog, *id).is_some_and(|t| t.source == source.id);
+        let is_its = |id: &GlobalId| {
+            catalog
+                .rules
+                .upstream_of(*id)
+                .is_some_and(|t| t.source == source.id)
+        };
         let mut ids = BTreeSet::new();
         for table in tables {
             let table = Name::new(table)?;
@@ -280,21 +284,9 @@ pub fn source_type(item: &Item) -> &'static str {
     }
 }
 
-/// What a table is copied from, if a source writes it.
-pub fn upstream_of(catalog: &Catalog, table: GlobalId) -> Option<&UpstreamTable> {
-    let mut rules = catalog.rules.of(table).iter();
-    rules.find_map(|rule| match rule {
-        Rule::Declared(Declared {
-            with: Attribute::Upstream(upstream),
-            ..
-        }) => Some(upstream),
-        _ => None,
-    })
-}
-
 /// 42809 if only a source writes the table.
 pub(super) fn check_not_upstream(catalog: &Catalog, table: &Item) -> Result<(), PlanError> {
-    let Some(upstream) = upstream_of(catalog, table.id) else {
+    let Some(upstream) = catalog.rules.upstream_of(table.id) else {
         return Ok(());
     };
     let source = catalog.item(upstream.source);

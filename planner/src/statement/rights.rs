@@ -22,6 +22,7 @@ use crate::statement::show::cluster_of;
 use repr::{ClusterId, GlobalId, RoleId, SchemaId};
 use state::Catalog;
 use state::catalog::access::SIGNAL_BACKEND;
+use state::catalog::external::{ConnectionValue, External};
 use state::catalog::grants::{Privileges, Rights};
 use state::catalog::rules::{ForeignKey, Rule};
 use state::catalog::types::UserType;
@@ -637,6 +638,14 @@ impl<'a> Guard<'a> {
             return self.check_creates_in(new.schema);
         };
         self.check_owner(Subject::External(old.id))?;
+        let is_host = |user: &Arc<External>| {
+            let host = user.as_connection().and_then(|to| to.options.get("host"));
+            host == Some(&ConnectionValue::Secret(old.id))
+        };
+        if plan.value.is_some() && self.catalog.externals.users_of(old.id).any(is_host) {
+            let message = "permission denied: the HOST of a connection needs a superuser";
+            return Err(PlanError::new("42501", message));
+        }
         if old.schema != new.schema {
             self.check_creates_in(new.schema)?;
         }

@@ -191,3 +191,37 @@ fn a_source_pauses_on_a_full_disk_and_loses_nothing() {
         soon_equal(&sql, &upstream, A).await;
     });
 }
+
+#[test]
+fn a_large_value_that_is_not_sent_never_becomes_null() {
+    run(async {
+        let setup = "create table f (id int primary key, big text); alter table f alter big set storage external;
+            create table p (id int primary key, big text) partition by range (id); alter table p alter big set storage external;
+            create table p1 partition of p for values from (0) to (100); alter table p replica identity full;
+            insert into f values (1, repeat('x', 10000)); insert into p select * from f;
+            create publication p for table f where (id > 10), p with (publish_via_partition_root)";
+        let (_server, upstream, _node, sql) = connected(setup).await;
+        all(
+            &sql,
+            &["create source s from postgres connection pg (publication 'p') for all tables"],
+        )
+        .await;
+        soon(&sql, "select id from p", "1").await;
+        change(&upstream, "update p set id = 2").await;
+        soon(&sql, "select id, length(big) from p", "2|10000").await;
+        assert!(
+            refusal(&sql, "select from p for update")
+                .await
+                .starts_with("42809")
+        );
+        change(&upstream, "update f set id = 11").await;
+        soon(
+            &sql,
+            &status("status, error like '%REPLICA IDENTITY FULL%'", "f"),
+            "failed|t",
+        )
+        .await;
+        all(&sql, &["alter source s refresh table f"]).await;
+        soon(&sql, "select id, length(big) from f", "11|10000").await;
+    });
+}

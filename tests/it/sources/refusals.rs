@@ -323,6 +323,18 @@ fn sources_need_privileges() {
             ],
         )
         .await;
+        let hidden = "create connection hidden to postgres (host secret place, user 'u', database 'd') with (validate = false)";
+        all(
+            &sql,
+            &[
+                "create secret place as 'localhost'",
+                "reset role",
+                hidden,
+                "set role bob",
+            ],
+        )
+        .await;
+        refused(&sql, &[("alter secret place as '127.0.0.2'", denied)]).await;
     });
 }
 

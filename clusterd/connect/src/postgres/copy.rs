@@ -24,6 +24,8 @@ const PART_PAGES: u64 = 4096;
 const PAGE_BYTES: u64 = 8192;
 /// How many bytes of rows a reader collects before it hands them over.
 const STAGE_BYTES: usize = 1 << 20;
+/// Far less than the second after which the server looks for deadlocks.
+const LOCK_WITHIN_MS: u32 = 50;
 
 /// Something to copy.
 struct Part<'a> {
@@ -108,7 +110,7 @@ impl<'a> Readers<'a> {
 /// Keeps a table from being rewritten while the connection lasts. After TRUNCATE and some forms of ALTER TABLE it would look empty in the snapshot.
 async fn hold(reader: &mut Connection, table: &FoundTable) -> Result<(), Error> {
     let lock = format!("select from {} limit 0", table.in_query());
-    reader.query_unlimited(&lock).await?;
+    reader.query(&lock).await?;
     let rewritten = format!(
         "select from pg_class where oid in ({}) and relfilenode <> pg_relation_filenode(oid)",
         table.with_partitions()
@@ -120,6 +122,9 @@ async fn hold(reader: &mut Connection, table: &FoundTable) -> Result<(), Error> 
 }
 
 /// A connection that sees the database as the snapshot does.
+///
+/// It hardly waits for a lock, and the copy is tried again. It holds other tables meanwhile, so the server could end a user's transaction as a deadlock. Or it waits behind a
+/// TRUNCATE that waits for the first reader, which the server would never notice.
 async fn join(
     source: &Source,
     snapshot: &str,
@@ -127,10 +132,11 @@ async fn join(
 ) -> Result<Connection, Error> {
     let mut reader = Connection::open(&source.upstream, Purpose::Queries, clock).await?;
     let sql = format!(
-        "begin isolation level repeatable read read only; set transaction snapshot {}",
+        "begin isolation level repeatable read read only; set transaction snapshot {}; set local lock_timeout = {LOCK_WITHIN_MS}",
         quote_text(snapshot)
     );
     reader.query(&sql).await?;
+    super::slot::mark_reader(&mut reader, &source.slot).await?;
     Ok(reader)
 }
 

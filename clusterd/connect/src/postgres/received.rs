@@ -222,7 +222,10 @@ impl Described {
         Ok(move |column: usize| {
             let Place { at, in_key } = self.places[column];
             match (&new[at], old) {
-                (Value::Unchanged, Some(Old::Row(old))) => field(&old[at]),
+                // A large value is never NULL. A partition sends only its key, whatever its root's replica identity.
+                (Value::Unchanged, Some(Old::Row(old))) if !matches!(old[at], Value::Null) => {
+                    field(&old[at])
+                }
                 (Value::Unchanged, Some(Old::Key(old))) if in_key => field(&old[at]),
                 (value, _) => field(value),
             }

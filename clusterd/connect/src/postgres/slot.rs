@@ -15,6 +15,8 @@ use crate::{Error, Lsn, Position, Target};
 
 /// The first half of the lock's key, so that it differs from those of applications.
 const LOCK_CLASS: i32 = 0x636c_7573;
+/// The same for the lock that the readers of a copy share.
+const READERS_CLASS: i32 = LOCK_CLASS + 1;
 /// How often the lock is tried. Its holder may be a runner that was just replaced and connects again.
 const LOCK_ATTEMPTS: usize = 40;
 /// How long an attempt waits for the holder's end. A session whose client is frozen blocks while it says that it ends, and has to be told again.
@@ -28,26 +30,40 @@ pub(super) async fn take(
 ) -> Result<(), Error> {
     let key = format!("{LOCK_CLASS}, hashtext({})", quote_text(slot));
     let lock = format!("select pg_try_advisory_lock({key})");
-    let end_holder = format!(
-        "select pg_terminate_backend(pid, {END_WITHIN_MS}) from pg_locks where locktype = 'advisory' and granted and pid <> pg_backend_pid()
-           and database = (select oid from pg_database where datname = current_database())
-           and (classid, objid, objsubid) = ({LOCK_CLASS}::oid, (hashtext({})::bigint & 4294967295)::oid, 2)",
-        quote_text(slot)
-    );
     for _ in 0..LOCK_ATTEMPTS {
         let is_taken = text(&one(connection.query(&lock).await?)?, 0)? == "t";
         if let Some(target) = target {
             target.verify_claim().await?;
         }
         if is_taken {
-            return Ok(());
+            return end_holders(connection, READERS_CLASS, slot).await;
         }
         tracing::info!(slot, "ending the session of an earlier runner");
-        connection.query(&end_holder).await?;
+        end_holders(connection, LOCK_CLASS, slot).await?;
     }
     Err(Error::SlotBusy {
         slot: slot.to_owned(),
     })
+}
+
+/// Lets the next runner find and end a reader of a copy. That of a frozen runner would keep the users' ALTER TABLE and TRUNCATE waiting for ever.
+pub(super) async fn mark_reader(reader: &mut Connection, slot: &str) -> Result<(), Error> {
+    let sql = format!(
+        "select pg_advisory_lock_shared({READERS_CLASS}, hashtext({}))",
+        quote_text(slot)
+    );
+    reader.query(&sql).await.map(drop)
+}
+
+/// Ends the other sessions that hold the slot's lock of this class.
+async fn end_holders(connection: &mut Connection, class: i32, slot: &str) -> Result<(), Error> {
+    let sql = format!(
+        "select pg_terminate_backend(pid, {END_WITHIN_MS}) from pg_locks where locktype = 'advisory' and granted and pid <> pg_backend_pid()
+           and database = (select oid from pg_database where datname = current_database())
+           and (classid, objid, objsubid) = ({class}::oid, (hashtext({})::bigint & 4294967295)::oid, 2)",
+        quote_text(slot)
+    );
+    connection.query(&sql).await.map(drop)
 }
 
 /// Creates the slot. Returns its position and the name of a snapshot of the database at that position, which others can join until this connection is used again.
@@ -119,6 +135,14 @@ pub(super) async fn check(
 ) -> Result<(), Error> {
     if found.timeline != position.timeline {
         check_timeline(connection, found.timeline, position).await?;
+    }
+    // A server that was set back to a copy of its disk has the same system, timeline and slot.
+    let end: Lsn = number(&one(connection.query("IDENTIFY_SYSTEM").await?)?, 2)?;
+    if end < position.lsn {
+        return Err(Error::SetBack {
+            end,
+            position: position.lsn,
+        });
     }
     let sql = format!(
         "select confirmed_flush_lsn, wal_status from pg_replication_slots where slot_name = {}",

@@ -180,8 +180,11 @@ impl Nemesis {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_faults_lose_and_repeat_nothing() {
-    let seed = std::env::var("CONNECT_SEED")
-        .map_or_else(|_| rand::random(), |seed| seed.parse().expect("a number"));
+    // With the default, a runner is frozen while it copies, and a TRUNCATE follows.
+    let seed = std::env::var("CONNECT_SEED");
+    let seed = seed.map_or(11_489_769_148_929_941_622, |seed| {
+        seed.parse().expect("a number")
+    });
     println!("replay: CONNECT_SEED={seed} cargo test -p connect --test it -- random");
     let mut rng = StdRng::seed_from_u64(seed);
     let server = Server::start("");

@@ -162,6 +162,13 @@ async fn a_source_fails_when_its_slot_does_not_fit() {
     database.set_position(later);
     let error = failure(&source, &database).await;
     assert!(matches!(error, Error::OtherTimeline { .. }), "{error}");
+    let beyond = Position {
+        lsn: Lsn(position.lsn.0 + (1 << 30)),
+        ..position
+    };
+    database.set_position(beyond);
+    let error = failure(&source, &database).await;
+    assert!(matches!(error, Error::SetBack { .. }), "{error}");
     let earlier = Position {
         lsn: Lsn(position.lsn.0 - 1),
         ..position

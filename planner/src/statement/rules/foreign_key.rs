@@ -10,7 +10,6 @@ use crate::error::PlanError;
 use crate::names::{Name, Relation, quote};
 use crate::parse::fold;
 use crate::statement::StatementPlanner;
-use crate::statement::upstream_of;
 use crate::types::cast::{CastContext, cast_context, is_string};
 use repr::{GlobalId, SqlType};
 use state::Catalog;
@@ -162,7 +161,7 @@ impl StatementPlanner<'_> {
             let message = format!("constraints on {kind} tables may reference only {kind} tables");
             return Err(PlanError::new("42P16", message));
         }
-        if upstream_of(catalog, found.id).is_some() {
+        if catalog.rules.upstream_of(found.id).is_some() {
             let what = format!("a foreign key to \"{}\", which a source writes", found.name);
             return Err(PlanError::unsupported(what)
                 .with_hint("Leave it out: the other system deletes rows without asking."));

@@ -262,6 +262,17 @@ impl Rules {
         self.tables.get(&table).map_or(&[], |rules| &rules[..])
     }
 
+    /// Where the rows of a table come from, if a source writes it.
+    pub fn upstream_of(&self, table: GlobalId) -> Option<&UpstreamTable> {
+        self.of(table).iter().find_map(|rule| match rule {
+            Rule::Declared(Declared {
+                with: Attribute::Upstream(upstream),
+                ..
+            }) => Some(upstream),
+            _ => None,
+        })
+    }
+
     /// All tables that have rules.
     pub fn iter(&self) -> impl Iterator<Item = (GlobalId, &[Rule])> {
         self.tables

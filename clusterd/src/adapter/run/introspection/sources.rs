@@ -4,7 +4,7 @@ use crate::adapter::session::Session;
 use crate::upstream::{self, RunnerId};
 use planner::builtin::Table;
 use planner::statement::rights::Guard;
-use planner::statement::{Progress, SourceProgress, postgres_source, source_type, upstream_of};
+use planner::statement::{Progress, SourceProgress, postgres_source, source_type};
 use repr::{Datum, GlobalId, NodeId, PgTimestamp};
 use state::State;
 use state::catalog::grants::Privileges;
@@ -115,7 +115,7 @@ impl Session {
 
     /// For EXPLAIN TIMESTAMP: how up to date a table is that a source writes.
     pub(crate) fn source_line(&self, state: &State, table: &Item) -> Option<String> {
-        let upstream = upstream_of(state.catalog(), table.id)?;
+        let upstream = state.catalog().rules.upstream_of(table.id)?;
         let source = state.catalog().item(upstream.source)?;
         let seen = self.seen(state, source);
         Some(format!(
