@@ -72,7 +72,11 @@ impl AsyncWrite for Limited {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.tcp).poll_write_vectored(context, parts)
+        match parts {
+            // Most answers are one TLS record, and send(2) takes a shorter way through the kernel.
+            [only] => Pin::new(&mut self.tcp).poll_write(context, only),
+            _ => Pin::new(&mut self.tcp).poll_write_vectored(context, parts),
+        }
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -20,10 +20,10 @@ pub struct Options {
     binary: PathBuf,
     #[arg(long, default_value = "/usr/lib/postgresql/15/bin/pgbench")]
     pgbench: PathBuf,
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 15)]
     rounds: usize,
     /// Length of one pgbench run.
-    #[arg(long, default_value_t = 5)]
+    #[arg(long, default_value_t = 3)]
     seconds: u64,
 }
 
@@ -62,14 +62,17 @@ pub async fn run(options: &Options) -> Result<()> {
             costs.push((processor_us(&node)? - before) / done.transactions as f64);
         }
     }
-    let figures = figures.map(|(mut rates, mut costs)| (median(&mut rates), median(&mut costs)));
+    let plain = figures[0].0.clone();
     let mut goals = Goals::default();
     println!(
         "| point SELECTs, {CLIENTS} connections | rate | ratio | goal | the node's processor time for each |"
     );
     println!("|---|---|---|---|---|");
-    for ((what, _, tls), (rate, cost)) in cases.into_iter().zip(figures) {
-        let ratio = rate / figures[0].0;
+    for ((what, _, tls), (mut rates, mut costs)) in cases.into_iter().zip(figures) {
+        // Round by round, because the speed of a machine drifts.
+        let ratios = rates.iter().zip(&plain).map(|(rate, plain)| rate / plain);
+        let ratio = median(&mut ratios.collect::<Vec<_>>());
+        let (rate, cost) = (median(&mut rates), median(&mut costs));
         let goal = tls.then(|| goals.at_least(what, ratio, 0.8, "x"));
         let goal = goal.unwrap_or_default();
         println!("| {what} | {rate:.0}/s | {ratio:.2}x | {goal} | {cost:.1} us |");
