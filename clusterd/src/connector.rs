@@ -235,7 +235,7 @@ async fn work(
             }
         };
         let target = Arc::clone(&tables) as Arc<dyn Target>;
-        match connect::run(source, target, Arc::clone(&clock), status.clone()).await {
+        match connect::run(Arc::new(source), target, Arc::clone(&clock), status.clone()).await {
             Ended::Deposed => {}
             // Until the catalog or the leader changes.
             Ended::Idle | Ended::Failed(_) => std::future::pending().await,

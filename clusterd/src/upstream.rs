@@ -2,7 +2,8 @@
 
 use crate::error::{Result, SqlError};
 use crate::node::keys::Keeper;
-use connect::postgres::{Column, Limits, Source, Table, Tls, TlsMode, Upstream};
+use connect::postgres::{Column, Limits, Source, Table, Upstream};
+use connect::{Tls, TlsMode};
 use planner::statement::postgres_source;
 use protocol::compute::Epoch;
 use repr::{GlobalId, NodeId};
@@ -134,7 +135,7 @@ pub(crate) fn upstream(outside: Outside<'_>, external: &External) -> Result<Upst
         &text("database")?.unwrap_or_default(),
         &text("user")?.unwrap_or_default(),
     );
-    upstream.own = own_addresses(outside);
+    upstream.guard.own = own_addresses(outside);
     upstream.password = text("password")?;
     upstream.tls = Tls {
         mode: match text("ssl mode")?.as_deref() {

@@ -84,8 +84,6 @@ pub enum Error {
         #[source]
         source: Box<Error>,
     },
-    #[error("all tables of the source have failed")]
-    AllTablesFailed,
 
     #[error("table {table} has changed upstream: {change}")]
     Changed {
@@ -214,7 +212,6 @@ impl Error {
             Error::TlsSettings(_)
             | Error::Decode { .. }
             | Error::NotCopied { .. }
-            | Error::AllTablesFailed
             | Error::Version(_)
             | Error::NoPublication(_)
             | Error::EmptyPublication(_)
@@ -293,7 +290,6 @@ impl Error {
             Error::Changed { .. } | Error::Diverged { .. } => {
                 "ALTER SOURCE ... REFRESH TABLE copies it anew. If it needs other columns, drop the table here and create it again."
             }
-            Error::AllTablesFailed => "mz_internal.mz_source_statuses has the error of each table.",
             Error::SlotGone { .. } => {
                 "Somebody has dropped it, the upstream server has failed over, or this environment was restored from a backup. ALTER SOURCE ... REFRESH copies the tables anew."
             }
@@ -332,14 +328,7 @@ impl Error {
 
     /// The message with those of its causes.
     pub fn with_causes(&self) -> String {
-        let mut text = self.to_string();
-        let mut cause = std::error::Error::source(self);
-        while let Some(error) = cause {
-            text.push_str(": ");
-            text.push_str(&error.to_string());
-            cause = error.source();
-        }
-        text
+        crate::Failure::of(crate::FailureKind::Final, self).message
     }
 }
 

@@ -1,7 +1,7 @@
 //! Sources: tables that follow those of another database.
 //!
 //! What this is: the client of an upstream PostgreSQL server that copies the tables of a publication and then applies every committed transaction to the copies, exactly once.
-//! What this is not: it knows neither SQL statements nor the catalog nor Raft of this database. It sees the database as a [`Target`], which stores rows together with a [`Position`].
+//! What this is not: it knows neither SQL statements nor the catalog nor Raft of this database. It sees the database as a [`Target`], which stores rows together with a position.
 //!
 //! # The life of one change
 //!
@@ -30,16 +30,23 @@
 //! * When a run has failed, its slot stays, and the upstream server keeps its log for it until [`postgres::drop_slot`].
 //! * Logins by SCRAM do not use channel binding.
 
-mod batch;
+pub mod batch;
 mod error;
-mod position;
+mod failure;
+mod guard;
+#[cfg(feature = "model")]
+pub mod model;
 pub mod postgres;
 mod runner;
 mod status;
 mod target;
+pub mod tls;
 
 pub use error::{Error, KeyProblem, Place, ServerError};
-pub use position::{InvalidPosition, Lsn, Position};
-pub use runner::{Ended, run};
+pub use failure::{Failure, FailureKind};
+pub use guard::Guard;
+pub use postgres::{Lsn, Position};
+pub use runner::{Connector, Ended, Followed, Run, run};
 pub use status::{State, Status, StatusSender};
 pub use target::{Claim, TableChanges, TableId, Target, TargetError};
+pub use tls::{Tls, TlsMode};

@@ -3,13 +3,13 @@
 mod copy;
 mod inspect;
 pub(crate) mod pgoutput;
+mod position;
 mod received;
 mod rows;
 mod size;
 mod slot;
 mod source;
 mod stream;
-mod tls;
 mod upstream;
 mod watch;
 mod wire;
@@ -17,14 +17,18 @@ mod wire;
 use std::future::pending;
 use std::sync::Arc;
 
-use host::Clock;
+use host::{BoxFuture, Clock};
 
 pub use inspect::{Found, FoundColumn, FoundTable, inspect};
+pub use position::{InvalidPosition, Lsn, Position};
 pub use slot::drop_slot;
 pub use source::{Column, Limits, Source, Table};
-pub use upstream::{Tls, TlsMode, Upstream};
+pub use upstream::Upstream;
 
-use crate::{Claim, Error, Position, State, StatusSender, Target, TargetError};
+use crate::{
+    Claim, Connector, Error, Failure, FailureKind, Followed, Run, State, StatusSender, Target,
+    TargetError,
+};
 use copy::Readers;
 use wire::{Connection, Purpose};
 
@@ -47,18 +51,57 @@ impl Surroundings<'_> {
     }
 }
 
-/// Why [`follow`] has returned without an error.
-pub(crate) enum Followed {
-    /// There is no table to follow, and no slot any more.
-    Nothing,
-    /// Tables were copied, and are to be followed now.
-    Copied,
+impl Connector for Source {
+    fn follow<'a>(
+        &'a self,
+        run: Run<'a>,
+        claim: &'a mut Claim,
+    ) -> BoxFuture<'a, Result<Followed, Failure>> {
+        let surroundings = Surroundings {
+            source: self,
+            target: run.target,
+            status: run.status,
+            clock: run.clock,
+        };
+        Box::pin(async move {
+            let mut position = claim.position.as_ref().and_then(|text| text.parse().ok());
+            let followed = follow(surroundings, claim, &mut position).await;
+            claim.position = position.as_ref().map(Position::to_string);
+            followed.map_err(|error| failure(self, claim, error))
+        })
+    }
 }
 
-/// Copies the tables that need it. If there are none, keeps the tables up to date for as long as the connection holds. `claim` moves with every commit.
-pub(crate) async fn follow(
+/// What an error means for the tables of a source.
+fn failure(source: &Source, claim: &Claim, error: Error) -> Failure {
+    let awaits_copy = source.tables.len() > claim.copied.len() + claim.failed.len();
+    let spoiled = match &error {
+        Error::Changed { id, .. } | Error::Diverged { id, .. } => vec![*id],
+        Error::NotCopied { tables, .. } => tables.clone(),
+        // Changes are not sent meanwhile, so they are missing also when the publication is mended.
+        Error::NoPublication(_) | Error::EmptyPublication(_) | Error::Unpublished { .. } => {
+            claim.copied.iter().copied().collect()
+        }
+        // A copy needs a new slot then, from which the other tables cannot go on.
+        Error::SlotGone { .. } | Error::SlotLost { .. } | Error::SlotAhead { .. }
+            if awaits_copy =>
+        {
+            claim.copied.iter().copied().collect()
+        }
+        _ => vec![],
+    };
+    let mut failure = Failure::from(error);
+    if !spoiled.is_empty() {
+        failure.kind = FailureKind::Tables(spoiled);
+    }
+    failure
+}
+
+/// Copies the tables that need it. If there are none, keeps the tables up to date for as long as the connection holds. `position` moves with every commit.
+async fn follow(
     surroundings: Surroundings<'_>,
     claim: &mut Claim,
+    position: &mut Option<Position>,
 ) -> Result<Followed, Error> {
     let Surroundings {
         source,
@@ -82,7 +125,7 @@ pub(crate) async fn follow(
     let (system, _) = inspect::identify(&mut connection).await?;
     if let Some(Position {
         system: expected, ..
-    }) = claim.position
+    }) = *position
         && expected != system
         && !old.tables.is_empty()
     {
@@ -98,8 +141,8 @@ pub(crate) async fn follow(
         source,
         ..surroundings
     };
-    match claim.position.as_mut().filter(|_| !old.tables.is_empty()) {
-        None => claim.position = Some(first_copy(of(&new), &mut connection, &found).await?),
+    match position.as_mut().filter(|_| !old.tables.is_empty()) {
+        None => *position = Some(first_copy(of(&new), &mut connection, &found).await?),
         Some(position) => {
             slot::check(&mut connection, &source.slot, &found, *position).await?;
             // What comes from now on is not part of an earlier timeline.
@@ -117,7 +160,7 @@ pub(crate) async fn follow(
         }
     }
     claim.copied.extend(new.tables.keys());
-    Ok(Followed::Copied)
+    Ok(Followed::Again)
 }
 
 /// Creates the slot and copies the tables as they were at its position.
@@ -198,7 +241,10 @@ async fn commit_copy(
     surroundings.enter(State::Copying);
     readers.copy(surroundings).await?;
     let tables = surroundings.source.tables.keys().copied().collect();
-    Ok(surroundings.target.commit(vec![], position, tables).await?)
+    Ok(surroundings
+        .target
+        .commit(vec![], position.to_string(), tables)
+        .await?)
 }
 
 /// Whether another run would meet the error, too.

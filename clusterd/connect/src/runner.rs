@@ -1,44 +1,71 @@
-//! Keeps a source running: connects, copies if nothing was copied yet, follows the changes, and begins again when the connection breaks.
+//! Keeps a connector running: claims it, lets it work, and begins again after an error that may pass.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use host::Clock;
+use host::{BoxFuture, Clock};
 
-use crate::postgres::{self, Followed, Source, Surroundings};
-use crate::{Claim, Error, State, StatusSender, TableId, Target, TargetError};
+use crate::{Claim, Failure, FailureKind, State, StatusSender, Target};
 
 /// The first pause after an error. Each further one is twice as long.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// A source or a sink of some kind.
+pub trait Connector: Send + Sync {
+    /// Connects, and works for as long as the connection holds. It keeps `claim` equal to what it has committed, also when it fails, because it is called again with it.
+    ///
+    /// The future may be dropped at any point. That must end everything that it does, without blocking the thread.
+    fn follow<'a>(
+        &'a self,
+        run: Run<'a>,
+        claim: &'a mut Claim,
+    ) -> BoxFuture<'a, Result<Followed, Failure>>;
+}
+
+/// What a connector works with.
+#[derive(Clone, Copy)]
+pub struct Run<'a> {
+    pub target: &'a dyn Target,
+    pub status: &'a StatusSender,
+    pub clock: &'a Arc<dyn Clock>,
+}
+
+/// Why [`Connector::follow`] has returned without an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Followed {
+    /// There is no table to follow.
+    Nothing,
+    /// It wants to be called again at once, for example because it has copied tables.
+    Again,
+}
 
 /// How a run ended.
 #[derive(Debug)]
 pub enum Ended {
     /// The source has no tables.
     Idle,
-    /// See [`TargetError::Deposed`].
+    /// See [`crate::TargetError::Deposed`].
     Deposed,
-    /// A person has to do something first: see [`Error::hint`].
-    Failed(Error),
+    /// A person has to do something first.
+    Failed(Failure),
 }
 
-/// Runs a source until another run takes over, or nothing but a person can help. Errors that may pass only interrupt it: `status` shows them.
+/// Runs a connector until another run takes over, or nothing but a person can help. Errors that may pass only interrupt it: `status` shows them.
 ///
 /// It is a single future: whoever drops it ends everything that it does, at any point. The next run continues exactly where the last commit was.
 pub async fn run(
-    source: Source,
+    connector: Arc<dyn Connector>,
     target: Arc<dyn Target>,
     clock: Arc<dyn Clock>,
     status: StatusSender,
 ) -> Ended {
-    let surroundings = Surroundings {
-        source: &source,
+    let run = Run {
         target: &*target,
         status: &status,
         clock: &clock,
     };
-    match work(surroundings).await {
+    match work(&*connector, run).await {
         Ok(()) => {
             status.send_modify(|status| {
                 status.enter(State::Idle);
@@ -46,97 +73,81 @@ pub async fn run(
             });
             Ended::Idle
         }
-        Err(Error::Target(TargetError::Deposed)) => Ended::Deposed,
-        Err(error) => {
-            show(surroundings, State::Failed, &error);
-            Ended::Failed(error)
+        Err(failure) if failure.kind == FailureKind::Deposed => Ended::Deposed,
+        Err(failure) => {
+            show(run, State::Failed, &failure);
+            Ended::Failed(failure)
         }
     }
 }
 
 /// Works until there is nothing to do, or until a final error.
-async fn work(surroundings: Surroundings<'_>) -> Result<(), Error> {
+async fn work(connector: &dyn Connector, run: Run<'_>) -> Result<(), Failure> {
     let mut pause = PAUSE_MIN;
     let mut claim = loop {
-        match surroundings.target.claim().await {
+        match run.target.claim().await {
             Ok(claim) => break claim,
-            Err(error) => interrupted(surroundings, error.into(), &mut pause).await?,
+            Err(error) => interrupted(run, error.into(), &mut pause).await?,
         }
     };
     loop {
-        let before = claim.position;
-        let error = match postgres::follow(surroundings, &mut claim).await {
-            Ok(Followed::Copied) => continue,
+        let before = claim.position.clone();
+        let failure = match connector.follow(run, &mut claim).await {
+            Ok(Followed::Again) => continue,
             Ok(Followed::Nothing) if claim.failed.is_empty() => return Ok(()),
-            Ok(Followed::Nothing) => return Err(Error::AllTablesFailed),
-            Err(error) => error,
+            Ok(Followed::Nothing) => return Err(all_tables_failed()),
+            Err(failure) => failure,
         };
-        surroundings.target.unstage().await;
+        run.target.unstage().await;
         if claim.position != before {
             pause = PAUSE_MIN;
         }
-        if let Err(error) = give_up(surroundings, &mut claim, error).await {
-            interrupted(surroundings, error, &mut pause).await?;
+        if let Err(failure) = give_up(run, &mut claim, failure).await {
+            interrupted(run, failure, &mut pause).await?;
         }
     }
 }
 
-/// Gives up the tables that an error has spoiled, so that the others can go on. Returns the error if it concerns no tables.
-async fn give_up(
-    surroundings: Surroundings<'_>,
-    claim: &mut Claim,
-    error: Error,
-) -> Result<(), Error> {
-    let awaits_copy = surroundings.source.tables.len() > claim.copied.len() + claim.failed.len();
-    let tables: Vec<TableId> = match &error {
-        Error::Changed { id, .. } | Error::Diverged { id, .. } => vec![*id],
-        Error::NotCopied { tables, .. } => tables.clone(),
-        // Changes are not sent meanwhile, so they are missing also when the publication is mended.
-        Error::NoPublication(_) | Error::EmptyPublication(_) | Error::Unpublished { .. } => {
-            claim.copied.iter().copied().collect()
-        }
-        // A copy needs a new slot then, from which the other tables cannot go on.
-        Error::SlotGone { .. } | Error::SlotLost { .. } | Error::SlotAhead { .. }
-            if awaits_copy =>
-        {
-            claim.copied.iter().copied().collect()
-        }
-        _ => vec![],
+fn all_tables_failed() -> Failure {
+    Failure::new(FailureKind::Final, "all tables of the source have failed")
+        .with_hint("mz_internal.mz_source_statuses has the error of each table.")
+}
+
+/// Gives up the tables that a failure has spoiled, so that the others can go on. Returns the failure if it concerns no tables.
+async fn give_up(run: Run<'_>, claim: &mut Claim, failure: Failure) -> Result<(), Failure> {
+    let tables = match &failure.kind {
+        FailureKind::Tables(tables) if !tables.is_empty() => tables,
+        _ => return Err(failure),
     };
-    if tables.is_empty() {
-        return Err(error);
-    }
-    surroundings.target.give_up(&tables, &error).await?;
+    run.target.give_up(tables, &failure).await?;
     claim.copied.retain(|id| !tables.contains(id));
     claim.failed.extend(tables);
     Ok(())
 }
 
-/// Waits before the next attempt. Returns the error if there is none.
-async fn interrupted(
-    surroundings: Surroundings<'_>,
-    error: Error,
-    pause: &mut Duration,
-) -> Result<(), Error> {
-    if error.is_final() {
-        return Err(error);
-    }
-    let state = match matches!(error, Error::Target(TargetError::Full(_))) {
-        true => State::Paused,
-        false => State::Stalled,
+/// Waits before the next attempt. Returns the failure if there is none.
+async fn interrupted(run: Run<'_>, failure: Failure, pause: &mut Duration) -> Result<(), Failure> {
+    let state = match failure.kind {
+        FailureKind::Passing => State::Stalled,
+        FailureKind::Full => State::Paused,
+        FailureKind::Deposed
+        | FailureKind::Final
+        | FailureKind::Unsupported
+        | FailureKind::TooLarge
+        | FailureKind::Tables(_) => return Err(failure),
     };
-    show(surroundings, state, &error);
-    surroundings.clock.sleep(*pause).await;
+    show(run, state, &failure);
+    run.clock.sleep(*pause).await;
     *pause = (*pause * 2).min(PAUSE_MAX);
     Ok(())
 }
 
-fn show(surroundings: Surroundings<'_>, state: State, error: &Error) {
-    let now = surroundings.clock.wall_us();
-    surroundings.status.send_modify(|status| {
+fn show(run: Run<'_>, state: State, failure: &Failure) {
+    let now = run.clock.wall_us();
+    run.status.send_modify(|status| {
         status.state = state;
-        status.error = Some(error.with_causes());
-        status.hint = error.hint();
+        status.error = Some(failure.message.clone());
+        status.hint.clone_from(&failure.hint);
         status.errors += 1;
         status.behind_since_us.get_or_insert(now);
     });

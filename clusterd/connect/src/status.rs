@@ -2,7 +2,7 @@
 
 use tokio::sync::watch;
 
-use crate::Lsn;
+use crate::postgres::Lsn;
 
 /// Receives the status of a run. Readers see the latest one.
 pub type StatusSender = watch::Sender<Status>;
@@ -43,7 +43,7 @@ pub struct Status {
     pub rows: u64,
     /// Their bytes in this database's form.
     pub bytes: u64,
-    /// The tables have everything that was committed upstream before this place.
+    /// PostgreSQL only: the tables have everything that was committed upstream before this place.
     pub applied: Lsn,
     /// How much of the upstream server's log came after `applied` when it was last asked. It also counts changes of tables that the source does not have.
     pub lag_bytes: u64,
@@ -53,7 +53,7 @@ pub struct Status {
 
 impl Status {
     /// The run works again.
-    pub(crate) fn enter(&mut self, state: State) {
+    pub fn enter(&mut self, state: State) {
         self.state = state;
         self.error = None;
         self.hint = None;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use host::BoxFuture;
 use repr::{Diff, GlobalId, Row};
 
-use crate::{Error, Position};
+use crate::Failure;
 
 /// A table that a source writes.
 pub type TableId = GlobalId;
@@ -16,15 +16,15 @@ pub struct TableChanges {
     pub table: TableId,
     /// First the table is emptied. What was staged for it before is dropped.
     pub truncate: bool,
-    /// Rows with their multiplicity, 1 or -1. A removed row is exactly one that the table has.
+    /// Rows with their multiplicity, 1 or -1. A table without a key may have a row several times. A removed row is exactly one that the table has.
     pub rows: Vec<(Row, Diff)>,
 }
 
 /// How far a source has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
-    /// The last committed position; `None`: nothing was copied yet.
-    pub position: Option<Position>,
+    /// The last committed position, in a form that only its connector knows; `None`: nothing was copied yet.
+    pub position: Option<String>,
     /// The tables that have the rows of that position.
     pub copied: BTreeSet<TableId>,
     /// The tables that were given up. Those in neither set have to be copied.
@@ -41,7 +41,7 @@ pub trait Target: Send + Sync {
     /// Succeeds only if nobody else had taken over the source before this call.
     fn verify_claim(&self) -> BoxFuture<'_, Result<(), TargetError>>;
 
-    /// The stored rows with these primary keys, in the same order, as of this source's last commit. Each key has the columns of [`crate::postgres::Table::key`] in their order and is canonical
+    /// The stored rows with these primary keys, in the same order, as of this source's last commit. Each key has the columns of the primary key in their order and is canonical
     /// ([`repr::Datum::key_canonical`]).
     fn lookup(
         &self,
@@ -60,7 +60,7 @@ pub trait Target: Send + Sync {
     fn commit(
         &self,
         changes: Vec<TableChanges>,
-        position: Position,
+        position: String,
         copied: Vec<TableId>,
     ) -> BoxFuture<'_, Result<(), TargetError>>;
 
@@ -68,7 +68,7 @@ pub trait Target: Send + Sync {
     fn give_up<'a>(
         &'a self,
         tables: &'a [TableId],
-        why: &'a Error,
+        why: &'a Failure,
     ) -> BoxFuture<'a, Result<(), TargetError>>;
 }
 

@@ -13,9 +13,7 @@ use crate::adapter::Adapter;
 use crate::adapter::transaction::stage::into_chunks;
 use crate::error::{Kind, SqlError};
 use crate::upstream::{self, RunnerId};
-use connect::{
-    Claim, Position, State as Stage, Status, TableChanges, TableId, Target, TargetError,
-};
+use connect::{Claim, Failure, State as Stage, Status, TableChanges, TableId, Target, TargetError};
 use host::BoxFuture;
 use planner::statement::{Progress, SourceProgress, TableProgress};
 use repr::{Diff, GlobalId, PgTimestamp, Row, ShardId, Timestamp};
@@ -304,13 +302,13 @@ impl Tables {
         &self,
         known: &Known,
         ids: &[TableId],
-        why: Option<&connect::Error>,
+        why: Option<&Failure>,
     ) -> BTreeMap<GlobalId, TableProgress> {
         let mark = |id: &TableId| {
             let progress = TableProgress {
                 copy: self.copies[id],
-                error: why.map(|why| cut(why.with_causes())),
-                hint: why.and_then(connect::Error::hint),
+                error: why.map(|why| cut(why.message.clone())),
+                hint: why.and_then(|why| why.hint.clone()),
             };
             (*id, progress)
         };
@@ -389,7 +387,7 @@ impl Target for Tables {
             };
             let mut step = known.step();
             let claim = Claim {
-                position: step.position.as_ref().and_then(|text| text.parse().ok()),
+                position: step.position.clone(),
                 copied: with_error(false),
                 failed: with_error(true),
             };
@@ -468,7 +466,7 @@ impl Target for Tables {
     fn commit(
         &self,
         changes: Vec<TableChanges>,
-        position: Position,
+        position: String,
         copied: Vec<TableId>,
     ) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
@@ -480,7 +478,7 @@ impl Target for Tables {
             }
             let mut known = self.known.lock().await;
             let step = Step {
-                position: Some(position.to_string()),
+                position: Some(position),
                 tables: (!copied.is_empty()).then(|| self.marked(&known, &copied, None)),
                 writes,
                 staged: known.staged,
@@ -494,7 +492,7 @@ impl Target for Tables {
     fn give_up<'a>(
         &'a self,
         tables: &'a [TableId],
-        why: &'a connect::Error,
+        why: &'a Failure,
     ) -> BoxFuture<'a, Result<(), TargetError>> {
         Box::pin(async move {
             let mut known = self.known.lock().await;
@@ -503,7 +501,7 @@ impl Target for Tables {
                 ..known.step()
             };
             self.send(&mut known, step).await?;
-            let (error, hint) = (cut(why.with_causes()), why.hint());
+            let (error, hint) = (cut(why.message.clone()), why.hint.as_deref());
             tracing::error!(
                 source = self.name,
                 error,

@@ -15,6 +15,7 @@ pub mod rules;
 mod sequence;
 pub mod settings;
 pub mod temporary;
+pub mod topic;
 pub mod types;
 
 pub use comment::Subject;

@@ -257,7 +257,7 @@ async fn commit(
     let (count, bytes) = rows.fold((0, 0), |(count, bytes), (row, _)| {
         (count + 1, bytes + row.byte_len() as u64)
     });
-    target.commit(changes, position, vec![]).await?;
+    target.commit(changes, position.to_string(), vec![]).await?;
     Ok(Committed {
         lsn: position.lsn,
         rows: count,

@@ -17,9 +17,9 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::tls;
-use super::upstream::{TlsMode, Upstream};
+use super::upstream::Upstream;
 use crate::error::{Error, ServerError};
+use crate::tls::{self, TlsMode};
 
 /// Time for connecting, TLS and login together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -354,7 +354,11 @@ async fn reach(upstream: &Upstream) -> Result<TcpStream, Error> {
         host: upstream.host.clone(),
         source: io::ErrorKind::NotFound.into(),
     };
-    for address in upstream.addresses().await? {
+    for address in upstream
+        .guard
+        .addresses(&upstream.host, upstream.port)
+        .await?
+    {
         match TcpStream::connect(address).await.and_then(keep_alive) {
             Ok(stream) => return Ok(stream),
             Err(source) => failed = Error::Connect { address, source },

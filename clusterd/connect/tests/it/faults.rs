@@ -13,9 +13,9 @@ use tokio::time::timeout;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 
-use crate::model::{Database, Hook, Step};
 use crate::server::{Server, execute};
 use crate::{Runner, clock, soon, source, until_equal};
+use connect::model::{Database, Hook, Step};
 
 /// The tables of the random test: by primary key, by two columns, with a full identity and with one by an index. Every transaction adds 1 to both tallies and leaves the sum of all
 /// balances as it is.
@@ -192,7 +192,7 @@ async fn random_faults_lose_and_repeat_nothing() {
     execute(&client, TABLES).await;
     write(&client, &mut rng, 50).await;
     let source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     let (faults, mut happened) = mpsc::unbounded_channel();
     let nemesis = Arc::new(Nemesis {
         rng: Mutex::new(StdRng::seed_from_u64(seed.wrapping_add(1))),

@@ -8,7 +8,6 @@
 )]
 
 mod faults;
-mod model;
 mod refusals;
 mod server;
 mod values;
@@ -17,10 +16,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use connect::model::{self, Access, Database};
 use connect::postgres::{Limits, Source, inspect};
 use connect::{Ended, Status, StatusSender, run};
 use host::{BoxFuture, Clock, Instant, RealClock};
-use model::{Access, Database};
 use server::{Server, rows};
 use tokio::task::JoinHandle;
 use tokio_postgres::Client;
@@ -77,6 +76,26 @@ async fn source(server: &Server) -> Source {
     }
 }
 
+/// A database with the tables of a source.
+fn database_of(source: &Source) -> Arc<Database> {
+    let form = |table: &connect::postgres::Table| model::Table {
+        types: table
+            .columns
+            .iter()
+            .map(|column| column.ty.clone())
+            .collect(),
+        key: table.key.clone(),
+    };
+    let tables = source.tables.iter().map(|(id, table)| (*id, form(table)));
+    Database::new(tables.collect())
+}
+
+fn position_of(database: &Database) -> Option<connect::Position> {
+    database
+        .position()
+        .map(|text| text.parse().expect("a position"))
+}
+
 /// A run that goes on in the background.
 struct Runner {
     task: JoinHandle<Ended>,
@@ -86,7 +105,7 @@ struct Runner {
 impl Runner {
     fn start(source: &Source, access: Arc<Access>, clock: Arc<dyn Clock>) -> Runner {
         let status = StatusSender::new(Status::default());
-        let run = run(source.clone(), access, clock, status.clone());
+        let run = run(Arc::new(source.clone()), access, clock, status.clone());
         Runner {
             task: tokio::spawn(run),
             status,

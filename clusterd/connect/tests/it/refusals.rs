@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use connect::postgres::{Source, drop_slot, inspect};
-use connect::{Ended, Error, Lsn, Position, State};
+use connect::{Ended, Error, Failure, FailureKind, Lsn, Position, State};
 use tokio::sync::Notify;
 use tokio_postgres::Client;
 
-use crate::model::{Database, Hook, Step};
 use crate::server::{Server, execute, rows};
 use crate::{Runner, clock, fast_clock, soon, source, until_equal};
+use connect::model::{Database, Hook, Step};
 
 async fn slots(client: &Client) -> usize {
     rows(client, "select 1 from pg_replication_slots")
@@ -19,7 +19,7 @@ async fn slots(client: &Client) -> usize {
 }
 
 /// Why a run fails.
-async fn failure(source: &Source, database: &Arc<Database>) -> Error {
+async fn failure(source: &Source, database: &Arc<Database>) -> Failure {
     match Runner::start(source, database.access(), clock())
         .ended()
         .await
@@ -97,7 +97,7 @@ async fn inspection_names_what_is_missing() {
 async fn an_address_that_is_forbidden_is_not_used() {
     let server = Server::start("");
     let mut upstream = crate::server::upstream(&server);
-    upstream.own = vec![("localhost".to_owned(), server.port)];
+    upstream.guard.own = vec![("localhost".to_owned(), server.port)];
     let error = inspect(&upstream, "p", &clock())
         .await
         .expect_err("forbidden");
@@ -111,10 +111,10 @@ async fn tables_that_are_too_large_are_refused_without_a_trace() {
     execute(&client, "create table t (id int primary key, v text); create publication p for table t;
         insert into t select n, repeat('x', 100) from generate_series(1, 1000) n; alter table t alter v set storage main").await;
     let mut source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     source.limits.copy_bytes_max = 50_000;
     let error = failure(&source, &database).await;
-    assert!(matches!(error, Error::TooLarge { .. }), "{error}");
+    assert_eq!(error.kind, FailureKind::TooLarge, "{error}");
     // Compressed values are larger than their table.
     execute(
         &client,
@@ -123,8 +123,11 @@ async fn tables_that_are_too_large_are_refused_without_a_trace() {
     .await;
     source.limits.copy_bytes_max = 500_000;
     let error = failure(&source, &database).await;
-    assert!(matches!(error, Error::TooLarge { .. }), "{error}");
-    assert_eq!((slots(&client).await, database.position()), (0, None));
+    assert_eq!(error.kind, FailureKind::TooLarge, "{error}");
+    assert_eq!(
+        (slots(&client).await, crate::position_of(&database)),
+        (0, None)
+    );
     // Dead rows do not count.
     execute(&client, "delete from t where id > 2").await;
     let _runner = Runner::start(&source, database.access(), clock());
@@ -141,42 +144,48 @@ async fn a_source_fails_when_its_slot_does_not_fit() {
     )
     .await;
     let source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     let runner = Runner::start(&source, database.access(), clock());
     runner
         .until("streaming", |status| status.state == State::Streaming)
         .await;
     drop(runner);
-    let position = database.position().expect("a position");
+    let position = crate::position_of(&database).expect("a position");
     let other = Position {
         system: position.system + 1,
         ..position
     };
-    database.set_position(other);
+    database.set_position(other.to_string());
     let error = failure(&source, &database).await;
-    assert!(matches!(error, Error::OtherSystem { .. }), "{error}");
+    assert!(error.message.contains("is another one"), "{error}");
     let later = Position {
         timeline: 2,
         ..position
     };
-    database.set_position(later);
+    database.set_position(later.to_string());
     let error = failure(&source, &database).await;
-    assert!(matches!(error, Error::OtherTimeline { .. }), "{error}");
+    assert!(
+        error.message.contains("has failed over to timeline"),
+        "{error}"
+    );
     let beyond = Position {
         lsn: Lsn(position.lsn.0 + (1 << 30)),
         ..position
     };
-    database.set_position(beyond);
+    database.set_position(beyond.to_string());
     let error = failure(&source, &database).await;
-    assert!(matches!(error, Error::SetBack { .. }), "{error}");
+    assert!(error.message.contains("server ends at"), "{error}");
     let earlier = Position {
         lsn: Lsn(position.lsn.0 - 1),
         ..position
     };
-    database.set_position(earlier);
+    database.set_position(earlier.to_string());
     let error = failure(&source, &database).await;
-    assert!(matches!(error, Error::SlotAhead { .. }), "{error}");
-    database.set_position(position);
+    assert!(
+        error.message.contains("after this source's position"),
+        "{error}"
+    );
+    database.set_position(position.to_string());
     drop_slot(&source.upstream, &source.slot, &clock())
         .await
         .expect("a slot to drop");
@@ -184,8 +193,8 @@ async fn a_source_fails_when_its_slot_does_not_fit() {
         .await
         .expect("it is gone already");
     let error = failure(&source, &database).await;
-    assert!(matches!(error, Error::SlotGone { .. }), "{error}");
-    assert!(error.hint().is_some());
+    assert!(error.message.contains("does not exist"), "{error}");
+    assert!(error.hint.is_some());
 }
 
 #[tokio::test]
@@ -197,7 +206,7 @@ async fn new_columns_are_ignored_and_other_changes_fail_their_table_only() {
     }
     execute(&client, "create publication p for table a, b, c, d, e, f").await;
     let mut source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     let runner = Runner::start(&source, database.access(), fast_clock());
     runner
         .until("streaming", |status| status.state == State::Streaming)
@@ -256,7 +265,7 @@ async fn new_columns_are_ignored_and_other_changes_fail_their_table_only() {
     execute(&client, "alter publication p set (publish = 'insert')").await;
     let ended = runner.ended().await;
     assert!(
-        matches!(ended, Ended::Failed(Error::AllTablesFailed)),
+        matches!(&ended, Ended::Failed(why) if why.message.starts_with("all tables")),
         "{ended:?}"
     );
     assert_eq!(slots(&client).await, 0);
@@ -273,7 +282,7 @@ async fn a_source_follows_its_server_to_a_later_timeline() {
     )
     .await;
     let source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     for is_promoted in [false, true, false] {
         if is_promoted {
             server.stop();
@@ -287,7 +296,7 @@ async fn a_source_follows_its_server_to_a_later_timeline() {
         until_equal(&client, &source, &database).await;
     }
     assert_eq!(
-        database.position().map(|position| position.timeline),
+        crate::position_of(&database).map(|position| position.timeline),
         Some(2)
     );
 }
@@ -302,7 +311,7 @@ async fn a_slot_waits_for_open_transactions_and_the_copy_has_their_rows() {
     )
     .await;
     let source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     execute(&writer, "begin; insert into t values (1)").await;
     let runner = Runner::start(&source, database.access(), clock());
     let waits = "select 1 from pg_stat_activity where backend_type = 'walsender' and wait_event = 'transactionid'";
@@ -321,11 +330,11 @@ async fn an_idle_source_lets_the_log_go() {
     let client = server.client().await;
     execute(&client, "create table t (id int primary key); create publication p for table t; create table other (id int)").await;
     let source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     let _runner = Runner::start(&source, database.access(), fast_clock());
     soon(
         "the first copy",
-        database.until(|| database.position().is_some()),
+        database.until(|| crate::position_of(&database).is_some()),
     )
     .await;
     execute(
@@ -338,11 +347,7 @@ async fn an_idle_source_lets_the_log_go() {
         .expect("a place")
         .parse()
         .expect("a place");
-    let has_passed = || {
-        database
-            .position()
-            .is_some_and(|position| position.lsn >= end)
-    };
+    let has_passed = || crate::position_of(&database).is_some_and(|position| position.lsn >= end);
     soon("a commit of the position alone", database.until(has_passed)).await;
     let confirmed = &format!("select confirmed_flush_lsn >= '{end}' from pg_replication_slots");
     soon("the slot", async {
@@ -362,7 +367,7 @@ async fn a_slow_commit_keeps_the_connection_and_a_restart_does_not_hurt() {
     )
     .await;
     let source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     let (is_slow, go_on) = (Arc::new(AtomicBool::new(false)), Arc::new(Notify::new()));
     let (slow, wait) = (is_slow.clone(), go_on.clone());
     let hook: Hook = Arc::new(move |step| {

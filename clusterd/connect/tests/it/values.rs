@@ -2,9 +2,9 @@
 
 use connect::State;
 
-use crate::model::Database;
 use crate::server::{Server, execute};
 use crate::{Runner, clock, source, until_equal};
+use connect::model::Database;
 
 /// Two values of every type, and NULL.
 const TYPES: &[(&str, &str, &str)] = &[
@@ -76,7 +76,7 @@ async fn values_of_all_types_arrive_by_copy_and_by_stream() {
     execute(&client, &(insert("1", &first) + &insert("2", &second))).await;
     execute(&client, "insert into \"All types\" values (3)").await;
     let source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     let runner = Runner::start(&source, database.access(), clock());
     runner
         .until("streaming", |status| status.state == State::Streaming)
@@ -107,7 +107,7 @@ async fn publications_choose_rows_columns_and_partitions() {
         insert into large select n, repeat('x', 1000) from generate_series(1, 40000) n;
         create publication p for table chosen (id, shown) where (id % 2 = 0), parent, parts, large with (publish_via_partition_root);").await;
     let source = source(&server).await;
-    let database = Database::new(&source.tables);
+    let database = crate::database_of(&source);
     let runner = Runner::start(&source, database.access(), clock());
     runner
         .until("streaming", |status| status.state == State::Streaming)

@@ -1,15 +1,23 @@
-//! The database's side as a model in memory, which checks what it is given.
+//! The database's side as a model in memory, for tests of connectors. It checks what it is given.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use connect::postgres::Table;
-use connect::{Claim, Error, Position, TableChanges, TableId, Target, TargetError};
 use host::BoxFuture;
 use repr::format::to_text;
-use repr::{Datum, FormatCtx, Row, RowArena};
+use repr::{Datum, FormatCtx, Row, RowArena, SqlType};
 use tokio::sync::watch;
+
+use crate::{Claim, Failure, TableChanges, TableId, Target, TargetError};
+
+/// The form of a table.
+#[derive(Clone, Debug)]
+pub struct Table {
+    pub types: Vec<SqlType>,
+    /// Empty: it has no key, and rows are only added.
+    pub key: Vec<usize>,
+}
 
 /// Rows by their canonical keys.
 type Rows = BTreeMap<Row, Row>;
@@ -57,9 +65,9 @@ pub struct Access {
 }
 
 impl Database {
-    pub fn new(tables: &BTreeMap<TableId, Table>) -> Arc<Database> {
+    pub fn new(tables: BTreeMap<TableId, Table>) -> Arc<Database> {
         Arc::new(Database {
-            tables: tables.clone(),
+            tables,
             state: Mutex::default(),
             commits: watch::Sender::new(0),
         })
@@ -78,12 +86,12 @@ impl Database {
         })
     }
 
-    pub fn position(&self) -> Option<Position> {
-        self.state().progress.position
+    pub fn position(&self) -> Option<String> {
+        self.state().progress.position.clone()
     }
 
     /// Sets the position to another one.
-    pub fn set_position(&self, position: Position) {
+    pub fn set_position(&self, position: String) {
         self.state().progress.position = Some(position);
     }
 
@@ -98,7 +106,7 @@ impl Database {
 
     /// The rows of a table as text, sorted.
     pub fn text(&self, id: TableId) -> Vec<Vec<Option<String>>> {
-        let columns = &self.tables[&id].columns;
+        let types = &self.tables[&id].types;
         let settings = FormatCtx::default();
         let state = self.state();
         let rows = state
@@ -107,10 +115,10 @@ impl Database {
             .into_iter()
             .flat_map(|rows| rows.values());
         let text = |row: &Row| {
-            let value = |(datum, column): (Datum<'_>, &connect::postgres::Column)| {
-                (!datum.is_null()).then(|| to_text(&column.ty, datum, &settings))
+            let value = |(datum, ty): (Datum<'_>, &SqlType)| {
+                (!datum.is_null()).then(|| to_text(ty, datum, &settings))
             };
-            row.iter().zip(columns).map(value).collect()
+            row.iter().zip(types).map(value).collect()
         };
         let mut rows: Vec<Vec<Option<String>>> = rows.map(text).collect();
         rows.sort();
@@ -150,7 +158,11 @@ impl State {
         }
         for (row, diff) in added {
             assert_eq!(diff, 1);
-            let old = stored.insert(key(definition, &row), row);
+            let key = match definition.key.is_empty() {
+                true => Row::pack_slice(&[Datum::Int64(stored.len() as i64)]),
+                false => key(definition, &row),
+            };
+            let old = stored.insert(key, row);
             assert_eq!(old, None, "a new row has a new key");
         }
     }
@@ -159,7 +171,7 @@ impl State {
 fn key(table: &Table, row: &Row) -> Row {
     let arena = RowArena::new();
     let datums = row.unpack();
-    let canonical = |at: &usize| datums[*at].key_canonical(&table.columns[*at].ty, &arena);
+    let canonical = |at: &usize| datums[*at].key_canonical(&table.types[*at], &arena);
     Row::pack(table.key.iter().map(canonical))
 }
 
@@ -232,14 +244,14 @@ impl Target for Access {
     fn give_up<'a>(
         &'a self,
         tables: &'a [TableId],
-        why: &'a Error,
+        why: &'a Failure,
     ) -> BoxFuture<'a, Result<(), TargetError>> {
         Box::pin(async move {
             let mut state = self.own()?;
             for id in tables {
                 state.progress.copied.remove(id);
                 state.progress.failed.insert(*id);
-                state.failures.insert(*id, why.with_causes());
+                state.failures.insert(*id, why.message.clone());
             }
             self.database.commits.send_modify(|commits| *commits += 1);
             Ok(())
@@ -249,19 +261,16 @@ impl Target for Access {
     fn commit(
         &self,
         changes: Vec<TableChanges>,
-        position: Position,
+        position: String,
         copied: Vec<TableId>,
     ) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
             (self.hook)(Step::Commit).await?;
             {
                 let mut state = self.own()?;
-                assert!(
-                    state
-                        .progress
-                        .position
-                        .is_none_or(|old| old.lsn <= position.lsn)
-                );
+                // Positions of other systems have no order that the model knows.
+                let lsn = |text: &str| text.parse().ok().map(|at: crate::Position| at.lsn);
+                assert!(state.progress.position.as_deref().and_then(lsn) <= lsn(&position));
                 let staged = std::mem::take(&mut state.staged);
                 for change in staged.into_iter().chain(changes) {
                     state.apply(&self.database.tables, change);

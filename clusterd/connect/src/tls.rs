@@ -14,11 +14,33 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::upstream::{Tls, TlsMode};
 use crate::Error;
 
+/// How much TLS has to prove, as `sslmode` of PostgreSQL's clients.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum TlsMode {
+    /// No TLS.
+    #[default]
+    Disable,
+    /// Encryption with whoever answers.
+    Require,
+    /// The server's certificate comes from an authority of the root certificates.
+    VerifyCa,
+    /// It also has the host's name.
+    VerifyFull,
+}
+
+/// TLS settings. Certificates and keys are in PEM form.
+#[derive(Clone, Default)]
+pub struct Tls {
+    pub mode: TlsMode,
+    pub root_certificates: Option<Vec<u8>>,
+    pub client_certificate: Option<Vec<u8>>,
+    pub client_key: Option<Vec<u8>>,
+}
+
 /// Encrypts a connection on which the server has agreed to TLS.
-pub(super) async fn encrypt(
+pub(crate) async fn encrypt(
     tls: &Tls,
     host: &str,
     stream: TcpStream,
@@ -30,7 +52,8 @@ pub(super) async fn encrypt(
     connector.connect(name, stream).await.map_err(Error::Tls)
 }
 
-fn config(tls: &Tls) -> Result<ClientConfig, Error> {
+/// The settings for a client. Both `Verify` modes need root certificates.
+pub fn config(tls: &Tls) -> Result<ClientConfig, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(&[&version::TLS13, &version::TLS12])
@@ -85,9 +108,9 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, Error> {
 
 /// Accepts a certificate for any name: from an authority of `roots`, or from anybody without them.
 #[derive(Debug)]
-struct AnyName {
-    roots: Option<RootCertStore>,
-    provider: Arc<CryptoProvider>,
+pub struct AnyName {
+    pub roots: Option<RootCertStore>,
+    pub provider: Arc<CryptoProvider>,
 }
 
 impl ServerCertVerifier for AnyName {

@@ -1,0 +1,87 @@
+//! Why a connector does not work, in the terms that all connectors share.
+
+use crate::{TableId, TargetError};
+
+/// An error of a connector as its status shows it, and what follows from it.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    /// With its causes.
+    pub message: String,
+    /// What a person can do.
+    pub hint: Option<String>,
+    pub kind: FailureKind,
+}
+
+/// What a runner does about a failure.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum FailureKind {
+    /// It tries again after a pause.
+    Passing,
+    /// The same: the database has no room for more rows.
+    Full,
+    /// It ends: another runner has taken over.
+    Deposed,
+    /// It ends: a person has to act.
+    Final,
+    /// The same, because the other system uses something that is not supported.
+    Unsupported,
+    /// The same, because of a limit on size.
+    TooLarge,
+    /// It gives up these tables and goes on with the others.
+    Tables(Vec<TableId>),
+}
+
+impl Failure {
+    /// An error with the messages of its causes.
+    pub fn of(kind: FailureKind, error: &dyn std::error::Error) -> Failure {
+        let mut message = error.to_string();
+        let mut cause = error.source();
+        while let Some(error) = cause {
+            message.push_str(": ");
+            message.push_str(&error.to_string());
+            cause = error.source();
+        }
+        Failure::new(kind, message)
+    }
+
+    pub fn new(kind: FailureKind, message: impl Into<String>) -> Failure {
+        Failure {
+            message: message.into(),
+            hint: None,
+            kind,
+        }
+    }
+
+    #[must_use]
+    pub fn with_hint(self, hint: impl Into<String>) -> Failure {
+        Failure {
+            hint: Some(hint.into()),
+            ..self
+        }
+    }
+}
+
+impl From<TargetError> for Failure {
+    fn from(error: TargetError) -> Failure {
+        crate::Error::Target(error).into()
+    }
+}
+
+impl From<crate::Error> for Failure {
+    fn from(error: crate::Error) -> Failure {
+        use crate::Error;
+        let kind = match &error {
+            Error::Target(TargetError::Deposed) => FailureKind::Deposed,
+            Error::Target(TargetError::Full(_)) => FailureKind::Full,
+            Error::TooLarge { .. } => FailureKind::TooLarge,
+            Error::UnknownType { .. } => FailureKind::Unsupported,
+            error if error.is_final() => FailureKind::Final,
+            _ => FailureKind::Passing,
+        };
+        Failure {
+            hint: error.hint(),
+            ..Failure::of(kind, &error)
+        }
+    }
+}
