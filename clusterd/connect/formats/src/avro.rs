@@ -1,0 +1,98 @@
+//! Reads Avro.
+//!
+//! `schema.rs` parses a schema into a graph. `plan.rs` compares the writer's schema with the table's, once, and `read.rs` follows the resulting plan for each message.
+
+mod columns;
+mod default;
+mod inline;
+mod leaf;
+mod plan;
+mod read;
+mod schema;
+
+use repr::RowArena;
+use state::catalog::topic::Format;
+
+use crate::part::{Read, Shape, Writers};
+use crate::value::Value;
+use crate::wire::Input;
+use crate::{Error, Registered};
+use plan::Plan;
+use schema::Schema;
+
+/// The format whose reader's schema is this one, with its references written into it.
+///
+/// # Errors
+/// If the schema is not valid or not supported.
+pub fn avro_format(schema: &Registered, is_framed: bool) -> Result<Format, Error> {
+    let parsed = Schema::parse(schema)?;
+    columns::check_nesting(&parsed)?;
+    let schema = match schema.references.is_empty() {
+        true => schema.text.clone(),
+        false => inline::text(&parsed),
+    };
+    Ok(Format::Avro { schema, is_framed })
+}
+
+pub(crate) struct Reader {
+    schema: Schema,
+    plans: Plans,
+}
+
+enum Plans {
+    /// Messages are written with the table's schema.
+    Own(Plan),
+    ById(Writers<Plan>),
+}
+
+impl Reader {
+    /// `is_event`: messages are Debezium's events.
+    pub fn new(text: &str, is_framed: bool, is_event: bool) -> Result<(Reader, Shape), Error> {
+        let whole = Schema::parse(&Registered {
+            text: text.to_owned(),
+            references: Vec::new(),
+        })?;
+        columns::check_nesting(&whole)?;
+        let (schema, shape) = match is_event {
+            true => columns::event(&whole)?,
+            false => (whole.clone(), columns::shape(&whole, whole.root)),
+        };
+        let plans = match is_framed {
+            true => Plans::ById(Writers::new()),
+            false => Plans::Own(Plan::new(whole, &schema)?),
+        };
+        Ok((Reader { schema, plans }, shape))
+    }
+
+    pub fn add_schema(&mut self, id: u32, writer: &Registered) -> Option<Result<(), Error>> {
+        let Plans::ById(plans) = &mut self.plans else {
+            return None;
+        };
+        let writer = Schema::parse(writer);
+        let outcome = writer.as_ref().map(drop).map_err(Error::clone);
+        plans.insert(
+            id,
+            writer.and_then(|writer| Plan::new(writer, &self.schema)),
+        );
+        Some(outcome)
+    }
+
+    pub fn read<'a>(
+        &'a self,
+        bytes: &'a [u8],
+        arena: &'a RowArena,
+    ) -> Result<Read<Value<'a>>, Error> {
+        let mut input = Input(bytes);
+        let plan = match &self.plans {
+            Plans::Own(plan) => plan,
+            Plans::ById(plans) => {
+                let id = input.schema_id()?;
+                match plans.get(id)? {
+                    Some(plan) => plan,
+                    None => return Ok(Read::NeedsSchema(id)),
+                }
+            }
+        };
+        read::message(plan, input, arena).map(Read::Found)
+    }
+}

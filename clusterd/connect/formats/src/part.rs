@@ -1,0 +1,213 @@
+//! Reads one part of messages, their keys or their values, in any format.
+
+use repr::{Datum, RowArena, SqlType};
+use state::catalog::Column;
+use state::catalog::topic::Format;
+
+use crate::value::{self, Value};
+use crate::{Error, Registered, avro, csv, debezium, protobuf};
+
+/// Which part of a message is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Plain,
+    DebeziumKey,
+    DebeziumValue,
+}
+
+/// The columns that a part gives.
+pub(crate) struct Shape {
+    pub columns: Vec<Column>,
+    /// Whether they are named fields. If not, there is one.
+    pub is_record: bool,
+}
+
+impl Shape {
+    pub fn single(name: &str, ty: SqlType, nullable: bool) -> Shape {
+        Shape {
+            columns: vec![column(name, ty, nullable)],
+            is_record: false,
+        }
+    }
+
+    pub fn record(columns: Vec<Column>) -> Shape {
+        Shape {
+            columns,
+            is_record: true,
+        }
+    }
+}
+
+pub(crate) fn column(name: &str, ty: SqlType, nullable: bool) -> Column {
+    Column {
+        name: name.to_owned(),
+        ty,
+        nullable,
+    }
+}
+
+/// What a reader has found, unless it lacks a schema.
+pub(crate) enum Read<T> {
+    Found(T),
+    NeedsSchema(u32),
+}
+
+pub(crate) struct Part {
+    pub shape: Shape,
+    reader: Reader,
+    role: Role,
+}
+
+enum Reader {
+    Bytes,
+    Text,
+    Json,
+    Csv { delimiter: u8 },
+    Avro(avro::Reader),
+    Protobuf(protobuf::Reader),
+}
+
+impl Part {
+    pub fn new(format: &Format, role: Role) -> Result<Part, Error> {
+        let is_event = role == Role::DebeziumValue;
+        let (reader, shape) = match format {
+            Format::Bytes | Format::Text | Format::Csv { .. } if is_event => {
+                return Err(Error::new(
+                    "ENVELOPE DEBEZIUM needs values in AVRO, PROTOBUF or JSON",
+                ));
+            }
+            Format::Bytes => (Reader::Bytes, Shape::single("data", SqlType::Bytea, false)),
+            Format::Text => (Reader::Text, Shape::single("text", SqlType::Text, false)),
+            Format::Json => (Reader::Json, Shape::single("data", SqlType::Jsonb, false)),
+            &Format::Csv {
+                ref columns,
+                delimiter,
+            } => {
+                csv::check_delimiter(delimiter)?;
+                if columns.is_empty() {
+                    return Err(Error::new("FORMAT CSV needs at least one column"));
+                }
+                let columns = columns
+                    .iter()
+                    .map(|name| column(name, SqlType::Text, false));
+                (Reader::Csv { delimiter }, Shape::record(columns.collect()))
+            }
+            Format::Avro { schema, is_framed } => {
+                let (reader, shape) = avro::Reader::new(schema, *is_framed, is_event)?;
+                (Reader::Avro(reader), shape)
+            }
+            Format::Protobuf {
+                descriptors,
+                message,
+                is_framed,
+            } => {
+                let (reader, shape) =
+                    protobuf::Reader::new(descriptors, message, *is_framed, is_event)?;
+                (Reader::Protobuf(reader), shape)
+            }
+        };
+        Ok(Part {
+            shape,
+            reader,
+            role,
+        })
+    }
+
+    /// Learns a writer's schema. `None`: this part has no use for schemas.
+    pub fn add_schema(&mut self, id: u32, schema: &Registered) -> Option<Result<(), Error>> {
+        match &mut self.reader {
+            Reader::Bytes | Reader::Text | Reader::Json | Reader::Csv { .. } => None,
+            Reader::Avro(reader) => reader.add_schema(id, schema),
+            Reader::Protobuf(reader) => reader.add_schema(id, schema),
+        }
+    }
+
+    /// A datum for each column, or `None` if the part is absent or says that there is no row.
+    pub fn read<'a>(
+        &'a self,
+        bytes: Option<&'a [u8]>,
+        arena: &'a RowArena,
+    ) -> Result<Read<Option<Vec<Datum<'a>>>>, Error> {
+        let Some(bytes) = bytes else {
+            return Ok(Read::Found(None));
+        };
+        let found = |datums| Ok(Read::Found(Some(datums)));
+        let tree = match &self.reader {
+            Reader::Bytes => return found(vec![Datum::Bytes(bytes)]),
+            Reader::Text => return found(vec![Datum::String(value::text(bytes)?)]),
+            Reader::Json => return Ok(Read::Found(self.json(bytes, arena)?.map(|one| vec![one]))),
+            Reader::Csv { delimiter } => {
+                let count = self.shape.columns.len();
+                return found(csv::read(value::text(bytes)?, *delimiter, count, arena)?);
+            }
+            Reader::Avro(reader) => reader.read(bytes, arena)?,
+            Reader::Protobuf(reader) => reader.read(bytes, arena)?,
+        };
+        match tree {
+            Read::Found(tree) => self.datums(tree, arena).map(Read::Found),
+            Read::NeedsSchema(id) => Ok(Read::NeedsSchema(id)),
+        }
+    }
+
+    fn json<'a>(&self, bytes: &[u8], arena: &'a RowArena) -> Result<Option<Datum<'a>>, Error> {
+        let Datum::Jsonb(json) = value::json(bytes, arena)? else {
+            unreachable!("JSON is read as jsonb");
+        };
+        let json = match self.role {
+            Role::Plain => Some(json),
+            Role::DebeziumKey => debezium::json_key(json),
+            Role::DebeziumValue => debezium::json_after(json)?,
+        };
+        Ok(json.map(Datum::Jsonb))
+    }
+
+    fn datums<'a>(
+        &self,
+        tree: Value<'a>,
+        arena: &'a RowArena,
+    ) -> Result<Option<Vec<Datum<'a>>>, Error> {
+        let tree = match self.role {
+            Role::Plain | Role::DebeziumKey => tree,
+            Role::DebeziumValue => debezium::after(tree)?,
+        };
+        let Shape { columns, is_record } = &self.shape;
+        if !is_record {
+            return Ok(Some(vec![tree.into_datum(&columns[0].ty, arena)?]));
+        }
+        let Value::Object(fields) = tree else {
+            assert!(tree.is_null(), "a record is an object or null");
+            return Ok(None);
+        };
+        assert_eq!(fields.len(), columns.len());
+        let mut datums = Vec::with_capacity(columns.len());
+        for ((name, value), column) in fields.into_iter().zip(columns) {
+            let datum = value.into_datum(&column.ty, arena);
+            datums.push(datum.map_err(|error| error.in_field(name))?);
+        }
+        Ok(Some(datums))
+    }
+}
+
+/// What was made of writers' schemas, by their ids. An id may belong to the other part of messages, so an error counts only when a message uses it.
+pub(crate) struct Writers<T>(std::collections::BTreeMap<u32, Result<T, Error>>);
+
+impl<T> Writers<T> {
+    /// Beyond this all are forgotten, and asked for again.
+    const COUNT_MAX: usize = 1000;
+
+    pub fn new() -> Writers<T> {
+        Writers(Default::default())
+    }
+
+    pub fn insert(&mut self, id: u32, writer: Result<T, Error>) {
+        if self.0.len() >= Self::COUNT_MAX {
+            self.0.clear();
+        }
+        self.0.insert(id, writer);
+    }
+
+    pub fn get(&self, id: u32) -> Result<Option<&T>, Error> {
+        let writer = self.0.get(&id).map(Result::as_ref).transpose();
+        writer.map_err(|error| error.clone().within(format_args!("schema {id}")))
+    }
+}

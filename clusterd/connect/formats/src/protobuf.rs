@@ -1,0 +1,138 @@
+//! Reads Protobuf.
+//!
+//! `compile.rs` makes descriptors of `.proto` texts. `plan.rs` turns those of one message type into tables, once, and `read.rs` reads each message by them. Fields are found by
+//! their numbers, so a writer's schema is needed only to tell which type a message has.
+
+mod compile;
+mod plan;
+mod read;
+
+use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor};
+use repr::RowArena;
+use state::catalog::topic::Format;
+
+use crate::part::{Read, Shape, Writers};
+use crate::value::{DEPTH_MAX, Value};
+use crate::wire::Input;
+use crate::{Error, Registered};
+use plan::Plan;
+
+/// The format of framed messages of a type in this `.proto` text: the one named, or the first.
+///
+/// # Errors
+/// If the text does not compile, or has no such message.
+pub fn protobuf_format(schema: &Registered, message: Option<&str>) -> Result<Format, Error> {
+    let file = compile::compile(schema)?;
+    let pool = file.parent_pool();
+    let message = match message {
+        Some(name) => {
+            let in_package = pool.get_message_by_name(&format!("{}.{name}", file.package_name()));
+            find(pool, name).or_else(|error| in_package.ok_or(error))?
+        }
+        None => (file.messages().next())
+            .ok_or_else(|| Error::new("the Protobuf schema has no message"))?,
+    };
+    Ok(Format::Protobuf {
+        descriptors: pool.encode_to_vec(),
+        message: message.full_name().to_owned(),
+        is_framed: true,
+    })
+}
+
+fn find(pool: &DescriptorPool, name: &str) -> Result<MessageDescriptor, Error> {
+    pool.get_message_by_name(name).ok_or_else(|| {
+        Error::new(format!("the Protobuf schema has no message \"{name}\""))
+            .with_hint("Give the name with its package, as in shop.Order.")
+    })
+}
+
+pub(crate) struct Reader {
+    plan: Plan,
+    frame: Option<Frame>,
+}
+
+/// What the frame of a message must name.
+struct Frame {
+    name: String,
+    /// Where the type is in the table's schema: its index in the file, then in each enclosing message.
+    indexes: Vec<i64>,
+    writers: Writers<FileDescriptor>,
+}
+
+impl Reader {
+    /// `is_event`: messages are Debezium's events.
+    pub fn new(
+        descriptors: &[u8],
+        message: &str,
+        is_framed: bool,
+        is_event: bool,
+    ) -> Result<(Reader, Shape), Error> {
+        let pool = DescriptorPool::decode(descriptors)
+            .map_err(|error| Error::new(format!("invalid Protobuf descriptors: {error}")))?;
+        let message = find(&pool, message)?;
+        let (plan, shape) = Plan::new(&message, is_event)?;
+        // A path has the number of a descriptor's field before each index.
+        let indexes = message.path().iter().skip(1).step_by(2);
+        let frame = is_framed.then(|| Frame {
+            name: message.full_name().to_owned(),
+            indexes: indexes.map(|index| i64::from(*index)).collect(),
+            writers: Writers::new(),
+        });
+        Ok((Reader { plan, frame }, shape))
+    }
+
+    pub fn add_schema(&mut self, id: u32, writer: &Registered) -> Option<Result<(), Error>> {
+        let frame = self.frame.as_mut()?;
+        let file = compile::compile(writer);
+        frame.writers.insert(id, file.clone());
+        Some(file.map(drop))
+    }
+
+    pub fn read<'a>(
+        &'a self,
+        bytes: &'a [u8],
+        arena: &'a RowArena,
+    ) -> Result<Read<Value<'a>>, Error> {
+        let mut input = Input(bytes);
+        if let Some(frame) = &self.frame {
+            let id = input.schema_id()?;
+            let indexes = read_indexes(&mut input)?;
+            // Either it is another type, or the type has moved in the writer's file.
+            if indexes != frame.indexes {
+                match frame.writers.get(id)? {
+                    Some(file) => frame.check(file, &indexes)?,
+                    None => return Ok(Read::NeedsSchema(id)),
+                }
+            }
+        }
+        read::message(&self.plan, input.0, arena).map(Read::Found)
+    }
+}
+
+impl Frame {
+    fn check(&self, file: &FileDescriptor, indexes: &[i64]) -> Result<(), Error> {
+        let mut indexes = (indexes.iter()).map(|index| usize::try_from(*index).ok());
+        let outermost = indexes.next().and_then(|at| file.messages().nth(at?));
+        let found = indexes.fold(outermost, |outer, at| outer?.child_messages().nth(at?));
+        match found.as_ref().map(MessageDescriptor::full_name) {
+            Some(name) if name == self.name => Ok(()),
+            Some(name) => Err(Error::new(format!(
+                "the message has type {name}, not {}",
+                self.name
+            ))
+            .with_hint("A table reads messages of one type.")),
+            None => Err(Error::new("the message names a type that its schema lacks")),
+        }
+    }
+}
+
+fn read_indexes(input: &mut Input<'_>) -> Result<Vec<i64>, Error> {
+    match usize::try_from(input.zigzag()?) {
+        // The short form of the first message in a file.
+        Ok(0) => Ok(vec![0]),
+        Ok(count @ ..=DEPTH_MAX) => (0..count).map(|_| input.zigzag()).collect(),
+        _ => Err(Error::new(
+            "the indexes of the message's type are not valid",
+        )),
+    }
+}
