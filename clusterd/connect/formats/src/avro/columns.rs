@@ -2,7 +2,7 @@
 
 use repr::SqlType;
 
-use super::schema::{Kind, Node, NodeId, Schema};
+use super::schema::{Field, Kind, Node, NodeId, Schema};
 use crate::part::{Shape, column};
 use crate::value::{DEPTH_MAX, deeper, recursive, too_deep};
 use crate::{Error, debezium};
@@ -31,7 +31,15 @@ pub(super) fn event(whole: &Schema) -> Result<(Schema, Shape), Error> {
     let shape = shape.filter(|shape| shape.is_record);
     let needed = (fields.iter()).filter(|field| debezium::is_needed(&field.name));
     let mut schema = whole.clone();
-    schema.nodes[id].kind = Kind::Record(needed.cloned().collect());
+    // With its default, a message of some other schema that has no `after` would pass for a deletion.
+    let needed = needed.map(|field| Field {
+        default: field
+            .default
+            .clone()
+            .filter(|_| field.name != debezium::AFTER),
+        ..field.clone()
+    });
+    schema.nodes[id].kind = Kind::Record(needed.collect());
     Ok((schema, shape.ok_or_else(debezium::no_after)?))
 }
 

@@ -118,6 +118,7 @@ impl<'a> Planner<'a> {
                 Step::Leaf(conversion.ok_or_else(|| mismatch(written, &wanted.describe()))?)
             }
             (Kind::Enum { symbols: all, .. }, Kind::Enum { symbols, default }) => {
+                self.budget.spend(symbols.len())?;
                 let known: BTreeSet<_> = symbols.iter().collect();
                 let mut steps = Vec::new();
                 for symbol in all {

@@ -93,7 +93,7 @@ impl Node {
 
     /// For messages.
     pub fn describe(&self) -> String {
-        let name = self.name.as_deref().unwrap_or_default();
+        let name = excerpt(self.name.as_deref().unwrap_or_default());
         match &self.kind {
             Kind::Null => "null".to_owned(),
             Kind::Leaf(leaf, _) => leaf.describe(),

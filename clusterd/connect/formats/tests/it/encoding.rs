@@ -6,7 +6,7 @@ use repr::{Datum, Diff, FormatCtx, NumericTypmod, Row, RowArena, SqlType};
 use state::catalog::Column;
 use state::catalog::topic::{Encoding, Envelope, SinkFormat};
 
-use crate::{Table, decoding, refused, registered};
+use crate::{Table, decoding, fails, refused, registered};
 
 pub fn encoder(
     columns: &[(&str, SqlType)],
@@ -276,6 +276,22 @@ fn equal_keys_have_equal_bytes() {
     assert_eq!(
         reader(&encoder, Envelope::Upsert).pair(key.as_deref(), value.as_deref()),
         "1 => 1"
+    );
+}
+
+#[test]
+fn a_value_that_is_no_event_deletes_nothing() {
+    let sink = |envelope| encoder(&[("k", SqlType::Int32)], &[0], SinkFormat::Avro, envelope);
+    let mut table = reader(&sink(Envelope::Debezium), Envelope::Debezium);
+    let mut other = sink(Envelope::Upsert);
+    other.set_schema_ids(Some(1), 3);
+    let schema = registered(&other.schemas().unwrap().1);
+    table.decoder.add_schema(3, &schema).unwrap();
+    let updates = vec![(Row::pack([Datum::Int32(1)]), 1)];
+    let Record { key, value } = other.encode(updates).unwrap().remove(0);
+    fails(
+        table.pair(key.as_deref(), value.as_deref()),
+        "field \"after\"",
     );
 }
 

@@ -88,6 +88,10 @@ impl World {
         self.start_with(source, self.database.access())
     }
 
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the test owns the run's one task"
+    )]
     fn start_with(&self, source: Source, access: Arc<Access>) -> Running {
         let (sender, status) = watch::channel(Status::default());
         let task = tokio::spawn(connect::run(
