@@ -1,39 +1,43 @@
-//! Sources that follow other systems.
+//! Sources and sinks that one node runs.
 //!
-//! The node that leads a source's CLUSTER runs it: [`run`] starts and stops the runners as
-//! leadership and the catalog say. The crate `connect` does the work of a runner,
-//! `connector/target.rs` gives it the tables, and `connector/report.rs` shows what it does. A runner
-//! that goes on after its node has lost the CLUSTER does no harm: its successor has claimed the
-//! source.
+//! [`run`] starts and stops runners as the catalog and the orders of CLUSTERs' leaders say
+//! (`connector/order.rs`). The crate `connect` and those beside it do the work of a runner,
+//! `connector/target.rs` gives it the tables, `connector/feed.rs` gives a sink its changes, and
+//! `connector/report.rs` shows what it does. A runner that goes on after it was replaced does no
+//! harm: its successor has claimed the connector.
 //!
 //! Runners have threads of their own, so that decoding does not delay sessions or Raft.
 
+#[cfg(feature = "kafka")]
+mod feed;
+mod order;
 mod report;
 mod target;
 
 use crate::adapter::Adapter;
 use crate::env::RUNNER_SESSIONS_FROM;
-use crate::error::SqlError;
-use crate::upstream::{self, RunnerId};
-use connect::postgres::{Source, Upstream, drop_slot};
-use connect::{Ended, State as Stage, Status, StatusSender, Target};
+use crate::error::Result;
+use crate::upstream;
+use connect::postgres::{Upstream, drop_slot};
+use connect::{Connector, Ended, State as Stage, Status, StatusSender, Target};
 use host::{Spawn, TaskHandle, TokioSpawn};
-use planner::statement::postgres_source;
-use protocol::compute::Epoch;
+use order::Order;
 use report::Report;
 use repr::GlobalId;
 use state::State;
+use state::catalog::Item;
 use state::catalog::external::External;
-use state::catalog::{Item, ItemKind};
 use state::command::Session;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use target::Tables;
 use tokio::runtime::Runtime;
+use tokio::sync::Notify;
 
-/// How often a node looks whether it leads the CLUSTER of a source, and whether runners have ended.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// The pause after a runner was deposed, so that a node with an old order does not claim without end.
+const START_AGAIN: Duration = Duration::from_millis(100);
 /// The pause before a runner ends that could not begin, and between attempts to drop a slot.
 const TRY_AGAIN: Duration = Duration::from_secs(10);
 /// Attempts to drop the slot of a dropped source: an hour of them.
@@ -42,22 +46,23 @@ const DROP_ATTEMPTS: usize = 360;
 /// exist up to three times while they are committed.
 const TRANSACTION_PART: u64 = 12;
 
-/// A running source.
+/// A running source or sink.
 struct Runner {
     made_for: MadeFor,
     /// The server and the slot, which the catalog no longer knows when the source is dropped.
     slot: Option<(Upstream, String)>,
     task: TaskHandle,
+    has_ended: Arc<AtomicBool>,
 }
 
 /// What a runner was started for. If any of it changes, the source needs another runner.
 #[derive(Clone, Debug, PartialEq)]
 struct MadeFor {
-    epoch: Epoch,
+    order: Order,
     /// With its database and schema.
     name: String,
     copies: BTreeMap<GlobalId, u64>,
-    /// The connection and its secrets.
+    /// Its connections and their secrets.
     externals: Vec<Arc<External>>,
 }
 
@@ -65,21 +70,30 @@ impl MadeFor {
     /// `None` if the source is not to run on this node.
     fn of(adapter: &Adapter, state: &State, item: &Item) -> Option<MadeFor> {
         let catalog = state.catalog();
-        let ItemKind::Source(source) = &item.kind else {
-            return None;
-        };
-        let connection = catalog.externals.get(postgres_source(item)?.connection)?;
-        let epoch = adapter.clusters.led_epoch(source.cluster)?;
-        let secrets = connection
-            .secrets()
-            .filter_map(|id| catalog.externals.get(id));
+        let order = order::order(adapter, item).filter(|_| item.has_progress())?;
+        let tables = upstream::tables(catalog, item.id).map(|(table, _)| &**table);
+        let used = tables.chain([item]).flat_map(|item| &item.depends_on);
+        let mut externals: Vec<_> = used
+            .filter_map(|id| catalog.externals.get(*id))
+            .cloned()
+            .collect();
+        let secrets: Vec<GlobalId> = externals
+            .iter()
+            .flat_map(|connection| connection.secrets())
+            .collect();
+        externals.extend(
+            secrets
+                .into_iter()
+                .filter_map(|id| catalog.externals.get(id))
+                .cloned(),
+        );
         let schema = catalog.schemas.get(&item.schema)?;
         let database = catalog.databases.get(&schema.database)?;
         Some(MadeFor {
-            epoch,
+            order,
             name: format!("{}.{}.{}", database.name, schema.name, item.name),
             copies: upstream::copies(catalog, item.id),
-            externals: secrets.chain([connection]).cloned().collect(),
+            externals,
         })
     }
 }
@@ -97,6 +111,8 @@ struct Runners {
     /// Made for the first runner.
     threads: Option<Runtime>,
     next_session: u64,
+    /// Tells that a runner has ended.
+    ended: Arc<Notify>,
 }
 
 impl Drop for Runners {
@@ -108,30 +124,33 @@ impl Drop for Runners {
     }
 }
 
-/// Runs the sources of the CLUSTERs that this node leads, until it stops.
+/// Runs the connectors that this node is ordered to run, until it stops.
 pub async fn run(adapter: Arc<Adapter>) {
     let mut runners = Runners {
         adapter: Arc::clone(&adapter),
         running: BTreeMap::new(),
         threads: None,
         next_session: RUNNER_SESSIONS_FROM,
+        ended: Arc::default(),
     };
     let mut stopping = adapter.stopping.clone();
     let storage = adapter.env.storage();
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
+    let mut orders = order::Changes::new(&adapter);
     loop {
-        let has_sources = runners.follow(&storage.view());
+        let has_connectors = runners.follow(&storage.view());
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return,
             () = catalog.wait() => drop(catalog.drain()),
-            () = adapter.host.clock.sleep(LOOK_EVERY), if has_sources => {}
+            () = runners.ended.notified() => {}
+            () = orders.wait(), if has_connectors => {}
         }
     }
 }
 
 impl Runners {
-    /// Starts and stops runners. Returns whether any node has a source to run.
+    /// Starts and stops runners. Returns whether any node has a connector to run.
     fn follow(&mut self, state: &State) -> bool {
         let (adapter, catalog) = (Arc::clone(&self.adapter), state.catalog());
         let sources = || catalog.items.sources();
@@ -147,44 +166,49 @@ impl Runners {
             let is_wanted = wanted
                 .get(id)
                 .is_some_and(|(_, now)| *now == runner.made_for);
-            is_wanted && !runner.task.is_finished()
+            is_wanted && !runner.has_ended.load(Ordering::Acquire)
         });
         wanted.retain(|id, _| !self.running.contains_key(id));
         for (item, made_for) in wanted.into_values() {
             if let Err(error) = self.start(state, item, made_for) {
-                tracing::error!(%error, "cannot start the threads of sources");
+                tracing::error!(%error, "cannot start the threads of connectors");
             }
         }
-        sources().any(|item| postgres_source(item).is_some())
+        sources().any(|item| item.has_progress())
     }
 
     fn start(&mut self, state: &State, item: &Item, made_for: MadeFor) -> std::io::Result<()> {
         let spawn = self.spawner()?;
         let adapter = &self.adapter;
-        let mut source = upstream::source(adapter.outside(state), item);
-        if let Ok(Source { limits, .. }) = &mut source {
-            let part = adapter.clusters.memory_limit_bytes() / TRANSACTION_PART;
-            let part = usize::try_from(part).unwrap_or(usize::MAX);
-            limits.transaction_bytes_max = limits.transaction_bytes_max.min(part);
-        }
-        let id = RunnerId {
-            era: RunnerId::era_of(state),
-            epoch: made_for.epoch,
-            session: Session {
-                gateway: adapter.gateway,
-                number: self.next_session,
-            },
+        let session = Session {
+            gateway: adapter.gateway,
+            number: self.next_session,
         };
+        let id = made_for.order.runner(state, session);
         self.next_session = id.copy_session().number + 1;
         let status = StatusSender::new(Status::default());
         let tables = Tables::new(adapter, item, &made_for, id, status.subscribe());
-        let slot = source.as_ref().ok();
-        let slot = slot.map(|source| (source.upstream.clone(), source.slot.clone()));
-        let work = work(Arc::clone(adapter), source, Arc::new(tables), status);
+        let slot = upstream::postgres::source(adapter.outside(state), item).ok();
+        let end = End {
+            has_ended: Arc::default(),
+            ended: Arc::clone(&self.ended),
+        };
+        let has_ended = Arc::clone(&end.has_ended);
+        let work = work(
+            Arc::clone(adapter),
+            connector(adapter, state, item),
+            Arc::new(tables),
+            status,
+        );
+        let work = async move {
+            let _end = end;
+            work.await;
+        };
         let runner = Runner {
             made_for,
-            slot,
-            task: spawn.spawn("source", Box::pin(work)),
+            slot: slot.map(|source| (source.upstream, source.slot)),
+            task: spawn.spawn("connector", Box::pin(work)),
+            has_ended,
         };
         self.running.insert(item.id, runner);
         Ok(())
@@ -209,18 +233,51 @@ impl Runners {
     }
 }
 
-/// One run of a source. When it returns, another one is started.
+/// Tells of a runner's end, however it comes.
+struct End {
+    has_ended: Arc<AtomicBool>,
+    ended: Arc<Notify>,
+}
+
+impl Drop for End {
+    fn drop(&mut self) {
+        self.has_ended.store(true, Ordering::Release);
+        self.ended.notify_one();
+    }
+}
+
+fn connector(adapter: &Arc<Adapter>, state: &State, item: &Item) -> Result<Arc<dyn Connector>> {
+    let outside = adapter.outside(state);
+    match item.sink() {
+        #[cfg(feature = "kafka")]
+        Some(sink) => {
+            let feed = Arc::new(feed::SinkFeed::new(adapter, item.id));
+            Ok(Arc::new(upstream::kafka::sink(
+                outside, item.id, sink, feed,
+            )?))
+        }
+        #[cfg(not(feature = "kafka"))]
+        Some(_) => Err(upstream::not_built("Kafka")),
+        None => {
+            let part = adapter.clusters.memory_limit_bytes() / TRANSACTION_PART;
+            let part = part.min(state::state::STAGED_BYTES_MAX);
+            upstream::source(outside, item, usize::try_from(part).unwrap_or(usize::MAX))
+        }
+    }
+}
+
+/// One run of a connector. When it returns, another one is started.
 async fn work(
     adapter: Arc<Adapter>,
-    source: Result<Source, SqlError>,
+    connector: Result<Arc<dyn Connector>>,
     tables: Arc<Tables>,
     status: StatusSender,
 ) {
     let clock = Arc::clone(&adapter.host.clock);
     let report = Report::new(&tables, status.subscribe(), Arc::clone(&clock));
     let run = async {
-        let source = match source {
-            Ok(source) => source,
+        let connector = match connector {
+            Ok(connector) => connector,
             // This node may not have the key of a secret yet.
             Err(error) => {
                 status.send_modify(|status| {
@@ -235,7 +292,7 @@ async fn work(
             }
         };
         let target = Arc::clone(&tables) as Arc<dyn Target>;
-        match connect::run(Arc::new(source), target, Arc::clone(&clock), status.clone()).await {
+        match connect::run(connector, target, Arc::clone(&clock), status.clone()).await {
             Ended::Deposed => {}
             // Until the catalog or the leader changes.
             Ended::Idle | Ended::Failed(_) => std::future::pending().await,
@@ -246,6 +303,7 @@ async fn work(
         () = report.run() => {}
         () = run => {}
     }
+    clock.sleep(START_AGAIN).await;
 }
 
 /// Makes sure that the slot of a dropped source goes. The session that has dropped it tries first,

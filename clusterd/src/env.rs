@@ -507,6 +507,8 @@ fn adds_rows(writes: &[state::command::Write]) -> bool {
     inserted && (rows >= 0 || bytes > 0)
 }
 
+/// The sessions of webhooks have numbers from here on, below those of runners.
+pub(crate) const WEBHOOK_SESSIONS_FROM: u64 = 1 << 61;
 /// The sessions of sources' runners have numbers from here on. Those of clients count up from 1.
 pub(crate) const RUNNER_SESSIONS_FROM: u64 = 1 << 62;
 

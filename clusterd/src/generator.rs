@@ -75,6 +75,7 @@ pub async fn run(adapter: Arc<Adapter>) {
                 | ItemKind::View(_)
                 | ItemKind::MaterializedView(_)
                 | ItemKind::Index(_)
+                | ItemKind::Sink(_)
                 | ItemKind::Sequence(_) => None,
             });
         for (id, version, source) in sources {
@@ -174,7 +175,11 @@ impl Count {
             Origin::Counter {
                 max_cardinality, ..
             } => *max_cardinality,
-            Origin::Postgres(_) => None,
+            Origin::Postgres(_)
+            | Origin::MySql { .. }
+            | Origin::Kafka(_)
+            | Origin::Generator(_)
+            | Origin::Webhook(_) => None,
         };
         let row = |n: i64| Row::pack_slice(&[Datum::Int64(n)]);
         let mut updates: Vec<(Row, Diff)> = vec![(row(self.next), 1)];

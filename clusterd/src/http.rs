@@ -1,4 +1,4 @@
-//! HTTP: liveness, readiness, metrics, and SQL for tools that do not speak the Postgres protocol.
+//! HTTP: liveness, readiness, metrics, webhooks, and SQL for tools that do not speak the Postgres protocol.
 
 pub mod faults;
 mod hosts;
@@ -6,6 +6,7 @@ mod machine;
 pub(crate) mod serve;
 mod subscribe;
 mod values;
+mod webhook;
 
 use crate::adapter::login::token;
 use crate::adapter::run::output::{Output, RowSet};
@@ -47,6 +48,7 @@ struct Site {
     statements: Arc<Semaphore>,
     /// One permit per GET /subscribe, which also takes one of `statements` and has to leave some.
     subscriptions: Arc<Semaphore>,
+    webhooks: Arc<webhook::Webhooks>,
 }
 
 /// Extracts the adapter for requests that need one; returns 503 while there is none.
@@ -73,6 +75,7 @@ pub(crate) fn router(serving: Serving, hosts: Vec<String>, connections_max: usiz
         hosts: Arc::new(Hosts::new(hosts)),
         statements: Arc::new(Semaphore::new(connections_max - connections_max / 4)),
         subscriptions: Arc::new(Semaphore::new(connections_max / 2)),
+        webhooks: Arc::new(webhook::Webhooks::new(connections_max / 2)),
     };
     Router::new()
         .route("/livez", get(|| async { "ok\n" }))
@@ -80,6 +83,10 @@ pub(crate) fn router(serving: Serving, hosts: Vec<String>, connections_max: usiz
         .route("/metrics", get(metrics))
         .route("/sql", post(sql))
         .route("/subscribe", get(subscribe::subscribe))
+        .route(
+            "/api/webhook/{database}/{schema}/{source}",
+            post(webhook::deliver),
+        )
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .with_state(site)
 }

@@ -411,7 +411,11 @@ fn next_plan(catalog: &Catalog, planned: Item) -> Option<NextPlan> {
     let (plan, arranged_by, unique_keys) = match planned.kind {
         ItemKind::MaterializedView(view) => (view.plan, view.arranged_by, view.unique_keys),
         ItemKind::Index(index) => (index.plan, vec![], vec![]),
-        ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Source(_) | ItemKind::Sequence(_) => {
+        ItemKind::Table(_)
+        | ItemKind::View(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Sequence(_) => {
             return None;
         }
     };

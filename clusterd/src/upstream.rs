@@ -1,23 +1,27 @@
-//! What the catalog says of connections and sources, as the crate `connect` wants it.
+//! What the catalog says of connections and sources, as the crates of connectors want it.
+
+pub(crate) mod aws;
+#[cfg(feature = "kafka")]
+pub(crate) mod kafka;
+#[cfg(feature = "mysql")]
+pub(crate) mod mysql;
+pub(crate) mod postgres;
+mod runner;
+
+pub(crate) use runner::RunnerId;
 
 use crate::error::{Result, SqlError};
 use crate::node::keys::Keeper;
-use connect::postgres::{Column, Limits, Source, Table, Upstream};
-use connect::{Tls, TlsMode};
-use planner::statement::postgres_source;
-use protocol::compute::Epoch;
+use connect::{Connector, Failure, FailureKind, Guard, Tls, TlsMode};
+use host::Clock;
 use repr::{GlobalId, NodeId};
-use state::catalog::external::{Connection, ConnectionValue, External};
-use state::catalog::rules::UpstreamColumn;
-use state::catalog::{Catalog, Item, ItemKind};
-use state::command::{Gateway, Session};
+use state::catalog::external::{Connection, ConnectionValue, External, System};
+use state::catalog::source::{TableOrigin, UpstreamTable};
+use state::catalog::{Catalog, Item, Origin};
 use state::{NodeStatus, State};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-
-const POSTGRES_PORT: u16 = 5432;
 
 /// What it takes to reach other systems from this node.
 #[derive(Clone, Copy)]
@@ -28,67 +32,153 @@ pub(crate) struct Outside<'a> {
     pub keys: Option<&'a Arc<Keeper>>,
 }
 
-/// One run of a source, as the row of the source names it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RunnerId {
-    /// Environment and generation. Epochs of different ones cannot be compared.
-    pub era: (u128, u64),
-    /// That of the CLUSTER's leader that has started it.
-    pub epoch: Epoch,
-    /// The session of its commits. The next number is that of its copies.
-    pub session: Session,
-}
-
-impl RunnerId {
-    pub fn parse(text: &str) -> Option<RunnerId> {
-        let (environment, rest) = text.split_once('.')?;
-        let numbers: Option<Vec<u64>> = rest.split('.').map(|n| n.parse().ok()).collect();
-        let [generation, incarnation, term, node, start, number] = numbers?[..] else {
-            return None;
-        };
-        let gateway = Gateway {
-            node: NodeId(node),
-            incarnation: start,
-        };
-        Some(RunnerId {
-            era: (u128::from_str_radix(environment, 16).ok()?, generation),
-            epoch: Epoch { incarnation, term },
-            session: Session { gateway, number },
+impl Outside<'_> {
+    /// The value of a secret.
+    pub fn secret(&self, id: GlobalId) -> Result<Vec<u8>> {
+        let keys = self
+            .keys
+            .ok_or_else(|| SqlError::internal("a node without keys"))?;
+        let secret = self.state.catalog().externals.get(id);
+        let secret = secret.ok_or_else(SqlError::conflict)?;
+        let sealed = secret.as_secret().ok_or_else(SqlError::conflict)?;
+        let name = &secret.name;
+        keys.open(&secret.purpose(), sealed).map_err(|error| {
+            SqlError::new("55000", format!("secret \"{name}\" cannot be read"))
+                .detail(error.to_string())
+                .hint(format!(
+                    "Give it its value again: ALTER SECRET {name} AS ..."
+                ))
         })
     }
 
-    pub fn era_of(state: &State) -> (u128, u64) {
-        (state.environment(), state.generation())
+    pub fn secret_text(&self, id: GlobalId) -> Result<String> {
+        String::from_utf8(self.secret(id)?).map_err(|_| {
+            let secret = self.state.catalog().externals.get(id);
+            let name = secret.map_or("", |secret| &secret.name);
+            SqlError::new("22021", format!("secret \"{name}\" is not text"))
+        })
+    }
+}
+
+/// The options of a connection, with its secrets in plain text.
+#[derive(Clone, Copy)]
+pub(crate) struct Options<'a> {
+    outside: Outside<'a>,
+    connection: &'a Connection,
+}
+
+impl<'a> Options<'a> {
+    pub fn of(outside: Outside<'a>, external: &'a External) -> Result<Options<'a>> {
+        let connection = external.as_connection();
+        let connection =
+            connection.ok_or_else(|| SqlError::internal("a secret is no connection"))?;
+        Ok(Options {
+            outside,
+            connection,
+        })
     }
 
-    /// Copies have a session of their own, so that other commits do not drop their chunks.
-    pub fn copy_session(&self) -> Session {
-        Session {
-            number: self.session.number + 1,
-            ..self.session
+    pub fn by_id(outside: Outside<'a>, connection: GlobalId) -> Result<Options<'a>> {
+        let external = outside.state.catalog().externals.get(connection);
+        Options::of(outside, external.ok_or_else(SqlError::conflict)?)
+    }
+
+    pub fn text(&self, name: &str) -> Result<Option<String>> {
+        match self.connection.options.get(name) {
+            None => Ok(None),
+            Some(ConnectionValue::Text(text)) => Ok(Some(text.clone())),
+            Some(ConnectionValue::Secret(id)) => self.outside.secret_text(*id).map(Some),
+        }
+    }
+
+    /// An option that the planner requires.
+    fn required(&self, name: &str) -> Result<String> {
+        Ok(self.text(name)?.unwrap_or_default())
+    }
+
+    fn port(&self, default: u16) -> Result<u16> {
+        let port = self.text("port")?.and_then(|port| port.parse().ok());
+        Ok(port.unwrap_or(default))
+    }
+
+    fn ssl_mode(&self) -> Result<TlsMode> {
+        Ok(match self.text("ssl mode")?.as_deref() {
+            None | Some("disable" | "disabled") => TlsMode::Disable,
+            Some("require" | "required") => TlsMode::Require,
+            Some("verify-ca" | "verify_ca") => TlsMode::VerifyCa,
+            Some(_) => TlsMode::VerifyFull,
+        })
+    }
+
+    fn tls(&self, mode: TlsMode) -> Result<Tls> {
+        let bytes = |name: &str| self.text(name).map(|text| text.map(String::into_bytes));
+        Ok(Tls {
+            mode,
+            root_certificates: bytes("ssl certificate authority")?,
+            client_certificate: bytes("ssl certificate")?,
+            client_key: bytes("ssl key")?,
+        })
+    }
+
+    pub fn guard(&self) -> Guard {
+        Guard {
+            own: own_addresses(self.outside),
+        }
+    }
+
+    /// Logs in to the other system, and does nothing there.
+    pub async fn try_login(self, clock: &Arc<dyn Clock>) -> Result<()> {
+        match self.connection.to {
+            System::Postgres => {
+                let upstream = postgres::upstream(self)?;
+                connect::postgres::try_login(&upstream, clock)
+                    .await
+                    .map_err(refused)
+            }
+            System::Aws => aws::try_login(self).await,
+            #[cfg(feature = "mysql")]
+            System::MySql => ::mysql::try_login(&mysql::server(self)?, clock)
+                .await
+                .map_err(refused),
+            #[cfg(not(feature = "mysql"))]
+            System::MySql => Err(not_built("MySQL")),
+            #[cfg(feature = "kafka")]
+            System::Kafka => kafka::brokers(self)?.try_login().await.map_err(refused),
+            #[cfg(feature = "kafka")]
+            System::SchemaRegistry => kafka::registry(self)?.try_login().await.map_err(refused),
+            #[cfg(not(feature = "kafka"))]
+            System::Kafka | System::SchemaRegistry => Err(not_built("Kafka")),
         }
     }
 }
 
-impl fmt::Display for RunnerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RunnerId {
-            era: (environment, generation),
-            epoch: Epoch { incarnation, term },
-            session: Session { gateway, number },
-        } = self;
-        let (node, start) = (gateway.node.0, gateway.incarnation);
-        write!(
-            f,
-            "{environment:x}.{generation}.{incarnation}.{term}.{node}.{start}.{number}"
-        )
-    }
+/// The error for a connector that is a cargo feature.
+#[cfg(not(all(feature = "kafka", feature = "mysql", feature = "objects")))]
+pub(crate) fn not_built(what: &str) -> SqlError {
+    SqlError::new(
+        "0A000",
+        format!("this build of clusterd does not support {what}"),
+    )
+    .hint("Released binaries have it. Build with: cargo build --release --features connectors")
 }
 
-/// The replication slot of a source. The name is not stored: an environment that was restored from
-/// a backup must not use the slot of the one that was backed up.
-pub(crate) fn slot(state: &State, source: GlobalId) -> String {
-    format!("clusterd_{:032x}_{}", state.environment(), source.0)
+/// An error of the other system, for a statement that has asked it.
+pub(crate) fn refused(failure: impl Into<Failure>) -> SqlError {
+    let Failure {
+        message,
+        hint,
+        kind,
+    } = failure.into();
+    let sqlstate = match kind {
+        FailureKind::TooLarge => "54000",
+        FailureKind::Unsupported => "0A000",
+        FailureKind::Passing | FailureKind::Full => "08001",
+        FailureKind::Final | FailureKind::Deposed | FailureKind::Tables(_) => "55000",
+    };
+    SqlError {
+        hint,
+        ..SqlError::new(sqlstate, message)
+    }
 }
 
 /// Hosts and ports of all nodes.
@@ -118,128 +208,60 @@ fn own_addresses(outside: Outside<'_>) -> Vec<(String, u16)> {
     own
 }
 
-/// How to reach the server of a connection, with its secrets in plain text.
-pub(crate) fn upstream(outside: Outside<'_>, external: &External) -> Result<Upstream> {
-    let connection = external.as_connection();
-    let connection = connection.ok_or_else(|| SqlError::internal("a secret is no connection"))?;
-    let keys = outside.keys;
-    let keys = keys.ok_or_else(|| SqlError::internal("a node without keys"))?;
-    let text = |name: &str| value(outside.state.catalog(), connection, name, keys);
-    let bytes = |name: &str| Ok(text(name)?.map(String::into_bytes)) as Result<_>;
-    let host = text("host")?.unwrap_or_default();
-    let port = text("port")?.and_then(|port| port.parse().ok());
-    let port = port.unwrap_or(POSTGRES_PORT);
-    let mut upstream = Upstream::new(
-        &host,
-        port,
-        &text("database")?.unwrap_or_default(),
-        &text("user")?.unwrap_or_default(),
-    );
-    upstream.guard.own = own_addresses(outside);
-    upstream.password = text("password")?;
-    upstream.tls = Tls {
-        mode: match text("ssl mode")?.as_deref() {
-            None | Some("disable") => TlsMode::Disable,
-            Some("require") => TlsMode::Require,
-            Some("verify-ca") => TlsMode::VerifyCa,
-            Some(_) => TlsMode::VerifyFull,
-        },
-        root_certificates: bytes("ssl certificate authority")?,
-        client_certificate: bytes("ssl certificate")?,
-        client_key: bytes("ssl key")?,
-    };
-    Ok(upstream)
-}
-
-fn value(
-    catalog: &Catalog,
-    connection: &Connection,
-    name: &str,
-    keys: &Keeper,
-) -> Result<Option<String>> {
-    let id = match connection.options.get(name) {
-        None => return Ok(None),
-        Some(ConnectionValue::Text(text)) => return Ok(Some(text.clone())),
-        Some(ConnectionValue::Secret(id)) => *id,
-    };
-    let secret = catalog.externals.get(id).ok_or_else(SqlError::conflict)?;
-    let sealed = secret.as_secret().ok_or_else(SqlError::conflict)?;
-    let name = &secret.name;
-    let plain = keys.open(&secret.purpose(), sealed).map_err(|error| {
-        SqlError::new("55000", format!("secret \"{name}\" cannot be read"))
-            .detail(error.to_string())
-            .hint(format!(
-                "Give it its value again: ALTER SECRET {name} AS ..."
-            ))
-    })?;
-    let text = String::from_utf8(plain);
-    let text = text.map_err(|_| SqlError::new("22021", format!("secret \"{name}\" is not text")));
-    text.map(Some)
-}
-
-/// The source as its runner needs it.
-pub(crate) fn source(outside: Outside<'_>, item: &Item) -> Result<Source> {
-    let catalog = outside.state.catalog();
-    let origin = postgres_source(item).ok_or_else(SqlError::conflict)?;
-    let connection = catalog.externals.get(origin.connection);
-    let connection = connection.ok_or_else(SqlError::conflict)?;
-    Ok(Source {
-        upstream: upstream(outside, connection)?,
-        publication: origin.publication.clone(),
-        slot: slot(outside.state, item.id),
-        tables: tables(catalog, item.id),
-        limits: Limits::default(),
-    })
+/// The work of a source that has tables. `transaction_bytes_max` limits the changes of one upstream
+/// transaction.
+pub(crate) fn source(
+    outside: Outside<'_>,
+    item: &Item,
+    transaction_bytes_max: usize,
+) -> Result<Arc<dyn Connector>> {
+    match item.origin() {
+        Some(Origin::Postgres(_)) => {
+            let mut source = postgres::source(outside, item)?;
+            source.limits.transaction_bytes_max = transaction_bytes_max;
+            Ok(Arc::new(source))
+        }
+        Some(Origin::Generator(_)) => Err(not_built("this load generator")),
+        #[cfg(feature = "mysql")]
+        Some(Origin::MySql { connection }) => Ok(Arc::new(::mysql::Source {
+            transaction_bytes_max,
+            ..mysql::source(outside, item.id, *connection)?
+        })),
+        #[cfg(not(feature = "mysql"))]
+        Some(Origin::MySql { .. }) => Err(not_built("MySQL")),
+        #[cfg(feature = "kafka")]
+        Some(Origin::Kafka(origin)) => Ok(Arc::new(kafka::source(outside, item.id, origin)?)),
+        #[cfg(not(feature = "kafka"))]
+        Some(Origin::Kafka(_)) => Err(not_built("Kafka")),
+        Some(Origin::Counter { .. } | Origin::Webhook(_)) | None => {
+            Err(SqlError::internal("a source without tables has no runner"))
+        }
+    }
 }
 
 /// The tables that a source writes.
-pub(crate) fn tables(catalog: &Catalog, source: GlobalId) -> BTreeMap<GlobalId, Table> {
-    let fed = |item: &Arc<Item>| {
-        let upstream = catalog.rules.upstream_of(item.id)?;
-        let ItemKind::Table(table) = &item.kind else {
-            return None;
-        };
-        let columns = table.columns.iter().zip(&upstream.columns);
-        let columns = columns.map(|(column, UpstreamColumn { name, number, ty })| Column {
-            name: name.clone(),
-            number: *number,
-            ty: column.ty.clone(),
-            upstream_type: *ty,
-        });
-        let key = table.keys.first().map(|key| key.columns.clone());
-        Some((
-            item.id,
-            Table {
-                oid: upstream.oid,
-                published_by: upstream.published_by,
-                schema: upstream.schema.clone(),
-                name: upstream.name.clone(),
-                columns: columns.collect(),
-                key: key.unwrap_or_default(),
-            },
-        ))
-    };
-    catalog.dependents_of(source).filter_map(fed).collect()
+pub(crate) fn tables(
+    catalog: &Catalog,
+    source: GlobalId,
+) -> impl Iterator<Item = (&Arc<Item>, &UpstreamTable)> {
+    let dependents = catalog.dependents_of(source);
+    dependents.filter_map(|item| Some((item, catalog.rules.upstream_of(item.id)?)))
 }
 
-/// The tables that a source writes, each with the copy that it is to have.
+/// The same, each with the copy that it is to have. Tables of errors go with the tables that fill them.
 pub(crate) fn copies(catalog: &Catalog, source: GlobalId) -> BTreeMap<GlobalId, u64> {
-    let copy = |item: &Arc<Item>| Some((item.id, catalog.rules.upstream_of(item.id)?.copy));
-    catalog.dependents_of(source).filter_map(copy).collect()
+    let tables = tables(catalog, source).filter(|(_, table)| table.origin != TableOrigin::Errors);
+    tables.map(|(item, table)| (item.id, table.copy)).collect()
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_runner_keeps_its_text() {
-        let text = "ff00.1.2.3.4.5.6";
-        let runner = RunnerId::parse(text).expect("a runner");
-        let Epoch { incarnation, term } = runner.epoch;
-        assert_eq!((runner.era, incarnation, term), ((0xff00, 1), 2, 3));
-        assert_eq!(runner.session.gateway.node, NodeId(4));
-        assert_eq!(runner.to_string(), text);
-        assert_eq!(RunnerId::parse("ff00.1.2"), None);
+/// The columns of a table's primary key.
+fn key_of(table: &Item) -> Vec<usize> {
+    match &table.kind {
+        state::catalog::ItemKind::Table(table) => table
+            .keys
+            .first()
+            .map(|key| key.columns.clone())
+            .unwrap_or_default(),
+        _ => vec![],
     }
 }

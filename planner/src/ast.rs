@@ -5,6 +5,7 @@
 //! position in the whole SQL text (the first character being 1); see [`position`].
 
 mod block;
+mod connector;
 mod external;
 mod grant;
 mod login;
@@ -16,9 +17,8 @@ pub use block::{
     Block, BlockStatement, Command, Condition, Declaration, Destination, Handler, Loop, LoopKind,
     Raise, RaiseOption, Rows, Severity, Target, VariableType,
 };
-pub use external::{
-    ColumnWishes, ExternalChange, ExternalStatement, IngestStatement, UpstreamTables,
-};
+pub use connector::*;
+pub use external::{ExternalChange, ExternalStatement};
 pub use grant::{GrantStatement, GrantTerms, GrantedOn};
 pub use login::{LoginStatement, ValidFor};
 use repr::Timestamp;
@@ -171,6 +171,7 @@ pub enum Statement {
     /// About secrets and connections.
     External(Box<ExternalStatement>),
     Ingest(Box<IngestStatement>),
+    CreateSink(Box<CreateSink>),
 }
 
 /// The hint for statements of two-phase commit.
@@ -312,6 +313,8 @@ pub enum OptionValue {
     Interval(String),
     /// `SECRET name`
     Secret(ObjectName),
+    /// The name of an object.
+    Name(ObjectName),
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -360,13 +363,12 @@ pub struct CreateJoinToken {
     pub valid_for: Option<ValidFor>,
 }
 
+/// `CREATE SOURCE ... FROM LOAD GENERATOR COUNTER`
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateSource {
     pub name: ObjectName,
     pub if_not_exists: bool,
     pub cluster: Option<Ident>,
-    /// The generator after `FROM LOAD GENERATOR`, lower case.
-    pub generator: String,
     pub options: Vec<WithOption>,
 }
 
@@ -386,6 +388,7 @@ pub enum ObjectKind {
     MaterializedView,
     Index,
     Source,
+    Sink,
     Schema,
     Database,
     Cluster,
@@ -404,6 +407,7 @@ impl ObjectKind {
             ObjectKind::MaterializedView => "materialized view",
             ObjectKind::Index => "index",
             ObjectKind::Source => "source",
+            ObjectKind::Sink => "sink",
             ObjectKind::Schema => "schema",
             ObjectKind::Database => "database",
             ObjectKind::Cluster => "cluster",
@@ -728,6 +732,7 @@ pub enum ShowKind {
     ClusterReplicas,
     Nodes,
     Sources,
+    Sinks,
     Objects,
     Roles,
     Secrets,

@@ -464,7 +464,11 @@ pub fn item_desc(item: &Item) -> Option<RelationDesc> {
                 desc = desc.with_key(key.clone());
             }
         }
-        ItemKind::View(_) | ItemKind::Source(_) | ItemKind::Index(_) | ItemKind::Sequence(_) => {}
+        ItemKind::View(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Index(_)
+        | ItemKind::Sequence(_) => {}
     }
     Some(desc)
 }

@@ -28,6 +28,7 @@ mod lock;
 mod locking;
 mod login;
 mod merge;
+mod messages;
 mod misspelled;
 mod node;
 mod notify;
@@ -39,11 +40,13 @@ mod select_list;
 mod sequence;
 mod set;
 mod show;
+mod sink;
 pub(crate) mod stored;
 mod subscript;
 mod transaction;
 mod types;
 mod walk;
+mod webhook;
 mod window;
 mod with;
 
@@ -506,7 +509,7 @@ impl<'s> Front<'s> {
 
     /// The same after ALTER and DROP: a syntax error also if there is no such kind of object.
     fn unsupported_kind(&mut self, verb: &str) -> Parse<Statement> {
-        const KINDS: [&str; 28] = [
+        const KINDS: [&str; 27] = [
             "ACCESS",
             "AGGREGATE",
             "CAST",
@@ -528,7 +531,6 @@ impl<'s> Front<'s> {
             "ROUTINE",
             "RULE",
             "SERVER",
-            "SINK",
             "STATISTICS",
             "SUBSCRIPTION",
             "SYSTEM",
@@ -549,12 +551,13 @@ impl<'s> Front<'s> {
     }
 
     fn object_kind(&mut self) -> Option<ObjectKind> {
-        let kinds: [(&[&str], ObjectKind); 14] = [
+        let kinds: [(&[&str], ObjectKind); 15] = [
             (&["TABLE"], ObjectKind::Table),
             (&["VIEW"], ObjectKind::View),
             (&["MATERIALIZED", "VIEW"], ObjectKind::MaterializedView),
             (&["INDEX"], ObjectKind::Index),
             (&["SOURCE"], ObjectKind::Source),
+            (&["SINK"], ObjectKind::Sink),
             (&["SCHEMA"], ObjectKind::Schema),
             (&["DATABASE"], ObjectKind::Database),
             (&["CLUSTER"], ObjectKind::Cluster),

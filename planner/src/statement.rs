@@ -34,6 +34,7 @@ mod rules;
 pub(crate) mod sequence;
 mod show;
 mod shown;
+mod sink;
 mod stored;
 mod subfield;
 mod table;
@@ -53,8 +54,7 @@ pub(crate) use external::{connection_sql, kind_of as external_kind, system_name}
 pub use given::{PAIRS, is_given};
 pub(crate) use index::index_column_names;
 pub use ingest::{
-    IngestPlan, Progress, SourceProgress, TableProgress, WantedTable, WantedTables, name_taken,
-    postgres_source, source_type, upstream_table,
+    IngestPlan, NewTable, WantedTable, WantedTables, WantedTopic, name_taken, plan_webhook_check,
 };
 pub use locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use login::LoginChange;
@@ -361,6 +361,7 @@ pub enum Plan {
     Role(Box<RolePlan>),
     External(Box<ExternalPlan>),
     Ingest(Box<IngestPlan>),
+    CreateSink(Box<Item>),
     /// VALIDATE CONNECTION
     Validate(GlobalId),
 }
@@ -1006,6 +1007,7 @@ impl Plan {
             | Plan::Type(_)
             | Plan::External(_)
             | Plan::Ingest(_)
+            | Plan::CreateSink(_)
             | Plan::Validate(_) => None,
         }
     }
@@ -1078,6 +1080,7 @@ impl<'a> StatementPlanner<'a> {
             Statement::Type(statement) => self.type_statement(statement),
             Statement::Role(statement) => self.role_statement(statement),
             Statement::Ingest(statement) => self.ingest_statement(statement),
+            Statement::CreateSink(create) => self.create_sink(create),
             Statement::External(statement) => self.external_statement(statement),
             Statement::Update(update) => self.update(update, params),
             Statement::Delete(delete) => self.delete(delete, params),

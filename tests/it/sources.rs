@@ -1,8 +1,9 @@
-//! Sources that follow a PostgreSQL server. `clusterd/connect/tests` has more about that server's side.
+//! Sources and sinks, here those that follow PostgreSQL. The tests of the crates in `clusterd/connect` have more about the other systems' side.
 
 mod failures;
 mod refusals;
 mod takeover;
+mod webhooks;
 
 use std::collections::BTreeSet;
 
@@ -30,6 +31,14 @@ async fn one(upstream: &Client, query: &str) -> String {
 /// Until a query with one text gives the same on both sides.
 async fn soon_equal(sql: &Sql, upstream: &Client, query: &str) {
     soon(sql, query, &one(upstream, query).await).await;
+}
+
+/// Each statement fails with an error that begins like this.
+async fn refused(sql: &Sql, cases: &[(&str, &str)]) {
+    for (statement, expected) in cases {
+        let error = refusal(sql, statement).await;
+        assert!(error.starts_with(expected), "{statement}: {error}");
+    }
 }
 
 /// A query for a column of the status of a source or a table.

@@ -68,6 +68,8 @@ pub enum Proof {
     /// A password, a certificate, its account, or a rule that believes it.
     Role,
     Token(TokenHash),
+    /// It is no client: the node works for the role, whether that may log in or not.
+    Node,
 }
 
 impl Login {

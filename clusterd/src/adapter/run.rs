@@ -236,6 +236,7 @@ impl Session {
             }
             Plan::Declare(declare) => Ok(self.declare(declare, text, params, point).await?),
             Plan::ChangeNode(change) => Ok(self.change_node(change, point).await?),
+            Plan::CreateSink(sink) => Ok(Box::pin(self.create_sink(sink, point)).await?),
             Plan::Ingest(ingest) => Ok(Box::pin(self.ingest(ingest, point)).await?),
             Plan::Validate(connection) => Ok(self.validate_connection(*connection, point).await?),
             Plan::RenewKeys(renew) => Ok(self.renew_keys(*renew, point).await?),
@@ -296,6 +297,7 @@ pub(crate) fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Role(_)
         | Statement::External(_)
         | Statement::Ingest(_)
+        | Statement::CreateSink(_)
         | Statement::InsertOverriding { .. } => true,
         Statement::Show(show) => !matches!(
             show,

@@ -94,8 +94,11 @@ impl Session {
             return Err(login.refusal(error));
         };
         let details = catalog.access.of(role.id);
-        login::check_may_enter(&adapter, &start.user, &details)
-            .map_err(|error| login.refusal(error))?;
+        let is_client = login.proof != login::Proof::Node;
+        if is_client {
+            login::check_may_enter(&adapter, &start.user, &details)
+                .map_err(|error| login.refusal(error))?;
+        }
         let database = login::database_of(&catalog, &start).to_owned();
         if catalog.database_by_name(&database).is_none() {
             let names: Vec<_> = catalog
@@ -109,7 +112,7 @@ impl Session {
             return Err(login.refusal(error));
         }
         let of_database = catalog.database_by_name(&database).map(|d| d.id);
-        if let Some(id) = of_database {
+        if let Some(id) = of_database.filter(|_| is_client) {
             if catalog.logins.closed.contains(&id) {
                 let message =
                     format!("database \"{database}\" is not currently accepting connections");
@@ -137,6 +140,7 @@ impl Session {
             .chain(general(of_database, None))
             .chain(&details.settings)
             .chain(general(of_database, Some(role.id)))
+            .filter(|_| is_client)
             .map(|(n, v)| (n, v, true));
         let asked = start.settings.iter().map(|(n, v)| (n, v, false));
         for (name, value, is_of_role) in of_role.chain(asked) {

@@ -45,7 +45,10 @@ pub(super) struct Report<'a> {
 impl<'a> Report<'a> {
     pub fn new(tables: &'a Tables, status: watch::Receiver<Status>, clock: Arc<dyn Clock>) -> Self {
         Report {
-            metrics: Metrics::new(tables.name()),
+            metrics: match tables.is_sink {
+                true => Metrics::of_sink(tables.name()),
+                false => Metrics::new(tables.name()),
+            },
             tables,
             status,
             clock,
@@ -89,29 +92,29 @@ impl<'a> Report<'a> {
     }
 
     fn log(&self, status: &Status) {
-        let (source, state) = (self.tables.name(), status_name(status.state));
+        let (connector, state) = (self.tables.name(), status_name(status.state));
         let (error, hint) = (status.error.as_deref(), status.hint.as_deref());
         match status.state {
-            State::Failed => tracing::error!(source, error, hint, "a source has failed"),
+            State::Failed => tracing::error!(connector, error, hint, "a connector has failed"),
             State::Stalled | State::Paused => {
-                tracing::warn!(source, state, error, hint, "a source is interrupted");
+                tracing::warn!(connector, state, error, hint, "a connector is interrupted");
             }
             State::Starting
             | State::CreatingSlot
             | State::Copying
             | State::Streaming
             | State::Idle => {
-                tracing::info!(source, state, "a source has another state");
+                tracing::info!(connector, state, "a connector has another state");
             }
         }
     }
 }
 
-/// The metrics of one source. They end with its runner, so only one node has them.
+/// The metrics of one source or sink. They end with its runner, so only one node has them.
 struct Metrics {
     source: String,
     status: IntGaugeVec,
-    failed_tables: IntGaugeVec,
+    failed_tables: Option<IntGaugeVec>,
     lag_bytes: GaugeVec,
     lag_seconds: GaugeVec,
     rows: IntCounterVec,
@@ -129,11 +132,11 @@ impl Metrics {
                 "1 for the status that a source has, 0 for the others.",
                 &["source", "status"],
             ),
-            failed_tables: gauge_vec(
+            failed_tables: Some(gauge_vec(
                 "clusterd_source_failed_tables",
                 "Tables that a source has given up.",
                 by,
-            ),
+            )),
             lag_bytes: gauge_f64_vec(
                 "clusterd_source_lag_bytes",
                 "Bytes of the upstream server's log that a source has not applied.",
@@ -158,6 +161,40 @@ impl Metrics {
         }
     }
 
+    fn of_sink(sink: &str) -> Metrics {
+        let by = &["sink"];
+        Metrics {
+            source: sink.to_owned(),
+            status: gauge_vec(
+                "clusterd_sink_status",
+                "1 for the status that a sink has, 0 for the others.",
+                &["sink", "status"],
+            ),
+            failed_tables: None,
+            lag_bytes: gauge_f64_vec(
+                "clusterd_sink_lag_bytes",
+                "Bytes of changes that a sink has taken and not committed.",
+                by,
+            ),
+            lag_seconds: gauge_f64_vec(
+                "clusterd_sink_lag_seconds",
+                "For how long the topic of a sink may have lacked changes.",
+                by,
+            ),
+            rows: counter_vec(
+                "clusterd_sink_rows_total",
+                "Messages that a sink has committed.",
+                by,
+            ),
+            bytes: counter_vec("clusterd_sink_bytes_total", "Bytes of these messages.", by),
+            errors: counter_vec(
+                "clusterd_sink_errors_total",
+                "Errors that have interrupted or ended a sink.",
+                by,
+            ),
+        }
+    }
+
     fn set(&self, before: &Status, now: &Status, failed_tables: usize, wall_us: u64) {
         let source = &[self.source.as_str()];
         for state in STATES {
@@ -169,9 +206,9 @@ impl Metrics {
         let lag_us = now
             .behind_since_us
             .map_or(0, |since| wall_us.saturating_sub(since));
-        self.failed_tables
-            .with_label_values(source)
-            .set(failed_tables as i64);
+        if let Some(gauge) = &self.failed_tables {
+            gauge.with_label_values(source).set(failed_tables as i64);
+        }
         self.lag_bytes
             .with_label_values(source)
             .set(now.lag_bytes as f64);
@@ -199,7 +236,9 @@ impl Drop for Metrics {
                 .status
                 .remove_label_values(&[source[0], status_name(state)]);
         }
-        let _ = self.failed_tables.remove_label_values(source);
+        if let Some(gauge) = &self.failed_tables {
+            let _ = gauge.remove_label_values(source);
+        }
         for gauge in [&self.lag_bytes, &self.lag_seconds] {
             let _ = gauge.remove_label_values(source);
         }

@@ -1,4 +1,4 @@
-//! The tables of a source, as its runner sees them.
+//! The tables of a source, as its runner sees them. A sink has none, and commits only its position.
 //!
 //! The source is a relation whose rows say how far it has come and who runs it ([`Progress`]). Each
 //! commit replaces them together with the rows of the tables, on condition that nobody else has
@@ -15,10 +15,10 @@ use crate::error::{Kind, SqlError};
 use crate::upstream::{self, RunnerId};
 use connect::{Claim, Failure, State as Stage, Status, TableChanges, TableId, Target, TargetError};
 use host::BoxFuture;
-use planner::statement::{Progress, SourceProgress, TableProgress};
 use repr::{Diff, GlobalId, PgTimestamp, Row, ShardId, Timestamp};
 use state::catalog::Item;
 use state::command::{Check, Command, Session, Token, Write};
+use state::progress::{Progress, SourceProgress, TableProgress};
 use state::state::STORED_BYTES_MAX;
 use state::{Outcome, State, Txn};
 use std::collections::BTreeMap;
@@ -35,6 +35,7 @@ pub(super) struct Tables {
     source: GlobalId,
     shard: ShardId,
     name: String,
+    pub is_sink: bool,
     /// All tables of the source, each with the copy that it is to have.
     copies: BTreeMap<GlobalId, u64>,
     runner: RunnerId,
@@ -126,6 +127,7 @@ impl Tables {
             source: source.id,
             shard: source.shard().expect("a source has a shard"),
             name: made_for.name.clone(),
+            is_sink: source.sink().is_some(),
             copies: made_for.copies.clone(),
             runner,
             status,
@@ -368,7 +370,7 @@ impl Target for Tables {
             let earlier = known.progress.source.as_ref();
             let earlier = earlier.and_then(|source| RunnerId::parse(&source.runner));
             if let Some(earlier) = earlier.filter(|earlier| earlier.era == self.runner.era) {
-                if earlier.epoch > self.runner.epoch {
+                if earlier.is_later_than(&self.runner) {
                     return Err(TargetError::Deposed);
                 }
                 // Its commits fail from then on. If one came in between, the claim fails once.

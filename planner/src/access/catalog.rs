@@ -234,6 +234,7 @@ impl OptimizerCatalog for CatalogOracle<'_> {
             ItemKind::MaterializedView(view) => &view.query_sql,
             ItemKind::Table(_)
             | ItemKind::Source(_)
+            | ItemKind::Sink(_)
             | ItemKind::Index(_)
             | ItemKind::Sequence(_) => return None,
         };
@@ -251,6 +252,7 @@ impl OptimizerCatalog for CatalogOracle<'_> {
             ItemKind::View(_)
             | ItemKind::Table(_)
             | ItemKind::Source(_)
+            | ItemKind::Sink(_)
             | ItemKind::Index(_)
             | ItemKind::Sequence(_) => None,
         }
@@ -285,6 +287,11 @@ impl OptimizerCatalog for CatalogOracle<'_> {
                 types: column_types(&source.columns),
                 keys: vec![],
             }),
+            ItemKind::Sink(sink) => Some(StoredRelation {
+                shard: sink.shard,
+                types: column_types(state::progress::columns()),
+                keys: vec![],
+            }),
             ItemKind::View(_)
             | ItemKind::MaterializedView(_)
             | ItemKind::Index(_)
@@ -299,6 +306,7 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         match &item.kind {
             ItemKind::Table(table) => BTreeSet::from([table.shard]),
             ItemKind::Source(source) => BTreeSet::from([source.shard]),
+            ItemKind::Sink(sink) => BTreeSet::from([sink.shard]),
             ItemKind::MaterializedView(view) => view.plan.shards.clone(),
             ItemKind::Index(index) => index.plan.shards.clone(),
             ItemKind::Sequence(_) => BTreeSet::new(),

@@ -26,6 +26,7 @@ pub(super) fn pg_class(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 | ItemKind::View(_)
                 | ItemKind::MaterializedView(_)
                 | ItemKind::Source(_)
+                | ItemKind::Sink(_)
                 | ItemKind::Sequence(_) => (ctx.catalog.rules.of(item.id), Part::Table),
             },
             Kind::Key(on, key) => (ctx.catalog.rules.of(on.id), Part::Index(key.id)),
@@ -97,6 +98,7 @@ pub(super) fn indexed(ctx: &BuiltinCtx<'_>) -> BTreeSet<GlobalId> {
         | ItemKind::View(_)
         | ItemKind::MaterializedView(_)
         | ItemKind::Source(_)
+        | ItemKind::Sink(_)
         | ItemKind::Sequence(_) => None,
     });
     indexes.collect()

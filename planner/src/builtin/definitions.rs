@@ -468,6 +468,8 @@ pub(super) const MZ_CATALOG: &str = "
     id text, oid oid, name text, on_id text, cluster_id int8, owner_id oid, create_sql text
 12206 r mz_sources
     id text, oid oid, schema_id oid, name text, type text, cluster_id int8, owner_id oid, create_sql text
+12240 r mz_sinks
+    id text, oid oid, schema_id oid, name text, type text, from_id text, topic text, cluster_id int8, owner_id oid, create_sql text
 12207 r mz_frontiers
     object_id text, cluster_id int8?, read_frontier mz_timestamp?, write_frontier mz_timestamp?
 12208 r mz_nodes
@@ -508,7 +510,11 @@ pub(super) const MZ_INTERNAL: &str = "
 12280 r mz_source_statuses
     id text, name text, type text, source_id text, status text, error text?, hint text?, node_id int8?, slot text?, position text?
 12281 r mz_source_statistics
-    id text, name text, rows int8, bytes int8, rows_per_second int8, bytes_per_second int8, lag_bytes int8, lag_seconds float8
+    id text, name text, rows int8, bytes int8, rows_per_second int8?, bytes_per_second int8?, lag_bytes int8, lag_seconds float8
+12290 r mz_sink_statuses
+    id text, name text, type text, status text, error text?, hint text?, node_id int8?, position text?
+12291 r mz_sink_statistics
+    id text, name text, rows int8, bytes int8, rows_per_second int8?, bytes_per_second int8?, lag_bytes int8, lag_seconds float8
 12261 r mz_sequence_values
     sequence_id oid, last_value int8, log_cnt int8, is_called bool
 12262 r mz_server_authority

@@ -1,14 +1,14 @@
 //! mz_catalog: what PostgreSQL has no words for.
 
-use super::object::{Kind, oid};
+use super::object::{Kind, Object, oid};
 use super::table::{Table, array};
 use super::{BuiltinCtx, acl};
-use crate::statement::{connection_sql, external_kind, source_type, system_name};
-use repr::{ClusterId, Datum, PgTimestamp, RowArena};
+use crate::statement::{connection_sql, create_sql, external_kind, system_name};
+use repr::{Datum, PgTimestamp, RowArena};
 use state::Node;
 use state::audit::AuditEvent;
 use state::catalog::external::External;
-use state::catalog::{Item, ItemKind, Subject};
+use state::catalog::{ItemKind, Subject};
 
 pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
     match name {
@@ -18,6 +18,7 @@ pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
         "mz_materialized_views" => materialized_views(ctx, table),
         "mz_indexes" => indexes(ctx, table),
         "mz_sources" => sources(ctx, table),
+        "mz_sinks" => sinks(ctx, table),
         "mz_nodes" => nodes(ctx, table),
         "mz_access_tokens" => super::login::access_tokens(ctx, table),
         "mz_audit_events" => audit_events(ctx, table),
@@ -130,15 +131,6 @@ fn nodes(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-fn cluster_of(item: &Item) -> Option<ClusterId> {
-    match &item.kind {
-        ItemKind::MaterializedView(view) => Some(view.plan.cluster),
-        ItemKind::Index(index) => Some(index.plan.cluster),
-        ItemKind::Source(source) => Some(source.cluster),
-        ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Sequence(_) => None,
-    }
-}
-
 fn kind_of(kind: &Kind<'_>) -> &'static str {
     match kind {
         Kind::Builtin(relation) if relation.kind == 'v' => "view",
@@ -151,15 +143,18 @@ fn kind_of(kind: &Kind<'_>) -> &'static str {
             ItemKind::MaterializedView(_) => "materialized-view",
             ItemKind::Index(_) => "index",
             ItemKind::Source(_) => "source",
+            ItemKind::Sink(_) => "sink",
             ItemKind::Sequence(_) => "sequence",
         },
     }
 }
 
 fn objects(ctx: &BuiltinCtx<'_>, table: &mut Table) {
-    for object in ctx.objects() {
+    let sinks = ctx.items().filter(|(_, item)| item.sink().is_some());
+    let sinks = sinks.map(|(schema, item)| Object::item(schema, item));
+    for object in ctx.objects().into_iter().chain(sinks) {
         let cluster = match object.kind {
-            Kind::Item(item) => cluster_of(item),
+            Kind::Item(item) => item.cluster(),
             Kind::Builtin(_) | Kind::Key(..) | Kind::Composite(..) => None,
         };
         let id = repr::GlobalId(u64::from(object.oid)).to_string();
@@ -280,10 +275,30 @@ fn sources(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             ("oid", Datum::Oid(oid(item.id.0))),
             ("schema_id", Datum::Oid(oid(schema.id.0))),
             ("name", Datum::String(&item.name)),
-            ("type", Datum::String(source_type(item))),
+            ("type", Datum::String(source.origin.name())),
             ("cluster_id", number(source.cluster.0)),
             ("owner_id", Datum::Oid(oid(item.owner.0))),
-            ("create_sql", Datum::String(&item.create_sql)),
+            ("create_sql", Datum::String(&create_sql(ctx.catalog, item))),
+        ]);
+    }
+}
+
+fn sinks(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    for (schema, item) in ctx.items() {
+        let Some(sink) = item.sink() else {
+            continue;
+        };
+        table.add(&[
+            ("id", Datum::String(&item.id.to_string())),
+            ("oid", Datum::Oid(oid(item.id.0))),
+            ("schema_id", Datum::Oid(oid(schema.id.0))),
+            ("name", Datum::String(&item.name)),
+            ("type", Datum::String("kafka")),
+            ("from_id", Datum::String(&sink.from.to_string())),
+            ("topic", Datum::String(&sink.topic.name)),
+            ("cluster_id", number(sink.cluster.0)),
+            ("owner_id", Datum::Oid(oid(item.owner.0))),
+            ("create_sql", Datum::String(&create_sql(ctx.catalog, item))),
         ]);
     }
 }

@@ -144,7 +144,8 @@ impl<'a> BuiltinCtx<'a> {
 
     pub(super) fn user_objects(&self) -> Vec<Object<'a>> {
         let mut objects = vec![];
-        for (schema, item) in self.items() {
+        // Tools would take a sink for a table.
+        for (schema, item) in self.items().filter(|(_, item)| item.sink().is_none()) {
             objects.push(Object::item(schema, item));
             objects.extend(keys_of(item).iter().map(|k| Object::key(schema, item, k)));
         }
@@ -202,6 +203,7 @@ pub(crate) fn keys_of(item: &Item) -> &[KeyConstraint] {
         | ItemKind::MaterializedView(_)
         | ItemKind::Index(_)
         | ItemKind::Source(_)
+        | ItemKind::Sink(_)
         | ItemKind::Sequence(_) => &[],
     }
 }
@@ -247,7 +249,7 @@ impl<'a> Object<'a> {
             Kind::Key(..) => "i",
             Kind::Composite(..) => "c",
             Kind::Item(item) => match item.kind {
-                ItemKind::Table(_) | ItemKind::Source(_) => "r",
+                ItemKind::Table(_) | ItemKind::Source(_) | ItemKind::Sink(_) => "r",
                 ItemKind::View(_) => "v",
                 ItemKind::MaterializedView(_) => "m",
                 ItemKind::Index(_) => "i",
@@ -311,6 +313,7 @@ impl<'a> Object<'a> {
                 | ItemKind::View(_)
                 | ItemKind::MaterializedView(_)
                 | ItemKind::Source(_)
+                | ItemKind::Sink(_)
                 | ItemKind::Sequence(_) => None,
             },
         }
@@ -368,6 +371,7 @@ impl<'a> Object<'a> {
                 | ItemKind::View(_)
                 | ItemKind::MaterializedView(_)
                 | ItemKind::Source(_)
+                | ItemKind::Sink(_)
                 | ItemKind::Sequence(_) => {
                     // Only a UNIQUE index uses hidden columns. One between others looks like a dropped one: pg_dump wants numbers without gaps.
                     let all = item.columns().unwrap_or_default();
@@ -432,12 +436,13 @@ pub(super) fn relation_columns<'a>(catalog: &'a Catalog, item: &'a Item) -> Vec<
         | ItemKind::MaterializedView(_)
         | ItemKind::Index(_)
         | ItemKind::Source(_)
+        | ItemKind::Sink(_)
         | ItemKind::Sequence(_) => None,
     };
     // PostgreSQL keeps NOT NULL of tables only; a query's column is just a value.
     let constrained = matches!(
         item.kind,
-        ItemKind::Table(_) | ItemKind::Source(_) | ItemKind::Sequence(_)
+        ItemKind::Table(_) | ItemKind::Source(_) | ItemKind::Sink(_) | ItemKind::Sequence(_)
     );
     let columns = item.columns().unwrap_or_default().iter().enumerate();
     columns

@@ -40,7 +40,7 @@ fn standard<'a>(ctx: &BuiltinCtx<'a>, id: GlobalId) -> Option<(&'a Schema, &'a I
     let schema = ctx.catalog.schemas.get(&item.schema)?;
     let is_standard = matches!(
         item.kind,
-        ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Source(_)
+        ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Source(_) | ItemKind::Sink(_)
     );
     is_standard.then_some((&**schema, &**item))
 }

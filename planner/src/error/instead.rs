@@ -75,16 +75,8 @@ const INSTEAD: &[(&str, &str)] = &[
         "Load the data of other servers with COPY FROM STDIN.",
     ),
     (
-        "CREATE SINK",
-        "SUBSCRIBE streams the changes of a table or a view to a client.",
-    ),
-    (
         "CREATE SOURCE FROM",
-        "Sources can be made FROM POSTGRES and FROM LOAD GENERATOR COUNTER. Write other data with COPY FROM STDIN.",
-    ),
-    (
-        "SHOW SINKS",
-        "SUBSCRIBE streams the changes of a table or a view to a client.",
+        "Sources can be made FROM POSTGRES, MYSQL, KAFKA, WEBHOOK and LOAD GENERATOR. Load other data with COPY.",
     ),
     (
         "SHOW SUBSOURCES",

@@ -278,6 +278,9 @@ digest(bytea,text) bytea pg_digest
 hmac(text,text,text) bytea pg_hmac
 hmac(bytea,bytea,text) bytea pg_hmac
 : A hash, or one with a key, by the algorithm that the last argument names. From pgcrypto.
+constant_time_eq(text,text) bool constant_time_eq
+constant_time_eq(bytea,bytea) bool constant_time_eq
+: Whether both are equal, in a time that does not tell where they differ. For signatures.
 hashtext(text) int4 hashtext
 hashtextextended(text,int8) int8 hashtextextended
 : PostgreSQL's hash of a text, often used as the key of an advisory lock.

@@ -137,6 +137,7 @@ impl Front<'_> {
             | ObjectKind::View
             | ObjectKind::MaterializedView
             | ObjectKind::Source
+            | ObjectKind::Sink
             | ObjectKind::Index
             | ObjectKind::Sequence => (true, true),
             ObjectKind::Schema | ObjectKind::Database | ObjectKind::Cluster => (false, true),

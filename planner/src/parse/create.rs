@@ -2,8 +2,7 @@
 
 use super::{Front, Parse};
 use crate::ast::{
-    CreateCluster, CreateIndex, CreateSchema, CreateSource, CreateView, NoOp, Statement,
-    WithOption, sql,
+    CreateCluster, CreateIndex, CreateSchema, CreateView, NoOp, Statement, WithOption, sql,
 };
 use crate::error::PlanError;
 use crate::extension::is_built_in;
@@ -44,6 +43,7 @@ impl Front<'_> {
             "CLUSTER" => self.create_cluster(),
             "JOIN" => self.create_join_token(),
             "SOURCE" => self.create_source(),
+            "SINK" => self.create_sink(),
             "SEQUENCE" => self.create_sequence(temporary),
             "TYPE" => self.create_type(),
             "SECRET" => self.create_secret(),
@@ -78,7 +78,7 @@ impl Front<'_> {
             "FUNCTION" | "PROCEDURE" | "TRIGGER" | "AGGREGATE" | "OPERATOR" | "RULE" | "POLICY"
             | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS" | "COLLATION" | "CAST"
             | "CONVERSION" | "LANGUAGE" | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT"
-            | "TEXT" | "ACCESS" | "SINK" => Ok(self.unsupported(&format!("CREATE {kind}"))),
+            | "TEXT" | "ACCESS" => Ok(self.unsupported(&format!("CREATE {kind}"))),
             _ => {
                 self.expect("CREATE")?;
                 Err(self.unexpected())
@@ -348,33 +348,6 @@ impl Front<'_> {
         }))
     }
 
-    fn create_source(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("SOURCE")?;
-        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-        let name = self.object_name()?;
-        let cluster = self.in_cluster()?;
-        self.expect("FROM")?;
-        if self.accept(&["POSTGRES"]) {
-            return self.postgres_source(name, if_not_exists, cluster);
-        }
-        if !self.accept(&["LOAD", "GENERATOR"]) {
-            return self.unsupported_after("CREATE SOURCE FROM");
-        }
-        let generator = super::fold(&self.ident()?);
-        let options = match self.peek_is(&Token::LParen) {
-            true => self.parenthesized_options()?,
-            false => vec![],
-        };
-        Ok(Statement::CreateSource(CreateSource {
-            name,
-            if_not_exists,
-            cluster,
-            generator,
-            options,
-        }))
-    }
-
     fn create_schema(&mut self) -> Parse<Statement> {
         self.expect("CREATE")?;
         self.expect("SCHEMA")?;
@@ -397,7 +370,7 @@ impl Front<'_> {
         }))
     }
 
-    fn in_cluster(&mut self) -> Parse<Option<Ident>> {
+    pub(super) fn in_cluster(&mut self) -> Parse<Option<Ident>> {
         match self.accept(&["IN", "CLUSTER"]) {
             true => Ok(Some(self.ident()?)),
             false => Ok(None),

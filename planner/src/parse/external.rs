@@ -29,7 +29,10 @@ impl Front<'_> {
         let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
         let name = self.object_name()?;
         self.expect("TO")?;
-        let to = super::fold(&self.ident()?).to_lowercase();
+        let to = match self.accept(&["CONFLUENT", "SCHEMA", "REGISTRY"]) {
+            true => "confluent schema registry".to_owned(),
+            false => super::fold(&self.ident()?).to_lowercase(),
+        };
         let options = self.parenthesized_options()?;
         let with = match self.accept(&["WITH"]) {
             true => self.parenthesized_options()?,

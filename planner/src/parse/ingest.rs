@@ -1,12 +1,13 @@
-//! CREATE SOURCE FROM POSTGRES, CREATE TABLE FROM SOURCE and ALTER SOURCE REFRESH.
+//! CREATE SOURCE, CREATE TABLE FROM SOURCE and ALTER SOURCE REFRESH.
 
 use super::{Front, Parse};
-use crate::ast::{ColumnWishes, IngestStatement, Statement, UpstreamTables};
+use crate::ast::{
+    ColumnWishes, CreateSource, IngestStatement, NewConnector, SourceFrom, Statement,
+    TableFromSource, UpstreamTables,
+};
 use crate::error::PlanError;
-use sqlparser::ast::{Ident, ObjectName};
+use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
-
-const COPY_HINT: &str = "COPY FROM STDIN and COPY TO STDOUT work, and \\copy of psql uses them.";
 
 /// Features of connectors whose syntax this parser does not know: the first word of the statement,
 /// words in it, the feature, and a hint.
@@ -21,71 +22,37 @@ const NOT_SUPPORTED: &[(&str, &[&str], &str, &str)] = &[
     ),
     (
         "CREATE",
-        &["TO", "KAFKA"],
-        "a connection to Kafka",
-        CONNECTION_HINT,
-    ),
-    (
-        "CREATE",
-        &["TO", "MYSQL"],
-        "a connection to MySQL",
-        CONNECTION_HINT,
-    ),
-    (
-        "CREATE",
-        &["TO", "AWS"],
-        "a connection to AWS",
-        CONNECTION_HINT,
-    ),
-    (
-        "CREATE",
         &["TO", "ICEBERG"],
         "a connection to Iceberg",
-        CONNECTION_HINT,
+        ICEBERG_HINT,
     ),
     (
         "CREATE",
-        &["TO", "CONFLUENT"],
-        "a schema registry",
-        CONNECTION_HINT,
+        &["INTO", "ICEBERG"],
+        "a sink into Iceberg",
+        ICEBERG_HINT,
     ),
     (
         "CREATE",
-        &["GENERATOR", "AUCTION"],
-        "LOAD GENERATOR AUCTION",
-        GENERATOR_HINT,
+        &["ASSUME", "ROLE"],
+        "ASSUME ROLE",
+        "Give ACCESS KEY ID and SECRET ACCESS KEY.",
     ),
     (
         "CREATE",
-        &["GENERATOR", "TPCH"],
-        "LOAD GENERATOR TPCH",
-        GENERATOR_HINT,
+        &["EXPOSE", "PROGRESS"],
+        "EXPOSE PROGRESS",
+        "The rows of the source show its position.",
     ),
     (
         "CREATE",
-        &["GENERATOR", "NEXMARK"],
-        "LOAD GENERATOR NEXMARK",
-        GENERATOR_HINT,
+        &["FORMAT", "REGEX"],
+        "FORMAT REGEX",
+        "Use FORMAT TEXT, and regexp_match in a view.",
     ),
-    (
-        "CREATE",
-        &["RETAIN", "HISTORY"],
-        "RETAIN HISTORY",
-        HISTORY_HINT,
-    ),
-    (
-        "ALTER",
-        &["RETAIN", "HISTORY"],
-        "RETAIN HISTORY",
-        HISTORY_HINT,
-    ),
-    ("COPY", &["COPY", "INTO"], "COPY INTO", COPY_HINT),
-    ("COPY", &["AWS", "CONNECTION"], "COPY with S3", COPY_HINT),
 ];
 const TUNNEL_HINT: &str = "Run a tunnel beside each node, and give its HOST and PORT.";
-const CONNECTION_HINT: &str = "Connections can be made TO POSTGRES.";
-const GENERATOR_HINT: &str = "The load generator is COUNTER.";
-const HISTORY_HINT: &str = "History is kept for about 5 s.";
+const ICEBERG_HINT: &str = "Sinks write INTO KAFKA. COPY ... TO writes Parquet files.";
 
 /// 0A000 in place of a syntax error, if the statement asks for one of these features.
 pub(super) fn not_supported(statement: &[TokenWithSpan], error: PlanError) -> PlanError {
@@ -107,35 +74,100 @@ pub(super) fn not_supported(statement: &[TokenWithSpan], error: PlanError) -> Pl
 }
 
 impl Front<'_> {
-    /// What comes after FROM POSTGRES.
-    pub(super) fn postgres_source(
-        &mut self,
-        name: ObjectName,
-        if_not_exists: bool,
-        cluster: Option<Ident>,
-    ) -> Parse<Statement> {
-        self.expect("CONNECTION")?;
-        let connection = self.object_name()?;
-        self.expect_token(&Token::LParen)?;
-        self.expect("PUBLICATION")?;
-        self.accept_token(&Token::Eq);
-        let publication = self.string()?;
-        let mut columns = ColumnWishes::default();
-        while self.accept_token(&Token::Comma) {
-            self.column_wish(&mut columns)?;
-        }
-        self.expect_token(&Token::RParen)?;
-        let tables = self.upstream_tables()?;
-        self.refuse_other_clauses()?;
-        Ok(Statement::Ingest(Box::new(IngestStatement::Source {
+    /// What comes after CREATE SOURCE or CREATE SINK, up to FROM.
+    pub(super) fn new_connector(&mut self) -> Parse<NewConnector> {
+        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
+        let name = self.object_name()?;
+        let cluster = self.in_cluster()?;
+        self.expect("FROM")?;
+        Ok(NewConnector {
             name,
             if_not_exists,
             cluster,
-            connection,
-            publication,
+        })
+    }
+
+    pub(super) fn create_source(&mut self) -> Parse<Statement> {
+        self.expect("CREATE")?;
+        self.expect("SOURCE")?;
+        let head = self.new_connector()?;
+        if self.accept(&["WEBHOOK"]) {
+            let webhook = IngestStatement::Webhook(head, self.webhook_clauses()?);
+            return Ok(Statement::Ingest(Box::new(webhook)));
+        }
+        let mut columns = ColumnWishes::default();
+        let from = match self.source_from(&mut columns)? {
+            None => return self.unsupported_after("CREATE SOURCE FROM"),
+            Some(SourceFrom::Generator { name, options }) if name == "counter" => {
+                return Ok(Statement::CreateSource(CreateSource {
+                    name: head.name,
+                    if_not_exists: head.if_not_exists,
+                    cluster: head.cluster,
+                    options,
+                }));
+            }
+            Some(from) => from,
+        };
+        let tables = match from {
+            SourceFrom::Kafka { .. } => UpstreamTables::None,
+            SourceFrom::Postgres { .. } | SourceFrom::MySql(_) | SourceFrom::Generator { .. } => {
+                self.upstream_tables()?
+            }
+        };
+        if self.message_clauses()?.is_some() {
+            return Err(PlanError::unsupported("FORMAT for this source")
+                .with_hint("Only sources FROM KAFKA have formats."));
+        }
+        Ok(Statement::Ingest(Box::new(IngestStatement::Source {
+            head,
+            from,
             columns,
             tables,
         })))
+    }
+
+    /// `None` if it is no known kind of source.
+    fn source_from(&mut self, columns: &mut ColumnWishes) -> Parse<Option<SourceFrom>> {
+        Ok(Some(if self.accept(&["POSTGRES"]) {
+            let connection = self.connection_name()?;
+            self.expect_token(&Token::LParen)?;
+            self.expect("PUBLICATION")?;
+            self.accept_token(&Token::Eq);
+            let publication = self.string()?;
+            self.more_column_wishes(columns)?;
+            SourceFrom::Postgres {
+                connection,
+                publication,
+            }
+        } else if self.accept(&["MYSQL"]) {
+            let connection = self.connection_name()?;
+            if self.accept_token(&Token::LParen) {
+                self.column_wish(columns)?;
+                self.more_column_wishes(columns)?;
+            }
+            SourceFrom::MySql(connection)
+        } else if self.accept(&["KAFKA"]) {
+            SourceFrom::Kafka {
+                connection: self.connection_name()?,
+                options: self.parenthesized_options()?,
+                messages: self.message_clauses()?,
+            }
+        } else if self.accept(&["LOAD", "GENERATOR"]) {
+            let name = super::fold(&self.ident()?);
+            let options = match self.peek_is(&Token::LParen) {
+                true => self.parenthesized_options()?,
+                false => vec![],
+            };
+            SourceFrom::Generator { name, options }
+        } else {
+            return Ok(None);
+        }))
+    }
+
+    /// `CONNECTION name`
+    pub(super) fn connection_name(&mut self) -> Parse<ObjectName> {
+        self.expect("CONNECTION")?;
+        self.object_name()
     }
 
     /// What comes after ALTER SOURCE name REFRESH.
@@ -153,28 +185,6 @@ impl Front<'_> {
             if_exists,
             tables,
         })))
-    }
-
-    /// 0A000 at a clause that only other kinds of sources need, or that is not supported.
-    fn refuse_other_clauses(&mut self) -> Parse<()> {
-        const FORMATS: &str = "Sources follow PostgreSQL, whose tables need no such clause.";
-        let is_option = self.peek_words(&["WITH"]);
-        let word = self.word(if is_option { 2 } else { 0 });
-        let (what, hint) = match word.as_deref() {
-            Some("FORMAT" | "KEY" | "VALUE") => ("FORMAT", FORMATS),
-            Some("ENVELOPE") => ("ENVELOPE", FORMATS),
-            Some("INCLUDE") => ("INCLUDE", FORMATS),
-            Some("ERRORS") => (
-                "ERRORS INTO",
-                "A source stops before a value that it cannot read. TEXT COLUMNS takes any value.",
-            ),
-            Some("EXPOSE") => (
-                "EXPOSE PROGRESS",
-                "The rows of the source show its position.",
-            ),
-            Some(_) | None => return Ok(()),
-        };
-        Err(PlanError::unsupported(what).with_hint(hint))
     }
 
     fn upstream_tables(&mut self) -> Parse<UpstreamTables> {
@@ -212,7 +222,6 @@ impl Front<'_> {
 
     /// `TEXT COLUMNS (...)` or `EXCLUDE COLUMNS (...)`
     fn column_wish(&mut self, columns: &mut ColumnWishes) -> Parse<()> {
-        self.refuse_other_clauses()?;
         let list = match self.accept(&["TEXT"]) {
             true => &mut columns.text,
             false => {
@@ -224,6 +233,14 @@ impl Front<'_> {
         self.accept_token(&Token::Eq);
         self.expect_token(&Token::LParen)?;
         list.extend(self.object_names()?);
+        self.expect_token(&Token::RParen)
+    }
+
+    /// The rest of a list of them, with its closing parenthesis.
+    fn more_column_wishes(&mut self, columns: &mut ColumnWishes) -> Parse<()> {
+        while self.accept_token(&Token::Comma) {
+            self.column_wish(columns)?;
+        }
         self.expect_token(&Token::RParen)
     }
 
@@ -246,27 +263,27 @@ impl Front<'_> {
         self.expect("FROM")?;
         self.expect("SOURCE")?;
         let source = self.object_name()?;
-        self.expect_token(&Token::LParen)?;
-        self.expect("REFERENCE")?;
-        self.accept_token(&Token::Eq);
-        let reference = self.object_name()?;
-        self.expect_token(&Token::RParen)?;
+        let mut reference = None;
+        if self.accept_token(&Token::LParen) {
+            self.expect("REFERENCE")?;
+            self.accept_token(&Token::Eq);
+            reference = Some(self.object_name()?);
+            self.expect_token(&Token::RParen)?;
+        }
         let mut columns = ColumnWishes::default();
         if self.accept(&["WITH"]) {
             self.expect_token(&Token::LParen)?;
             self.column_wish(&mut columns)?;
-            while self.accept_token(&Token::Comma) {
-                self.column_wish(&mut columns)?;
-            }
-            self.expect_token(&Token::RParen)?;
+            self.more_column_wishes(&mut columns)?;
         }
-        self.refuse_other_clauses()?;
-        Ok(Statement::Ingest(Box::new(IngestStatement::Table {
+        let table = TableFromSource {
             name,
             if_not_exists,
             source,
             reference,
             columns,
-        })))
+            messages: self.message_clauses()?,
+        };
+        Ok(Statement::Ingest(Box::new(IngestStatement::Table(table))))
     }
 }

@@ -20,6 +20,22 @@ const PHRASES: &[&[&str]] = &[
     &["SSL", "KEY"],
     &["TEXT", "COLUMNS"],
     &["EXCLUDE", "COLUMNS"],
+    &["UP", "TO"],
+    &["SECURITY", "PROTOCOL"],
+    &["SASL", "MECHANISMS"],
+    &["SASL", "USERNAME"],
+    &["SASL", "PASSWORD"],
+    &["PROGRESS", "TOPIC"],
+    &["START", "OFFSET"],
+    &["START", "TIMESTAMP"],
+    &["COMPRESSION", "TYPE"],
+    &["TOPIC", "PARTITION", "COUNT"],
+    &["TOPIC", "REPLICATION", "FACTOR"],
+    &["ACCESS", "KEY", "ID"],
+    &["SECRET", "ACCESS", "KEY"],
+    &["SESSION", "TOKEN"],
+    &["AWS", "CONNECTION"],
+    &["MAX", "FILE", "SIZE"],
 ];
 
 impl Front<'_> {
@@ -55,6 +71,7 @@ impl Front<'_> {
         );
         let value = match ends && !equals {
             true => None,
+            false if name == "aws connection" => Some(OptionValue::Name(self.object_name()?)),
             false => Some(self.option_value()?),
         };
         Ok(WithOption { name, value })
@@ -100,7 +117,7 @@ impl OptionValue {
             | OptionValue::String(s)
             | OptionValue::Number(s)
             | OptionValue::Interval(s) => Some(s),
-            OptionValue::List(_) | OptionValue::Secret(_) => None,
+            OptionValue::List(_) | OptionValue::Secret(_) | OptionValue::Name(_) => None,
         }
     }
 }

@@ -29,7 +29,7 @@ impl Front<'_> {
         if self.accept(&["ALL"]) {
             return Ok(Statement::Show(Show::All));
         }
-        if self.peek_words(&["SINKS"]) || self.peek_words(&["SUBSOURCES"]) {
+        if self.peek_words(&["SUBSOURCES"]) {
             return self.unsupported_after("SHOW");
         }
         match self.show_kind() {
@@ -39,7 +39,7 @@ impl Front<'_> {
     }
 
     fn show_kind(&mut self) -> Option<ShowKind> {
-        let kinds: [(&[&str], ShowKind); 16] = [
+        let kinds: [(&[&str], ShowKind); 17] = [
             (&["TABLES"], ShowKind::Tables),
             (&["VIEWS"], ShowKind::Views),
             (&["MATERIALIZED", "VIEWS"], ShowKind::MaterializedViews),
@@ -52,6 +52,7 @@ impl Front<'_> {
             (&["CLUSTER", "REPLICAS"], ShowKind::ClusterReplicas),
             (&["NODES"], ShowKind::Nodes),
             (&["SOURCES"], ShowKind::Sources),
+            (&["SINKS"], ShowKind::Sinks),
             (&["OBJECTS"], ShowKind::Objects),
             (&["ROLES"], ShowKind::Roles),
             (&["SECRETS"], ShowKind::Secrets),

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     /// Functions that the first release did not have.
-    const NEW: [&str; 82] = [
+    const NEW: [&str; 83] = [
         "advisory_lock_int4",
         "advisory_lock_int8",
         "all_texticlike",
@@ -179,6 +179,7 @@ mod tests {
         "byteartrim",
         "bytes_ordered",
         "cast_elements",
+        "constant_time_eq",
         "currval_oid",
         "dacosd",
         "dacosh",

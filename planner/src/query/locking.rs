@@ -257,6 +257,7 @@ impl QueryPlanner<'_> {
             ItemKind::Table(table) => return Ok(Some((item, table))),
             ItemKind::MaterializedView(_) => "materialized view",
             ItemKind::Source(_) => "source",
+            ItemKind::Sink(_) => "sink",
             ItemKind::Sequence(_) => "sequence",
             ItemKind::View(_) => "view",
             ItemKind::Index(_) => "index",

@@ -2,7 +2,6 @@
 
 use super::create::{count, taken};
 use super::drop::skipping;
-use super::show::cluster_of;
 use super::{AlterClusterPlan, CreateClusterPlan, Plan, StatementPlanner};
 use crate::ast::sql::Ident;
 use crate::ast::{ClusterChange, CreateCluster, ObjectKind, OptionValue, WithOption, position};
@@ -120,7 +119,7 @@ impl StatementPlanner<'_> {
         catalog.clusters.insert(cluster.id, Arc::new(renamed));
         let items = catalog.items.values();
         let updates = items
-            .filter(|item| cluster_of(item) == Some(cluster.id))
+            .filter(|item| item.cluster() == Some(cluster.id))
             .map(|item| Item {
                 create_sql: super::create_sql(&catalog, item),
                 ..Item::clone(item)

@@ -44,6 +44,7 @@ impl StatementPlanner<'_> {
             | ObjectKind::View
             | ObjectKind::MaterializedView
             | ObjectKind::Source
+            | ObjectKind::Sink
             | ObjectKind::Sequence => Some(Subject::Item(self.item_of_kind(name, kind)?.id)),
             ObjectKind::Index => match self.key_index(name) {
                 Some(key) => Some(Subject::Item(key)),

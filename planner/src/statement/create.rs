@@ -95,13 +95,6 @@ impl StatementPlanner<'_> {
         {
             return Ok(plan);
         }
-        if create.generator != "counter" {
-            return Err(PlanError::unsupported(format!(
-                "LOAD GENERATOR {}",
-                create.generator.to_uppercase()
-            ))
-            .with_hint("The load generator is COUNTER."));
-        }
         let mut tick_interval_us = 1_000_000;
         let mut max_cardinality = None;
         for option in &create.options {
@@ -152,7 +145,7 @@ impl StatementPlanner<'_> {
     }
 
     /// An interval of at least a millisecond, in microseconds.
-    fn interval_us(&self, option: &WithOption) -> Result<u64, PlanError> {
+    pub(super) fn interval_us(&self, option: &WithOption) -> Result<u64, PlanError> {
         let text = option.value.as_ref().and_then(OptionValue::as_str);
         self.duration_us(&option.name.to_uppercase(), text.unwrap_or_default())
     }

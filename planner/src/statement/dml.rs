@@ -153,6 +153,7 @@ impl<'a> StatementPlanner<'a> {
                 ItemKind::View(_)
                 | ItemKind::MaterializedView(_)
                 | ItemKind::Source(_)
+                | ItemKind::Sink(_)
                 | ItemKind::Index(_) => {
                     if verb == "truncate" {
                         let message = format!("\"{}\" is not a table", item.name);

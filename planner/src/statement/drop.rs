@@ -2,7 +2,6 @@
 
 use super::other::item_kind;
 use super::rights::name_of;
-use super::show::cluster_of;
 use super::temporary::check_lasting;
 use super::{DropPlan, Plan, StatementPlanner};
 use crate::ast::sql::ObjectName;
@@ -58,6 +57,7 @@ impl StatementPlanner<'_> {
                 | ObjectKind::MaterializedView
                 | ObjectKind::Index
                 | ObjectKind::Source
+                | ObjectKind::Sink
                 | ObjectKind::Sequence => match self.item_of_kind(&name, drop.kind) {
                     Ok(item) => {
                         guard.check_drops(item.id)?;
@@ -224,7 +224,7 @@ impl StatementPlanner<'_> {
 
     fn items_on(&self, cluster: ClusterId) -> impl Iterator<Item = &Arc<Item>> {
         let items = self.session.catalog.items.values();
-        items.filter(move |item| cluster_of(item) == Some(cluster))
+        items.filter(move |item| item.cluster() == Some(cluster))
     }
 
     /// RESTRICT: a database that still has objects stays.

@@ -1,5 +1,9 @@
 //! CREATE and ALTER of secrets and connections.
 
+mod options;
+
+pub(crate) use options::system_name;
+
 use super::{ParamTypes, Plan, StatementPlanner};
 use crate::ast::sql::{Expr, Ident, ObjectName};
 use crate::ast::{ExternalChange, ExternalStatement, ObjectKind, OptionValue, WithOption};
@@ -9,6 +13,7 @@ use crate::names::{Name, PathEntry, is_system_schema, quote};
 use crate::parse::fold;
 use crate::scope::Scope;
 use crate::types::cast::CastContext;
+use options::{check_complete, checked_value, known_option, system, system_words};
 use plan::ScalarExpr;
 use repr::{GlobalId, Level, SchemaId, SqlType};
 use state::Catalog;
@@ -37,30 +42,6 @@ impl fmt::Debug for SecretValue {
         f.write_str("SecretValue(..)")
     }
 }
-
-/// What an option of a connection may be.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Allowed {
-    /// Text, or a secret that has it.
-    Text,
-    /// Only a secret: everybody can read the definitions of connections.
-    Secret,
-    Port,
-    SslMode,
-}
-
-const POSTGRES_OPTIONS: [(&str, Allowed); 9] = [
-    ("host", Allowed::Text),
-    ("port", Allowed::Port),
-    ("database", Allowed::Text),
-    ("user", Allowed::Text),
-    ("password", Allowed::Secret),
-    ("ssl mode", Allowed::SslMode),
-    ("ssl certificate authority", Allowed::Text),
-    ("ssl certificate", Allowed::Text),
-    ("ssl key", Allowed::Secret),
-];
-const SSL_MODES: [&str; 4] = ["disable", "require", "verify-ca", "verify-full"];
 
 impl<'a> StatementPlanner<'a> {
     pub(super) fn external_statement(
@@ -171,7 +152,7 @@ impl<'a> StatementPlanner<'a> {
             }
             (ExternalChange::Reset(options), ExternalKind::Connection(connection)) => {
                 for option in options {
-                    known_option(&option.name)?;
+                    known_option(connection.to, &option.name)?;
                     connection.options.remove(&option.name);
                 }
                 check_complete(connection)?;
@@ -198,23 +179,27 @@ impl<'a> StatementPlanner<'a> {
         options: &[WithOption],
     ) -> Result<(), PlanError> {
         for option in options {
-            let allowed = known_option(&option.name)?;
+            let allowed = known_option(connection.to, &option.name)?;
             let name = option.name.to_uppercase();
             let value = match &option.value {
                 Some(OptionValue::Secret(secret)) => {
                     let secret = self.external_named(ObjectKind::Secret, &Name::new(secret)?)?;
                     ConnectionValue::Secret(secret.id)
                 }
-                Some(value) => {
-                    let text = value.as_str().unwrap_or_default().to_owned();
-                    ConnectionValue::Text(text)
+                Some(OptionValue::List(values)) => {
+                    let texts: Vec<&str> = values
+                        .iter()
+                        .map(|value| value.as_str().unwrap_or_default())
+                        .collect();
+                    ConnectionValue::Text(texts.join(","))
                 }
+                Some(value) => ConnectionValue::Text(value.as_str().unwrap_or_default().to_owned()),
                 None => {
                     let message = format!("{name} option requires a value");
                     return Err(PlanError::new("42601", message));
                 }
             };
-            check_value(&name, allowed, &value)?;
+            let value = checked_value(&name, allowed, value)?;
             connection.options.insert(option.name.clone(), value);
         }
         check_complete(connection)
@@ -244,6 +229,26 @@ impl<'a> StatementPlanner<'a> {
             let value = coercer.coerce(typed, &SqlType::Bytea, CastContext::Implicit)?;
             Ok(SecretValue(lower_scalar(value, &[])?))
         })
+    }
+
+    /// # Errors
+    /// 42809 if the connection leads to another kind of system.
+    pub(super) fn connection_to(
+        &self,
+        to: System,
+        name: &ObjectName,
+    ) -> Result<&'a Arc<External>, PlanError> {
+        let name = Name::new(name)?;
+        let external = self.external_named(ObjectKind::Connection, &name)?;
+        if external.as_connection().is_some_and(|found| found.to == to) {
+            return Ok(external);
+        }
+        let message = format!(
+            "\"{}\" is not a connection TO {}",
+            name.name,
+            system_words(to)
+        );
+        Err(PlanError::new("42809", message).at(name.position))
     }
 
     /// # Errors
@@ -283,10 +288,22 @@ pub(crate) fn kind_of(external: &External) -> ObjectKind {
     }
 }
 
-pub(crate) fn system_name(system: System) -> &'static str {
-    match system {
-        System::Postgres => "postgres",
-    }
+/// The name of a secret or a connection, with its schema.
+pub(super) fn external_sql(catalog: &Catalog, id: GlobalId) -> String {
+    let external = catalog.externals.get(id);
+    external.map_or_else(String::new, |external| {
+        qualified(catalog, external.schema, &external.name)
+    })
+}
+
+pub(super) fn qualified(catalog: &Catalog, schema: SchemaId, name: &str) -> String {
+    let schema = catalog.schemas.get(&schema);
+    let schema = schema.map_or("", |schema| schema.name.as_str());
+    format!("{}.{}", quote(schema), quote(name))
+}
+
+pub(super) fn literal(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
 }
 
 /// The statement that creates a connection; empty for a secret. Secrets are named, not shown.
@@ -294,43 +311,20 @@ pub(crate) fn connection_sql(catalog: &Catalog, external: &External) -> String {
     let Some(connection) = external.as_connection() else {
         return String::new();
     };
-    let full = |external: &External| {
-        let schema = catalog.schemas.get(&external.schema);
-        let schema = schema.map_or("", |schema| schema.name.as_str());
-        format!("{}.{}", quote(schema), quote(&external.name))
-    };
     let option = |(name, value): (&String, &ConnectionValue)| {
         let value = match value {
-            ConnectionValue::Text(text) => format!("'{}'", text.replace('\'', "''")),
-            ConnectionValue::Secret(id) => {
-                let secret = catalog.externals.get(*id);
-                format!("SECRET {}", secret.map_or(String::new(), |s| full(s)))
-            }
+            ConnectionValue::Text(text) => literal(text),
+            ConnectionValue::Secret(id) => format!("SECRET {}", external_sql(catalog, *id)),
         };
         format!("{} {value}", name.to_uppercase())
     };
     let options: Vec<String> = connection.options.iter().map(option).collect();
-    let to = system_name(connection.to).to_uppercase();
+    let to = system_words(connection.to);
     format!(
         "CREATE CONNECTION {} TO {to} ({})",
-        full(external),
+        external_sql(catalog, external.id),
         options.join(", ")
     )
-}
-
-fn system(name: &str) -> Result<System, PlanError> {
-    match name {
-        "postgres" => Ok(System::Postgres),
-        "kafka" | "confluent" | "aws" | "ssh" | "mysql" | "iceberg" => {
-            let what = format!("CREATE CONNECTION TO {}", name.to_uppercase());
-            Err(PlanError::unsupported(what).with_hint("Connections can be made TO POSTGRES."))
-        }
-        _ => Err(PlanError::new(
-            "42601",
-            format!("unrecognized kind of connection \"{name}\""),
-        )
-        .with_hint("Connections can be made TO POSTGRES.")),
-    }
 }
 
 /// `WITH (VALIDATE = false)`
@@ -349,50 +343,6 @@ fn is_validated(with: &[WithOption]) -> Result<bool, PlanError> {
         }
     }
     Ok(validated)
-}
-
-fn known_option(name: &str) -> Result<Allowed, PlanError> {
-    let known = POSTGRES_OPTIONS.iter().find(|(known, _)| *known == name);
-    let unknown = || {
-        let names = POSTGRES_OPTIONS.map(|(name, _)| name.to_uppercase());
-        PlanError::new("42601", format!("unrecognized POSTGRES option \"{name}\""))
-            .with_hint(format!("The options are {}.", names.join(", ")))
-    };
-    known.map(|(_, allowed)| *allowed).ok_or_else(unknown)
-}
-
-fn check_value(name: &str, allowed: Allowed, value: &ConnectionValue) -> Result<(), PlanError> {
-    let invalid = |hint: String| {
-        let message = format!("invalid value for the option {name}");
-        Err(PlanError::new("22023", message).with_hint(hint))
-    };
-    let ConnectionValue::Text(text) = value else {
-        return match allowed {
-            Allowed::Text | Allowed::Secret => Ok(()),
-            Allowed::Port | Allowed::SslMode => invalid("It cannot be a secret.".to_owned()),
-        };
-    };
-    match allowed {
-        Allowed::Secret => invalid(format!(
-            "CREATE SECRET s AS '...', and name it: {name} SECRET s."
-        )),
-        Allowed::Port if text.parse::<u16>().is_ok_and(|port| port > 0) => Ok(()),
-        Allowed::Port => invalid("A port is a number from 1 to 65535.".to_owned()),
-        Allowed::SslMode if SSL_MODES.contains(&text.as_str()) => Ok(()),
-        Allowed::SslMode => invalid(format!("Available values: {}.", SSL_MODES.join(", "))),
-        Allowed::Text if text.is_empty() => invalid("It cannot be empty.".to_owned()),
-        Allowed::Text => Ok(()),
-    }
-}
-
-fn check_complete(connection: &Connection) -> Result<(), PlanError> {
-    for name in ["host", "user", "database"] {
-        if !connection.options.contains_key(name) {
-            let message = format!("{} option is required", name.to_uppercase());
-            return Err(PlanError::new("42601", message));
-        }
-    }
-    Ok(())
 }
 
 fn skipping(tag: &str, why: &PlanError) -> Plan {

@@ -1,25 +1,32 @@
-//! CREATE SOURCE FROM POSTGRES, CREATE TABLE FROM SOURCE and ALTER SOURCE REFRESH.
+//! CREATE SOURCE, CREATE TABLE FROM SOURCE and ALTER SOURCE REFRESH.
 //!
-//! Only the upstream server knows the columns of its tables. So a plan says which tables are wanted,
-//! and the session makes them with [`upstream_table`] when it has asked.
+//! Only the other system knows the columns of its tables. So a plan says which tables are wanted,
+//! and the session makes each a [`NewTable`] when it has asked.
 
-mod progress;
+mod origin;
+mod table;
+mod topic;
+mod webhook;
 
-pub use progress::{Progress, SourceProgress, TableProgress};
+pub(super) use origin::{number, source_sql, text, topic_name, unknown_option};
+pub use table::NewTable;
+pub use topic::WantedTopic;
+pub use webhook::plan_webhook_check;
 
-use super::{CreateItemPlan, Plan, StatementPlanner};
+use super::{Plan, StatementPlanner};
 use crate::ast::sql::{Ident, ObjectName};
-use crate::ast::{ColumnWishes, IngestStatement, ObjectKind, UpstreamTables};
-use crate::error::PlanError;
-use crate::names::{Name, Relation, quote};
-use crate::parse::fold;
-use crate::statement::temporary::{TemporaryPlan, check_lasting};
-use repr::{GlobalId, Level, RoleId, SchemaId, ShardId};
-use state::Catalog;
-use state::catalog::rules::{Attribute, Declared, Part, Rule, UpstreamTable};
-use state::catalog::{
-    Column, Item, ItemKind, KeyConstraint, KeyConstraintKind, Origin, PostgresSource, Source, Table,
+use crate::ast::{
+    ColumnWishes, IngestStatement, NewConnector, ObjectKind, SourceFrom, TableFromSource,
+    UpstreamTables,
 };
+use crate::error::PlanError;
+use crate::names::{Name, Relation};
+use crate::parse::fold;
+use crate::statement::temporary::check_lasting;
+use repr::{ClusterId, GlobalId, Level, SchemaId, ShardId};
+use state::Catalog;
+use state::catalog::source::TableOrigin;
+use state::catalog::{Item, ItemKind, Origin, Source};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -35,11 +42,13 @@ pub struct IngestPlan {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum WantedTables {
-    /// All that are published, in this schema.
+    /// All that the source can have, in this schema.
     All(SchemaId),
     /// Those of these schemas upstream, in this one.
     Schemas(Vec<String>, SchemaId),
     Named(Vec<WantedTable>),
+    /// One for the messages of the source's topic.
+    Topic(Box<WantedTopic>),
     /// Tables of the source that are to be copied anew.
     Again(Vec<GlobalId>),
 }
@@ -53,71 +62,29 @@ pub struct WantedTable {
     pub into: (SchemaId, String),
 }
 
+/// A source or a sink, apart from what it does.
+pub(super) struct Connector {
+    pub id: GlobalId,
+    pub schema: SchemaId,
+    pub name: String,
+    pub cluster: ClusterId,
+}
+
 impl<'a> StatementPlanner<'a> {
     pub(super) fn ingest_statement(&self, statement: &IngestStatement) -> Result<Plan, PlanError> {
         match statement {
             IngestStatement::Source {
-                name,
-                if_not_exists,
-                cluster,
-                connection,
-                publication,
+                head,
+                from,
                 columns,
                 tables,
-            } => {
-                const TAG: &str = "CREATE SOURCE";
-                if self.session.catalog.level < Level(1) {
-                    let message = "this source cannot be used until all nodes run this release";
-                    return Err(PlanError::new("0A000", message)
-                        .with_hint("SHOW NODES lists the version that each node runs."));
-                }
-                let name = Name::new(name)?;
-                let schema = self.session.schema_for(&name)?;
-                check_lasting(schema)?;
-                if let Some(plan) = self.check_free(schema.id, &name, *if_not_exists, TAG)? {
-                    return Ok(plan);
-                }
-                let connection = Name::new(connection)?;
-                let connection = self.external_named(ObjectKind::Connection, &connection)?;
-                let cluster = cluster.as_ref().map(fold);
-                let id = GlobalId(self.session.catalog.next_id);
-                let origin = PostgresSource {
-                    connection: connection.id,
-                    publication: publication.clone(),
-                };
-                let source = Source {
-                    shard: ShardId(id.0),
-                    columns: progress::columns(),
-                    cluster: self.session.cluster(cluster.as_deref())?.id,
-                    origin: Origin::Postgres(origin),
-                };
-                let mut source = Item {
-                    id,
-                    schema: schema.id,
-                    name: name.name,
-                    owner: self.session.role()?.id,
-                    create_sql: String::new(),
-                    depends_on: BTreeSet::from([connection.id]),
-                    version: 1,
-                    kind: ItemKind::Source(source),
-                };
-                source.create_sql = super::create_sql(self.session.catalog, &source);
-                Ok(Plan::Ingest(Box::new(IngestPlan {
-                    tag: TAG,
-                    tables: self.wanted_tables(tables, schema.id)?,
-                    text: columns_named(&columns.text, None)?,
-                    excluded: columns_named(&columns.excluded, None)?,
-                    source,
-                    is_new: true,
-                })))
+            } => self.new_connector(head, "CREATE SOURCE", |new| {
+                self.source_of_tables(new, from, columns, tables)
+            }),
+            IngestStatement::Webhook(head, clauses) => {
+                self.new_connector(head, "CREATE SOURCE", |new| self.webhook(new, clauses))
             }
-            IngestStatement::Table {
-                name,
-                if_not_exists,
-                source,
-                reference,
-                columns,
-            } => self.table_from_source(name, *if_not_exists, source, reference, columns),
+            IngestStatement::Table(table) => self.table_from_source(table),
             IngestStatement::Refresh {
                 source,
                 if_exists,
@@ -126,9 +93,104 @@ impl<'a> StatementPlanner<'a> {
         }
     }
 
+    /// Calls `plan` if the name is free.
+    pub(super) fn new_connector(
+        &self,
+        head: &NewConnector,
+        tag: &str,
+        plan: impl FnOnce(Connector) -> Result<Plan, PlanError>,
+    ) -> Result<Plan, PlanError> {
+        if self.session.catalog.level < Level(1) {
+            let message = "this source or sink cannot be used until all nodes run this release";
+            return Err(PlanError::new("0A000", message)
+                .with_hint("SHOW NODES lists the version that each node runs."));
+        }
+        let name = Name::new(&head.name)?;
+        let schema = self.session.schema_for(&name)?;
+        check_lasting(schema)?;
+        if let Some(plan) = self.check_free(schema.id, &name, head.if_not_exists, tag)? {
+            return Ok(plan);
+        }
+        let cluster = head.cluster.as_ref().map(fold);
+        plan(Connector {
+            id: GlobalId(self.session.catalog.next_id),
+            schema: schema.id,
+            name: name.name,
+            cluster: self.session.cluster(cluster.as_deref())?.id,
+        })
+    }
+
+    pub(super) fn connector_item(
+        &self,
+        new: Connector,
+        kind: ItemKind,
+        depends_on: BTreeSet<GlobalId>,
+    ) -> Result<Item, PlanError> {
+        let mut item = Item {
+            id: new.id,
+            schema: new.schema,
+            name: new.name,
+            owner: self.session.role()?.id,
+            create_sql: String::new(),
+            depends_on,
+            version: 1,
+            kind,
+        };
+        item.create_sql = super::create_sql(self.session.catalog, &item);
+        Ok(item)
+    }
+
+    fn source_of_tables(
+        &self,
+        mut new: Connector,
+        from: &SourceFrom,
+        columns: &ColumnWishes,
+        tables: &UpstreamTables,
+    ) -> Result<Plan, PlanError> {
+        let (origin, connection) = self.origin(from)?;
+        let tables = match from {
+            // As in Materialize, the name is that of the rows, and the position is in name_progress.
+            SourceFrom::Kafka {
+                messages: Some(messages),
+                ..
+            } => {
+                let is_taken = |name: &str| {
+                    self.session
+                        .catalog
+                        .item_by_name(new.schema, name)
+                        .is_some()
+                };
+                let progress = super::taken::free_name(&new.name, None, "progress", is_taken);
+                let table = std::mem::replace(&mut new.name, progress);
+                self.wanted_topic((new.schema, table), messages)?
+            }
+            _ => self.wanted_tables(tables, new.schema, &origin)?,
+        };
+        let source = Source {
+            shard: ShardId(new.id.0),
+            columns: state::progress::columns().to_vec(),
+            cluster: new.cluster,
+            origin,
+        };
+        Ok(Plan::Ingest(Box::new(IngestPlan {
+            tag: "CREATE SOURCE",
+            source: self.connector_item(
+                new,
+                ItemKind::Source(source),
+                connection.into_iter().collect(),
+            )?,
+            is_new: true,
+            tables,
+            text: columns_named(&columns.text, None)?,
+            excluded: columns_named(&columns.excluded, None)?,
+        })))
+    }
+
     fn source_with_tables(&self, name: &Name) -> Result<Item, PlanError> {
         match self.session.resolve(name)? {
-            Relation::Item(item) if postgres_source(item).is_some() => Ok(Item::clone(item)),
+            Relation::Item(item) if item.origin().is_some_and(Origin::has_tables) => {
+                Ok(Item::clone(item))
+            }
             Relation::Item(_) | Relation::Builtin(_) => {
                 let message = format!("\"{}\" is not a source that has tables", name.name);
                 Err(PlanError::new("42809", message).at(name.position))
@@ -158,7 +220,7 @@ impl<'a> StatementPlanner<'a> {
             catalog
                 .rules
                 .upstream_of(*id)
-                .is_some_and(|t| t.source == source.id)
+                .is_some_and(|t| t.source == source.id && t.origin != TableOrigin::Errors)
         };
         let mut ids = BTreeSet::new();
         for table in tables {
@@ -192,35 +254,62 @@ impl<'a> StatementPlanner<'a> {
         })))
     }
 
-    fn table_from_source(
-        &self,
-        name: &ObjectName,
-        if_not_exists: bool,
-        source: &ObjectName,
-        reference: &ObjectName,
-        columns: &ColumnWishes,
-    ) -> Result<Plan, PlanError> {
+    fn table_from_source(&self, table: &TableFromSource) -> Result<Plan, PlanError> {
         const TAG: &str = "CREATE TABLE";
+        let TableFromSource {
+            name,
+            if_not_exists,
+            source,
+            reference,
+            columns,
+            messages,
+        } = table;
         let name = Name::new(name)?;
         let schema = self.session.schema_for(&name)?;
         check_lasting(schema)?;
-        if let Some(plan) = self.check_free(schema.id, &name, if_not_exists, TAG)? {
+        if let Some(plan) = self.check_free(schema.id, &name, *if_not_exists, TAG)? {
             return Ok(plan);
         }
         let source = self.source_with_tables(&Name::new(source)?)?;
-        let [upstream_schema, upstream_name] = upstream_name(reference)?;
-        let table = [upstream_schema.clone(), upstream_name.clone()];
+        let into = (schema.id, name.name);
+        let wrong = |message: &str| Err(PlanError::new("42601", message));
+        let has_wishes = *columns != ColumnWishes::default();
+        let (tables, upstream) = match (source.origin(), reference, messages) {
+            (Some(Origin::Kafka(_) | Origin::Generator(_)), ..) if has_wishes => {
+                return wrong(
+                    "only tables of PostgreSQL and MySQL have TEXT COLUMNS and EXCLUDE COLUMNS",
+                );
+            }
+            (Some(Origin::Kafka(kafka)), _, Some(messages)) => {
+                let topic = reference.as_ref().map(parts_of).transpose()?;
+                if topic.is_some_and(|topic| topic.join(".") != kafka.topic) {
+                    let message =
+                        format!("source {} reads the topic \"{}\"", source.name, kafka.topic);
+                    return Err(PlanError::new("42704", message).with_hint("Leave out REFERENCE."));
+                }
+                (self.wanted_topic(into, messages)?, None)
+            }
+            (Some(Origin::Kafka(_)), _, None) => {
+                return wrong("a table of a Kafka source needs a FORMAT");
+            }
+            (_, _, Some(_)) => return wrong("only the tables of Kafka sources have a FORMAT"),
+            (Some(origin), Some(reference), None) => {
+                let [schema, name] = upstream_name(reference, origin)?;
+                let upstream = [schema.clone(), name.clone()];
+                (
+                    WantedTables::Named(vec![WantedTable { schema, name, into }]),
+                    Some(upstream),
+                )
+            }
+            (_, _, None) => return wrong("the table needs a REFERENCE to an upstream one"),
+        };
         Ok(Plan::Ingest(Box::new(IngestPlan {
             tag: TAG,
             source,
             is_new: false,
-            tables: WantedTables::Named(vec![WantedTable {
-                schema: upstream_schema,
-                name: upstream_name,
-                into: (schema.id, name.name),
-            }]),
-            text: columns_named(&columns.text, Some(&table))?,
-            excluded: columns_named(&columns.excluded, Some(&table))?,
+            tables,
+            text: columns_named(&columns.text, upstream.as_ref())?,
+            excluded: columns_named(&columns.excluded, upstream.as_ref())?,
         })))
     }
 
@@ -228,6 +317,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         tables: &UpstreamTables,
         schema: SchemaId,
+        origin: &Origin,
     ) -> Result<WantedTables, PlanError> {
         Ok(match tables {
             UpstreamTables::None => WantedTables::Named(vec![]),
@@ -238,7 +328,7 @@ impl<'a> StatementPlanner<'a> {
             UpstreamTables::Named(tables) => {
                 let mut wanted = vec![];
                 for (reference, name) in tables {
-                    let [upstream_schema, upstream_name] = upstream_name(reference)?;
+                    let [upstream_schema, upstream_name] = upstream_name(reference, origin)?;
                     let into = match name {
                         None => (schema, upstream_name.clone()),
                         Some(name) => {
@@ -265,25 +355,6 @@ impl<'a> StatementPlanner<'a> {
     }
 }
 
-/// What a source follows, if it follows a publication.
-pub fn postgres_source(item: &Item) -> Option<&PostgresSource> {
-    match &item.kind {
-        ItemKind::Source(source) => match &source.origin {
-            Origin::Postgres(origin) => Some(origin),
-            Origin::Counter { .. } => None,
-        },
-        _ => None,
-    }
-}
-
-/// As SHOW SOURCES calls it.
-pub fn source_type(item: &Item) -> &'static str {
-    match postgres_source(item) {
-        Some(_) => "postgres",
-        None => "load-generator",
-    }
-}
-
 /// 42809 if only a source writes the table.
 pub(super) fn check_not_upstream(catalog: &Catalog, table: &Item) -> Result<(), PlanError> {
     let Some(upstream) = catalog.rules.upstream_of(table.id) else {
@@ -297,76 +368,15 @@ pub(super) fn check_not_upstream(catalog: &Catalog, table: &Item) -> Result<(), 
     )))
 }
 
-/// A table for the rows of an upstream one. `key` has the columns that tell them apart. Takes two
-/// ids, `id` and the next one.
-pub fn upstream_table(
-    catalog: &Catalog,
-    id: GlobalId,
-    (schema, name): (SchemaId, String),
-    owner: RoleId,
-    (columns, key): (Vec<Column>, Vec<usize>),
-    upstream: UpstreamTable,
-) -> CreateItemPlan {
-    let is_taken = |name: &str| catalog.item_by_name(schema, name).is_some();
-    let constraint = KeyConstraint {
-        name: super::taken::free_name(&name, None, "pkey", is_taken),
-        id: GlobalId(id.0 + 1),
-        kind: KeyConstraintKind::Primary,
-        columns: key,
-    };
-    let mut item = Item {
-        id,
-        schema,
-        name,
-        owner,
-        create_sql: String::new(),
-        depends_on: BTreeSet::from([upstream.source]),
-        version: 1,
-        kind: ItemKind::Table(Table {
-            shard: ShardId(id.0),
-            columns,
-            defaults: vec![],
-            keys: vec![constraint],
-        }),
-    };
-    item.create_sql = super::create_sql(catalog, &item);
-    CreateItemPlan {
-        item,
-        rules: vec![Rule::Declared(Declared {
-            part: Part::Table,
-            with: Attribute::Upstream(upstream),
-        })],
-        replaces: None,
-        notices: vec![],
-        with: vec![],
-        temporary: TemporaryPlan::default(),
-    }
-}
-
-/// `FROM POSTGRES CONNECTION ...`, as SHOW CREATE SOURCE has it.
-pub(super) fn origin_sql(catalog: &Catalog, origin: &PostgresSource) -> String {
-    let connection = catalog
-        .externals
-        .get(origin.connection)
-        .and_then(|connection| {
-            let schema = catalog.schemas.get(&connection.schema)?;
-            Some(format!(
-                "{}.{}",
-                quote(&schema.name),
-                quote(&connection.name)
-            ))
-        });
-    format!(
-        "POSTGRES CONNECTION {} (PUBLICATION '{}')",
-        connection.unwrap_or_default(),
-        origin.publication.replace('\'', "''")
-    )
-}
-
 /// Schema and name of an upstream table. Without a schema it is in `public`.
-fn upstream_name(reference: &ObjectName) -> Result<[String; 2], PlanError> {
+fn upstream_name(reference: &ObjectName, origin: &Origin) -> Result<[String; 2], PlanError> {
     let parts = parts_of(reference)?;
     match parts.as_slice() {
+        [_] if matches!(origin, Origin::MySql { .. }) => Err(PlanError::new(
+            "42601",
+            "the name of a MySQL table needs its database",
+        )
+        .with_hint("Write database.table.")),
         [name] => Ok(["public".to_owned(), name.clone()]),
         [schema, name] => Ok([schema.clone(), name.clone()]),
         _ => Err(wrong_name("table")),

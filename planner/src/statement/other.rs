@@ -258,9 +258,10 @@ impl<'a> StatementPlanner<'a> {
                     notices: vec![],
                 }))
             }
-            ItemKind::Table(_) | ItemKind::Source(_) | ItemKind::Sequence(_) => {
-                Err(PlanError::unsupported("EXPLAIN of this object"))
-            }
+            ItemKind::Table(_)
+            | ItemKind::Source(_)
+            | ItemKind::Sink(_)
+            | ItemKind::Sequence(_) => Err(PlanError::unsupported("EXPLAIN of this object")),
         }
     }
 
@@ -406,6 +407,7 @@ impl<'a> StatementPlanner<'a> {
                     ObjectKind::View => "a view",
                     ObjectKind::MaterializedView => "a materialized view",
                     ObjectKind::Source => "a source",
+                    ObjectKind::Sink => "a sink",
                     ObjectKind::Sequence => "a sequence",
                     ObjectKind::Schema
                     | ObjectKind::Database
@@ -435,6 +437,7 @@ pub(super) fn item_kind(item: &state::catalog::Item) -> ObjectKind {
         ItemKind::MaterializedView(_) => ObjectKind::MaterializedView,
         ItemKind::Index(_) => ObjectKind::Index,
         ItemKind::Source(_) => ObjectKind::Source,
+        ItemKind::Sink(_) => ObjectKind::Sink,
         ItemKind::Sequence(_) => ObjectKind::Sequence,
     }
 }

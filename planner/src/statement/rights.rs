@@ -18,7 +18,6 @@ use crate::error::PlanError;
 use crate::names::Relation;
 use crate::session::SessionView;
 use crate::statement::other::item_kind;
-use crate::statement::show::cluster_of;
 use repr::{ClusterId, GlobalId, RoleId, SchemaId};
 use state::Catalog;
 use state::catalog::access::SIGNAL_BACKEND;
@@ -407,8 +406,9 @@ impl<'a> Guard<'a> {
             }
             Plan::CreateSource(create) => {
                 self.check_creates(create)?;
-                self.check_clusters(cluster_of(&create.item))
+                self.check_connector(&create.item)
             }
+            Plan::CreateSink(sink) => self.check_connector(sink),
             Plan::CreateTableAs(create) => {
                 self.check_creates(&create.create)?;
                 self.check_reads(&plan.reads())
@@ -600,15 +600,20 @@ impl<'a> Guard<'a> {
         }
     }
 
+    /// A new source or sink.
+    fn check_connector(&self, item: &Item) -> Result<(), PlanError> {
+        self.check_creates_in(item.schema)?;
+        self.check_clusters(item.cluster())?;
+        let mut used = item.depends_on.iter().copied();
+        used.try_for_each(|id| match self.catalog.externals.get(id) {
+            Some(_) => self.check(Subject::External(id), Privileges::USAGE),
+            None => self.check_relation(id, Privileges::SELECT),
+        })
+    }
+
     fn check_ingest(&self, plan: &IngestPlan) -> Result<(), PlanError> {
         match plan.is_new {
-            true => {
-                self.check_creates_in(plan.source.schema)?;
-                self.check_clusters(cluster_of(&plan.source))?;
-                let connections = plan.source.depends_on.iter().copied();
-                let mut connections = connections.map(Subject::External);
-                connections.try_for_each(|on| self.check(on, Privileges::USAGE))?;
-            }
+            true => self.check_connector(&plan.source)?,
             false => self.check_owner(Subject::Item(plan.source.id))?,
         }
         match &plan.tables {
@@ -616,6 +621,12 @@ impl<'a> Guard<'a> {
                 self.check_creates_in(*schema)
             }
             WantedTables::Again(_) => Ok(()),
+            WantedTables::Topic(table) => {
+                let mut names = table.errors_into.iter().chain([&table.into]);
+                names.try_for_each(|(schema, _)| self.check_creates_in(*schema))?;
+                let mut registries = table.registries().map(Subject::External);
+                registries.try_for_each(|on| self.check(on, Privileges::USAGE))
+            }
             WantedTables::Named(tables) => {
                 let mut tables = tables.iter();
                 tables.try_for_each(|table| self.check_creates_in(table.into.0))

@@ -437,6 +437,7 @@ fn has_default(item: &Item, column: usize) -> bool {
         | ItemKind::MaterializedView(_)
         | ItemKind::Index(_)
         | ItemKind::Source(_)
+        | ItemKind::Sink(_)
         | ItemKind::Sequence(_) => false,
     }
 }

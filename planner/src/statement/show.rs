@@ -4,8 +4,9 @@
 mod relations;
 
 use super::external::{connection_sql, kind_of, system_name};
-use super::ingest::{origin_sql, source_type};
+use super::ingest::source_sql;
 use super::rules::{key_parts, predicate_of};
+use super::sink::sink_sql;
 use super::{ParamTypes, Plan, SelectPlan, StatementPlanner};
 use crate::ast::{ObjectKind, Show, ShowFilter, ShowKind, ShowObjects};
 use crate::error::PlanError;
@@ -67,16 +68,18 @@ impl StatementPlanner<'_> {
             | ObjectKind::MaterializedView
             | ObjectKind::Index
             | ObjectKind::Source
+            | ObjectKind::Sink
             | ObjectKind::Sequence => {
                 let item = self.item_of_kind(name, kind).map_err(|mut e| {
                     e.hint = None;
                     e
                 })?;
-                // The stored text of a table leaves out its rules, and sequences may have other names since.
+                // The stored text of a table leaves out its rules, and sequences, connections and secrets may have other names since.
                 let sql = match item.kind {
-                    ItemKind::Table(_) | ItemKind::Sequence(_) => {
-                        create_sql(self.session.catalog, item)
-                    }
+                    ItemKind::Table(_)
+                    | ItemKind::Sequence(_)
+                    | ItemKind::Source(_)
+                    | ItemKind::Sink(_) => create_sql(self.session.catalog, item),
                     _ => item.create_sql.clone(),
                 };
                 Ok((self.session.full_name(item), sql))
@@ -167,13 +170,17 @@ impl StatementPlanner<'_> {
                 columns: vec![text("name"), text("cluster")],
                 rows: self.named_with_cluster(show, ObjectKind::MaterializedView)?,
             },
-            ShowKind::Sources => {
+            ShowKind::Sources | ShowKind::Sinks => {
                 let row = |item: &Arc<Item>| {
-                    let kind = source_type(item).to_owned();
+                    let kind = item.origin().map_or("kafka", Origin::name).to_owned();
                     let cells = [item.name.clone(), kind, self.cluster_name(item)];
                     cells.map(Cell::Text).into()
                 };
-                let items = self.items(show, Some(ObjectKind::Source))?;
+                let kind = match show.kind == ShowKind::Sinks {
+                    true => ObjectKind::Sink,
+                    false => ObjectKind::Source,
+                };
+                let items = self.items(show, Some(kind))?;
                 List {
                     columns: vec![text("name"), text("type"), text("cluster")],
                     rows: items.iter().map(row).collect(),
@@ -245,7 +252,7 @@ impl StatementPlanner<'_> {
         let wanted = |i: &&Arc<Item>| {
             i.schema == schema
                 && kind.is_none_or(|k| super::other::item_kind(i) == k)
-                && cluster.is_none_or(|c| cluster_of(i) == Some(c))
+                && cluster.is_none_or(|c| i.cluster() == Some(c))
         };
         Ok(self
             .session
@@ -270,7 +277,9 @@ impl StatementPlanner<'_> {
     }
 
     fn cluster_name(&self, item: &Item) -> String {
-        let cluster = cluster_of(item).and_then(|c| self.session.catalog.clusters.get(&c));
+        let cluster = item
+            .cluster()
+            .and_then(|c| self.session.catalog.clusters.get(&c));
         cluster.map_or_else(String::new, |c| c.name.clone())
     }
 
@@ -457,16 +466,6 @@ fn single(name: &'static str, values: impl Iterator<Item = String>) -> List {
     }
 }
 
-/// The CLUSTER that does an item's work.
-pub(super) fn cluster_of(item: &Item) -> Option<repr::ClusterId> {
-    match &item.kind {
-        ItemKind::MaterializedView(view) => Some(view.plan.cluster),
-        ItemKind::Index(index) => Some(index.plan.cluster),
-        ItemKind::Source(source) => Some(source.cluster),
-        ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Sequence(_) => None,
-    }
-}
-
 /// Canonical SQL that creates the item again, names fully qualified.
 pub fn create_sql(catalog: &Catalog, item: &Item) -> String {
     let schema_of = |item: &Item| {
@@ -524,26 +523,12 @@ pub fn create_sql(catalog: &Catalog, item: &Item) -> String {
             sql
         }
         ItemKind::Source(source) => {
-            let (tick_interval_us, max_cardinality) = match &source.origin {
-                Origin::Counter {
-                    tick_interval_us,
-                    max_cardinality,
-                } => (tick_interval_us, max_cardinality),
-                Origin::Postgres(origin) => {
-                    return format!(
-                        "CREATE SOURCE {name} IN CLUSTER {} FROM {}",
-                        cluster(&source.cluster),
-                        origin_sql(catalog, origin)
-                    );
-                }
-            };
-            let mut options = vec![format!("TICK INTERVAL '{} microseconds'", tick_interval_us)];
-            options.extend(max_cardinality.map(|n| format!("MAX CARDINALITY {n}")));
-            format!(
-                "CREATE SOURCE {name} IN CLUSTER {} FROM LOAD GENERATOR COUNTER ({})",
-                cluster(&source.cluster),
-                options.join(", ")
-            )
+            let (cluster, from) = (cluster(&source.cluster), source_sql(catalog, source));
+            format!("CREATE SOURCE {name} IN CLUSTER {cluster} FROM {from}")
+        }
+        ItemKind::Sink(sink) => {
+            let (cluster, from) = (cluster(&sink.cluster), sink_sql(catalog, sink));
+            format!("CREATE SINK {name} IN CLUSTER {cluster} FROM {from}")
         }
     }
 }

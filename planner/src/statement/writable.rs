@@ -90,6 +90,7 @@ pub(crate) fn is_writable(catalog: &Catalog, item: &Item) -> bool {
         ItemKind::MaterializedView(_)
         | ItemKind::Index(_)
         | ItemKind::Source(_)
+        | ItemKind::Sink(_)
         | ItemKind::Sequence(_) => return false,
     };
     let Ok(query) = parse_query(&view.query_sql) else {

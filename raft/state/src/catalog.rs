@@ -14,18 +14,22 @@ pub mod replan;
 pub mod rules;
 mod sequence;
 pub mod settings;
+pub mod sink;
+pub mod source;
 pub mod temporary;
 pub mod topic;
 pub mod types;
+pub mod webhook;
 
 pub use comment::Subject;
 pub use item::{
     Column, ColumnDefault, DeferrableKey, Index, IndexKey, Item, ItemKind, KeyConstraint,
-    KeyConstraintKind, MaterializedView, Origin, Plan, PostgresSource, Source, Table, View,
-    is_dropped,
+    KeyConstraintKind, MaterializedView, Plan, Table, View, is_dropped,
 };
 pub use items::Items;
 pub use sequence::{Identity, Sequence, SequenceOwner, SequencePosition};
+pub use sink::Sink;
+pub use source::{Origin, Source};
 
 use access::{Access, predefined_roles};
 use external::Externals;
@@ -195,6 +199,7 @@ impl Catalog {
             | ItemKind::View(_)
             | ItemKind::MaterializedView(_)
             | ItemKind::Source(_)
+            | ItemKind::Sink(_)
             | ItemKind::Sequence(_) => None,
         })
     }

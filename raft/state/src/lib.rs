@@ -32,6 +32,7 @@ pub mod command;
 pub mod keys;
 pub mod lock;
 pub mod node;
+pub mod progress;
 pub mod shard;
 pub mod state;
 #[cfg(test)]

@@ -4,6 +4,7 @@
 mod altered;
 mod backups;
 mod build;
+mod connectors;
 mod golden;
 mod model;
 mod replans;

@@ -1,21 +1,12 @@
 //! What statements about sources refuse, and who may run them.
 
-use harness::Sql;
 use harness::postgres::Postgres;
 
-use super::{SLOTS, change, connected, one, status};
+use super::{SLOTS, change, connected, one, refused, status};
 use crate::node::{Node, column, refusal, run};
 use crate::rights::all;
 use crate::tls::files::Authority;
 use crate::wait::soon;
-
-/// Each statement fails with an error that begins like this.
-async fn refused(sql: &Sql, cases: &[(&str, &str)]) {
-    for (statement, expected) in cases {
-        let error = refusal(sql, statement).await;
-        assert!(error.starts_with(expected), "{statement}: {error}");
-    }
-}
 
 #[test]
 fn what_cannot_work_is_refused_before_anything_is_made() {
@@ -51,7 +42,7 @@ fn what_cannot_work_is_refused_before_anything_is_made() {
                 ),
                 (
                     &source("(publication 'p') for schemas (none)"),
-                    "55000: the publication has no table of schema",
+                    "55000: the source can have no table of schema",
                 ),
                 (
                     &source("(publication 'p') for tables (keyless)"),
@@ -126,32 +117,19 @@ fn what_is_not_built_says_so_with_a_hint() {
             .await;
         let mut wrong = vec![];
         for statement in [
-            "create connection k to kafka (broker 'b:9092')",
-            "create connection m to mysql (host 'h')",
-            "create connection a to aws (region 'r')",
-            "create connection r to confluent schema registry (url 'u')",
             "create connection s to ssh tunnel (host 'h')",
             "create connection p to postgres (host 'h', user 'u', database 'd', ssh tunnel s)",
-            "create source s from kafka connection k (topic 't') format json",
-            "create source s from mysql connection m for all tables",
-            "create source s from webhook body format json",
-            "create source s from load generator auction for all tables",
-            "create source s from load generator tpch (scale factor 1) for all tables",
-            "create source s from load generator nexmark",
-            "create table e from source k (reference e) key format text value format json envelope upsert",
-            "create table e from source k (reference e) with (errors into bad)",
-            "create table e from source k (reference e) with (retain history for '1h')",
-            "create table e (a int) with (retain history for '1h')",
-            "create materialized view m with (retain history for '1h') as select 1",
+            "create connection i to iceberg catalog (url 'u')",
+            "create connection a to aws (assume role arn 'r')",
+            "create source s from sql server connection m for all tables",
+            "create source s from load generator marketing for all tables",
+            "create source s from load generator auction for all tables expose progress as p",
+            "create table e from source k format regex '(.*)'",
             "alter source c add subsource t",
-            "create sink o from t into kafka connection k (topic 't') format json envelope upsert",
-            "alter sink o rename to p",
-            "drop sink o",
-            "show sinks",
+            "create sink o from t into iceberg catalog connection i (table 't')",
+            "create sink o from t into kafka connection k (topic 't') format text envelope upsert",
+            "alter sink o set from t",
             "show subsources on c",
-            "copy into t from 's3://b/x' (format parquet, aws connection a)",
-            "copy t from 's3://b/x' (format parquet, aws connection a)",
-            "copy t to 's3://b/x' with (aws connection = a, format = 'csv')",
         ] {
             let error = sql.run(statement).await.expect_err(statement);
             let told = error.as_db_error().expect("an error of the server");
@@ -342,7 +320,7 @@ fn sources_need_privileges() {
 fn sources_wait_for_the_feature_level() {
     run(async {
         let node = Node::start_with(|launch| launch.args(&["--hold-level", "0"]));
-        let held = "0A000: this source cannot be used until all nodes run this release";
+        let held = "0A000: this source or sink cannot be used until all nodes run this release";
         let source = "create source s from postgres connection pg (publication 'p')";
         refused(&node.sql().await, &[(source, held)]).await;
     });

@@ -4,7 +4,6 @@ use connect::State;
 
 use crate::server::{Server, execute};
 use crate::{Runner, clock, source, until_equal};
-use connect::model::Database;
 
 /// Two values of every type, and NULL.
 const TYPES: &[(&str, &str, &str)] = &[

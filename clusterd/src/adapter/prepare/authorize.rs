@@ -186,6 +186,10 @@ impl<'a> Access<'a> {
             Plan::Role(plan) => writes(plan.tag),
             Plan::External(plan) => writes(plan.tag),
             // The upstream server is asked meanwhile.
+            Plan::CreateSink(_) => Access {
+                alone: Some("CREATE SINK"),
+                ..writes("CREATE SINK")
+            },
             Plan::Ingest(plan) => Access {
                 alone: Some(plan.tag),
                 ..writes(plan.tag)

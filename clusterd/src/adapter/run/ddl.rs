@@ -685,9 +685,11 @@ fn plan_again(catalog: &Catalog, item: &Item, maker: &Maker<'_>) -> Result<Item>
                 .ok_or_else(|| SqlError::internal("an index without a key"))?;
             plan_index(catalog, item.clone(), index.on, &keys, maker)
         }
-        ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Source(_) | ItemKind::Sequence(_) => {
-            Err(SqlError::internal("an object without a plan"))
-        }
+        ItemKind::Table(_)
+        | ItemKind::View(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Sequence(_) => Err(SqlError::internal("an object without a plan")),
     }
 }
 
@@ -698,6 +700,7 @@ pub(crate) fn drop_tag(kind: ObjectKind) -> &'static str {
         ObjectKind::MaterializedView => "DROP MATERIALIZED VIEW",
         ObjectKind::Index => "DROP INDEX",
         ObjectKind::Source => "DROP SOURCE",
+        ObjectKind::Sink => "DROP SINK",
         ObjectKind::Sequence => "DROP SEQUENCE",
         ObjectKind::Schema => "DROP SCHEMA",
         ObjectKind::Database => "DROP DATABASE",
@@ -715,6 +718,7 @@ pub(crate) fn alter_tag(kind: ObjectKind) -> &'static str {
         ObjectKind::MaterializedView => "ALTER MATERIALIZED VIEW",
         ObjectKind::Index => "ALTER INDEX",
         ObjectKind::Source => "ALTER SOURCE",
+        ObjectKind::Sink => "ALTER SINK",
         ObjectKind::Sequence => "ALTER SEQUENCE",
         ObjectKind::Schema => "ALTER SCHEMA",
         ObjectKind::Database => "ALTER DATABASE",

@@ -224,8 +224,10 @@ impl Session {
             "mz_cluster_leaders" => node::cluster_leaders(&self.adapter, &mut table),
             "mz_replica_statuses" => node::replica_statuses(&self.adapter, &view.state, &mut table),
             "mz_hydration_statuses" => node::hydration(&self.adapter, catalog, &mut table),
-            "mz_source_statuses" => self.source_statuses(&view.state, &mut table),
-            "mz_source_statistics" => self.source_statistics(&view.state, &mut table),
+            "mz_source_statuses" => self.connector_statuses(&view.state, false, &mut table),
+            "mz_source_statistics" => self.connector_statistics(&view.state, false, &mut table),
+            "mz_sink_statuses" => self.connector_statuses(&view.state, true, &mut table),
+            "mz_sink_statistics" => self.connector_statistics(&view.state, true, &mut table),
             "mz_mesh_links" => node::mesh_links(&self.adapter, &mut table),
             "mz_server_authority" => {
                 node::server_authority(&self.adapter, &view.state, &mut table);

@@ -984,7 +984,8 @@ fn is_definition(kind: &ItemKind) -> bool {
         ItemKind::Table(_)
         | ItemKind::View(_)
         | ItemKind::MaterializedView(_)
-        | ItemKind::Source(_) => true,
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_) => true,
         ItemKind::Index(_) | ItemKind::Sequence(_) => false,
     }
 }

@@ -159,6 +159,7 @@ impl Names<'_> {
             ItemKind::MaterializedView(_) => "materialized view",
             ItemKind::Index(_) => "index",
             ItemKind::Source(_) => "source",
+            ItemKind::Sink(_) => "sink",
             ItemKind::Sequence(_) => "sequence",
         };
         let name = self.in_schema(item.schema, &item.name);

@@ -270,7 +270,7 @@ impl StatementPlanner<'_> {
     }
 }
 
-/// Whether a view or an index names a column of a relation that it reads.
+/// Whether a view, an index or a sink names a column of a relation that it reads.
 pub(super) fn uses_column(
     catalog: &Catalog,
     item: &Arc<Item>,
@@ -291,6 +291,11 @@ pub(super) fn uses_column(
             Some(key) => key == column,
             None => uses(mentions_of_expr(catalog, index.on, &key.sql)),
         }),
+        ItemKind::Sink(sink) => {
+            let columns = catalog.item(relation).and_then(|item| item.columns());
+            let before = columns.unwrap_or_default().iter().take(column);
+            before.filter(|column| !column.is_dropped()).count() < sink.sent.len()
+        }
         ItemKind::Table(_) | ItemKind::Source(_) | ItemKind::Sequence(_) => false,
     }
 }

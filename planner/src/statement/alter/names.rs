@@ -148,7 +148,7 @@ impl<'a> Renaming<'a> {
                     default.sql = self.default(item.id, default.column, &default.sql)?;
                 }
             }
-            ItemKind::Source(_) => {}
+            ItemKind::Source(_) | ItemKind::Sink(_) => {}
             // It has no stored text.
             ItemKind::Sequence(_) => return Ok(item),
         }

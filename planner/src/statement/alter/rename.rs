@@ -46,6 +46,7 @@ impl<'a> StatementPlanner<'a> {
             | ObjectKind::MaterializedView
             | ObjectKind::Index
             | ObjectKind::Source
+            | ObjectKind::Sink
             | ObjectKind::Sequence => self.rename_relation(&name, rename, to),
         }
     }
@@ -167,7 +168,10 @@ impl<'a> StatementPlanner<'a> {
             ItemKind::Table(table) => &mut table.columns,
             ItemKind::View(view) => &mut view.columns,
             ItemKind::MaterializedView(view) => &mut view.columns,
-            ItemKind::Source(_) | ItemKind::Index(_) | ItemKind::Sequence(_) => {
+            ItemKind::Source(_)
+            | ItemKind::Sink(_)
+            | ItemKind::Index(_)
+            | ItemKind::Sequence(_) => {
                 let message = format!("cannot rename columns of \"{}\"", item.name);
                 return Err(PlanError::new("42809", message));
             }

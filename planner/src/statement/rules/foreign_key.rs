@@ -175,6 +175,7 @@ impl StatementPlanner<'_> {
             ItemKind::View(_)
             | ItemKind::MaterializedView(_)
             | ItemKind::Source(_)
+            | ItemKind::Sink(_)
             | ItemKind::Index(_)
             | ItemKind::Sequence(_) => {
                 let message = format!("referenced relation \"{}\" is not a table", found.name);

@@ -114,6 +114,7 @@ pub fn default_value(
         | ItemKind::MaterializedView(_)
         | ItemKind::Index(_)
         | ItemKind::Source(_)
+        | ItemKind::Sink(_)
         | ItemKind::Sequence(_) => &[],
     };
     let Some(default) = defaults.iter().find(|d| d.column == column) else {

@@ -39,6 +39,7 @@ pub(super) fn listing_of(kind: ShowKind) -> Option<Listing> {
         | ShowKind::Databases
         | ShowKind::Clusters
         | ShowKind::Sources
+        | ShowKind::Sinks
         | ShowKind::Objects
         | ShowKind::Roles
         | ShowKind::Secrets

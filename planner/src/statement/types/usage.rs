@@ -20,7 +20,7 @@ pub(in crate::statement) fn texts_of(item: &Item) -> Vec<&str> {
         ItemKind::View(view) => vec![&view.query_sql],
         ItemKind::MaterializedView(view) => vec![&view.query_sql],
         ItemKind::Index(index) => index.keys.iter().map(|key| key.sql.as_str()).collect(),
-        ItemKind::Source(_) | ItemKind::Sequence(_) => vec![],
+        ItemKind::Source(_) | ItemKind::Sink(_) | ItemKind::Sequence(_) => vec![],
     }
 }
 

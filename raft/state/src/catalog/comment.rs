@@ -65,6 +65,7 @@ impl Catalog {
             | ItemKind::MaterializedView(_)
             | ItemKind::Index(_)
             | ItemKind::Source(_)
+            | ItemKind::Sink(_)
             | ItemKind::Sequence(_) => &[],
         });
         keys.flatten()

@@ -37,6 +37,10 @@ pub struct Connection {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum System {
     Postgres,
+    MySql,
+    Kafka,
+    SchemaRegistry,
+    Aws,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

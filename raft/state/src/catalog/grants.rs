@@ -337,7 +337,8 @@ impl Catalog {
                     ItemKind::Table(_)
                     | ItemKind::View(_)
                     | ItemKind::MaterializedView(_)
-                    | ItemKind::Source(_) => None,
+                    | ItemKind::Source(_)
+                    | ItemKind::Sink(_) => None,
                 };
                 let whole = whole.and_then(|id| self.item(id));
                 Some(whole.unwrap_or(item).owner)
@@ -369,7 +370,8 @@ impl Catalog {
                     ItemKind::Table(_)
                     | ItemKind::View(_)
                     | ItemKind::MaterializedView(_)
-                    | ItemKind::Source(_),
+                    | ItemKind::Source(_)
+                    | ItemKind::Sink(_),
                 ) => Privileges::OF_RELATIONS,
             },
             Subject::Schema(_) | Subject::Cluster(_) => Privileges::OF_SCHEMAS,

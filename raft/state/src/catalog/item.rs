@@ -1,7 +1,7 @@
 //! Items: the objects in a schema.
 
-use super::Sequence;
 use super::rules::Deferral;
+use super::{Origin, Sequence, Sink, Source};
 use repr::{ClusterId, GlobalId, RoleId, SchemaId, ShardId, SqlType, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -33,6 +33,8 @@ pub enum ItemKind {
     Source(Source),
     /// From feature level 1 on.
     Sequence(Sequence),
+    /// From feature level 1 on.
+    Sink(Box<Sink>),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -244,35 +246,6 @@ pub struct IndexKey {
     pub column: Option<usize>,
 }
 
-/// A source writes to its own shard, at timestamps assigned by ENV, like any other write.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Source {
-    pub shard: ShardId,
-    pub columns: Vec<Column>,
-    pub cluster: ClusterId,
-    pub origin: Origin,
-}
-
-/// Where the rows of a source come from.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Origin {
-    /// A load generator. Adds one row `counter int8` per tick. With `max_cardinality`, only that
-    /// many of the last rows are kept.
-    Counter {
-        tick_interval_us: u64,
-        max_cardinality: Option<u64>,
-    },
-    /// A publication of a PostgreSQL server. Its tables are tables here; the rows of the source
-    /// itself say how far it has come. From feature level 1 on.
-    Postgres(PostgresSource),
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct PostgresSource {
-    pub connection: GlobalId,
-    pub publication: String,
-}
-
 impl Item {
     /// The columns of a relation, with dropped ones; `None` for an index.
     pub fn columns(&self) -> Option<&[Column]> {
@@ -281,6 +254,7 @@ impl Item {
             ItemKind::View(v) => Some(&v.columns),
             ItemKind::MaterializedView(v) => Some(&v.columns),
             ItemKind::Source(s) => Some(&s.columns),
+            ItemKind::Sink(_) => Some(crate::progress::columns()),
             ItemKind::Sequence(_) => Some(Sequence::columns()),
             ItemKind::Index(_) => None,
         }
@@ -291,11 +265,50 @@ impl Item {
         match &self.kind {
             ItemKind::Table(t) => Some(t.shard),
             ItemKind::Source(s) => Some(s.shard),
+            ItemKind::Sink(s) => Some(s.shard),
             ItemKind::View(_)
             | ItemKind::MaterializedView(_)
             | ItemKind::Index(_)
             | ItemKind::Sequence(_) => None,
         }
+    }
+
+    /// Where the rows of a source come from.
+    pub fn origin(&self) -> Option<&Origin> {
+        match &self.kind {
+            ItemKind::Source(source) => Some(&source.origin),
+            _ => None,
+        }
+    }
+
+    pub fn sink(&self) -> Option<&Sink> {
+        match &self.kind {
+            ItemKind::Sink(sink) => Some(sink),
+            _ => None,
+        }
+    }
+
+    /// The CLUSTER that does the item's work.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        match &self.kind {
+            ItemKind::MaterializedView(view) => Some(view.plan.cluster),
+            ItemKind::Index(index) => Some(index.plan.cluster),
+            ItemKind::Source(source) => Some(source.cluster),
+            ItemKind::Sink(sink) => Some(sink.cluster),
+            ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Sequence(_) => None,
+        }
+    }
+
+    /// The CLUSTER of a source or a sink that one node has to run. Every node serves a webhook.
+    pub fn connector_cluster(&self) -> Option<ClusterId> {
+        let is_run = |origin: &Origin| !matches!(origin, Origin::Webhook(_));
+        let is_connector = self.sink().is_some() || self.origin().is_some_and(is_run);
+        self.cluster().filter(|_| is_connector)
+    }
+
+    /// Whether its rows are a [`crate::progress::Progress`].
+    pub fn has_progress(&self) -> bool {
+        self.sink().is_some() || self.origin().is_some_and(Origin::has_tables)
     }
 
     /// The defining query of a view or materialized view.
@@ -306,6 +319,7 @@ impl Item {
             ItemKind::Table(_)
             | ItemKind::Index(_)
             | ItemKind::Source(_)
+            | ItemKind::Sink(_)
             | ItemKind::Sequence(_) => None,
         }
     }
@@ -318,6 +332,7 @@ impl Item {
             ItemKind::Table(_)
             | ItemKind::View(_)
             | ItemKind::Source(_)
+            | ItemKind::Sink(_)
             | ItemKind::Sequence(_) => None,
         }
     }

@@ -60,6 +60,7 @@ impl Items {
         self.maintained.iter().filter_map(|id| self.all.get(id))
     }
 
+    /// Sources and sinks.
     pub fn sources(&self) -> impl Iterator<Item = &Arc<Item>> {
         self.sources.iter().filter_map(|id| self.all.get(id))
     }
@@ -85,7 +86,7 @@ impl Items {
                 let keys = table.keys.iter().map(|key| (key.name.clone(), id));
                 self.keys.extend(keys);
             }
-            ItemKind::Source(_) => drop(self.sources.insert(id)),
+            ItemKind::Source(_) | ItemKind::Sink(_) => drop(self.sources.insert(id)),
             ItemKind::View(_)
             | ItemKind::MaterializedView(_)
             | ItemKind::Index(_)

@@ -5,6 +5,7 @@
 //! them. To be sure that every writer knows them, a change of the rules raises the version of the
 //! table, and of every table that a changed foreign key refers to.
 
+use super::source::UpstreamTable;
 use imbl::{OrdMap, OrdSet};
 use repr::GlobalId;
 use serde::{Deserialize, Serialize};
@@ -62,33 +63,9 @@ pub enum Attribute {
     Included(Vec<usize>),
     /// An index of a view is UNIQUE: its keys are unique in every result of the view.
     Unique,
-    /// The table has the rows of a table of another system. Only its source writes it. From feature
+    /// The table has the rows of another system. Only its source writes it. From feature
     /// level 1 on.
     Upstream(UpstreamTable),
-}
-
-/// The table of another system that a source copies.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UpstreamTable {
-    pub source: GlobalId,
-    /// It tells whether the table is still the same one.
-    pub oid: u32,
-    /// The OID of what publishes it. It tells whether it was published without interruption.
-    pub published_by: u32,
-    pub schema: String,
-    pub name: String,
-    /// One for each column here.
-    pub columns: Vec<UpstreamColumn>,
-    /// Which copy the table is to have. REFRESH counts it up.
-    pub copy: u64,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UpstreamColumn {
-    pub name: String,
-    pub number: i16,
-    /// The OID and the modifier of its type.
-    pub ty: (u32, i32),
 }
 
 /// A CHECK constraint.

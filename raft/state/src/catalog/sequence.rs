@@ -130,7 +130,8 @@ impl Item {
             | ItemKind::View(_)
             | ItemKind::MaterializedView(_)
             | ItemKind::Index(_)
-            | ItemKind::Source(_) => None,
+            | ItemKind::Source(_)
+            | ItemKind::Sink(_) => None,
         }
     }
 }

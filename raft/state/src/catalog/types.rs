@@ -209,6 +209,7 @@ impl Item {
             ItemKind::View(view) => Some(&mut view.columns),
             ItemKind::MaterializedView(view) => Some(&mut view.columns),
             ItemKind::Source(source) => Some(&mut source.columns),
+            ItemKind::Sink(sink) => Some(&mut sink.sent),
             ItemKind::Index(_) | ItemKind::Sequence(_) => None,
         }
     }

@@ -3,7 +3,7 @@
 use repr::{Row, RowArena, RowPacker, RowRef, SqlType};
 
 use super::Layout;
-use crate::catalog::{KeyConstraint, Table};
+use crate::catalog::{Item, ItemKind, KeyConstraint, Origin, Table};
 
 /// The columns of one PRIMARY KEY or UNIQUE constraint.
 ///
@@ -28,6 +28,26 @@ impl KeySpace {
     pub fn of_table(table: &Table) -> Option<Vec<KeySpace>> {
         let keys = table.keys.iter();
         keys.map(|key| KeySpace::of_key(table, key)).collect()
+    }
+
+    /// The key spaces of an item's shard. `None` if a key names a column that does not exist.
+    pub fn of_item(item: &Item) -> Option<Vec<KeySpace>> {
+        if let ItemKind::Table(table) = &item.kind {
+            return KeySpace::of_table(table);
+        }
+        match item.origin() {
+            Some(Origin::Webhook(webhook)) if webhook.deduplicate_by.is_some() => {
+                let first = item.columns()?.len().checked_sub(2)?;
+                Some(vec![KeySpace {
+                    columns: vec![first, first + 1],
+                    types: vec![SqlType::Text, SqlType::Int32],
+                    plain: true,
+                    added: vec![],
+                    nulls: false,
+                }])
+            }
+            Some(_) | None => Some(vec![]),
+        }
     }
 
     /// The key space of one constraint. `None` if it names a column that does not exist.

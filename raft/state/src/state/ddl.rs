@@ -136,7 +136,7 @@ impl State {
                     .catalog
                     .items
                     .values()
-                    .any(|item| runs_on(item) == Some(*id))
+                    .any(|item| item.cluster() == Some(*id))
                 {
                     return Err(invalid(format!("{id} is in use")));
                 }
@@ -493,23 +493,26 @@ impl State {
             self.catalog.item_by_name(item.schema, &item.name).is_some(),
             &item.name,
         )?;
-        match &item.kind {
-            ItemKind::Table(table) => {
-                table.keys.iter().try_for_each(|key| ids.take(key.id.0))?;
-                let spaces = KeySpace::of_table(table)
-                    .ok_or_else(|| invalid("a key names a column that is not there"))?;
-                self.create_shard(item, table.shard, table.columns.len(), spaces, ts, ids)?;
-            }
-            ItemKind::Source(source) => {
-                self.create_shard(item, source.shard, source.columns.len(), vec![], ts, ids)?
-            }
+        let mut item = item.clone();
+        match &mut item.kind {
+            ItemKind::Table(table) => table.keys.iter().try_for_each(|key| ids.take(key.id.0))?,
             ItemKind::Sequence(sequence) => {
                 check_sequence(sequence)?;
                 self.begin_sequence(item.id, sequence);
             }
-            ItemKind::View(_) | ItemKind::MaterializedView(_) | ItemKind::Index(_) => {}
+            ItemKind::Sink(sink) => sink.as_of = ts,
+            ItemKind::Source(_)
+            | ItemKind::View(_)
+            | ItemKind::MaterializedView(_)
+            | ItemKind::Index(_) => {}
         }
-        let item = self.start_plan(item.clone(), ts)?;
+        if let Some(shard) = item.shard() {
+            let spaces = KeySpace::of_item(&item)
+                .ok_or_else(|| invalid("a key names a column that is not there"))?;
+            let arity = item.columns().map_or(0, <[_]>::len);
+            self.create_shard(&item, shard, arity, spaces, ts, ids)?;
+        }
+        let item = self.start_plan(item, ts)?;
         let catalog = self.catalog_mut();
         catalog
             .names
@@ -529,7 +532,9 @@ impl State {
                     || catalog.externals.get(*id).is_some()
                     || read.is_some_and(|read| self.outlives(read, item))
             })
-            && runs_on(item).is_none_or(|cluster| catalog.clusters.contains_key(&cluster))
+            && item
+                .cluster()
+                .is_none_or(|cluster| catalog.clusters.contains_key(&cluster))
             && item.plan().is_none_or(|plan| {
                 plan.shards
                     .iter()
@@ -741,23 +746,15 @@ impl State {
     }
 }
 
-/// The CLUSTER on which an item runs.
-fn runs_on(item: &Item) -> Option<ClusterId> {
-    match &item.kind {
-        ItemKind::MaterializedView(view) => Some(view.plan.cluster),
-        ItemKind::Index(index) => Some(index.plan.cluster),
-        ItemKind::Source(source) => Some(source.cluster),
-        ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Sequence(_) => None,
-    }
-}
-
 fn plan_mut(item: &mut Item) -> Option<&mut Plan> {
     match &mut item.kind {
         ItemKind::MaterializedView(view) => Some(&mut view.plan),
         ItemKind::Index(index) => Some(&mut index.plan),
-        ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Source(_) | ItemKind::Sequence(_) => {
-            None
-        }
+        ItemKind::Table(_)
+        | ItemKind::View(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Sequence(_) => None,
     }
 }
 
@@ -796,6 +793,9 @@ fn same_storage(old: &Item, new: &Item) -> bool {
         }
         (ItemKind::Source(old), ItemKind::Source(new)) => {
             old.shard == new.shard && old.columns == new.columns
+        }
+        (ItemKind::Sink(old), ItemKind::Sink(new)) => {
+            old.shard == new.shard && old.as_of == new.as_of
         }
         (_, _) => {
             let is_sequence = |item: &Item| item.sequence().is_some();

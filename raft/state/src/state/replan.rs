@@ -155,7 +155,11 @@ fn with_plan(item: &Item, next: NextPlan) -> Item {
             view.unique_keys = next.unique_keys;
         }
         ItemKind::Index(index) => index.plan = next.plan,
-        ItemKind::Table(_) | ItemKind::View(_) | ItemKind::Source(_) | ItemKind::Sequence(_) => {}
+        ItemKind::Table(_)
+        | ItemKind::View(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Sequence(_) => {}
     }
     item
 }

@@ -84,6 +84,7 @@ impl State {
             | ItemKind::MaterializedView(_)
             | ItemKind::Index(_)
             | ItemKind::Source(_)
+            | ItemKind::Sink(_)
             | ItemKind::Sequence(_) => None,
         }
     }

@@ -602,9 +602,10 @@ fn an_authority_that_is_not_due_keeps_its_bytes_and_is_refused() {
 
 #[test]
 fn sources_and_their_tables_keep_their_bytes() {
-    use crate::catalog::PostgresSource;
     use crate::catalog::external::{Connection, ConnectionValue, External, ExternalKind, System};
-    use crate::catalog::rules::{UpstreamColumn, UpstreamTable};
+    use crate::catalog::source::{
+        PostgresColumn, PostgresSource, PostgresTable, TableOrigin, UpstreamTable,
+    };
 
     let (connection, source) = (GlobalId(20_000), GlobalId(20_001));
     let host = ("host".to_owned(), ConnectionValue::Text("db".into()));
@@ -633,16 +634,18 @@ fn sources_and_their_tables_keep_their_bytes() {
     };
     let upstream = UpstreamTable {
         source,
-        oid: 1,
-        published_by: 2,
-        schema: "s".into(),
-        name: "t".into(),
-        columns: vec![UpstreamColumn {
-            name: "c".into(),
-            number: 3,
-            ty: (4, -1),
-        }],
         copy: 5,
+        origin: TableOrigin::Postgres(PostgresTable {
+            oid: 1,
+            published_by: 2,
+            schema: "s".into(),
+            name: "t".into(),
+            columns: vec![PostgresColumn {
+                name: "c".into(),
+                number: 3,
+                ty: (4, -1),
+            }],
+        }),
     };
     let mut create = txn(token(1, 2, 2));
     create.catalog_ops = vec![

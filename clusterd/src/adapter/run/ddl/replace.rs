@@ -65,7 +65,9 @@ pub(super) fn followed(
         ItemKind::View(view) => (&mut view.columns, &mut view.query_sql),
         ItemKind::MaterializedView(view) => (&mut view.columns, &mut view.query_sql),
         ItemKind::Index(_) => return plan_again(catalog, &item, maker),
-        ItemKind::Table(_) | ItemKind::Source(_) | ItemKind::Sequence(_) => return Ok(item),
+        ItemKind::Table(_) | ItemKind::Source(_) | ItemKind::Sink(_) | ItemKind::Sequence(_) => {
+            return Ok(item);
+        }
     };
     *sql = planner::statement::lasting_query(before, item.id, sql)?;
     let query = planner::statement::plan_stored_query(catalog, item.id, sql)?;

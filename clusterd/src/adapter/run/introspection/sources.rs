@@ -1,14 +1,14 @@
-//! What sources do, according to the rows that their runners commit. Every node has them.
+//! What sources and sinks do, according to the rows that their runners commit. Every node has them.
 
 use crate::adapter::session::Session;
 use crate::upstream::{self, RunnerId};
 use planner::builtin::Table;
 use planner::statement::rights::Guard;
-use planner::statement::{Progress, SourceProgress, postgres_source, source_type};
 use repr::{Datum, GlobalId, NodeId, PgTimestamp};
 use state::State;
 use state::catalog::grants::Privileges;
-use state::catalog::{Item, Subject};
+use state::catalog::{Item, Origin, Subject};
+use state::progress::{Progress, SourceProgress};
 use std::sync::Arc;
 
 fn number(n: u64) -> Datum<'static> {
@@ -19,7 +19,18 @@ fn text(text: Option<&str>) -> Datum<'_> {
     text.map_or(Datum::Null, Datum::String)
 }
 
-/// What is known of a source.
+/// The size of a source that has its rows itself.
+fn stored(state: &State, source: &Item) -> SourceProgress {
+    let shard = source.shard().and_then(|shard| state.shard(shard));
+    let (rows, bytes) = shard.map_or((0, 0), |shard| (shard.rows(), shard.bytes()));
+    SourceProgress {
+        rows,
+        bytes,
+        ..SourceProgress::default()
+    }
+}
+
+/// What is known of a source or a sink.
 struct Seen {
     source: SourceProgress,
     progress: Progress,
@@ -41,19 +52,25 @@ impl Seen {
 }
 
 impl Session {
-    pub(super) fn source_statuses(&self, state: &State, table: &mut Table) {
+    /// `mz_sink_statuses`, or else `mz_source_statuses`.
+    pub(super) fn connector_statuses(&self, state: &State, of_sinks: bool, table: &mut Table) {
         let catalog = state.catalog();
         let guard = Guard::of(catalog, self.context.role()).ok();
-        for item in self.sources_here(state) {
+        for item in self.connectors_here(state, of_sinks) {
             let id = item.id.to_string();
             let mut row = vec![
                 ("id", Datum::String(&id)),
                 ("name", Datum::String(&item.name)),
-                ("type", Datum::String(source_type(item))),
-                ("source_id", Datum::String(&id)),
+                (
+                    "type",
+                    Datum::String(item.origin().map_or("kafka", Origin::name)),
+                ),
             ];
-            if postgres_source(item).is_none() {
-                let leader = self.adapter.env.leader();
+            if !of_sinks {
+                row.push(("source_id", Datum::String(&id)));
+            }
+            if !item.has_progress() {
+                let leader = item.connector_cluster().and(self.adapter.env.leader());
                 row.push(("status", Datum::String("running")));
                 row.push(("node_id", leader.map_or(Datum::Null, |n| number(n.0))));
                 table.add(&row);
@@ -68,7 +85,7 @@ impl Session {
             let hidden =
                 (!guard.as_ref().is_some_and(may_read)).then_some("<insufficient privilege>");
             let seen = self.seen(state, item);
-            let slot = upstream::slot(state, item.id);
+            let slot = upstream::postgres::slot(state, item);
             let node = ("node_id", seen.node.map_or(Datum::Null, |n| number(n.0)));
             let error = seen.source.error.as_deref();
             row.extend([
@@ -76,9 +93,9 @@ impl Session {
                 ("error", text(error.map(|error| hidden.unwrap_or(error)))),
                 ("hint", text(seen.source.hint.as_deref())),
                 node,
-                ("slot", Datum::String(&slot)),
                 ("position", text(seen.source.position.as_deref())),
             ]);
+            row.extend(slot.as_deref().map(|slot| ("slot", Datum::String(slot))));
             table.add(&row);
             for (fed, copy) in upstream::copies(catalog, item.id) {
                 let (status, error, hint) = seen.table(fed, copy);
@@ -96,17 +113,27 @@ impl Session {
         }
     }
 
-    pub(super) fn source_statistics(&self, state: &State, table: &mut Table) {
-        let sources = self.sources_here(state);
-        for item in sources.filter(|item| postgres_source(item).is_some()) {
-            let source = self.seen(state, item).source;
+    /// `mz_sink_statistics`, or else `mz_source_statistics`.
+    pub(super) fn connector_statistics(&self, state: &State, of_sinks: bool, table: &mut Table) {
+        for item in self.connectors_here(state, of_sinks) {
+            let source = match item.has_progress() {
+                true => self.seen(state, item).source,
+                false => stored(state, item),
+            };
+            let rate = |rate: u64| {
+                if item.has_progress() {
+                    number(rate)
+                } else {
+                    Datum::Null
+                }
+            };
             table.add(&[
                 ("id", Datum::String(&item.id.to_string())),
                 ("name", Datum::String(&item.name)),
                 ("rows", number(source.rows)),
                 ("bytes", number(source.bytes)),
-                ("rows_per_second", number(source.rows_per_second)),
-                ("bytes_per_second", number(source.bytes_per_second)),
+                ("rows_per_second", rate(source.rows_per_second)),
+                ("bytes_per_second", rate(source.bytes_per_second)),
                 ("lag_bytes", number(source.lag_bytes)),
                 ("lag_seconds", Datum::Float64(self.lag_seconds(&source))),
             ]);
@@ -134,14 +161,19 @@ impl Session {
         us.max(0) as f64 / 1e6
     }
 
-    /// The sources of the session's database.
-    fn sources_here<'a>(&self, state: &'a State) -> impl Iterator<Item = &'a Arc<Item>> {
+    /// The sinks, or else the sources, of the session's database.
+    fn connectors_here<'a>(
+        &self,
+        state: &'a State,
+        sinks: bool,
+    ) -> impl Iterator<Item = &'a Arc<Item>> {
         let catalog = state.catalog();
         let database = catalog.database_by_name(&self.context.database);
         let database = database.map(|database| database.id);
         catalog
             .items
             .sources()
+            .filter(move |item| item.sink().is_some() == sinks)
             .filter(move |item| catalog.schemas.get(&item.schema).map(|s| s.database) == database)
     }
 

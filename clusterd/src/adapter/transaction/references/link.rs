@@ -49,6 +49,7 @@ impl<'c> Link<'c> {
                 | ItemKind::MaterializedView(_)
                 | ItemKind::Index(_)
                 | ItemKind::Source(_)
+                | ItemKind::Sink(_)
                 | ItemKind::Sequence(_) => None,
             }
         };

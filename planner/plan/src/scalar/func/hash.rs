@@ -17,6 +17,15 @@ pub(super) static TABLE: &[FuncDef] = &[
         hmac(a[2].unwrap_str(), bytes(a[1]), bytes(a[0]), arena)
     })
     .since(Level(1)),
+    FuncDef::fallible("constant_time_eq", |_, _, a, _| {
+        let (left, right) = (bytes(a[0]), bytes(a[1]));
+        let differences = left
+            .iter()
+            .zip(right)
+            .fold(0, |all, (l, r)| std::hint::black_box(all | l ^ r));
+        Ok(Datum::Bool(left.len() == right.len() && differences == 0))
+    })
+    .since(Level(1)),
     FuncDef::fallible("sha224_bytea", |_, _, a, arena| {
         digest("sha224", bytes(a[0]), arena)
     })

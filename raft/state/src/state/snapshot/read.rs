@@ -12,7 +12,7 @@ use super::{
     FRAME_BYTES_MAX, Header, Part, RowUpdates, SNAPSHOT_VERSION, ShardHeader, SnapshotError,
 };
 use crate::audit::Audit;
-use crate::catalog::{Catalog, Item, ItemKind};
+use crate::catalog::{Catalog, Item};
 use crate::command::{Outcome, Session, Write};
 use crate::shard::{BatchBuilder, KeySpace, Layout, Shard, row_hash};
 use crate::state::key_uses::KeyUses;
@@ -236,16 +236,8 @@ impl Loader {
             .values()
             .find(|item| item.shard() == Some(header.id));
         let owner = owner.ok_or(SnapshotError::Damaged("a shard belongs to no item"))?;
-        let spaces = match &owner.kind {
-            ItemKind::Table(table) => {
-                KeySpace::of_table(table).ok_or(SnapshotError::Damaged("a key names no column"))?
-            }
-            ItemKind::Source(_)
-            | ItemKind::View(_)
-            | ItemKind::MaterializedView(_)
-            | ItemKind::Index(_)
-            | ItemKind::Sequence(_) => vec![],
-        };
+        let spaces =
+            KeySpace::of_item(owner).ok_or(SnapshotError::Damaged("a key names no column"))?;
         let arity = owner.columns().map_or(0, <[_]>::len);
         let layout = self.layouts.remove(&header.id).unwrap_or_default();
         if !layout.is_of(arity) {

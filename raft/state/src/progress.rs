@@ -1,12 +1,13 @@
-//! The rows of a source that follows a publication: one for the source, and one for each table that
+//! The rows of a source that has tables, or of a sink: one for itself, and one for each table that
 //! was copied or has failed. They are committed together with the rows of the tables.
 //!
 //! This is a stored format. Columns keep their places.
 
+use crate::State;
+use crate::catalog::Column;
 use repr::{Datum, GlobalId, PgTimestamp, Row, RowRef, ShardId, SqlType};
-use state::State;
-use state::catalog::Column;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 /// How far a source has come.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,7 +22,7 @@ pub struct SourceProgress {
     pub status: String,
     pub error: Option<String>,
     pub hint: Option<String>,
-    /// As `connect::Position` writes it; `None` before the first copy is complete.
+    /// In a form that its connector chooses; `None` before the first copy is complete.
     pub position: Option<String>,
     /// Who runs it.
     pub runner: String,
@@ -37,7 +38,7 @@ pub struct SourceProgress {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableProgress {
-    /// The `copy` of its [`state::catalog::rules::UpstreamTable`] that this is about.
+    /// The `copy` of its [`crate::catalog::source::UpstreamTable`] that this is about.
     pub copy: u64,
     /// Why it was given up. Without an error it has the rows of the source's position.
     pub error: Option<String>,
@@ -60,13 +61,15 @@ const COLUMNS: [(&str, SqlType); 13] = [
     ("behind_since", SqlType::TimestampTz(None)),
 ];
 
-pub(super) fn columns() -> Vec<Column> {
-    let column = |(name, ty): (&str, SqlType)| Column {
-        name: name.to_owned(),
-        ty,
-        nullable: true,
-    };
-    COLUMNS.map(column).into()
+pub fn columns() -> &'static [Column] {
+    static ALL: LazyLock<[Column; COLUMNS.len()]> = LazyLock::new(|| {
+        COLUMNS.map(|(name, ty)| Column {
+            name: name.to_owned(),
+            ty,
+            nullable: true,
+        })
+    });
+    &*ALL
 }
 
 fn number(n: u64) -> Datum<'static> {

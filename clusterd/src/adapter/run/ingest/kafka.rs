@@ -1,0 +1,136 @@
+//! The tables of sources that read Kafka, and what is checked of a new sink.
+
+use super::draft::Draft;
+use crate::adapter::pgwire::writer::Notice;
+use crate::error::{Result, SqlError};
+use crate::upstream::kafka::{brokers, registry, unfit};
+use crate::upstream::{Options, Outside, refused};
+use formats::{Encoder, Registered};
+use planner::ast::FormatClause;
+use planner::statement::{IngestPlan, NewTable, WantedTables};
+use repr::GlobalId;
+use state::catalog::Item;
+use state::catalog::source::{KafkaSource, TableOrigin, TopicTable};
+use state::catalog::topic::{Decoding, Format, Start};
+
+pub(super) async fn add_tables(
+    draft: &mut Draft<'_>,
+    outside: Outside<'_>,
+    origin: &KafkaSource,
+) -> Result<()> {
+    let brokers = brokers(Options::by_id(outside, origin.connection)?)?;
+    let partitions = brokers.partitions(&origin.topic).await.map_err(refused)?;
+    if let Start::Offsets(offsets) = &origin.start
+        && offsets.len() > partitions
+    {
+        let message = format!(
+            "START OFFSET has {} offsets, but the topic has {partitions} partitions",
+            offsets.len()
+        );
+        return Err(SqlError::new("22023", message));
+    }
+    draft.copy_all_again();
+    let WantedTables::Topic(wanted) = &draft.plan.tables else {
+        return Ok(());
+    };
+    let key = match &wanted.key {
+        Some(key) => Some(format(outside, key, format!("{}-key", origin.topic)).await?),
+        None => None,
+    };
+    let decoding = Decoding {
+        key,
+        value: format(outside, &wanted.value, format!("{}-value", origin.topic)).await?,
+        envelope: wanted.envelope,
+        included: wanted.included.clone(),
+    };
+    let layout = formats::layout(&decoding).map_err(|error| unfit(&error))?;
+    let errors = wanted.errors_into.clone().map(|into| NewTable {
+        into,
+        columns: kafka::error_columns(),
+        key: vec![],
+        origin: TableOrigin::Errors,
+    });
+    let table = TopicTable {
+        decoding,
+        key_registry: wanted
+            .key
+            .as_ref()
+            .and_then(FormatClause::registry)
+            .copied(),
+        value_registry: wanted.value.registry().copied(),
+        errors_into: errors.map(|errors| draft.create(errors)).transpose()?,
+    };
+    let table = NewTable {
+        into: wanted.into.clone(),
+        columns: layout.columns,
+        key: layout.key,
+        origin: TableOrigin::Topic(Box::new(table)),
+    };
+    draft.create(table).map(drop)
+}
+
+/// A format with its schema. That of a registry is the latest one of `subject`.
+async fn format(
+    outside: Outside<'_>,
+    clause: &FormatClause<GlobalId>,
+    subject: String,
+) -> Result<Format> {
+    let latest = async |connection: GlobalId| -> Result<Registered> {
+        let registry = registry(Options::by_id(outside, connection)?)?;
+        registry.latest(&subject).await.map_err(refused)
+    };
+    let format = match clause {
+        FormatClause::Complete(format) => Ok(format.clone()),
+        FormatClause::AvroSchema(text) => formats::avro_format(
+            &Registered {
+                text: text.clone(),
+                references: vec![],
+            },
+            false,
+        ),
+        FormatClause::AvroRegistry(registry) => {
+            formats::avro_format(&latest(*registry).await?, true)
+        }
+        FormatClause::ProtobufRegistry(registry, message) => {
+            formats::protobuf_format(&latest(*registry).await?, message.as_deref())
+        }
+    };
+    format.map_err(|error| unfit(&error))
+}
+
+/// Tells the user that the name after CREATE SOURCE has gone to a table.
+pub(super) fn notice(plan: &IngestPlan) -> Option<Notice> {
+    match &plan.tables {
+        WantedTables::Topic(table) if plan.is_new => Some(Notice::plain(format!(
+            "table \"{}\" gets the messages; its source is called \"{}\"",
+            table.into.1, plan.source.name
+        ))),
+        _ => None,
+    }
+}
+
+pub(super) async fn check_sink(outside: Outside<'_>, item: &Item) -> Result<()> {
+    let sink = item.sink().ok_or_else(SqlError::conflict)?;
+    Encoder::new(&sink.sent, &sink.encoding).map_err(|error| unfit(&error))?;
+    let writes_there = |other: &&std::sync::Arc<Item>| {
+        other
+            .sink()
+            .is_some_and(|other| other.topic.name == sink.topic.name)
+    };
+    if let Some(other) = outside
+        .state
+        .catalog()
+        .dependents_of(sink.connection)
+        .find(writes_there)
+    {
+        let message = format!(
+            "sink {} already writes to the topic \"{}\"",
+            other.name, sink.topic.name
+        );
+        return Err(
+            SqlError::new("42710", message).hint("Drop that sink first, or choose another topic.")
+        );
+    }
+    let brokers = brokers(Options::by_id(outside, sink.connection)?)?;
+    brokers.try_login().await.map_err(refused)
+}

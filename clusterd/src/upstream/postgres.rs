@@ -1,0 +1,88 @@
+//! Sources that follow PostgreSQL.
+
+use super::{Options, Outside, key_of};
+use crate::error::{Result, SqlError};
+use connect::postgres::{Column, Limits, Source, Table, Upstream};
+use repr::GlobalId;
+use state::State;
+use state::catalog::source::{PostgresColumn, PostgresTable, TableOrigin};
+use state::catalog::{Catalog, Item, Origin};
+use std::collections::BTreeMap;
+
+const PORT: u16 = 5432;
+
+pub(super) fn upstream(options: Options<'_>) -> Result<Upstream> {
+    Ok(Upstream {
+        host: options.required("host")?,
+        port: options.port(PORT)?,
+        database: options.required("database")?,
+        user: options.required("user")?,
+        password: options.text("password")?,
+        tls: options.tls(options.ssl_mode()?)?,
+        guard: options.guard(),
+    })
+}
+
+/// The replication slot of a source, if it follows PostgreSQL. The name is not stored: an environment
+/// that was restored from a backup must not use the slot of the one that was backed up.
+pub(crate) fn slot(state: &State, source: &Item) -> Option<String> {
+    let has_slot = matches!(source.origin(), Some(Origin::Postgres(_)));
+    has_slot.then(|| format!("clusterd_{:032x}_{}", state.environment(), source.id.0))
+}
+
+pub(crate) fn source(outside: Outside<'_>, item: &Item) -> Result<Source> {
+    let (Some(Origin::Postgres(origin)), Some(slot)) = (item.origin(), slot(outside.state, item))
+    else {
+        return Err(SqlError::conflict());
+    };
+    Ok(Source {
+        upstream: upstream(Options::by_id(outside, origin.connection)?)?,
+        publication: origin.publication.clone(),
+        slot,
+        tables: tables(outside.state.catalog(), item.id),
+        limits: Limits::default(),
+    })
+}
+
+fn tables(catalog: &Catalog, source: GlobalId) -> BTreeMap<GlobalId, Table> {
+    let table = |item: &Item, origin: &TableOrigin| {
+        let TableOrigin::Postgres(upstream) = origin else {
+            return None;
+        };
+        let columns = item.columns()?.iter().zip(&upstream.columns);
+        let columns = columns.map(|(column, PostgresColumn { name, number, ty })| Column {
+            name: name.clone(),
+            number: *number,
+            ty: column.ty.clone(),
+            upstream_type: *ty,
+        });
+        Some(Table {
+            oid: upstream.oid,
+            published_by: upstream.published_by,
+            schema: upstream.schema.clone(),
+            name: upstream.name.clone(),
+            columns: columns.collect(),
+            key: key_of(item),
+        })
+    };
+    let tables = super::tables(catalog, source);
+    tables
+        .filter_map(|(item, upstream)| Some((item.id, table(item, &upstream.origin)?)))
+        .collect()
+}
+
+/// What the catalog keeps of a table.
+pub(crate) fn stored(table: &Table) -> TableOrigin {
+    let column = |column: &Column| PostgresColumn {
+        name: column.name.clone(),
+        number: column.number,
+        ty: column.upstream_type,
+    };
+    TableOrigin::Postgres(PostgresTable {
+        oid: table.oid,
+        published_by: table.published_by,
+        schema: table.schema.clone(),
+        name: table.name.clone(),
+        columns: table.columns.iter().map(column).collect(),
+    })
+}

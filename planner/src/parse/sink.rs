@@ -1,0 +1,57 @@
+//! CREATE SINK.
+
+use super::{Front, Parse};
+use crate::ast::{CreateSink, Statement};
+use crate::error::PlanError;
+use sqlparser::tokenizer::Token;
+use state::catalog::topic::Envelope;
+
+impl Front<'_> {
+    pub(super) fn create_sink(&mut self) -> Parse<Statement> {
+        self.expect("CREATE")?;
+        self.expect("SINK")?;
+        let head = self.new_connector()?;
+        let from = self.object_name()?;
+        self.expect("INTO")?;
+        self.expect("KAFKA")?;
+        let connection = self.connection_name()?;
+        let options = self.parenthesized_options()?;
+        let mut key = vec![];
+        if self.accept(&["KEY"]) {
+            self.expect_token(&Token::LParen)?;
+            key = self.idents()?;
+            self.expect_token(&Token::RParen)?;
+        }
+        let is_key_trusted = !key.is_empty() && self.accept(&["NOT", "ENFORCED"]);
+        self.expect("FORMAT")?;
+        let registry = if self.accept(&["JSON"]) {
+            None
+        } else if self.accept(&["AVRO"]) {
+            Some(self.registry()?)
+        } else {
+            return Err(PlanError::unsupported("this FORMAT for a sink")
+                .with_hint("Sinks write JSON and AVRO."));
+        };
+        let Some(envelope @ (Envelope::Upsert | Envelope::Debezium)) = self.envelope()? else {
+            return Err(PlanError::new(
+                "42601",
+                "a sink needs ENVELOPE UPSERT or ENVELOPE DEBEZIUM",
+            ));
+        };
+        let with = match self.accept(&["WITH"]) {
+            true => self.parenthesized_options()?,
+            false => vec![],
+        };
+        Ok(Statement::CreateSink(Box::new(CreateSink {
+            head,
+            from,
+            connection,
+            options,
+            key,
+            is_key_trusted,
+            registry,
+            envelope,
+            with,
+        })))
+    }
+}

@@ -1,0 +1,257 @@
+//! The options that each kind of connection has.
+
+use crate::error::PlanError;
+use state::catalog::external::{Connection, ConnectionValue, System};
+
+/// What an option of a connection may be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Allowed {
+    /// Text, or a secret that has it.
+    Text,
+    /// Only a secret: everybody can read the definitions of connections.
+    Secret,
+    /// Only text.
+    Plain,
+    Port,
+    /// `host:port`, several with commas.
+    Addresses,
+    Url,
+    /// In any case.
+    OneOf(&'static [&'static str]),
+}
+
+type Options = &'static [(&'static str, Allowed)];
+
+const SERVER: Options = &[
+    ("host", Allowed::Text),
+    ("port", Allowed::Port),
+    ("user", Allowed::Text),
+    ("password", Allowed::Secret),
+];
+const CERTIFICATES: Options = &[
+    ("ssl certificate authority", Allowed::Text),
+    ("ssl certificate", Allowed::Text),
+    ("ssl key", Allowed::Secret),
+];
+const POSTGRES: Options = &[
+    ("database", Allowed::Text),
+    (
+        "ssl mode",
+        Allowed::OneOf(&["disable", "require", "verify-ca", "verify-full"]),
+    ),
+];
+const MYSQL: Options = &[(
+    "ssl mode",
+    Allowed::OneOf(&["disabled", "required", "verify_ca", "verify_identity"]),
+)];
+const KAFKA: Options = &[
+    ("broker", Allowed::Addresses),
+    ("brokers", Allowed::Addresses),
+    (
+        "security protocol",
+        Allowed::OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
+    ),
+    (
+        "sasl mechanisms",
+        Allowed::OneOf(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]),
+    ),
+    ("sasl username", Allowed::Text),
+    ("sasl password", Allowed::Secret),
+    ("progress topic", Allowed::Plain),
+];
+const REGISTRY: Options = &[
+    ("url", Allowed::Url),
+    ("username", Allowed::Text),
+    ("password", Allowed::Secret),
+];
+const AWS: Options = &[
+    ("access key id", Allowed::Text),
+    ("secret access key", Allowed::Secret),
+    ("session token", Allowed::Secret),
+    ("region", Allowed::Plain),
+    ("endpoint", Allowed::Url),
+];
+
+const SYSTEMS: [System; 5] = [
+    System::Postgres,
+    System::MySql,
+    System::Kafka,
+    System::SchemaRegistry,
+    System::Aws,
+];
+
+fn options_of(system: System) -> impl Iterator<Item = &'static (&'static str, Allowed)> {
+    let lists: &[Options] = match system {
+        System::Postgres => &[SERVER, POSTGRES, CERTIFICATES],
+        System::MySql => &[SERVER, MYSQL, CERTIFICATES],
+        System::Kafka => &[KAFKA, CERTIFICATES],
+        System::SchemaRegistry => &[REGISTRY, CERTIFICATES],
+        System::Aws => &[AWS],
+    };
+    lists.iter().copied().flatten()
+}
+
+/// As SHOW CONNECTIONS calls it.
+pub(crate) fn system_name(system: System) -> &'static str {
+    match system {
+        System::Postgres => "postgres",
+        System::MySql => "mysql",
+        System::Kafka => "kafka",
+        System::SchemaRegistry => "confluent-schema-registry",
+        System::Aws => "aws",
+    }
+}
+
+/// As CREATE CONNECTION calls it.
+pub(super) fn system_words(system: System) -> String {
+    system_name(system).replace('-', " ").to_uppercase()
+}
+
+pub(super) fn system(name: &str) -> Result<System, PlanError> {
+    let words = name.to_uppercase();
+    let found = SYSTEMS
+        .into_iter()
+        .find(|system| system_words(*system) == words);
+    found.ok_or_else(|| {
+        let error = match name {
+            "ssh" | "iceberg" => PlanError::unsupported(format!("CREATE CONNECTION TO {words}")),
+            _ => PlanError::new(
+                "42601",
+                format!("unrecognized kind of connection \"{name}\""),
+            ),
+        };
+        error.with_hint(format!(
+            "Connections can be made TO {}.",
+            SYSTEMS.map(system_words).join(", ")
+        ))
+    })
+}
+
+pub(super) fn known_option(system: System, name: &str) -> Result<Allowed, PlanError> {
+    let known = options_of(system).find(|(known, _)| *known == name);
+    let unknown = || {
+        let names: Vec<String> = options_of(system)
+            .map(|(name, _)| name.to_uppercase())
+            .collect();
+        PlanError::new(
+            "42601",
+            format!("unrecognized {} option \"{name}\"", system_words(system)),
+        )
+        .with_hint(format!("The options are {}.", names.join(", ")))
+    };
+    known.map(|(_, allowed)| *allowed).ok_or_else(unknown)
+}
+
+/// The value as it is stored.
+pub(super) fn checked_value(
+    name: &str,
+    allowed: Allowed,
+    value: ConnectionValue,
+) -> Result<ConnectionValue, PlanError> {
+    let invalid = |hint: &str| {
+        let message = format!("invalid value for the option {name}");
+        Err(PlanError::new("22023", message).with_hint(hint))
+    };
+    let ConnectionValue::Text(text) = &value else {
+        return match matches!(allowed, Allowed::Text | Allowed::Secret) {
+            true => Ok(value),
+            false => invalid("It cannot be a secret."),
+        };
+    };
+    match allowed {
+        Allowed::Secret => invalid(&format!(
+            "CREATE SECRET s AS '...', and name it: {name} SECRET s."
+        )),
+        Allowed::Port if !is_port(text) => invalid("A port is a number from 1 to 65535."),
+        Allowed::Addresses if !text.split(',').all(is_address) => invalid("Write 'host:port'."),
+        Allowed::Url if !is_url(text) => {
+            invalid("Write 'https://host' or 'http://host:port', without a user or a password.")
+        }
+        Allowed::OneOf(all) => match all.iter().find(|one| one.eq_ignore_ascii_case(text)) {
+            Some(one) => Ok(ConnectionValue::Text((*one).to_owned())),
+            None => invalid(&format!("Available values: {}.", all.join(", "))),
+        },
+        Allowed::Text | Allowed::Plain if text.is_empty() => invalid("It cannot be empty."),
+        Allowed::Text | Allowed::Plain | Allowed::Port | Allowed::Addresses | Allowed::Url => {
+            Ok(value)
+        }
+    }
+}
+
+fn is_port(text: &str) -> bool {
+    text.parse::<u16>().is_ok_and(|port| port > 0)
+}
+
+fn is_address(text: &str) -> bool {
+    let is_host = |host: &str| !host.is_empty() && !host.contains(['/', ' ', '@']);
+    text.trim()
+        .rsplit_once(':')
+        .is_some_and(|(host, port)| is_host(host) && is_port(port))
+}
+
+fn is_url(text: &str) -> bool {
+    let rest = text
+        .strip_prefix("https://")
+        .or_else(|| text.strip_prefix("http://"));
+    rest.is_some_and(|rest| !rest.is_empty() && !rest.contains(['@', ' ', '?', '#']))
+}
+
+/// Whether the connection has all options that it needs, and none that contradict each other.
+pub(super) fn check_complete(connection: &Connection) -> Result<(), PlanError> {
+    let has = |name: &str| connection.options.contains_key(name);
+    let required: &[&str] = match connection.to {
+        System::Postgres => &["host", "user", "database"],
+        System::MySql => &["host", "user"],
+        System::Kafka => return check_kafka(connection),
+        System::SchemaRegistry if has("password") => &["url", "username"],
+        System::SchemaRegistry => &["url"],
+        System::Aws => &["access key id", "secret access key"],
+    };
+    check_has(connection, required)
+}
+
+fn check_has(connection: &Connection, required: &[&str]) -> Result<(), PlanError> {
+    match required
+        .iter()
+        .find(|name| !connection.options.contains_key(**name))
+    {
+        None => Ok(()),
+        Some(name) => Err(PlanError::new(
+            "42601",
+            format!("{} option is required", name.to_uppercase()),
+        )),
+    }
+}
+
+fn check_kafka(connection: &Connection) -> Result<(), PlanError> {
+    let options = &connection.options;
+    if options.contains_key("broker") == options.contains_key("brokers") {
+        return Err(PlanError::new(
+            "42601",
+            "one of the options BROKER and BROKERS is required",
+        ));
+    }
+    let has_any = |prefix: &str| options.keys().any(|name| name.starts_with(prefix));
+    let (uses_sasl, uses_tls) = match options.get("security protocol") {
+        Some(ConnectionValue::Text(protocol)) => {
+            (protocol.starts_with("SASL"), protocol.ends_with("SSL"))
+        }
+        Some(ConnectionValue::Secret(_)) | None => (has_any("sasl "), true),
+    };
+    for (kind, is_used) in [("sasl ", uses_sasl), ("ssl ", uses_tls)] {
+        if has_any(kind) && !is_used {
+            let message = format!(
+                "this SECURITY PROTOCOL does not use the {}options",
+                kind.to_uppercase()
+            );
+            return Err(PlanError::new("42601", message));
+        }
+    }
+    match uses_sasl {
+        true => check_has(
+            connection,
+            &["sasl mechanisms", "sasl username", "sasl password"],
+        ),
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,73 @@
+//! The item of a table that a source writes.
+
+use crate::statement::create_sql;
+use crate::statement::taken::free_name;
+use repr::{GlobalId, RoleId, SchemaId, ShardId};
+use state::Catalog;
+use state::catalog::rules::{Attribute, Declared, Part, Rule};
+use state::catalog::source::{TableOrigin, UpstreamTable};
+use state::catalog::{Column, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
+use std::collections::BTreeSet;
+
+pub struct NewTable {
+    pub into: (SchemaId, String),
+    pub columns: Vec<Column>,
+    /// The columns that tell its rows apart, if any do.
+    pub key: Vec<usize>,
+    pub origin: TableOrigin,
+}
+
+impl NewTable {
+    /// Takes two ids, `id` and the next one.
+    pub fn item(
+        self,
+        catalog: &Catalog,
+        id: GlobalId,
+        source: GlobalId,
+        owner: RoleId,
+    ) -> (Item, Rule) {
+        let NewTable {
+            into: (schema, name),
+            columns,
+            key,
+            origin,
+        } = self;
+        let is_taken = |name: &str| catalog.item_by_name(schema, name).is_some();
+        let key = (!key.is_empty()).then(|| KeyConstraint {
+            name: free_name(&name, None, "pkey", is_taken),
+            id: GlobalId(id.0 + 1),
+            kind: KeyConstraintKind::Primary,
+            columns: key,
+        });
+        let mut depends_on = BTreeSet::from([source]);
+        if let TableOrigin::Topic(topic) = &origin {
+            let used = [topic.key_registry, topic.value_registry, topic.errors_into];
+            depends_on.extend(used.into_iter().flatten());
+        }
+        let mut item = Item {
+            id,
+            schema,
+            name,
+            owner,
+            create_sql: String::new(),
+            depends_on,
+            version: 1,
+            kind: ItemKind::Table(Table {
+                shard: ShardId(id.0),
+                columns,
+                defaults: vec![],
+                keys: key.into_iter().collect(),
+            }),
+        };
+        item.create_sql = create_sql(catalog, &item);
+        let rule = Rule::Declared(Declared {
+            part: Part::Table,
+            with: Attribute::Upstream(UpstreamTable {
+                source,
+                copy: 1,
+                origin,
+            }),
+        });
+        (item, rule)
+    }
+}

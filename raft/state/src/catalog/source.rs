@@ -1,0 +1,148 @@
+//! Sources, and the tables that they write.
+
+use super::Column;
+use super::topic::{Decoding, Start};
+use super::webhook::Webhook;
+use repr::{ClusterId, GlobalId, ShardId};
+use serde::{Deserialize, Serialize};
+
+/// A source writes to its own shard, at timestamps assigned by ENV, like any other write.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Source {
+    pub shard: ShardId,
+    pub columns: Vec<Column>,
+    pub cluster: ClusterId,
+    pub origin: Origin,
+}
+
+/// Where the rows of a source come from. All but the first are used from feature level 1 on.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum Origin {
+    /// A load generator. Adds one row `counter int8` per tick. With `max_cardinality`, only that
+    /// many of the last rows are kept.
+    Counter {
+        tick_interval_us: u64,
+        max_cardinality: Option<u64>,
+    },
+    /// A publication of a PostgreSQL server.
+    Postgres(PostgresSource),
+    /// The binary log of a MySQL server.
+    MySql {
+        connection: GlobalId,
+    },
+    Kafka(KafkaSource),
+    /// A load generator with several tables.
+    Generator(Generator),
+    /// Requests to the HTTP port of any node.
+    Webhook(Box<Webhook>),
+}
+
+impl Origin {
+    /// Whether it writes tables, and its own rows are a [`crate::progress::Progress`].
+    pub fn has_tables(&self) -> bool {
+        match self {
+            Origin::Counter { .. } | Origin::Webhook(_) => false,
+            Origin::Postgres(_)
+            | Origin::MySql { .. }
+            | Origin::Kafka(_)
+            | Origin::Generator(_) => true,
+        }
+    }
+
+    /// As SHOW SOURCES calls it.
+    pub fn name(&self) -> &'static str {
+        match self {
+            Origin::Counter { .. } | Origin::Generator(_) => "load-generator",
+            Origin::Postgres(_) => "postgres",
+            Origin::MySql { .. } => "mysql",
+            Origin::Kafka(_) => "kafka",
+            Origin::Webhook(_) => "webhook",
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PostgresSource {
+    pub connection: GlobalId,
+    pub publication: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct KafkaSource {
+    pub connection: GlobalId,
+    pub topic: String,
+    pub start: Start,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Generator {
+    pub kind: GeneratorKind,
+    pub tick_interval_us: Option<u64>,
+    /// The number of ticks after which it stops.
+    pub up_to: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub enum GeneratorKind {
+    Auction,
+    Tpch { scale_factor: f64 },
+    Nexmark,
+}
+
+/// Says of a table that a source writes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpstreamTable {
+    pub source: GlobalId,
+    /// Which copy the table is to have. REFRESH counts it up.
+    pub copy: u64,
+    pub origin: TableOrigin,
+}
+
+/// What a source writes into a table.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TableOrigin {
+    Postgres(PostgresTable),
+    MySql(MySqlTable),
+    Topic(Box<TopicTable>),
+    /// The messages that another table cannot read.
+    Errors,
+    /// The table of a load generator with this name.
+    Generated(String),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PostgresTable {
+    /// It tells whether the table is still the same one.
+    pub oid: u32,
+    /// The OID of what publishes it. It tells whether it was published without interruption.
+    pub published_by: u32,
+    pub schema: String,
+    pub name: String,
+    /// One for each column here.
+    pub columns: Vec<PostgresColumn>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PostgresColumn {
+    pub name: String,
+    pub number: i16,
+    /// The OID and the modifier of its type.
+    pub ty: (u32, i32),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MySqlTable {
+    pub schema: String,
+    pub name: String,
+    /// For each column here its name and its type upstream.
+    pub columns: Vec<(String, String)>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicTable {
+    pub decoding: Decoding,
+    /// Connections to the schema registries of keys and values.
+    pub key_registry: Option<GlobalId>,
+    pub value_registry: Option<GlobalId>,
+    pub errors_into: Option<GlobalId>,
+}

@@ -1,0 +1,188 @@
+//! What the catalog keeps of sources and sinks has a stored format.
+
+use crate::catalog::external::System;
+use crate::catalog::sink::Topic;
+use crate::catalog::source::{
+    Generator, GeneratorKind, KafkaSource, MySqlTable, TableOrigin, TopicTable,
+};
+use crate::catalog::topic::{Decoding, Encoding, Envelope, Format, Included, SinkFormat, Start};
+use crate::catalog::webhook::{BodyFormat, Check, HeaderFilter, Variable, VariableValue, Webhook};
+use crate::catalog::{ItemKind, Origin, Sink};
+use repr::{ClusterId, GlobalId, ShardId};
+use xxhash_rust::xxh3::xxh3_64;
+
+fn origins() -> Vec<Origin> {
+    let connection = GlobalId(7);
+    let kafka = |start| {
+        Origin::Kafka(KafkaSource {
+            connection,
+            topic: "t".into(),
+            start,
+        })
+    };
+    let generator = |kind| {
+        Origin::Generator(Generator {
+            kind,
+            tick_interval_us: Some(1),
+            up_to: Some(2),
+        })
+    };
+    let variable = |value| Variable {
+        name: "v".into(),
+        value,
+        is_bytes: true,
+    };
+    let values = [
+        VariableValue::Body,
+        VariableValue::Headers,
+        VariableValue::Secret(GlobalId(8)),
+    ];
+    let webhook = |body| {
+        Origin::Webhook(Box::new(Webhook {
+            body,
+            headers: Some(HeaderFilter {
+                only: vec!["a".into()],
+                except: vec!["b".into()],
+            }),
+            header_columns: vec!["c".into()],
+            deduplicate_by: Some("d".into()),
+            check: Some(Check {
+                variables: values.map(variable).into(),
+                sql: "true".into(),
+            }),
+        }))
+    };
+    let mut all = vec![Origin::MySql { connection }];
+    all.extend(
+        [
+            Start::Earliest,
+            Start::Offsets(vec![3]),
+            Start::Timestamp(4),
+        ]
+        .map(kafka),
+    );
+    all.extend(
+        [
+            GeneratorKind::Auction,
+            GeneratorKind::Tpch { scale_factor: 0.5 },
+            GeneratorKind::Nexmark,
+        ]
+        .map(generator),
+    );
+    all.extend(
+        [
+            BodyFormat::Bytes,
+            BodyFormat::Text,
+            BodyFormat::Json,
+            BodyFormat::JsonArray,
+        ]
+        .map(webhook),
+    );
+    all
+}
+
+fn tables() -> Vec<TableOrigin> {
+    let header = Included::Header {
+        name: "h".into(),
+        is_bytes: true,
+    };
+    let included = [
+        Included::Key,
+        Included::Partition,
+        Included::Offset,
+        Included::Timestamp,
+        Included::Headers,
+        header,
+    ];
+    let topic = |(key, value, envelope)| {
+        let included = included
+            .iter()
+            .map(|part| (part.clone(), Some("n".into())))
+            .collect();
+        TableOrigin::Topic(Box::new(TopicTable {
+            decoding: Decoding {
+                key: Some(key),
+                value,
+                envelope,
+                included,
+            },
+            key_registry: Some(GlobalId(1)),
+            value_registry: Some(GlobalId(2)),
+            errors_into: Some(GlobalId(3)),
+        }))
+    };
+    let csv = Format::Csv {
+        columns: vec!["a".into()],
+        delimiter: b';',
+    };
+    let avro = Format::Avro {
+        schema: "s".into(),
+        is_framed: true,
+    };
+    let protobuf = Format::Protobuf {
+        descriptors: vec![1],
+        message: "m".into(),
+        is_framed: false,
+    };
+    let mysql = MySqlTable {
+        schema: "s".into(),
+        name: "t".into(),
+        columns: vec![("c".into(), "int".into())],
+    };
+    let mut all = vec![
+        TableOrigin::MySql(mysql),
+        TableOrigin::Errors,
+        TableOrigin::Generated("bids".into()),
+    ];
+    all.extend(
+        [
+            (Format::Bytes, csv, Envelope::None),
+            (Format::Text, avro, Envelope::Upsert),
+            (Format::Json, protobuf, Envelope::Debezium),
+        ]
+        .map(topic),
+    );
+    all
+}
+
+fn sink(format: SinkFormat) -> ItemKind {
+    ItemKind::Sink(Box::new(Sink {
+        shard: ShardId(1),
+        cluster: ClusterId(2),
+        from: GlobalId(3),
+        sent: crate::progress::columns()[..1].to_vec(),
+        connection: GlobalId(4),
+        registry: Some(GlobalId(5)),
+        topic: Topic {
+            name: "t".into(),
+            partitions: Some(6),
+            replication_factor: Some(7),
+            compression: Some("lz4".into()),
+        },
+        encoding: Encoding {
+            key: vec![0],
+            format,
+            envelope: Envelope::Upsert,
+        },
+        has_snapshot: true,
+        as_of: 8,
+    }))
+}
+
+#[test]
+fn all_kinds_of_connectors_keep_their_bytes() {
+    let systems = [
+        System::MySql,
+        System::Kafka,
+        System::SchemaRegistry,
+        System::Aws,
+    ];
+    let all = (
+        systems,
+        origins(),
+        tables(),
+        [SinkFormat::Json, SinkFormat::Avro].map(sink),
+    );
+    let bytes = repr::codec::encode(0, &all);
+    assert_eq!((bytes.len(), xxh3_64(&bytes)), (0, 0));
+}
