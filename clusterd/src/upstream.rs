@@ -1,6 +1,7 @@
 //! What the catalog says of connections and sources, as the crates of connectors want it.
 
 pub(crate) mod aws;
+pub(crate) mod generator;
 #[cfg(feature = "kafka")]
 pub(crate) mod kafka;
 #[cfg(feature = "mysql")]
@@ -221,7 +222,11 @@ pub(crate) fn source(
             source.limits.transaction_bytes_max = transaction_bytes_max;
             Ok(Arc::new(source))
         }
-        Some(Origin::Generator(_)) => Err(not_built("this load generator")),
+        Some(Origin::Generator(origin)) => Ok(Arc::new(generator::source(
+            outside.state.catalog(),
+            item.id,
+            origin,
+        ))),
         #[cfg(feature = "mysql")]
         Some(Origin::MySql { connection }) => Ok(Arc::new(::mysql::Source {
             transaction_bytes_max,

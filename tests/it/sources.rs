@@ -1,6 +1,7 @@
 //! Sources and sinks, here those that follow PostgreSQL. The tests of the crates in `clusterd/connect` have more about the other systems' side.
 
 mod failures;
+mod generators;
 mod refusals;
 mod takeover;
 mod webhooks;

@@ -60,7 +60,7 @@ impl Session {
                 self.ask(postgres::add_tables(&mut draft, outside, clock))
                     .await?
             }
-            Some(Origin::Generator(_)) => return Err(upstream::not_built("this load generator")),
+            Some(Origin::Generator(generator)) => add_generated(&mut draft, generator)?,
             #[cfg(feature = "mysql")]
             Some(Origin::MySql { connection }) => {
                 self.ask(mysql::add_tables(&mut draft, outside, *connection, clock))
@@ -123,4 +123,33 @@ impl Session {
             answer = Box::pin(question) => answer,
         }
     }
+}
+
+fn add_generated(draft: &mut Draft<'_>, generator: &Generator) -> Result<()> {
+    let kind = upstream::generator::kind(generator);
+    generators::check_size(kind).map_err(refused)?;
+    draft.copy_all_again();
+    let tables = generators::tables(kind);
+    for wanted in draft.wanted(tables.iter().map(|table| ("public", table.name)))? {
+        let Some(table) = tables.iter().find(|table| table.name == wanted.name) else {
+            let names: Vec<&str> = tables.iter().map(|table| table.name).collect();
+            let message = format!("the load generator has no table \"{}\"", wanted.name);
+            return Err(SqlError::new("42P01", message)
+                .hint(format!("Its tables are {}.", names.join(", "))));
+        };
+        let origin = TableOrigin::Generated(wanted.name.clone());
+        draft.check_once(&wanted, |other| *other == origin)?;
+        let columns = table.columns.iter().map(|(name, ty)| Column {
+            name: (*name).to_owned(),
+            ty: ty.clone(),
+            nullable: false,
+        });
+        draft.create(NewTable {
+            into: wanted.into,
+            columns: columns.collect(),
+            key: table.key.clone(),
+            origin,
+        })?;
+    }
+    Ok(())
 }

@@ -80,8 +80,8 @@ impl StatementPlanner<'_> {
                 }
                 ("up to", _) => generator.up_to = Some(number(option, |_| true, "a whole number")?),
                 ("scale factor", GeneratorKind::Tpch { scale_factor }) => {
-                    let fits = |factor: &f64| factor.is_finite() && *factor >= 0.001;
-                    *scale_factor = number(option, fits, "at least 0.001")?;
+                    let fits = |factor: &f64| factor.is_finite() && *factor > 0.0;
+                    *scale_factor = number(option, fits, "a number above 0")?;
                 }
                 _ => {
                     return Err(unknown_option(
