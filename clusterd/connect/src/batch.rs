@@ -2,19 +2,18 @@
 //!
 //! An upstream server does not send everything: an UPDATE lacks large values that it has left unchanged, and the old rows of an UPDATE or a DELETE are only keys. The rest is what
 //! the database has stored, changed by what the batch has changed already. A batch keeps, for every key that it touches, what was there before and what is there now. In the end it
-//! [asks](Batch::wanted) for the stored rows and [returns](Batch::finish) the difference. So a row that was changed a thousand times costs one lookup and two rows.
+//! asks for the stored rows and [commits](Batch::commit) the difference. So a row that was changed a thousand times costs one lookup and two rows.
 
 use std::collections::BTreeMap;
 use std::mem;
 
-use repr::{Datum, Row, RowArena, RowPacker};
+use repr::{Datum, Row, RowArena, RowPacker, SqlType};
 
-use crate::postgres::Table;
-use crate::{Error, TableChanges, TableId};
+use crate::{Error, TableChanges, TableId, Target};
 
 /// One change of a table, with rows of this database. Keys are canonical.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub enum Change {
     Insert(NewRow),
     Update { key: Row, new: NewRow },
     Delete { key: Row },
@@ -23,7 +22,7 @@ pub(crate) enum Change {
 
 /// A row that an INSERT or an UPDATE has made.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NewRow {
+pub struct NewRow {
     pub key: Row,
     pub row: Row,
     /// Columns that are null in `row` because the UPDATE has not changed them, ascending. None of the key.
@@ -32,7 +31,7 @@ pub(crate) struct NewRow {
 
 impl Change {
     /// How much memory it takes, about.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let rows = match self {
             Change::Insert(new) => new.key.byte_len() + new.row.byte_len(),
             Change::Update { key, new } => key.byte_len() + new.key.byte_len() + new.row.byte_len(),
@@ -45,7 +44,7 @@ impl Change {
 
 /// Changes of whole transactions.
 #[derive(Debug, Default)]
-pub(crate) struct Batch {
+pub struct Batch {
     tables: BTreeMap<TableId, Changed>,
     bytes: usize,
 }
@@ -53,6 +52,8 @@ pub(crate) struct Batch {
 /// What a batch does to a table.
 #[derive(Debug, Default)]
 struct Changed {
+    /// The table's name in errors.
+    name: String,
     /// The table was emptied; `keys` tells what happened afterwards.
     is_truncated: bool,
     keys: BTreeMap<Row, Entry>,
@@ -81,24 +82,65 @@ enum Now {
 /// The stored rows that a batch has asked for: by table, each with its key.
 pub(crate) type Stored = BTreeMap<TableId, BTreeMap<Row, Row>>;
 
+/// What a commit has added and removed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Written {
+    pub rows: u64,
+    pub bytes: u64,
+}
+
 /// A change does not fit the table, in words that follow "the table differs".
 type Difference = &'static str;
 
 impl Batch {
     /// The size of all changes that went into it; zero only without any.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Adds a change of a committed transaction, in the order of commits.
-    pub(crate) fn add(&mut self, id: TableId, table: &Table, change: Change) -> Result<(), Error> {
+    /// Adds a change of a committed transaction, in the order of commits. `name` gives the table's name for errors.
+    ///
+    /// # Errors
+    /// [`Error::Diverged`]. The batch may have half a transaction then, and must not be committed.
+    pub fn add(
+        &mut self,
+        id: TableId,
+        name: impl FnOnce() -> String,
+        change: Change,
+    ) -> Result<(), Error> {
         self.bytes += change.bytes();
-        let changed = self.tables.entry(id).or_default();
+        let changed = self.tables.entry(id).or_insert_with(|| Changed {
+            name: name(),
+            ..Changed::default()
+        });
         changed.add(change).map_err(|difference| Error::Diverged {
             id,
-            table: table.full_name(),
+            table: changed.name.clone(),
             difference,
         })
+    }
+
+    /// Looks up what the changes need, and commits them with their position.
+    ///
+    /// # Errors
+    /// [`Error::Diverged`] or [`Error::Target`].
+    pub async fn commit(self, target: &dyn Target, position: String) -> Result<Written, Error> {
+        let mut stored = Stored::new();
+        for (table, keys) in self.wanted() {
+            let rows = target.lookup(table, keys.clone()).await?;
+            assert_eq!(rows.len(), keys.len(), "a lookup answers for every key");
+            let found = keys.into_iter().zip(rows);
+            let found = found.filter_map(|(key, row)| Some((key, row?)));
+            stored.insert(table, found.collect());
+        }
+        let changes = self.finish(stored)?;
+        let mut written = Written::default();
+        for (row, _) in changes.iter().flat_map(|changes| &changes.rows) {
+            written.rows += 1;
+            written.bytes += row.byte_len() as u64;
+        }
+        target.commit(changes, position, vec![]).await?;
+        Ok(written)
     }
 
     /// The keys whose stored rows are needed, by table.
@@ -112,23 +154,19 @@ impl Batch {
     }
 
     /// The difference between before and after.
-    pub(crate) fn finish(
-        self,
-        mut stored: Stored,
-        tables: &BTreeMap<TableId, Table>,
-    ) -> Result<Vec<TableChanges>, Error> {
+    pub(crate) fn finish(self, mut stored: Stored) -> Result<Vec<TableChanges>, Error> {
         let mut all = vec![];
-        for (id, changed) in self.tables {
+        for (id, mut changed) in self.tables {
+            let table = mem::take(&mut changed.name);
             let truncate = changed.is_truncated;
             let stored = stored.remove(&id).unwrap_or_default();
-            let rows = changed.finish(&stored).map_err(|difference| {
-                let table = tables.get(&id).map(Table::full_name);
-                Error::Diverged {
+            let rows = changed
+                .finish(&stored)
+                .map_err(|difference| Error::Diverged {
                     id,
-                    table: table.unwrap_or_default(),
+                    table,
                     difference,
-                }
-            })?;
+                })?;
             if truncate || !rows.is_empty() {
                 all.push(TableChanges {
                     table: id,
@@ -283,11 +321,11 @@ fn filled(row: &Row, unchanged: &[usize], old: &Row) -> Row {
     packer.finish_row()
 }
 
-/// The canonical key of a row.
-pub(crate) fn key_of(table: &Table, datums: &[Datum<'_>]) -> Row {
+/// The canonical key of a row, from the values and types of the key's columns.
+pub fn key_of<'a>(columns: impl IntoIterator<Item = (Datum<'a>, &'a SqlType)>) -> Row {
     let arena = RowArena::new();
-    let canonical = |at: &usize| datums[*at].key_canonical(&table.columns[*at].ty, &arena);
-    Row::pack(table.key.iter().map(canonical))
+    let columns = columns.into_iter();
+    Row::pack(columns.map(|(datum, ty)| datum.key_canonical(ty, &arena)))
 }
 
 #[cfg(test)]

@@ -1,31 +1,12 @@
 use proptest::prelude::*;
-use repr::SqlType;
 
 use super::*;
-use crate::postgres::Column;
 
 const ID: TableId = repr::GlobalId(1);
 
-/// A table (id int primary key, a text, b text).
-fn table() -> Table {
-    let column = |name: &str, ty| Column {
-        name: name.to_owned(),
-        ty,
-        number: 0,
-        upstream_type: (0, -1),
-    };
-    Table {
-        oid: 1,
-        published_by: 0,
-        schema: "s".to_owned(),
-        name: "t".to_owned(),
-        columns: vec![
-            column("id", SqlType::Int32),
-            column("a", SqlType::Text),
-            column("b", SqlType::Text),
-        ],
-        key: vec![0],
-    }
+/// The name of a table (id int primary key, a text, b text).
+fn name() -> String {
+    "s.t".to_owned()
 }
 
 fn key(id: i32) -> Row {
@@ -58,10 +39,9 @@ fn difference(
     stored: &[(i32, &str, &str)],
     changes: Vec<Change>,
 ) -> Result<Vec<TableChanges>, Error> {
-    let table = table();
     let mut batch = Batch::default();
     for change in changes {
-        batch.add(ID, &table, change)?;
+        batch.add(ID, name, change)?;
     }
     let rows: BTreeMap<Row, Row> = stored
         .iter()
@@ -72,7 +52,7 @@ fn difference(
         let find = |key: Row| Some((key.clone(), rows.get(&key)?.clone()));
         found.insert(id, keys.into_iter().filter_map(find).collect());
     }
-    batch.finish(found, &BTreeMap::from([(ID, table)]))
+    batch.finish(found)
 }
 
 /// The rows of the only change.
@@ -122,7 +102,6 @@ fn what_is_undone_leaves_nothing() {
 
 #[test]
 fn an_emptied_table_needs_no_lookup() {
-    let table = table();
     let mut batch = Batch::default();
     let changes = [
         Change::Delete { key: key(1) },
@@ -131,10 +110,10 @@ fn an_emptied_table_needs_no_lookup() {
         update(1, new(1, None, Some("c"))),
     ];
     for change in changes {
-        batch.add(ID, &table, change).expect("a change that fits");
+        batch.add(ID, name, change).expect("a change that fits");
     }
     assert_eq!(batch.wanted(), vec![]);
-    let changes = batch.finish(Stored::new(), &BTreeMap::from([(ID, table)]));
+    let changes = batch.finish(Stored::new());
     let expected = TableChanges {
         table: ID,
         truncate: true,

@@ -112,7 +112,8 @@ impl Received {
             Message::Commit { end } => {
                 let open = self.open.take().ok_or_else(outside)?;
                 for (id, change) in open.changes {
-                    if let Err(error) = self.ready.add(id, &source.tables[&id], change) {
+                    let name = || source.tables[&id].full_name();
+                    if let Err(error) = self.ready.add(id, name, change) {
                         // The batch has half of this transaction.
                         self.ready = Batch::default();
                         self.complete = self.taken;

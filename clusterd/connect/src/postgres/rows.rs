@@ -54,7 +54,12 @@ impl RowReader {
         }
         self.packer.extend(&datums);
         Ok(NewRow {
-            key: key_of(table, &datums),
+            key: key_of(
+                table
+                    .key
+                    .iter()
+                    .map(|at| (datums[*at], &table.columns[*at].ty)),
+            ),
             row: self.packer.finish_row(),
             unchanged,
         })

@@ -10,9 +10,7 @@ use host::{BoxFuture, Instant};
 
 use super::Surroundings;
 use super::received::{Ready, Received};
-use super::source::Source;
 use super::wire::Connection;
-use crate::batch::Stored;
 use crate::error::quote_name;
 use crate::{Error, Lsn, Position, Target};
 
@@ -138,12 +136,7 @@ impl Stream<'_> {
 
     /// Begins to commit what there is.
     fn commit_next(&mut self) {
-        let Surroundings {
-            clock,
-            source,
-            target,
-            ..
-        } = self.surroundings;
+        let Surroundings { clock, target, .. } = self.surroundings;
         let is_idle = clock.now().since(self.committed_at) >= IDLE_COMMIT_INTERVAL;
         let has_moved = self.received.complete() > self.position.lsn;
         if self.received.ready_bytes() > 0 || (has_moved && (is_idle || self.received.is_at_end()))
@@ -153,7 +146,7 @@ impl Stream<'_> {
                 lsn: ready.lsn,
                 ..self.position
             };
-            self.committing = Some(Box::pin(commit(source, target, ready, position)));
+            self.committing = Some(Box::pin(commit(target, ready, position)));
         }
     }
 
@@ -237,30 +230,11 @@ impl Stream<'_> {
     }
 }
 
-/// Looks up what the changes need, and commits them with their position.
-async fn commit(
-    source: &Source,
-    target: &dyn Target,
-    ready: Ready,
-    position: Position,
-) -> Result<Committed, Error> {
-    let mut stored = Stored::new();
-    for (table, keys) in ready.batch.wanted() {
-        let rows = target.lookup(table, keys.clone()).await?;
-        assert_eq!(rows.len(), keys.len(), "a lookup answers for every key");
-        let found = keys.into_iter().zip(rows);
-        let found = found.filter_map(|(key, row)| Some((key, row?)));
-        stored.insert(table, found.collect());
-    }
-    let changes = ready.batch.finish(stored, &source.tables)?;
-    let rows = changes.iter().flat_map(|changes| &changes.rows);
-    let (count, bytes) = rows.fold((0, 0), |(count, bytes), (row, _)| {
-        (count + 1, bytes + row.byte_len() as u64)
-    });
-    target.commit(changes, position.to_string(), vec![]).await?;
+async fn commit(target: &dyn Target, ready: Ready, position: Position) -> Result<Committed, Error> {
+    let written = ready.batch.commit(target, position.to_string()).await?;
     Ok(Committed {
         lsn: position.lsn,
-        rows: count,
-        bytes,
+        rows: written.rows,
+        bytes: written.bytes,
     })
 }

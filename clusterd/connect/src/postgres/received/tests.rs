@@ -96,7 +96,7 @@ fn only_whole_transactions_are_ready() {
     received.keepalive(Lsn(40));
     let ready = received.take();
     assert_eq!((ready.lsn, received.ready_bytes()), (Lsn(25), 0));
-    let changes = ready.batch.finish(BTreeMap::new(), &source().tables);
+    let changes = ready.batch.finish(BTreeMap::new());
     let rows = &changes.expect("changes that fit")[0].rows;
     let row = repr::Row::pack_slice(&[repr::Datum::Int32(5), repr::Datum::String("a")]);
     assert_eq!(rows, &[(row, 1)]);
