@@ -11,6 +11,7 @@
 
 pub mod answer;
 pub mod files;
+pub mod mariadb;
 pub mod mesh;
 pub mod postgres;
 pub mod server;
