@@ -1,0 +1,195 @@
+//! Copies tables as they were at one place of the log.
+
+use std::sync::Arc;
+
+use connect::{Run, TableChanges, TableId};
+use host::Clock;
+use mysql_async::prelude::Queryable;
+
+use crate::error::{Error, Problem, code};
+use crate::log::Log;
+use crate::rows::RowMaker;
+use crate::server::{Flavor, SILENCE_MAX, Session, quote_name, within};
+use crate::settings::{LogStatus, Settings};
+use crate::stream::BATCH_BYTES;
+use crate::{Place, Position, Source, Table, inspect, size};
+
+const BEGIN: &str = "start transaction with consistent snapshot, read only";
+/// Writers wait behind a lock, also while it is only asked for. So it is not waited for long, and the server takes it from a runner that has stopped.
+const LOCKING_SESSION: &str = "set lock_wait_timeout = 1, wait_timeout = 5";
+
+/// A transaction that sees the tables as they were at a position.
+pub(crate) struct Snapshot<'a> {
+    source: &'a Source,
+    session: Session,
+    pub position: Position,
+}
+
+impl<'a> Snapshot<'a> {
+    pub(crate) async fn take(
+        source: &'a Source,
+        clock: &Arc<dyn Clock>,
+    ) -> Result<Snapshot<'a>, Error> {
+        let mut session = Session::open(&source.server, clock).await?;
+        let settings = Settings::read(&mut session).await?;
+        settings.check(&mut session).await?;
+        inspect::check(&mut session, source).await?;
+        size::check(&mut session, source).await?;
+        session
+            .rows("set session transaction isolation level repeatable read")
+            .await?;
+        let place = match session.flavor {
+            Flavor::MariaDb => begin_with_place(&mut session).await?,
+            Flavor::MySql => {
+                // No transaction that has written these tables is under way while they are locked, so the snapshot has exactly those before the end of the log.
+                let mut locking = lock(source, clock).await?;
+                session.rows(BEGIN).await?;
+                let end = LogStatus::read(&mut locking).await?.end;
+                // This fails if the server has taken the lock away.
+                locking.rows("unlock tables").await?;
+                end
+            }
+        };
+        // From its first read on, the transaction keeps the definition of a table from changing.
+        for (id, table) in &source.tables {
+            let read = session
+                .rows(&format!("select 1 from {} limit 1", table.in_query()))
+                .await;
+            read.map_err(|error| of_table(error, *id, table))?;
+        }
+        inspect::check(&mut session, source).await?;
+        let position = Position {
+            server: settings.server().to_owned(),
+            created: Log::created(&source.server, &place, clock).await?,
+            place,
+        };
+        Ok(Snapshot {
+            source,
+            session,
+            position,
+        })
+    }
+
+    /// Replaces the rows of the tables, and commits them with the position.
+    pub(crate) async fn copy(mut self, run: Run<'_>) -> Result<Position, Error> {
+        // Text comes as it is stored, as in the log.
+        self.session
+            .rows("set character_set_results = binary")
+            .await?;
+        let mut bytes = 0;
+        for (id, table) in &self.source.tables {
+            let copied = copy_table(&mut self.session, run, *id, table, &mut bytes).await;
+            copied.map_err(|error| of_table(error, *id, table))?;
+        }
+        drop(self.session);
+        let tables = self.source.tables.keys().copied().collect();
+        run.target
+            .commit(vec![], self.position.to_string(), tables)
+            .await?;
+        Ok(self.position)
+    }
+}
+
+/// A session that keeps writers away from the tables until it ends.
+pub(crate) async fn lock(source: &Source, clock: &Arc<dyn Clock>) -> Result<Session, Error> {
+    let mut session = Session::open(&source.server, clock).await?;
+    let tables = source.tables.values().enumerate();
+    let tables: Vec<String> = tables
+        .map(|(at, table)| format!("{} as t{at} read", table.in_query()))
+        .collect();
+    session.rows(LOCKING_SESSION).await?;
+    session
+        .rows(&format!("lock tables {}", tables.join(", ")))
+        .await?;
+    Ok(session)
+}
+
+/// MariaDB tells the place of a snapshot, without a lock.
+async fn begin_with_place(session: &mut Session) -> Result<Place, Error> {
+    session.rows(BEGIN).await?;
+    let rows = session
+        .rows("show session status like 'binlog\\_snapshot\\_%'")
+        .await?;
+    let row = |name: &str| {
+        let row = rows
+            .iter()
+            .find(|row| row.text(0).eq_ignore_ascii_case(name));
+        row.ok_or(Error::Protocol("a snapshot has no place in the log"))
+    };
+    Ok(Place {
+        file: row("binlog_snapshot_file")?.text(1).to_owned(),
+        offset: row("binlog_snapshot_position")?.number(1)?,
+    })
+}
+
+/// `copied_bytes` counts for all tables of the copy.
+async fn copy_table(
+    session: &mut Session,
+    run: Run<'_>,
+    id: TableId,
+    table: &Table,
+    copied_bytes: &mut u64,
+) -> Result<(), Error> {
+    let mut maker = RowMaker::new(table).map_err(|problem| problem.of(id, table))?;
+    let columns: Vec<String> = table
+        .columns
+        .iter()
+        .map(|column| quote_name(&column.name))
+        .collect();
+    let sql = format!("select {} from {}", columns.join(", "), table.in_query());
+    // A prepared statement returns numbers in binary. As text, a FLOAT would lose digits.
+    let query = async { Ok(session.connection().exec_iter(sql, ()).await?) };
+    let mut result = within(run.clock, SILENCE_MAX, query).await?;
+    let mut truncate = true;
+    loop {
+        let (mut rows, mut bytes) = (vec![], 0);
+        let read = async {
+            while bytes + rows.len() * (size::ROW_BYTES as usize) < BATCH_BYTES {
+                let Some(row) = result.next().await? else {
+                    return Ok(true);
+                };
+                let row = maker
+                    .row(&row.unwrap())
+                    .map_err(|problem| problem.of(id, table))?
+                    .row;
+                bytes += row.byte_len();
+                rows.push((row, 1));
+            }
+            Ok(false)
+        };
+        let is_done = within(run.clock, SILENCE_MAX, read).await?;
+        let (count, bytes) = (rows.len() as u64, bytes as u64);
+        *copied_bytes += bytes + count * size::ROW_BYTES;
+        size::check_bytes(*copied_bytes)?;
+        run.target
+            .stage(vec![TableChanges {
+                table: id,
+                truncate,
+                rows,
+            }])
+            .await?;
+        run.status.send_modify(|status| {
+            status.rows += count;
+            status.bytes += bytes;
+        });
+        if is_done {
+            return Ok(());
+        }
+        truncate = false;
+    }
+}
+
+/// An error of a query on one table, as that table's own if it is.
+fn of_table(error: Error, id: TableId, table: &Table) -> Error {
+    match error {
+        Error::Server {
+            code: code::NO_TABLE | code::NO_COLUMN,
+            ..
+        } => Problem::Missing.of(id, table),
+        Error::Server {
+            code: code::TABLE_DENIED | code::COLUMN_DENIED,
+            ..
+        } => Problem::Denied.of(id, table),
+        other => other,
+    }
+}

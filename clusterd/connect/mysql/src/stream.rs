@@ -1,0 +1,186 @@
+//! The stream of changes after a copy. One loop reads the log, and collects whole transactions while those before them are being committed.
+
+use std::future::pending;
+use std::time::Duration;
+
+use connect::batch::{Batch, Written};
+use connect::{Run, State};
+use futures::FutureExt;
+use host::{BoxFuture, Instant};
+use mysql_async::binlog::events::Event;
+use tokio::sync::watch::Sender;
+
+use crate::error::Error;
+use crate::log::Log;
+use crate::received::Received;
+use crate::server::{SILENCE_MAX, Session};
+use crate::watch::watch;
+use crate::{Place, Position, Source};
+
+/// Whole transactions are gathered into one commit up to this size. While a commit runs and as much is waiting, nothing is read from the socket.
+pub(crate) const BATCH_BYTES: usize = 1 << 20;
+/// Without changes in the tables, the position is committed this often, so that it does not stay in a file that the server will delete.
+const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
+const TICK: Duration = Duration::from_secs(1);
+/// So many events that have arrived are taken in before the loop looks at its commit again.
+const EVENTS_AT_ONCE_MAX: usize = 1024;
+
+/// Follows the changes after `position`, and moves it with each commit, until it has reached `end`. What was received before an error is committed first.
+pub(crate) async fn stream(
+    source: &Source,
+    run: Run<'_>,
+    session: Session,
+    ignores_case: bool,
+    position: &mut Position,
+    end: Option<&Place>,
+) -> Result<(), Error> {
+    let clock = run.clock;
+    // A runner that was replaced would take the log away from its successor, which has the same server id.
+    run.target.verify_claim().await?;
+    let log = Log::follow(session, source.server_id, position).await?;
+    if end.is_none() {
+        run.status
+            .send_modify(|status| status.enter(State::Streaming));
+    }
+    let applied = Sender::new(position.place.clone());
+    let mut watching = match end {
+        None => watch(source, run, applied.subscribe()).boxed(),
+        Some(_) => pending().boxed(),
+    };
+    let mut stream = Stream {
+        source,
+        run,
+        log,
+        received: Received::new(source, position, ignores_case),
+        end,
+        committing: None,
+        heard_at: clock.now(),
+        committed_at: clock.now(),
+    };
+    let mut tick = clock.sleep(TICK);
+    let mut failed: Option<Error> = None;
+    loop {
+        if stream.committing.is_none() {
+            stream.commit_next(position);
+        }
+        if stream.committing.is_none() {
+            if let Some(error) = failed {
+                return Err(error);
+            }
+            if stream.is_at_end() {
+                return Ok(());
+            }
+            // Nothing waits for a commit, so the tables have all that was received.
+            applied.send_replace(stream.received.complete().place.clone());
+        }
+        let is_reading = failed.is_none() && !stream.is_full();
+        let step = tokio::select! {
+            biased;
+            committed = finished(&mut stream.committing) => {
+                let (reached, written) = committed?;
+                stream.committed(written);
+                applied.send_replace(reached.place.clone());
+                *position = reached;
+                Ok(())
+            }
+            () = &mut tick => {
+                tick = clock.sleep(TICK);
+                stream.tick(is_reading)
+            }
+            error = &mut watching, if failed.is_none() => Err(error),
+            event = stream.log.next(), if is_reading => event.and_then(|event| stream.receive(&event)),
+        };
+        failed = failed.or(step.err());
+    }
+}
+
+struct Stream<'a> {
+    source: &'a Source,
+    run: Run<'a>,
+    log: Log,
+    received: Received<'a>,
+    end: Option<&'a Place>,
+    committing: Option<Committing<'a>>,
+    /// When the server last sent something. Without changes it sends heartbeats.
+    heard_at: Instant,
+    committed_at: Instant,
+}
+
+type Committing<'a> = BoxFuture<'a, Result<(Position, Written), Error>>;
+
+/// Waits for a commit; without one for ever.
+async fn finished(committing: &mut Option<Committing<'_>>) -> Result<(Position, Written), Error> {
+    match committing {
+        Some(committing) => committing.await,
+        None => pending().await,
+    }
+}
+
+impl Stream<'_> {
+    fn is_at_end(&self) -> bool {
+        let complete = &self.received.complete().place;
+        self.end.is_some_and(|end| complete.order() >= end.order())
+    }
+
+    /// Whether enough is waiting for the commit that runs, or all that is wanted.
+    fn is_full(&self) -> bool {
+        self.received.ready_bytes() >= BATCH_BYTES || self.is_at_end()
+    }
+
+    /// Begins to commit what there is after the committed position.
+    fn commit_next(&mut self, committed: &Position) {
+        let is_idle = self.run.clock.now().since(self.committed_at) >= IDLE_COMMIT_INTERVAL;
+        let has_moved = self.received.complete() != committed;
+        if self.received.ready_bytes() > 0 || (has_moved && (is_idle || self.is_at_end())) {
+            let (changes, position) = self.received.take();
+            let (source, target) = (self.source, self.run.target);
+            self.committing = Some(Box::pin(async move {
+                let mut batch = Batch::default();
+                for (id, change) in changes {
+                    batch.add(id, || source.tables[&id].full_name(), change)?;
+                }
+                let written = batch.commit(target, position.to_string()).await?;
+                Ok((position, written))
+            }));
+        }
+    }
+
+    fn committed(&mut self, written: Written) {
+        self.committing = None;
+        self.committed_at = self.run.clock.now();
+        self.run.status.send_modify(|status| {
+            status.rows += written.rows;
+            status.bytes += written.bytes;
+        });
+    }
+
+    /// Takes in what has arrived, up to the size of a batch.
+    fn receive(&mut self, first: &Event) -> Result<(), Error> {
+        self.heard_at = self.run.clock.now();
+        self.received.event(first)?;
+        for _ in 1..EVENTS_AT_ONCE_MAX {
+            if self.is_full() {
+                break;
+            }
+            match self.log.next().now_or_never() {
+                Some(event) => self.received.event(&event?)?,
+                None => break,
+            }
+        }
+        Ok(())
+    }
+
+    fn tick(&mut self, is_reading: bool) -> Result<(), Error> {
+        let now = self.run.clock.now();
+        if !is_reading {
+            // Nobody listens, so silence means nothing.
+            self.heard_at = now;
+        }
+        match now.since(self.heard_at) >= SILENCE_MAX {
+            true => Err(Error::Timeout {
+                seconds: SILENCE_MAX.as_secs(),
+            }),
+            false => Ok(()),
+        }
+    }
+}
