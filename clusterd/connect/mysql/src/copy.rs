@@ -1,5 +1,8 @@
-//! Copies tables as they were at one place of the log.
+//! Copies tables as they were at one place of the log, without locking out writers.
+//!
+//! A snapshot has all transactions before one place, and none after a second one. The log between the two says which rows may differ, and what they are at the second (`overlay.rs`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use connect::{Run, TableChanges, TableId};
@@ -7,7 +10,7 @@ use host::Clock;
 use mysql_async::prelude::Queryable;
 
 use crate::error::{Error, Problem, code};
-use crate::log::Log;
+use crate::overlay::{self, Overlay};
 use crate::rows::RowMaker;
 use crate::server::{Flavor, SILENCE_MAX, Session, quote_name, within};
 use crate::settings::{LogStatus, Settings};
@@ -15,13 +18,12 @@ use crate::stream::BATCH_BYTES;
 use crate::{Place, Position, Source, Table, inspect, size};
 
 const BEGIN: &str = "start transaction with consistent snapshot, read only";
-/// Writers wait behind a lock, also while it is only asked for. So it is not waited for long, and the server takes it from a runner that has stopped.
-const LOCKING_SESSION: &str = "set lock_wait_timeout = 1, wait_timeout = 5";
 
-/// A transaction that sees the tables as they were at a position.
+/// The tables as they were at a position.
 pub(crate) struct Snapshot<'a> {
     source: &'a Source,
     session: Session,
+    overlays: BTreeMap<TableId, Overlay>,
     pub position: Position,
 }
 
@@ -38,18 +40,18 @@ impl<'a> Snapshot<'a> {
         session
             .rows("set session transaction isolation level repeatable read")
             .await?;
-        let place = match session.flavor {
+        let first = match session.flavor {
             Flavor::MariaDb => begin_with_place(&mut session).await?,
             Flavor::MySql => {
-                // No transaction that has written these tables is under way while they are locked, so the snapshot has exactly those before the end of the log.
-                let mut locking = lock(source, clock).await?;
+                // A transaction is in the log before snapshots see it. The server ends a file only when they see all that it has.
+                // LOCK TABLES would do, too, but makes transactions of the application fail with deadlocks.
+                let first = LogStatus::read(&mut session).await?.end;
+                session.rows("flush local binary logs").await?;
                 session.rows(BEGIN).await?;
-                let end = LogStatus::read(&mut locking).await?.end;
-                // This fails if the server has taken the lock away.
-                locking.rows("unlock tables").await?;
-                end
+                first
             }
         };
+        let second = LogStatus::read(&mut session).await?.end;
         // From its first read on, the transaction keeps the definition of a table from changing.
         for (id, table) in &source.tables {
             let read = session
@@ -58,14 +60,11 @@ impl<'a> Snapshot<'a> {
             read.map_err(|error| of_table(error, *id, table))?;
         }
         inspect::check(&mut session, source).await?;
-        let position = Position {
-            server: settings.server().to_owned(),
-            created: Log::created(&source.server, &place, clock).await?,
-            place,
-        };
+        let (overlays, position) = overlay::read(source, &settings, first, &second, clock).await?;
         Ok(Snapshot {
             source,
             session,
+            overlays,
             position,
         })
     }
@@ -78,7 +77,8 @@ impl<'a> Snapshot<'a> {
             .await?;
         let mut bytes = 0;
         for (id, table) in &self.source.tables {
-            let copied = copy_table(&mut self.session, run, *id, table, &mut bytes).await;
+            let overlay = self.overlays.remove(id).unwrap_or_default();
+            let copied = copy_table(&mut self.session, run, *id, table, overlay, &mut bytes).await;
             copied.map_err(|error| of_table(error, *id, table))?;
         }
         drop(self.session);
@@ -90,21 +90,7 @@ impl<'a> Snapshot<'a> {
     }
 }
 
-/// A session that keeps writers away from the tables until it ends.
-pub(crate) async fn lock(source: &Source, clock: &Arc<dyn Clock>) -> Result<Session, Error> {
-    let mut session = Session::open(&source.server, clock).await?;
-    let tables = source.tables.values().enumerate();
-    let tables: Vec<String> = tables
-        .map(|(at, table)| format!("{} as t{at} read", table.in_query()))
-        .collect();
-    session.rows(LOCKING_SESSION).await?;
-    session
-        .rows(&format!("lock tables {}", tables.join(", ")))
-        .await?;
-    Ok(session)
-}
-
-/// MariaDB tells the place of a snapshot, without a lock.
+/// MariaDB tells the place of a snapshot.
 async fn begin_with_place(session: &mut Session) -> Result<Place, Error> {
     session.rows(BEGIN).await?;
     let rows = session
@@ -128,6 +114,7 @@ async fn copy_table(
     run: Run<'_>,
     id: TableId,
     table: &Table,
+    mut overlay: Overlay,
     copied_bytes: &mut u64,
 ) -> Result<(), Error> {
     let mut maker = RowMaker::new(table).map_err(|problem| problem.of(id, table))?;
@@ -145,13 +132,21 @@ async fn copy_table(
         let (mut rows, mut bytes) = (vec![], 0);
         let read = async {
             while bytes + rows.len() * (size::ROW_BYTES as usize) < BATCH_BYTES {
-                let Some(row) = result.next().await? else {
-                    return Ok(true);
+                let row = match result.next().await? {
+                    Some(row) => {
+                        let new = maker
+                            .row(&row.unwrap())
+                            .map_err(|problem| problem.of(id, table))?;
+                        if overlay.hides(&new.key) {
+                            continue;
+                        }
+                        new.row
+                    }
+                    None => match overlay.take_row() {
+                        Some(row) => row,
+                        None => return Ok(true),
+                    },
                 };
-                let row = maker
-                    .row(&row.unwrap())
-                    .map_err(|problem| problem.of(id, table))?
-                    .row;
                 bytes += row.byte_len();
                 rows.push((row, 1));
             }

@@ -277,15 +277,13 @@ fn server_hint(code: u16) -> Option<&'static str> {
         code::LOGIN_DENIED => Some(
             "Check USER and PASSWORD of the connection, and from which hosts the user may log in.",
         ),
-        code::SCHEMA_DENIED | code::TABLE_DENIED | code::COLUMN_DENIED => Some(
-            "Grant SELECT on the tables upstream, and on MySQL also LOCK TABLES on their databases.",
-        ),
-        code::PRIVILEGE_MISSING => {
-            Some("Grant REPLICATION CLIENT and REPLICATION SLAVE on *.* upstream.")
+        code::SCHEMA_DENIED | code::TABLE_DENIED | code::COLUMN_DENIED => {
+            Some("Grant SELECT on the tables upstream.")
         }
-        code::LOCK_TIMEOUT => Some(
-            "A copy begins when long transactions and ALTER TABLE on its tables have ended upstream.",
+        code::PRIVILEGE_MISSING => Some(
+            "Grant REPLICATION CLIENT and REPLICATION SLAVE on *.* upstream, and on MySQL also RELOAD.",
         ),
+        code::LOCK_TIMEOUT => Some("Wait until ALTER TABLE or LOCK TABLES has ended upstream."),
         _ => None,
     }
 }

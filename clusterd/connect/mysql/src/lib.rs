@@ -28,6 +28,7 @@ mod inspect;
 mod json;
 mod layout;
 mod log;
+mod overlay;
 mod position;
 mod received;
 mod rows;

@@ -79,7 +79,7 @@ impl Log {
         )
     }
 
-    /// See [`Position::created`].
+    /// See [`Position::created`]. It disturbs no other reader.
     pub(crate) async fn created(
         server: &Server,
         place: &Place,
@@ -89,7 +89,8 @@ impl Log {
         Ok(Log::open(session, NO_SERVER_ID, place).await?.1)
     }
 
-    async fn open(
+    /// The events after a place, and when its file was created.
+    pub(crate) async fn open(
         mut session: Session,
         server_id: u32,
         place: &Place,

@@ -7,8 +7,8 @@ use connect::{Claim, Connector, Failure, FailureKind, Followed, Run, State, Tabl
 use host::{BoxFuture, Clock};
 use repr::SqlType;
 
-use crate::copy::{self, Snapshot};
-use crate::error::{Error, code};
+use crate::copy::Snapshot;
+use crate::error::Error;
 use crate::log::Log;
 use crate::server::{Flavor, Session, quote_name};
 use crate::settings::{LogStatus, Settings};
@@ -76,11 +76,8 @@ pub async fn check_copy(source: &Source, clock: &Arc<dyn Clock>) -> Result<(), F
     inspect::check(&mut session, source).await?;
     size::check(&mut session, source).await?;
     if session.flavor == Flavor::MySql {
-        // The server checks the privilege before it waits.
-        match copy::lock(source, clock).await {
-            Err(error) if !error.has_code(code::LOCK_TIMEOUT) => return Err(error.into()),
-            Ok(_) | Err(_) => {}
-        }
+        // It needs the same privilege as the new file that a copy begins, and changes nothing.
+        session.rows("flush local engine logs").await?;
     }
     Ok(())
 }
@@ -182,7 +179,7 @@ async fn go_on(
         Some(end),
     )
     .await?;
-    // The server sends a transaction a moment before snapshots see it.
+    // The log may have been reset since the check.
     if *position != snapshot.position {
         return Err(Error::SnapshotMissed {
             snapshot: end.clone(),
@@ -193,7 +190,7 @@ async fn go_on(
 }
 
 async fn snapshot<'a>(source: &'a Source, run: Run<'_>) -> Result<Snapshot<'a>, Error> {
-    // A runner that was replaced must not lock tables.
+    // A runner that was replaced must not take the log away from its successor.
     run.target.verify_claim().await?;
     let now = run.clock.wall_us();
     run.status

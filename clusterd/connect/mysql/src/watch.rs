@@ -42,16 +42,18 @@ async fn look(
 ) -> Result<Infallible, Error> {
     let mut session = Session::open(&source.server, run.clock).await?;
     let mut lag = Lag::default();
-    // A difference, and the end of the log after it was seen. The stream gets there first: it applies what came before, and knows the cause.
-    let mut difference: Option<(Error, Place)> = None;
+    // The end of the log after a difference was seen. The stream gets there first: it applies what came before, and may know the cause.
+    let mut differs_at: Option<Place> = None;
     loop {
         for _ in 0..TABLES_EVERY {
             let end = LogStatus::read(&mut session).await?.end;
             let applied = applied.borrow().clone();
-            if let Some((error, _)) =
-                difference.take_if(|(_, seen)| seen.order() <= applied.order())
+            // The second look counts: during an ALTER TABLE the server may fail to list a table.
+            if differs_at
+                .take_if(|at| at.order() <= applied.order())
+                .is_some()
             {
-                return Err(error);
+                inspect::check(&mut session, source).await?;
             }
             let bytes = distance(&mut session, &applied, &end).await?;
             run.status.send_modify(|status| {
@@ -60,10 +62,10 @@ async fn look(
             });
             run.clock.sleep(INTERVAL).await;
         }
-        if difference.is_none() {
+        if differs_at.is_none() {
             match inspect::check(&mut session, source).await {
-                Err(error @ Error::Table { .. }) => {
-                    difference = Some((error, LogStatus::read(&mut session).await?.end))
+                Err(Error::Table { .. }) => {
+                    differs_at = Some(LogStatus::read(&mut session).await?.end)
                 }
                 other => other?,
             }

@@ -190,6 +190,8 @@ async fn runs_that_end_at_any_step_lose_and_repeat_nothing() {
             (&source, &later),
             (&source, &stream),
         ] {
+            // The stream has something to apply before a later copy, however slow the writers are.
+            schema.execute("begin; update a set amount = amount - 1 where id = 0; insert into moves (amount) values (1); update b set amount = amount + 1 where id = 0; commit");
             for step in steps {
                 println!("{fault} at {step:?} with {} tables", source.tables.len());
                 let is_repeated = steps == stream && *step != Step::Verify;

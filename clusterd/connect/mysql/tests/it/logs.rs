@@ -2,9 +2,6 @@
 
 use connect::FailureKind;
 use mysql::Place;
-use tokio::io::copy_bidirectional;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Notify;
 
 use crate::*;
 
@@ -217,7 +214,7 @@ async fn changes_in_another_form_are_never_skipped() {
     schema
         .execute("set binlog_format = statement; delete from mysql.help_topic where name = 'none'");
     if server.is_mysql() {
-        server.execute("set global gtid_mode = off_permissive; set global gtid_mode = on_permissive; set global binlog_transaction_compression = on");
+        server.execute("set global binlog_transaction_compression = on");
     }
     schema.execute(
         "insert into t values (7, repeat('z', 5000)); insert into t values (8, repeat('z', 5000))",
@@ -227,35 +224,4 @@ async fn changes_in_another_form_are_never_skipped() {
     let _runner = Runner::start(&source, database.access());
     schema.execute("delete from t where id = 7");
     schema.until_equal(&source, &database, "t").await;
-}
-
-#[tokio::test]
-async fn a_connection_that_falls_silent_is_replaced() {
-    let server = shared_server();
-    let schema = Schema::create(&server, "silent", TABLES);
-    let mut source = schema.source().await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    source.server.port = listener.local_addr().expect("an address").port();
-    let (cut, port) = (Arc::new(Notify::new()), server.port);
-    let is_cut = cut.clone();
-    tokio::spawn(async move {
-        while let Ok((mut client, _)) = listener.accept().await {
-            let is_cut = is_cut.clone();
-            tokio::spawn(async move {
-                let mut server = TcpStream::connect(("127.0.0.1", port))
-                    .await
-                    .expect("a server");
-                tokio::select! {
-                    biased;
-                    () = is_cut.notified() => std::future::pending().await,
-                    _ = copy_bidirectional(&mut client, &mut server) => {}
-                }
-            });
-        }
-    });
-    let (runner, database) = Runner::streaming(&source).await;
-    cut.notify_waiters();
-    schema.execute("insert into t values (2, 'b')");
-    schema.until_equal(&source, &database, "t").await;
-    assert!(runner.status.borrow().errors > 0);
 }

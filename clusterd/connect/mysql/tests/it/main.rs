@@ -10,6 +10,7 @@
 mod changes;
 mod faults;
 mod logs;
+mod network;
 mod refusals;
 mod tls;
 mod values;
@@ -58,6 +59,9 @@ fn own_server(options: &[&str]) -> MariaDb {
         "create user cdc@'127.0.0.1' identified by 'correct horse';
          grant replication slave, replication client on *.* to cdc@'127.0.0.1'",
     );
+    if server.is_mysql() {
+        server.execute("grant reload on *.* to cdc@'127.0.0.1'");
+    }
     server
 }
 
@@ -69,6 +73,10 @@ fn shared_server() -> Arc<MariaDb> {
         // Neither may show in values.
         let server = Arc::new(own_server(&["--default-time-zone=+05:30"]));
         server.execute("set global sql_mode = 'ANSI_QUOTES,PAD_CHAR_TO_FULL_LENGTH'");
+        if server.is_mysql() && server.rows("select @@gtid_mode") == [[Some("ON".to_owned())]] {
+            // With GTIDs it refuses transactions that also write a MyISAM table. The other servers keep them.
+            server.execute("set global gtid_mode = on_permissive; set global gtid_mode = off_permissive; set global gtid_mode = off; set global enforce_gtid_consistency = off");
+        }
         *shared = Arc::downgrade(&server);
         server
     })
@@ -94,13 +102,8 @@ struct Schema<'a> {
 
 impl<'a> Schema<'a> {
     fn create(server: &'a MariaDb, name: &'a str, sql: &str) -> Schema<'a> {
-        let lock = if server.is_mysql() {
-            ", lock tables"
-        } else {
-            ""
-        };
         server.execute(&format!(
-            "create database {name}; grant select{lock} on {name}.* to cdc@'127.0.0.1'"
+            "create database {name}; grant select on {name}.* to cdc@'127.0.0.1'"
         ));
         let schema = Schema { server, name };
         schema.execute(sql);

@@ -134,11 +134,7 @@ async fn a_wrong_password_or_a_missing_privilege_says_what_to_do() {
         ("REPLICATION SLAVE", "replication slave on *.*"),
         ("may not read", "select on rights.t"),
     ];
-    steps.extend(
-        server
-            .is_mysql()
-            .then_some(("LOCK TABLES", "lock tables on rights.*")),
-    );
+    steps.extend(server.is_mysql().then_some(("RELOAD", "reload on *.*")));
     for (missing, grant) in steps {
         let refusal = check_copy(&source, &clock()).await.expect_err("a refusal");
         assert_has(&format!("{refusal:?}"), missing);
