@@ -11,9 +11,11 @@
 
 pub mod answer;
 pub mod files;
+pub mod kafka;
 pub mod mariadb;
 pub mod mesh;
 pub mod postgres;
+pub mod registry;
 pub mod server;
 pub mod sql;
 pub mod watchdog;

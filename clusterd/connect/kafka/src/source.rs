@@ -1,0 +1,196 @@
+//! Tables that follow a topic.
+
+mod gather;
+mod position;
+mod progress;
+mod reader;
+mod topic;
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::time::Duration;
+
+use connect::{Claim, Connector, Failure, Followed, Run, TableChanges, TableId, Target};
+use host::BoxFuture;
+use repr::{Row, SqlType};
+use state::catalog::Column;
+use state::catalog::topic::{Decoding, Start};
+
+use self::gather::{Batch, Changes, Gather};
+use self::position::Position;
+use self::progress::Progress;
+use self::reader::Reader;
+use self::topic::Inspector;
+use crate::{Brokers, Registry};
+
+/// How often the source asks where the topic ends.
+const SURVEY_PERIOD: Duration = Duration::from_secs(1);
+
+/// A topic and the tables that it fills.
+pub struct Source {
+    pub brokers: Brokers,
+    pub topic: String,
+    pub start: Start,
+    /// Without the tables for errors.
+    pub tables: BTreeMap<TableId, Table>,
+}
+
+/// How one table reads the topic.
+pub struct Table {
+    pub decoding: Decoding,
+    /// If both registries are given, they have the same URL: a decoder knows schemas by their ids alone.
+    pub key_registry: Option<Registry>,
+    pub value_registry: Option<Registry>,
+    /// A table with [`error_columns`] for messages that do not decode. Without it such a message fails the table.
+    pub errors_into: Option<TableId>,
+}
+
+/// The columns of a table for errors. It has no key.
+pub fn error_columns() -> Vec<Column> {
+    let column = |(name, ty, nullable): (&str, SqlType, bool)| Column {
+        name: name.to_owned(),
+        ty,
+        nullable,
+    };
+    let columns = [
+        ("partition", SqlType::Int32, false),
+        ("offset", SqlType::Int64, false),
+        ("timestamp", SqlType::Timestamp(None), true),
+        ("key", SqlType::Bytea, true),
+        ("value", SqlType::Bytea, true),
+        ("error", SqlType::Text, false),
+    ];
+    columns.into_iter().map(column).collect()
+}
+
+impl Connector for Source {
+    fn follow<'a>(
+        &'a self,
+        run: Run<'a>,
+        claim: &'a mut Claim,
+    ) -> BoxFuture<'a, Result<Followed, Failure>> {
+        Box::pin(self.stream(run, claim))
+    }
+}
+
+impl Source {
+    async fn stream(&self, run: Run<'_>, claim: &mut Claim) -> Result<Followed, Failure> {
+        let followed = self.tables.keys().filter(|id| !claim.failed.contains(id));
+        let (old, new): (Vec<TableId>, Vec<TableId>) =
+            followed.partition(|id| claim.copied.contains(id));
+        if old.is_empty() && new.is_empty() {
+            return Ok(Followed::Nothing);
+        }
+        let stored = Position::stored(claim, &old)?;
+        let inspector = Inspector::start(self).await?;
+        let (position, ends) = inspector.begin(stored, &new, &self.start).await?;
+        let reader = Reader::start(self, position.least()).await?;
+        let mut progress = Progress::new(run, &position, ends);
+        let mut gather = Gather::new(self, position, &new, reader)?;
+        let mut survey_at = run.clock.now() + SURVEY_PERIOD;
+        loop {
+            let mut due = run.clock.sleep_until(survey_at);
+            while !gather.is_ready() {
+                tokio::select! {
+                    biased;
+                    () = &mut due => break,
+                    () = gather.step() => progress.note_reading(&gather),
+                }
+            }
+            let is_due = run.clock.now() >= survey_at;
+            let (batch, stop) = gather.take();
+            // The messages were read before this question, so they are those of the right topic.
+            let finish = async {
+                let ends = inspector.verify(&batch.position, is_due).await?;
+                let position = batch.position.clone();
+                let counts = commit(run.target, claim, batch).await?;
+                Ok::<_, Failure>((position, ends, counts))
+            };
+            let (position, ends, counts) = {
+                let mut finish = pin!(finish);
+                loop {
+                    tokio::select! {
+                        biased;
+                        finished = &mut finish => break finished?,
+                        () = gather.step(), if stop.is_none() && gather.has_room() => {}
+                    }
+                }
+            };
+            let has_grown = ends
+                .as_ref()
+                .is_some_and(|ends| ends.len() > position.partitions());
+            progress.note_commit(&position, ends, counts, gather.message_bytes_mean());
+            match stop {
+                Some(failure) => return Err(failure),
+                None if has_grown => return Ok(Followed::Again),
+                None => progress.note_reading(&gather),
+            }
+            if is_due {
+                survey_at = run.clock.now() + SURVEY_PERIOD;
+            }
+        }
+    }
+}
+
+/// Commits a batch, unless it changes nothing. Returns the number of rows and their bytes.
+async fn commit(
+    target: &dyn Target,
+    claim: &mut Claim,
+    batch: Batch,
+) -> Result<(u64, u64), Failure> {
+    let (mut all, mut copied) = (vec![], vec![]);
+    for changes in batch.changes {
+        if changes.is_new {
+            copied.push(changes.table);
+        }
+        all.extend(difference(target, changes).await?);
+    }
+    let position = batch.position.to_string();
+    if all.is_empty() && claim.position.as_ref() == Some(&position) {
+        return Ok((0, 0));
+    }
+    let rows = all.iter().flat_map(|changes| &changes.rows);
+    let counts = rows.fold((0, 0), |(rows, bytes), (row, _)| {
+        (rows + 1, bytes + row.byte_len() as u64)
+    });
+    target.commit(all, position.clone(), copied.clone()).await?;
+    claim.position = Some(position);
+    claim.copied.extend(copied);
+    Ok(counts)
+}
+
+/// What changes in a table, and in its table for errors.
+async fn difference(target: &dyn Target, changes: Changes) -> Result<Vec<TableChanges>, Failure> {
+    let Changes {
+        table,
+        errors_into,
+        is_new,
+        appended,
+        keyed,
+        errors,
+    } = changes;
+    let added = |rows: Vec<Row>| rows.into_iter().map(|row| (row, 1)).collect::<Vec<_>>();
+    let mut rows = added(appended);
+    let (keys, new): (Vec<Row>, Vec<Option<Row>>) = keyed.into_iter().unzip();
+    let old = match is_new || keys.is_empty() {
+        true => vec![None; keys.len()],
+        false => target.lookup(table, keys).await?,
+    };
+    assert_eq!(old.len(), new.len(), "an answer for each key");
+    for (old, new) in old.into_iter().zip(new).filter(|(old, new)| old != new) {
+        rows.extend(old.map(|row| (row, -1)));
+        rows.extend(new.map(|row| (row, 1)));
+    }
+    let both = [
+        Some((table, rows)),
+        errors_into.map(|id| (id, added(errors))),
+    ];
+    let both = both.into_iter().flatten();
+    let changed = both.filter(|(_, rows)| is_new || !rows.is_empty());
+    let changes = |(table, rows)| TableChanges {
+        table,
+        truncate: is_new,
+        rows,
+    };
+    Ok(changed.map(changes).collect())
+}

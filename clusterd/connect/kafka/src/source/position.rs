@@ -1,0 +1,74 @@
+//! How far the tables of a source have come. Its text is stored, so every later release has to read it.
+//!
+//! `{"cluster":"c","tables":{"16384":[5,7]},"topic":"t"}` has the ids of cluster and topic, or null, and for each table the next offset of each partition.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use connect::{Claim, Failure, TableId};
+use repr::GlobalId;
+use serde_json::{Map, Value, json};
+
+use super::topic::REFRESH;
+use crate::lasting;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Position {
+    pub cluster: Option<String>,
+    pub topic: Option<String>,
+    /// While a source runs, all have the same number of partitions.
+    pub tables: BTreeMap<TableId, Vec<i64>>,
+}
+
+impl Position {
+    /// The position of the tables that go on. If there are none, nothing ties the source to the topic that it has read.
+    pub(super) fn stored(claim: &Claim, tables: &[TableId]) -> Result<Position, Failure> {
+        if tables.is_empty() {
+            return Ok(Position::default());
+        }
+        let position = claim.position.as_deref().and_then(Position::parse);
+        let mut position = position
+            .filter(|position| tables.iter().all(|id| position.tables.contains_key(id)))
+            .ok_or_else(|| lasting("the position of the source is not valid").with_hint(REFRESH))?;
+        position.tables.retain(|id, _| tables.contains(id));
+        Ok(position)
+    }
+
+    fn parse(text: &str) -> Option<Position> {
+        let value: Value = serde_json::from_str(text).ok()?;
+        let offset = |offset: &Value| offset.as_i64().filter(|offset| *offset >= 0);
+        let table = |(id, offsets): (&String, &Value)| {
+            let offsets: Option<Vec<i64>> = offsets.as_array()?.iter().map(offset).collect();
+            Some((GlobalId(id.parse().ok()?), offsets?))
+        };
+        let tables = value["tables"].as_object()?.iter().map(table);
+        Some(Position {
+            cluster: value["cluster"].as_str().map(str::to_owned),
+            topic: value["topic"].as_str().map(str::to_owned),
+            tables: tables.collect::<Option<_>>()?,
+        })
+    }
+
+    pub(super) fn partitions(&self) -> usize {
+        self.tables.values().map(Vec::len).max().unwrap_or(0)
+    }
+
+    /// For each partition the first offset that some table has not seen.
+    pub(super) fn least(&self) -> Vec<i64> {
+        let least = |at| self.tables.values().map(|next| next[at]).min();
+        (0..self.partitions()).filter_map(least).collect()
+    }
+}
+
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Position {
+            cluster,
+            topic,
+            tables,
+        } = self;
+        let table = |(id, next): (&TableId, &Vec<i64>)| (id.0.to_string(), json!(next));
+        let tables: Map<String, Value> = tables.iter().map(table).collect();
+        json!({ "cluster": cluster, "tables": tables, "topic": topic }).fmt(f)
+    }
+}

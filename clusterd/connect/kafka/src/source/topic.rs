@@ -1,0 +1,178 @@
+//! Makes sure that the topic is the one that the tables have read, and that it has what they need next.
+
+use connect::{Failure, TableId};
+use state::catalog::topic::Start;
+
+use super::{Position, Source};
+use crate::brokers::missing;
+use crate::native::{Client, Place, Topic};
+use crate::worker::Worker;
+use crate::{ids_differ, lasting, passing};
+
+pub(super) const REFRESH: &str =
+    "ALTER SOURCE ... REFRESH empties the tables and reads what the topic has now.";
+
+/// Asks the brokers about the topic. It has a client of its own, whose questions do not wait behind fetches.
+pub(super) struct Inspector<'a> {
+    client: Worker<Client>,
+    name: &'a str,
+}
+
+impl<'a> Inspector<'a> {
+    pub(super) async fn start(source: &'a Source) -> Result<Inspector<'a>, Failure> {
+        Ok(Inspector {
+            client: source.brokers.inspector().await?,
+            name: &source.topic,
+        })
+    }
+
+    /// Where all tables go on or begin, and where the partitions end.
+    pub(super) async fn begin(
+        &self,
+        mut position: Position,
+        new: &[TableId],
+        start: &Start,
+    ) -> Result<(Position, Vec<i64>), Failure> {
+        let topic = self.topic().await?;
+        let cluster = self.client.call(|client| Ok(client.cluster_id())).await?;
+        if ids_differ(&position.cluster, &cluster) {
+            let message =
+                "the brokers belong to another cluster than the one that the source has read";
+            return Err(
+                lasting(message).with_hint(format!("Correct the connection. Or: {REFRESH}"))
+            );
+        }
+        self.check_identity(&position, &topic)?;
+        let oldest = self.offsets(&topic, Place::Oldest).await?;
+        let ends = self.offsets(&topic, Place::End).await?;
+        for next in position.tables.values_mut() {
+            // All messages of a partition that was added are new.
+            next.resize(topic.partitions, 0);
+            let is_gone = |at: &usize| next[*at] < oldest[*at];
+            if let Some(at) = (0..topic.partitions).find(is_gone) {
+                let message = format!(
+                    "offsets {} to {} of partition {at} of topic \"{}\" were deleted before the source has read them",
+                    next[at],
+                    oldest[at] - 1,
+                    self.name
+                );
+                return Err(lasting(message).with_hint(REFRESH));
+            }
+        }
+        self.check_ends(&position, &ends)?;
+        if !new.is_empty() {
+            let first = self.first(start, &topic, oldest, &ends).await?;
+            let tables = new.iter().map(|id| (*id, first.clone()));
+            position.tables.extend(tables);
+        }
+        position.cluster = cluster.or(position.cluster);
+        position.topic = topic.id.or(position.topic);
+        Ok((position, ends))
+    }
+
+    /// Fails if the topic is another one by now. Returns where its partitions end, if that is wanted.
+    pub(super) async fn verify(
+        &self,
+        position: &Position,
+        wants_ends: bool,
+    ) -> Result<Option<Vec<i64>>, Failure> {
+        let topic = self.topic().await?;
+        self.check_identity(position, &topic)?;
+        if !wants_ends {
+            return Ok(None);
+        }
+        let ends = self.offsets(&topic, Place::End).await?;
+        self.check_ends(position, &ends)?;
+        Ok(Some(ends))
+    }
+
+    /// Where a new table begins. What is deleted by now is left out, or REFRESH could not help.
+    async fn first(
+        &self,
+        start: &Start,
+        topic: &Topic,
+        mut first: Vec<i64>,
+        ends: &[i64],
+    ) -> Result<Vec<i64>, Failure> {
+        let wanted = match start {
+            Start::Earliest => vec![],
+            Start::Offsets(offsets) => {
+                self.check_start(offsets, ends)?;
+                offsets.clone()
+            }
+            Start::Timestamp(ms) => {
+                let found = self.offsets(topic, Place::Time(*ms)).await?;
+                // A message that has arrived since `ends` is read in any case.
+                let or_end = |(found, end): (i64, &i64)| match found < 0 {
+                    true => *end,
+                    false => found.min(*end),
+                };
+                found.into_iter().zip(ends).map(or_end).collect()
+            }
+        };
+        for (first, wanted) in first.iter_mut().zip(wanted) {
+            *first = wanted.max(*first);
+        }
+        Ok(first)
+    }
+
+    fn check_start(&self, offsets: &[i64], ends: &[i64]) -> Result<(), Failure> {
+        let name = self.name;
+        let beyond = offsets.iter().zip(ends).position(|(at, end)| at > end);
+        let message = match beyond {
+            Some(at) => format!(
+                "START OFFSET {} is beyond the end of partition {at} of topic \"{name}\", which is {}",
+                offsets[at], ends[at]
+            ),
+            None if offsets.len() > ends.len() => format!(
+                "START OFFSET has {} offsets, but topic \"{name}\" has {} partitions",
+                offsets.len(),
+                ends.len()
+            ),
+            None => return Ok(()),
+        };
+        Err(lasting(message).with_hint("Create the source again with other offsets."))
+    }
+
+    fn check_identity(&self, position: &Position, topic: &Topic) -> Result<(), Failure> {
+        let name = self.name;
+        let has_shrunk = topic.partitions < position.partitions();
+        let is_same = position.topic.is_some() && position.topic == topic.id;
+        if has_shrunk && is_same {
+            // Brokers learn of a new partition one after another.
+            return Err(passing(format!(
+                "a broker does not know all partitions of topic \"{name}\""
+            )));
+        }
+        if has_shrunk || ids_differ(&position.topic, &topic.id) {
+            let message = format!("topic \"{name}\" was deleted and created again");
+            return Err(lasting(message).with_hint(REFRESH));
+        }
+        Ok(())
+    }
+
+    fn check_ends(&self, position: &Position, ends: &[i64]) -> Result<(), Failure> {
+        for next in position.tables.values() {
+            if let Some(at) = next.iter().zip(ends).position(|(next, end)| next > end) {
+                let message = format!(
+                    "partition {at} of topic \"{}\" ends at offset {}, but the source has read up to {}: the topic has lost messages, or was created again",
+                    self.name, ends[at], next[at]
+                );
+                return Err(lasting(message).with_hint(REFRESH));
+            }
+        }
+        Ok(())
+    }
+
+    async fn topic(&self) -> Result<Topic, Failure> {
+        let name = self.name.to_owned();
+        let found = self.client.call(move |client| client.topic(&name)).await?;
+        found.ok_or_else(|| missing(self.name))
+    }
+
+    async fn offsets(&self, topic: &Topic, place: Place) -> Result<Vec<i64>, Failure> {
+        let (name, partitions) = (self.name.to_owned(), topic.partitions);
+        let ask = move |client: &mut Client| client.offsets(&name, partitions, place);
+        self.client.call(ask).await
+    }
+}
