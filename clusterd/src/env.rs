@@ -518,6 +518,7 @@ fn txn_grows(txn: &Txn) -> bool {
             op,
             CatalogOp::DropItems(_)
                 | CatalogOp::DropSchema(_)
+                | CatalogOp::Retain { for_us: None, .. }
                 | CatalogOp::SetSequence { .. }
                 | CatalogOp::Lock(_)
                 | CatalogOp::Unlock(_)

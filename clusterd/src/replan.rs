@@ -208,6 +208,12 @@ impl Leader {
         if upper_of(&info, next.dataflow).is_none_or(|upper| upper < needed) {
             return false;
         }
+        // A dataflow that still serves stays until the new one has the history that is retained.
+        let serves = old.is_some_and(|old| old.saturating_add(BEHIND_US) > closed);
+        let retained = state.retained_from(item).filter(|_| serves);
+        if retained.is_some_and(|from| from < next.plan.as_of) {
+            return false;
+        }
         let now = self.adapter.host.clock.now();
         let build = self.seen.builds.get_mut(&next.dataflow);
         let since = build.map_or(now, |build| *build.complete.get_or_insert(now));
@@ -522,6 +528,7 @@ fn tell(catalog: &Catalog, op: &CatalogOp) {
         | CatalogOp::SetLoginRule { .. }
         | CatalogOp::SetAccessToken { .. }
         | CatalogOp::AllowConnections { .. }
+        | CatalogOp::Retain { .. }
         | CatalogOp::PutExternal(_)
         | CatalogOp::DropExternals(_) => {}
     }

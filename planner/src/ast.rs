@@ -76,6 +76,7 @@ pub enum Statement {
     Rename(Rename),
     Alter(Alter),
     Replan(Replan),
+    Retain(Box<Retain>),
     /// `REFRESH MATERIALIZED VIEW name`.
     Refresh(ObjectName),
     Truncate(Truncate),
@@ -172,6 +173,22 @@ pub enum Statement {
     External(Box<ExternalStatement>),
     Ingest(Box<IngestStatement>),
     CreateSink(Box<CreateSink>),
+}
+
+/// A statement with RETAIN HISTORY.
+// It is boxed as a whole.
+#[allow(clippy::large_enum_variant)]
+#[derive(Clone, Debug, PartialEq)]
+pub enum Retain {
+    /// `create` is the statement without the option.
+    Create { create: Statement, interval: String },
+    Alter {
+        kind: ObjectKind,
+        name: ObjectName,
+        if_exists: bool,
+        /// `None`: RESET.
+        interval: Option<String>,
+    },
 }
 
 /// The hint for statements of two-phase commit.

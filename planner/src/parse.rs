@@ -35,6 +35,7 @@ mod notify;
 mod option;
 mod query;
 mod records;
+mod retain;
 mod role;
 mod select_list;
 mod sequence;
@@ -223,7 +224,7 @@ impl<'s> Front<'s> {
             "WITH" => self.with(),
             "INSERT" | "UPDATE" | "DELETE" => self.dml(),
             "MERGE" => self.merge(),
-            "CREATE" => self.create(),
+            "CREATE" => self.create_retaining(),
             "DROP" => self.drop(),
             "ALTER" => self.alter(),
             "TRUNCATE" => self.truncate(),

@@ -28,6 +28,7 @@ mod method;
 mod node;
 mod other;
 mod owned;
+mod retain;
 pub mod rights;
 mod role;
 mod rules;
@@ -58,6 +59,7 @@ pub use ingest::{
 };
 pub use locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use login::LoginChange;
+pub use retain::can_retain;
 pub use role::{RoleChange, RolePlan};
 pub use rules::{Broken, KeyPart, RowRules, default_value, key_parts};
 pub(crate) use rules::{
@@ -249,6 +251,17 @@ pub enum Plan {
     Replan {
         id: GlobalId,
         kind: ObjectKind,
+    },
+    /// SET or RESET of RETAIN HISTORY.
+    Retain {
+        id: GlobalId,
+        kind: ObjectKind,
+        for_us: Option<u64>,
+    },
+    /// What `create` makes retains history.
+    CreateRetaining {
+        create: Arc<Plan>,
+        for_us: u64,
     },
     /// CASCADE has added the tables that refer to those that are named.
     Truncate {
@@ -914,6 +927,7 @@ impl Plan {
             Plan::Delete(delete) => delete.rows.depends_on(),
             Plan::Merge(merge) => merge.rows.depends_on(),
             Plan::CreateTableAs(create) => create.rows.depends_on(),
+            Plan::CreateRetaining { create, .. } => create.reads(),
             Plan::With(with) => {
                 let written = with.before.iter().chain(&with.after);
                 let mut read = with.main.reads();
@@ -973,6 +987,8 @@ impl Plan {
             | Plan::AlterSchema { .. }
             | Plan::AlterDatabase(_)
             | Plan::Replan { .. }
+            | Plan::Retain { .. }
+            | Plan::CreateRetaining { .. }
             | Plan::Truncate { .. }
             | Plan::Comment { .. }
             | Plan::Lock { .. }
@@ -1138,6 +1154,7 @@ impl<'a> StatementPlanner<'a> {
             Statement::Rename(rename) => self.rename(rename),
             Statement::Alter(alter) => self.alter(alter),
             Statement::Replan(replan) => self.replan(replan),
+            Statement::Retain(retain) => self.retain(retain, params),
             Statement::Refresh(name) => self.refresh(name),
             Statement::Truncate(truncate) => self.truncate(truncate),
             Statement::Comment(comment) => self.comment(comment),

@@ -13,7 +13,7 @@ use crate::wait::{PATIENCE, soon, until};
 
 /// A client that keeps a copy of the result, as the documentation says to.
 #[derive(Default)]
-struct Copy {
+pub(crate) struct Copy {
     rows: BTreeMap<String, i64>,
     last_id: Option<String>,
 }
@@ -66,7 +66,7 @@ impl Events {
 
 impl Copy {
     /// Connects, and follows until it has these rows. Returns whether it could resume.
-    fn follow(&mut self, at: SocketAddr, query: &str, wanted: &[&str]) -> bool {
+    pub(crate) fn follow(&mut self, at: SocketAddr, query: &str, wanted: &[&str]) -> bool {
         let id = self.last_id.as_ref();
         let id = id.map(|id| format!("last-event-id: {id}\r\n"));
         let mut events = Events::open(at, query, &id.unwrap_or_default());

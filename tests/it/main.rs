@@ -32,6 +32,7 @@ mod formation;
 mod functions;
 mod habits;
 mod handover;
+mod history;
 mod inet;
 mod introspection;
 mod job_queues;

@@ -133,7 +133,8 @@ impl Controller {
             Event::Tick {
                 last_ts,
                 oldest_lease,
-            } => self.tick(last_ts, oldest_lease, actions),
+                retained,
+            } => self.tick(last_ts, oldest_lease, &retained, actions),
             Event::CreateTransient { id, hash, dataflow } => {
                 self.create_transient(id, hash, dataflow, actions)
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use plan::lir::{Dataflow, FORMAT_VERSION};
 use repr::codec::CodecError;
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
-use state::Catalog;
+use state::{Catalog, State};
 
 /// Maximum size of an encoded plan.
 pub const PLAN_BYTES_MAX: usize = 4 << 20;
@@ -91,4 +91,13 @@ pub fn from_catalog(
         }
     }
     (found, unreadable)
+}
+
+/// Those of the dataflows whose objects retain history, for [`crate::Event::Tick`].
+pub fn retained(
+    state: &State,
+    dataflows: &BTreeMap<GlobalId, Desired>,
+) -> BTreeMap<GlobalId, Timestamp> {
+    let from = |id: &GlobalId| Some((*id, state.retained_from(state.catalog().object_of(*id))?));
+    dataflows.keys().filter_map(from).collect()
 }

@@ -48,6 +48,8 @@ pub enum Event {
     Tick {
         last_ts: Timestamp,
         oldest_lease: Option<Timestamp>,
+        /// The dataflows that retain history, according to the same state, and from when on.
+        retained: BTreeMap<GlobalId, Timestamp>,
     },
     /// Creates the dataflow of one statement: a subscription or a query. `dataflow.as_of` is set.
     CreateTransient {

@@ -1,8 +1,9 @@
 //! Compaction: advances grants and input holds.
 //!
 //! For each dataflow D this order must hold: hold on D's inputs in ENV <= committed grant of D <=
-//! frontier in the hold table (proposed) <= every lease, hold and importer. Each tick advances all
-//! of them, from right to left, each only after the one to its right is certain.
+//! frontier in the hold table (proposed) <= every lease, hold and importer, and the time from which
+//! D retains history. Each tick advances all of them, from right to left, each only after the
+//! one to its right is certain.
 
 use std::collections::BTreeMap;
 
@@ -20,6 +21,7 @@ impl Controller {
         &mut self,
         last_ts: Timestamp,
         oldest_lease: Option<Timestamp>,
+        retained: &BTreeMap<GlobalId, Timestamp>,
         actions: &mut Vec<Action>,
     ) {
         let Some(leading) = &mut self.leading else {
@@ -34,7 +36,7 @@ impl Controller {
             false => last_ts.saturating_sub(self.config.read_window_us),
         };
         let held = |limit: Timestamp| oldest_lease.map_or(limit, |lease| lease.min(limit));
-        let grants = self.advance_frontiers(held(window), held(last_ts));
+        let grants = self.advance_frontiers(held(window), held(last_ts), retained);
         if planted::is("h16") {
             self.grant_committed(grants.clone(), actions);
         }
@@ -56,11 +58,12 @@ impl Controller {
     ///
     /// A dataflow that runs on no replica has no readers, so its limit is `limit_unread`, the last
     /// timestamp. Otherwise it would be rebuilt as of a time before the last writes, one of which
-    /// may have been the DELETE that makes it fit in memory.
+    /// may have been the DELETE that makes it fit in memory. History that it retains is kept even then.
     fn advance_frontiers(
         &mut self,
         limit: Timestamp,
         limit_unread: Timestamp,
+        retained: &BTreeMap<GlobalId, Timestamp>,
     ) -> BTreeMap<GlobalId, Timestamp> {
         let mut imported: BTreeMap<GlobalId, Timestamp> = BTreeMap::new();
         for transient in self.transients.values() {
@@ -82,7 +85,7 @@ impl Controller {
                 .exports()
                 .filter_map(|export| imported.get(&export).copied())
                 .min();
-            let wish = [needed, self.starting_from(id)]
+            let wish = [needed, self.starting_from(id), retained.get(&id).copied()]
                 .into_iter()
                 .flatten()
                 .fold(limit, Timestamp::min);

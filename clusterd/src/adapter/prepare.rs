@@ -28,9 +28,12 @@ use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::error::{Result, SqlError};
 use planner::optimize::Execution;
+use planner::statement::SelectPlan;
 use planner::{ParamTypes, Parsed, Plan};
+use repr::GlobalId;
 use repr::{RelationDesc, SqlType};
 use state::Catalog;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Longer statements are parsed and planned in `block_in_place`: they could delay the other tasks
@@ -136,6 +139,22 @@ impl Planner<'_> {
         let compiled = compiled?;
         let looked_up = looked_up || compiled.looks_into_catalog();
         Ok((compiled, looked_up))
+    }
+
+    /// Compiles a query that must not read some indexes.
+    pub fn compile_without(
+        self,
+        plan: &SelectPlan,
+        skipped: &BTreeSet<GlobalId>,
+        point: &ReadPoint,
+    ) -> Result<Compiled> {
+        let (catalog, options) = (self.txn.view(point).0.catalog(), self.options(Sources::Any));
+        let (compiled, _) = self.with_values(catalog, |values| {
+            let compiled = compile::compile_without(plan, skipped, values, options)?;
+            check_cluster(&compiled, values.view)?;
+            Ok(compiled)
+        });
+        compiled
     }
 
     fn options(self, sources: Sources) -> CompileOptions {

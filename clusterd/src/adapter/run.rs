@@ -19,6 +19,7 @@ mod nodes;
 mod notify;
 pub mod output;
 pub(crate) mod query;
+pub(crate) mod retain;
 mod sequence;
 mod steps;
 pub mod subscribe;
@@ -229,6 +230,12 @@ impl Session {
                 self.create_table_from_prepared(create, name, args, params, point)
                     .await
             }
+            Plan::CreateRetaining { create, for_us } => {
+                let first = self.txn.catalog_ops.len();
+                let output = Box::pin(self.run_plan(create, text, params, point)).await?;
+                self.retain_created(first, *for_us, point)?;
+                Ok(output)
+            }
             Plan::Backup => Ok(Output::Backup(self.backup(point)?)),
             Plan::Explain(explain) => Ok(self.explain(explain, params, point).await?),
             Plan::SetConstraints { keys, deferred } => {
@@ -281,6 +288,7 @@ pub(crate) fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Rename(_)
         | Statement::Alter(_)
         | Statement::Replan(_)
+        | Statement::Retain(_)
         | Statement::Refresh(_)
         | Statement::Truncate(_)
         | Statement::Comment(_)

@@ -278,9 +278,10 @@ impl Driver {
                     let view = self.shared.env.storage().view();
                     let last_ts = view.last_ts();
                     let limit = memory_limit(&view, self.site.cluster);
+                    let retained = controller::desired::retained(&view, &self.desired);
                     drop(view);
                     let oldest_lease = self.oldest_lease();
-                    self.step(Event::Tick { last_ts, oldest_lease });
+                    self.step(Event::Tick { last_ts, oldest_lease, retained });
                     if std::mem::replace(&mut self.memory_limit, limit) != limit {
                         self.step(Event::LimitChanged);
                     }

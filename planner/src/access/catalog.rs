@@ -110,6 +110,8 @@ pub struct CatalogOracle<'a> {
     pub hidden: BTreeSet<GlobalId>,
     /// The only indexes on tables and materialized views that count, for a query that would have to wait for the others. None: all of them.
     pub built: Option<&'a BTreeSet<GlobalId>>,
+    /// Indexes that lack the time which is read. Unlike hidden ones they exist, so their views keep the default settings.
+    pub skipped: BTreeSet<GlobalId>,
     /// Whether indexes count that may hold what an older release computed, and differently: for whoever plans stored plans again. A query would get an old answer.
     pub with_outdated: bool,
     pub check: Check<'a>,
@@ -124,6 +126,7 @@ impl<'a> CatalogOracle<'a> {
             definitions,
             hidden: BTreeSet::new(),
             built: None,
+            skipped: BTreeSet::new(),
             with_outdated: false,
             check: &|| Ok(()),
             queries: RefCell::default(),
@@ -267,6 +270,7 @@ impl OptimizerCatalog for CatalogOracle<'_> {
             counts || !is_stored || a.export == id
         };
         found.retain(|a| is_built(a) && (self.with_outdated || !self.is_outdated(id, a)));
+        found.retain(|a| !self.skipped.contains(&a.export));
         found.retain(|a| !self.catalog.narrow_indexes.contains(&a.export));
         found
     }

@@ -3,14 +3,17 @@
 use super::BuiltinCtx;
 use super::mz_catalog::number;
 use super::table::Table;
-use repr::{Datum, PgTimestamp};
+use crate::statement::can_retain;
+use repr::{Datum, PgTimestamp, RowArena};
 use state::State;
+use state::state::READ_WINDOW_US;
 
 /// False if the relation shows what is not in S.
 pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) -> bool {
     let fill = match name {
         "mz_cluster_voters" => voters,
         "mz_input_holds" => input_holds,
+        "mz_history_retention_strategies" => retentions,
         "mz_leases" => leases,
         "mz_join_tokens" => join_tokens,
         "mz_node_keys" => node_keys,
@@ -49,6 +52,22 @@ fn input_holds(state: &State, table: &mut Table) {
                 ("frontier", Datum::MzTimestamp(*frontier)),
             ]);
         }
+    }
+}
+
+/// For how many milliseconds each object keeps its history.
+fn retentions(state: &State, table: &mut Table) {
+    let catalog = state.catalog();
+    for item in catalog.items.values().filter(|item| can_retain(item)) {
+        let retention = catalog.retentions.get(&item.id);
+        let ms = retention.map_or(READ_WINDOW_US, |retention| retention.for_us) / 1000;
+        let arena = RowArena::new();
+        let value = repr::json::parse_jsonb(&ms.to_string(), &arena);
+        table.add(&[
+            ("id", Datum::String(&item.id.to_string())),
+            ("strategy", Datum::String("FOR")),
+            ("value", value.unwrap_or(Datum::Null)),
+        ]);
     }
 }
 

@@ -60,6 +60,9 @@ impl Front<'_> {
         if kind == ObjectKind::Source && self.accept(&["REFRESH"]) {
             return self.refresh_source(name, if_exists);
         }
+        if self.peek_retain() {
+            return self.alter_retain(kind, name, if_exists);
+        }
         if self.accept(&["REPLAN"]) {
             return Ok(Statement::Replan(Replan {
                 kind,

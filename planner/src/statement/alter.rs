@@ -158,7 +158,7 @@ impl<'a> StatementPlanner<'a> {
 
     /// The relation that a name means. ALTER TABLE takes any kind, as in PostgreSQL. `None`: there
     /// is none, and that is no error.
-    fn altered(
+    pub(super) fn altered(
         &self,
         name: &Name,
         kind: ObjectKind,
@@ -510,7 +510,7 @@ impl AlterPlan {
 }
 
 /// The plan for IF EXISTS where there is nothing.
-fn skipped(kind: ObjectKind, name: &Name) -> Plan {
+pub(super) fn skipped(kind: ObjectKind, name: &Name) -> Plan {
     let message = format!("relation \"{name}\" does not exist, skipping");
     Plan::NoOp {
         tag: format!("ALTER {}", kind.name().to_uppercase()),

@@ -193,7 +193,11 @@ impl<'a> StatementPlanner<'a> {
                     let hir = self.with_queries(params, |p| Ok(p.root(&query.query)?.hir))?;
                     raw = Some(Box::new(hir));
                 }
-                match self.plan(statement, params)? {
+                let plan = match self.plan(statement, params)? {
+                    Plan::CreateRetaining { create, .. } => std::sync::Arc::unwrap_or_clone(create),
+                    plan => plan,
+                };
+                match plan {
                     Plan::CreateTableAs(create) => Plan::Select(create.into_select()),
                     plan => plan,
                 }

@@ -451,7 +451,10 @@ impl<'a> Guard<'a> {
             }
             Plan::AlterDatabase(database) => self.check_owner(Subject::Database(database.id)),
             Plan::AlterSequence(alter) => self.check_owner(Subject::Item(alter.item.id)),
-            Plan::Replan { id, .. } => self.check_owner(Subject::Item(*id)),
+            Plan::Replan { id, .. } | Plan::Retain { id, .. } => {
+                self.check_owner(Subject::Item(*id))
+            }
+            Plan::CreateRetaining { create, .. } => self.check_plan(create, None),
             Plan::Truncate {
                 tables, restart, ..
             } => {

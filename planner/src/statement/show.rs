@@ -82,6 +82,7 @@ impl StatementPlanner<'_> {
                     | ItemKind::Sink(_) => create_sql(self.session.catalog, item),
                     _ => item.create_sql.clone(),
                 };
+                let sql = super::retain::with_retention(self.session.catalog, item, sql);
                 Ok((self.session.full_name(item), sql))
             }
             ObjectKind::Cluster => {

@@ -37,7 +37,9 @@ use grants::Grants;
 use imbl::OrdMap;
 use logins::Logins;
 use replan::Replans;
-use repr::{ClusterId, DatabaseId, GlobalId, Level, NodeId, ReplicaId, RoleId, SchemaId};
+use repr::{
+    ClusterId, DatabaseId, GlobalId, Level, NodeId, ReplicaId, RoleId, SchemaId, Timestamp,
+};
 use rules::Rules;
 use serde::{Deserialize, Serialize};
 use settings::SessionSettings;
@@ -104,6 +106,17 @@ pub struct Catalog {
     /// The schemas of sessions' temporary objects. A separate part of snapshots.
     #[serde(skip)]
     pub temporary: Arc<Temporary>,
+    /// RETAIN HISTORY, by item. Separate parts of snapshots.
+    #[serde(skip)]
+    pub retentions: OrdMap<GlobalId, Retention>,
+}
+
+/// How much history an item keeps: see [`crate::State::retained_from`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    pub for_us: u64,
+    /// Earlier history may have been compacted before the item got this setting.
+    pub from: Timestamp,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

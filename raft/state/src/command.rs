@@ -434,6 +434,12 @@ pub enum CatalogOp {
         database: DatabaseId,
         allowed: bool,
     },
+    /// How long an item with a shard or a dataflow keeps its history from now on. `None`: for the
+    /// read window.
+    Retain {
+        item: GlobalId,
+        for_us: Option<u64>,
+    },
 }
 
 impl CatalogOp {

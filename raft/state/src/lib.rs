@@ -20,11 +20,11 @@
 //!
 //! Caveats:
 //! * All rows are in memory, at most [`state::STORED_BYTES_MAX`] of them. History that is kept by
-//!   holds comes on top.
+//!   holds or retained comes on top.
 //! * TRUNCATE does not read the rows, but their memory is freed only when no one can read the old
 //!   content any more.
-//! * If a key has changed thousands of times within the read window, looking it up is slow at any
-//!   time except the latest, because all its versions are examined.
+//! * If a key has changed thousands of times in the history that is kept, looking it up is slow
+//!   at any time except the latest, because all its versions are examined.
 
 pub mod audit;
 pub mod catalog;

@@ -13,6 +13,7 @@ mod locks;
 mod logins;
 mod members;
 mod replan;
+mod retention;
 mod rules;
 mod sequences;
 mod sessions;
@@ -41,6 +42,7 @@ use key_uses::KeyUses;
 pub use locks::{LOCKS_MAX, LockEntry, Locks};
 use members::Members;
 pub use members::{FIRST_NODE, NODES_MAX, SYSTEM_NODE, TOKENS_MAX};
+pub use retention::RETAINED_US_MAX;
 pub use sequences::{ReservedNumbers, SequenceValue};
 use sessions::Sessions;
 pub use snapshot::SnapshotError;
@@ -68,8 +70,8 @@ pub struct State {
     /// Log index of the last entry applied.
     applied: u64,
     last_ts: Timestamp,
-    /// Every shard is readable from this time on, or from an earlier one if there is a lower hold.
-    /// Never decreases.
+    /// Every shard is readable from this time on, or from an earlier one if there is a lower hold or
+    /// it retains history. Never decreases.
     read_floor: Timestamp,
     catalog: Arc<Catalog>,
     shards: OrdMap<ShardId, Arc<Shard>>,
@@ -196,11 +198,9 @@ impl State {
     /// The earliest time at which a shard can be read: `since <= t < upper`.
     pub fn since(&self, id: ShardId) -> Option<Timestamp> {
         let created = self.shards.get(&id)?.created;
-        Some(
-            self.least_hold(id)
-                .map_or(self.read_floor, |hold| hold.min(self.read_floor))
-                .max(created),
-        )
+        let kept = [self.least_hold(id), self.shard_retained_from(id)];
+        let kept = kept.into_iter().flatten();
+        Some(kept.fold(self.read_floor, Timestamp::min).max(created))
     }
 
     /// The shard, if it can be read at `ts`.

@@ -8,5 +8,6 @@ mod connectors;
 mod golden;
 mod model;
 mod replans;
+mod retention;
 mod scripts;
 mod snapshots;

@@ -257,6 +257,7 @@ impl World {
                     Event::Tick {
                         last_ts,
                         oldest_lease: None,
+                        retained: BTreeMap::new(),
                     },
                 );
             }

@@ -386,9 +386,15 @@ impl goldenscript::Runner for Runner {
             "tick" => {
                 let oldest_lease = args.take_key("lease").map(str::parse).transpose()?;
                 let last_ts = number(&mut args)?;
+                // ID=N: the dataflow retains history from this time on.
+                let mut retained = BTreeMap::new();
+                while let Some((id, from)) = args.next_key() {
+                    retained.insert(GlobalId(id.parse()?), from.parse()?);
+                }
                 self.step(Event::Tick {
                     last_ts,
                     oldest_lease,
+                    retained,
                 })
             }
             // limit: the MEMORY LIMIT has changed.

@@ -241,7 +241,8 @@ impl<'a> Access<'a> {
             },
             Plan::AlterSchema { .. } => writes(alter_tag(ObjectKind::Schema)),
             Plan::AlterDatabase(_) => writes(alter_tag(ObjectKind::Database)),
-            Plan::Replan { id, kind } => Access {
+            Plan::CreateRetaining { create, .. } => Access::of_plan(create),
+            Plan::Replan { id, kind } | Plan::Retain { id, kind, .. } => Access {
                 changes: from_ref(id),
                 ..writes(alter_tag(*kind))
             },

@@ -15,7 +15,7 @@ use planner::optimize::{
 };
 use planner::statement::{
     AsOfPlan, ConflictPlan, DrawnDefault, Effect, MergeClausePlan, PAIRS, RecursionPlan, Returning,
-    RowRules, RowSteps, SequenceCalls, WrittenPlan, is_given,
+    RowRules, RowSteps, SelectPlan, SequenceCalls, WrittenPlan, is_given,
 };
 use planner::{Plan, PlanError, SessionView};
 use repr::{ColumnType, Datum, GlobalId, RelationDesc, Row, ShardId, SqlType, Timestamp};
@@ -121,6 +121,8 @@ pub struct CompiledSelect {
     pub limit: Option<ScalarExpr>,
     pub offset: Option<ScalarExpr>,
     pub as_of: Option<AsOfPlan>,
+    /// With AS OF: the time decides which indexes can be read.
+    pub unoptimized: Option<Box<SelectPlan>>,
     pub effects: Vec<Effect>,
     pub desc: Arc<RelationDesc>,
 }
@@ -460,6 +462,7 @@ pub fn compile(
     let mut compiler = Compiler {
         values,
         options,
+        skipped: BTreeSet::new(),
         volatile: false,
     };
     let compiled = compiler.compile(plan)?;
@@ -480,6 +483,7 @@ pub fn compile_dataflow(
     let mut compiler = Compiler {
         values,
         options,
+        skipped: BTreeSet::new(),
         volatile: false,
     };
     let finishing = Finishing::trivial(mir.arity());
@@ -487,9 +491,27 @@ pub fn compile_dataflow(
     Ok(exec)
 }
 
+/// Compiles a query that must not read some indexes.
+pub fn compile_without(
+    plan: &SelectPlan,
+    skipped: &BTreeSet<GlobalId>,
+    values: &StatementValues<'_>,
+    options: CompileOptions,
+) -> Result<Compiled> {
+    let mut compiler = Compiler {
+        values,
+        options,
+        skipped: skipped.clone(),
+        volatile: false,
+    };
+    compiler.compile(Plan::Select(plan.clone()))
+}
+
 struct Compiler<'a> {
     values: &'a StatementValues<'a>,
     options: CompileOptions,
+    /// Indexes that the plan must not read.
+    skipped: BTreeSet<GlobalId>,
     volatile: bool,
 }
 
@@ -508,6 +530,7 @@ impl Compiler<'_> {
                     }
                 }
                 let rows_max = select.rows_max();
+                let unoptimized = select.as_of.is_some().then(|| Box::new(select.clone()));
                 let (exec, reads) = self.select(select.mir, select.finishing, rows_max, false)?;
                 Compiled::Select(Arc::new(CompiledSelect {
                     reads,
@@ -515,6 +538,7 @@ impl Compiler<'_> {
                     limit: select.limit,
                     offset: select.offset,
                     as_of: select.as_of,
+                    unoptimized,
                     effects: select.effects,
                     desc: Arc::new(select.desc),
                 }))
@@ -688,6 +712,7 @@ impl Compiler<'_> {
         let mut oracle = CatalogOracle::new(view.catalog, &definitions);
         oracle.hidden.clone_from(self.values.hidden);
         oracle.built = Some(self.values.built);
+        oracle.skipped.clone_from(&self.skipped);
         let check = plan_check(self.values.cancel);
         oracle.check = &check;
         let options = SelectOptions {

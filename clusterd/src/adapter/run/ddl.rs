@@ -11,6 +11,7 @@ mod types;
 use crate::adapter::prepare::authorize::Access;
 use crate::adapter::prepare::compile::{ViewDefinitions, plan_check};
 use crate::adapter::run::output::Output;
+use crate::adapter::run::retain::check_keeps_history;
 use crate::adapter::session::Session;
 use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::session::rights::default_grants;
@@ -110,6 +111,9 @@ impl Session {
             Plan::External(plan) => vec![self.put_external(plan, point, &catalog).await?],
             _ => self.catalog_ops(plan, &catalog)?,
         };
+        if let Plan::Drop(_) = plan {
+            check_keeps_history(self.txn.view(point).0, &ops)?;
+        }
         let replaces_view = matches!(plan, Plan::CreateView(_));
         self.add_ops(ops, point, |item| replaces_view && item.plan().is_some())?;
         Ok(Output::Complete(tag.to_owned()))
@@ -338,6 +342,10 @@ impl Session {
                 }));
                 Ok(ops)
             }
+            Plan::Retain { id, for_us, .. } => Ok(vec![CatalogOp::Retain {
+                item: *id,
+                for_us: *for_us,
+            }]),
             Plan::Replan { id, kind } => want_replan(catalog, *id, *kind),
             Plan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
             other => Err(SqlError::internal(format!(

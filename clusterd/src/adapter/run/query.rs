@@ -140,6 +140,7 @@ impl Session {
             limit: None,
             offset: None,
             as_of: None,
+            unoptimized: _,
             effects,
             desc: _,
             reads: _,
@@ -265,6 +266,11 @@ impl Session {
             Some(as_of) => Some(self.as_of(as_of, params, point).await?),
             None => None,
         };
+        let past = match ts {
+            Some(ts) => self.plan_for_past(select, ts, point)?,
+            None => None,
+        };
+        let select = past.as_deref().unwrap_or(select);
         let finishing = self.finishing(select, params, ts.unwrap_or(point.ts))?;
         let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
         let exec = &select.exec;

@@ -6,6 +6,7 @@ use crate::adapter::Adapter;
 use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::prepare::compile::{ViewDefinitions, plan_check};
 use crate::adapter::prepare::params::Params;
+use crate::adapter::run::retain::indexes_to_skip;
 use crate::adapter::session::Session;
 use crate::adapter::session::rights::Admission;
 use crate::adapter::transaction::failure::Failure;
@@ -208,6 +209,7 @@ impl Session {
                 let mut oracle = CatalogOracle::new(&catalog, &definitions);
                 oracle.check = &check;
                 oracle.built = Some(values.built);
+                oracle.skipped = indexes_to_skip(point, as_of);
                 host::turn::block_in_place(|| {
                     optimize_dataflow(&name, mir, &spec, &oracle, cluster)
                 })

@@ -394,6 +394,15 @@ impl Names<'_> {
                 };
                 token.map(deed).into_iter().collect()
             }
+            CatalogOp::Retain { item, for_us } => {
+                let details = match for_us {
+                    Some(us) => format!("retain history for {} ms", us / 1000),
+                    None => "reset retain history".to_owned(),
+                };
+                let item = self.item(*item);
+                let deed = item.and_then(|item| self.of_item("alter", &item, details));
+                deed.into_iter().collect()
+            }
             CatalogOp::AllowConnections { database, allowed } => {
                 let details = format!("allow_connections {allowed}");
                 vec![self.about("alter", &Subject::Database(*database), details)]

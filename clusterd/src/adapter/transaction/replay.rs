@@ -695,6 +695,7 @@ fn changes_catalog(compiled: &Compiled) -> bool {
             | Plan::Comment { .. }
             | Plan::CreateTableLike { .. }
             | Plan::Replan { .. }
+            | Plan::Retain { .. }
             | Plan::CreateSequence(_)
             | Plan::AlterSequence(_)
             | Plan::Type(_)

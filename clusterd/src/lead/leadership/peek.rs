@@ -223,7 +223,7 @@ impl Lead {
             HoldError::Lost { since, ts, .. } => SqlError::forgotten(format!(
                 "timestamp {ts} is not valid: history has been compacted up to {since}"
             ))
-            .hint("Read AS OF a later time, or AS OF AT LEAST this one.")
+            .hint("Read AS OF a later time, or AS OF AT LEAST this one. RETAIN HISTORY keeps more.")
             .into(),
         })
     }

@@ -5,7 +5,7 @@
 
 use super::{Item, ItemKind};
 use imbl::{OrdMap, OrdSet};
-use repr::GlobalId;
+use repr::{GlobalId, ShardId};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::ops::Index;
 use std::sync::Arc;
@@ -21,6 +21,7 @@ pub struct Items {
     sources: OrdSet<GlobalId>,
     /// The names of keys, with their tables.
     keys: OrdSet<(String, GlobalId)>,
+    owners: OrdMap<ShardId, GlobalId>,
 }
 
 impl Items {
@@ -65,6 +66,11 @@ impl Items {
         self.sources.iter().filter_map(|id| self.all.get(id))
     }
 
+    /// The item whose rows a shard stores.
+    pub fn owner_of(&self, shard: ShardId) -> Option<GlobalId> {
+        self.owners.get(&shard).copied()
+    }
+
     /// Tables that have a key with this name.
     pub fn with_key(&self, name: &str) -> impl Iterator<Item = &Arc<Item>> {
         let keys = self.keys.range((name.to_owned(), GlobalId(0))..);
@@ -78,6 +84,7 @@ impl Items {
         let id = item.id;
         let dependents = item.depends_on.iter().map(|on| (*on, id));
         self.dependents.extend(dependents);
+        self.owners.extend(item.shard().map(|shard| (shard, id)));
         if item.plan().is_some() {
             self.maintained.insert(id);
         }
@@ -99,6 +106,9 @@ impl Items {
         let item = self.all.remove(id)?;
         for on in &item.depends_on {
             self.dependents.remove(&(*on, *id));
+        }
+        if let Some(shard) = item.shard() {
+            self.owners.remove(&shard);
         }
         self.maintained.remove(id);
         self.sources.remove(id);

@@ -41,6 +41,7 @@ impl State {
             deferred: Arc::default(),
         };
         state.drop_temporary(|_| true);
+        state.restart_retentions();
         state
     }
 
@@ -56,6 +57,7 @@ impl State {
         };
         state.next_ts(wall_us);
         state.read_floor = state.last_ts;
+        state.restart_retentions();
         let mut catalog = Catalog::clone(&state.catalog);
         // The nodes in it belong to the old environment.
         catalog.allowed_nodes.clear();

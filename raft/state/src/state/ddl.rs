@@ -217,6 +217,7 @@ impl State {
             CatalogOp::AllowConnections { database, allowed } => {
                 self.allow_connections(*database, *allowed)
             }
+            CatalogOp::Retain { item, for_us } => self.retain(*item, *for_us),
             CatalogOp::SetGrants { on, grants } => self.set_grants(*on, grants),
             CatalogOp::SetSettings { of, values } => {
                 let catalog = self.catalog_mut();
@@ -710,6 +711,7 @@ impl State {
         let item = catalog.items.remove(&id)?;
         catalog.names.remove(&(item.schema, item.name.clone()));
         catalog.narrow_indexes.remove(&id);
+        catalog.retentions.remove(&id);
         Some(item)
     }
 

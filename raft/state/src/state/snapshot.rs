@@ -33,7 +33,7 @@ use crate::catalog::rules::Rule;
 use crate::catalog::settings::SessionSettings;
 use crate::catalog::temporary::Temporary;
 use crate::catalog::types::UserType;
-use crate::catalog::{Catalog, Item, Items, Subject};
+use crate::catalog::{Catalog, Item, Items, Retention, Subject};
 use crate::command::{Gateway, Outcome, Session, Write as RowWrite};
 use crate::keys::Keys;
 use crate::node::Authority;
@@ -51,6 +51,8 @@ const FRAME_SESSIONS: usize = 4096;
 const FRAME_KEYS: usize = 1 << 16;
 /// Sessions with locks per frame.
 const FRAME_OWNERS: usize = 64;
+/// Updates of one row per frame. With retained history a row can have millions.
+const FRAME_UPDATES: usize = if cfg!(test) { 64 } else { 1 << 16 };
 /// Tables per frame of rules.
 const FRAME_TABLES: usize = 64;
 
@@ -148,6 +150,11 @@ enum Part {
     External(Arc<External>),
     /// [`Catalog::logins`], if not empty.
     Logins(Arc<Logins>),
+    /// Some of [`Catalog::retentions`], if there are any.
+    Retentions(Vec<(GlobalId, Retention)>),
+    /// Updates of the first row of the next [`Part::Rows`], which has too many for one frame. From
+    /// feature level 1 on.
+    EarlyUpdates(Vec<(Timestamp, Diff)>),
 }
 
 /// How many events one frame has.
@@ -194,6 +201,7 @@ impl State {
             out,
             hasher: Xxh3::new(),
             buffer: vec![],
+            splits_rows: self.catalog.level >= Level(1),
         };
         frames.put(&Part::Header(Box::new(self.header())))?;
         self.write_items(&mut frames)?;
@@ -215,6 +223,10 @@ impl State {
             frames.put(&Part::NarrowIndexes(narrow))?;
         }
         self.write_comments(&mut frames)?;
+        let retentions: Vec<_> = self.catalog.retentions.clone().into_iter().collect();
+        for part in retentions.chunks(FRAME_KEYS) {
+            frames.put(&Part::Retentions(part.to_vec()))?;
+        }
         self.write_key_uses(&mut frames)?;
         self.write_types(&mut frames)?;
         if !self.catalog.temporary.is_empty() {
@@ -416,6 +428,8 @@ struct Frames<'a> {
     out: &'a mut dyn Write,
     hasher: Xxh3,
     buffer: Vec<u8>,
+    /// Whether all nodes can read [`Part::EarlyUpdates`].
+    splits_rows: bool,
 }
 
 impl Frames<'_> {
@@ -451,8 +465,17 @@ impl Frames<'_> {
         let (mut rows, mut bytes, mut updates) = (vec![], 0, vec![]);
         let mut cursor = shard.history(since);
         while let Some(row) = cursor.next_updates(since, &mut updates) {
-            bytes += row.byte_len() + 16 * updates.len();
-            rows.push((row.to_row(), updates.clone()));
+            let mut rest = &updates[..];
+            while self.splits_rows && rest.len() > FRAME_UPDATES {
+                if !rows.is_empty() {
+                    self.put(&Part::Rows(std::mem::take(&mut rows)))?;
+                    bytes = 0;
+                }
+                self.put(&Part::EarlyUpdates(rest[..FRAME_UPDATES].to_vec()))?;
+                rest = &rest[FRAME_UPDATES..];
+            }
+            bytes += row.byte_len() + 16 * rest.len();
+            rows.push((row.to_row(), rest.to_vec()));
             if bytes >= FRAME_BYTES {
                 self.put(&Part::Rows(std::mem::take(&mut rows)))?;
                 bytes = 0;

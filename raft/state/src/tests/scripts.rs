@@ -250,6 +250,11 @@ impl Runner {
                     .collect::<Result<Vec<_>>>()?;
                 txn.catalog_ops.push(CatalogOp::DropItems(ids));
             }
+            // retain ID [MICROSECONDS]
+            "retain" => txn.catalog_ops.push(CatalogOp::Retain {
+                item: GlobalId(parse(words.next())?),
+                for_us: words.next().map(str::parse).transpose()?,
+            }),
             "rename" => {
                 let id = GlobalId(parse(words.next())?);
                 txn.catalog_ops.push(CatalogOp::RenameItem {
@@ -815,6 +820,20 @@ impl goldenscript::Runner for Runner {
             "restore" => {
                 self.restore()?;
                 String::new()
+            }
+            // retained [TIME]: what retains history, and the indexes that lack that time.
+            "retained" => {
+                let mut output = String::new();
+                for id in self.state.catalog().items.keys() {
+                    if let Some(from) = self.state.retained_from(*id) {
+                        writeln!(output, "{id} from {from}")?;
+                    }
+                }
+                if let Some(ts) = args.next_pos() {
+                    let lacking = self.state.indexes_without(ts.parse()?);
+                    writeln!(output, "not at {ts}: {lacking:?}")?;
+                }
+                output
             }
             "read" => self.read(&mut args)?,
             "show" => self.show(),

@@ -58,5 +58,5 @@ pub(crate) fn too_old(ts: Timestamp, since: Timestamp) -> SqlError {
     SqlError::forgotten(format!(
         "timestamp {ts} is not valid: history has been compacted up to {since}"
     ))
-    .hint("Read AS OF a later time, or AS OF AT LEAST this one.")
+    .hint("Read AS OF a later time, or AS OF AT LEAST this one. RETAIN HISTORY keeps more.")
 }

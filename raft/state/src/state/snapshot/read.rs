@@ -38,6 +38,7 @@ impl State {
             return Err(SnapshotError::Damaged("it does not begin with the header"));
         };
         let mut loader = Loader::new(*header);
+        let mut early = vec![];
         loop {
             let (part, checksum_before) = frames.next()?;
             match part {
@@ -81,6 +82,7 @@ impl State {
                 Part::Comments(comments) => {
                     Arc::make_mut(&mut loader.catalog.comments).extend(comments);
                 }
+                Part::Retentions(some) => loader.catalog.retentions.extend(some),
                 Part::NarrowIndexes(narrow) => loader.catalog.narrow_indexes = narrow,
                 Part::Temporary(temporary) => loader.catalog.temporary = temporary,
                 Part::Access(access) => loader.catalog.access = access,
@@ -110,7 +112,13 @@ impl State {
                     types.into_iter().for_each(|ty| known.put(ty));
                 }
                 Part::Shard(header) => loader.shard(header)?,
-                Part::Rows(rows) => loader.rows(rows)?,
+                Part::EarlyUpdates(updates) => early.extend(updates),
+                Part::Rows(mut rows) => {
+                    if let Some((_, updates)) = rows.first_mut() {
+                        updates.splice(..0, std::mem::take(&mut early));
+                    }
+                    loader.rows(rows)?;
+                }
                 Part::End { checksum } if checksum == checksum_before => return loader.finish(),
                 Part::End { .. } => return Err(SnapshotError::Damaged("its checksum is wrong")),
             }

@@ -1,0 +1,98 @@
+//! RETAIN HISTORY: statements that set it, and reads of the history that it keeps.
+
+use crate::adapter::prepare::compile::{Compiled, CompiledSelect};
+use crate::adapter::session::Session;
+use crate::adapter::transaction::read_point::ReadPoint;
+use crate::error::{Result, SqlError};
+use planner::optimize::SelectPath;
+use planner::statement::can_retain;
+use repr::{GlobalId, Timestamp};
+use state::State;
+use state::catalog::Item;
+use state::command::CatalogOp;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+impl Session {
+    /// Lets what the transaction's operations from `first` on have created retain history.
+    pub(crate) fn retain_created(
+        &mut self,
+        first: usize,
+        for_us: u64,
+        point: &ReadPoint,
+    ) -> Result<()> {
+        let retain = |op: &CatalogOp| match op {
+            CatalogOp::CreateItem(item) if can_retain(item) => Some(CatalogOp::Retain {
+                item: item.id,
+                for_us: Some(for_us),
+            }),
+            _ => None,
+        };
+        let ops = self.txn.catalog_ops.iter().skip(first);
+        let ops = ops.filter_map(retain).collect();
+        // COMMIT could plan only the CREATE again.
+        self.txn.history.complete = false;
+        self.add_ops(ops, point, |_| false)
+    }
+
+    /// Another plan for a query at `ts`, if its own reads an index that has less history than the
+    /// tables.
+    pub(crate) fn plan_for_past(
+        &self,
+        select: &CompiledSelect,
+        ts: Timestamp,
+        point: &ReadPoint,
+    ) -> Result<Option<Arc<CompiledSelect>>> {
+        let read: Vec<GlobalId> = match &select.exec.path {
+            SelectPath::Peek { export, .. } => vec![*export],
+            SelectPath::Dataflow { dataflow, .. } => dataflow.indexes.keys().copied().collect(),
+            SelectPath::Constant { .. }
+            | SelectPath::Table { .. }
+            | SelectPath::Interpret { .. } => {
+                return Ok(None);
+            }
+        };
+        let skipped = indexes_to_skip(point, ts);
+        match &select.unoptimized {
+            Some(plan) if read.iter().any(|id| skipped.contains(id)) => {
+                match self.planner().compile_without(plan, &skipped, point)? {
+                    Compiled::Select(select) => Ok(Some(select)),
+                    Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => {
+                        Err(SqlError::internal("a query was not compiled"))
+                    }
+                }
+            }
+            Some(_) | None => Ok(None),
+        }
+    }
+}
+
+/// The indexes that a read at `ts` leaves out. All of them have the read point.
+pub(crate) fn indexes_to_skip(point: &ReadPoint, ts: Timestamp) -> BTreeSet<GlobalId> {
+    match ts < point.ts {
+        true => point.state.indexes_without(ts),
+        false => BTreeSet::new(),
+    }
+}
+
+/// Refuses to drop an index that an object with retained history reads: the object would get a new
+/// dataflow, which begins without history.
+pub(super) fn check_keeps_history(state: &State, ops: &[CatalogOp]) -> Result<()> {
+    let catalog = state.catalog();
+    let hash = |item: &Item| item.plan().map(|plan| plan.hash);
+    for op in ops {
+        if let CatalogOp::UpdateItem(item) = op
+            && state.retained_from(item.id).is_some()
+            && catalog
+                .item(item.id)
+                .is_some_and(|old| hash(old) != hash(item))
+        {
+            let name = &item.name;
+            let message =
+                format!("cannot drop an index that \"{name}\" reads: its history would be lost");
+            let hint = format!("First RESET (RETAIN HISTORY) of \"{name}\", and drop its sinks.");
+            return Err(SqlError::new("2BP01", message).hint(hint));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,138 @@
+//! RETAIN HISTORY: how long an object can be read in the past.
+
+use super::alter::skipped;
+use super::{ParamTypes, Plan, StatementPlanner, postgres_source, predicate_of};
+use crate::ast::{ObjectKind, Retain, Statement};
+use crate::error::PlanError;
+use crate::names::Name;
+use state::Catalog;
+use state::catalog::{Item, ItemKind};
+use state::state::RETAINED_US_MAX;
+use std::sync::Arc;
+
+const DAY_US: u64 = 86_400_000_000;
+const KINDS_HINT: &str =
+    "Tables, materialized views, indexes and sources with rows of their own can retain history.";
+
+impl StatementPlanner<'_> {
+    pub(super) fn retain(
+        &self,
+        retain: &Retain,
+        params: &mut ParamTypes,
+    ) -> Result<Plan, PlanError> {
+        self.check_rules_known("RETAIN HISTORY")?;
+        match retain {
+            Retain::Create { create, interval } => {
+                let for_us = self.retained_us(interval)?;
+                self.create_retaining(create, for_us, params)
+            }
+            Retain::Alter {
+                kind,
+                name,
+                if_exists,
+                interval,
+            } => {
+                let for_us = interval.as_deref().map(|text| self.retained_us(text));
+                self.alter_retain(*kind, &Name::new(name)?, *if_exists, for_us.transpose()?)
+            }
+        }
+    }
+
+    fn create_retaining(
+        &self,
+        create: &Statement,
+        for_us: u64,
+        params: &mut ParamTypes,
+    ) -> Result<Plan, PlanError> {
+        match self.plan(create, params)? {
+            // IF NOT EXISTS
+            exists @ Plan::NoOp { .. } => Ok(exists),
+            create @ (Plan::CreateTable(_)
+            | Plan::CreateTableAs(_)
+            | Plan::CreateTableLike { .. }
+            | Plan::CreateTableFromPrepared { .. }
+            | Plan::CreateMaterializedView(_)
+            | Plan::CreateIndex(_)
+            | Plan::CreateSource(_)
+            | Plan::Ingest(_)) => Ok(Plan::CreateRetaining {
+                create: Arc::new(create),
+                for_us,
+            }),
+            Plan::Alter(_) => Err(PlanError::unsupported("RETAIN HISTORY of a UNIQUE index")
+                .with_hint("It is a part of its table: set RETAIN HISTORY there.")),
+            _ => Err(
+                PlanError::new("42809", "this kind of object has no history").with_hint(KINDS_HINT),
+            ),
+        }
+    }
+
+    fn alter_retain(
+        &self,
+        kind: ObjectKind,
+        name: &Name,
+        if_exists: bool,
+        for_us: Option<u64>,
+    ) -> Result<Plan, PlanError> {
+        let Some(item) = self.altered(name, kind, if_exists)? else {
+            return Ok(skipped(kind, name));
+        };
+        if !can_retain(item) {
+            let message = format!("\"{}\" has no history of its own", item.name);
+            let error = PlanError::new("42809", message).at(name.position);
+            return Err(error.with_hint(KINDS_HINT));
+        }
+        let id = item.id;
+        Ok(Plan::Retain { id, kind, for_us })
+    }
+
+    fn retained_us(&self, interval: &str) -> Result<u64, PlanError> {
+        let for_us = self.duration_us("RETAIN HISTORY", interval)?;
+        if for_us > RETAINED_US_MAX {
+            let days = RETAINED_US_MAX / DAY_US;
+            let message = format!("RETAIN HISTORY can be at most {days} days");
+            return Err(PlanError::new("22023", message)
+                .with_hint("History is kept in memory. Keep older versions as rows of a table."));
+        }
+        Ok(for_us)
+    }
+}
+
+/// Whether RETAIN HISTORY applies to the item. The rows of some sources only say how far they are.
+pub fn can_retain(item: &Item) -> bool {
+    let has_rows = item.shard().is_some() && item.columns().is_some();
+    item.plan().is_some() || has_rows && postgres_source(item).is_none()
+}
+
+/// Adds the item's RETAIN HISTORY to the statement that creates it. The stored text does not have it.
+pub(super) fn with_retention(catalog: &Catalog, item: &Item, sql: String) -> String {
+    let Some(retention) = catalog.retentions.get(&item.id) else {
+        return sql;
+    };
+    let last = if let ItemKind::Index(index) = &item.kind {
+        let predicate = predicate_of(catalog.rules.of(index.on), item.id);
+        predicate.map(|predicate| format!(" WHERE ({predicate})"))
+    } else {
+        item.query_sql().map(|query| format!(" AS {query}"))
+    };
+    let first = last.and_then(|last| sql.strip_suffix(&last));
+    let (first, last) = sql.split_at(first.map_or(sql.len(), str::len));
+    let interval = interval_text(retention.for_us);
+    format!("{first} WITH (RETAIN HISTORY = FOR '{interval}'){last}")
+}
+
+/// In the largest unit that gives a whole number.
+fn interval_text(us: u64) -> String {
+    let units = [
+        (DAY_US, "day"),
+        (3_600_000_000, "hour"),
+        (60_000_000, "minute"),
+        (1_000_000, "second"),
+        (1000, "millisecond"),
+    ];
+    let whole = units.into_iter().find(|(unit, _)| us.is_multiple_of(*unit));
+    let (unit, name) = whole.unwrap_or((1, "microsecond"));
+    match us / unit {
+        1 => format!("1 {name}"),
+        count => format!("{count} {name}s"),
+    }
+}

@@ -1,0 +1,90 @@
+//! History beyond the read window, for single objects: RETAIN HISTORY.
+//!
+//! [`State::retained_from`] is the only place that decides. The since of a shard follows from it
+//! here. A CLUSTER's leader keeps the grant of a dataflow at or below it, and with the grant the
+//! holds on the dataflow's inputs.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use repr::{GlobalId, ShardId, Timestamp};
+
+use super::State;
+use crate::catalog::{Item, ItemKind, Retention};
+use crate::command::Outcome;
+
+/// The longest RETAIN HISTORY: 30 days. History is in memory and in every snapshot.
+pub const RETAINED_US_MAX: u64 = 30 * 86_400_000_000;
+
+impl State {
+    /// The time from which a table, source, materialized view or index stays readable, however old
+    /// it is. `None`: nothing asks for more than the read window.
+    ///
+    /// The value may stand still and may jump. It must never fall below both its earlier value and
+    /// the read floor, because that history may be gone. Every commit calls this, so it looks only
+    /// at the object.
+    pub fn retained_from(&self, id: GlobalId) -> Option<Timestamp> {
+        let wanted = self.retained_by_setting(id)?;
+        Some(wanted.max(self.begin_of(self.catalog.item(id)?)?))
+    }
+
+    /// The indexes that a read at `ts` must not use: they may have compacted that time, while all
+    /// tables below them retain it.
+    pub fn indexes_without(&self, ts: Timestamp) -> BTreeSet<GlobalId> {
+        let retains = |id| self.retained_from(id).is_some_and(|from| from <= ts);
+        let items = &self.catalog.items;
+        let (retaining, others): (Vec<_>, Vec<_>) =
+            items.maintained().partition(|item| retains(item.id));
+        let inputs: BTreeSet<ShardId> = retaining.into_iter().flat_map(inputs_of).collect();
+        let is_kept = |shard| inputs.contains(&shard) || items.owner_of(shard).is_some_and(retains);
+        let indexes = others.into_iter();
+        let indexes = indexes.filter(|item| matches!(item.kind, ItemKind::Index(_)));
+        let indexes = indexes.filter(|index| inputs_of(index).all(is_kept));
+        indexes.map(|index| index.id).collect()
+    }
+
+    pub(super) fn shard_retained_from(&self, shard: ShardId) -> Option<Timestamp> {
+        self.retained_from(self.catalog.items.owner_of(shard)?)
+    }
+
+    fn retained_by_setting(&self, id: GlobalId) -> Option<Timestamp> {
+        let Retention { for_us, from } = self.catalog.retentions.get(&id)?;
+        Some(self.last_ts.saturating_sub(*for_us).max(*from))
+    }
+
+    /// When the object's shard or its current dataflow was created. `None` if it has neither.
+    fn begin_of(&self, item: &Item) -> Option<Timestamp> {
+        let created = || Some(self.shards.get(&item.shard()?)?.created);
+        item.plan().map(|plan| plan.as_of).or_else(created)
+    }
+
+    pub(super) fn retain(&mut self, id: GlobalId, for_us: Option<u64>) -> Result<(), Outcome> {
+        let item = self.catalog.item(id).ok_or(Outcome::CatalogMoved)?;
+        if self.begin_of(item).is_none() {
+            let reason = format!("{id} has no history");
+            return Err(Outcome::Invalid { reason });
+        }
+        // A longer setting does not bring back what the shorter one has given up.
+        let kept = self.retained_by_setting(id).unwrap_or(Timestamp::MAX);
+        let from = kept.min(self.read_floor);
+        let retentions = &mut self.catalog_mut().retentions;
+        match for_us {
+            Some(for_us) => retentions.insert(id, Retention { for_us, from }),
+            None => retentions.remove(&id),
+        };
+        Ok(())
+    }
+
+    /// The settings stay, and their history begins now.
+    pub(super) fn restart_retentions(&mut self) {
+        let from = self.last_ts;
+        let restarted = |(id, old): (&GlobalId, &Retention)| (*id, Retention { from, ..*old });
+        let retentions = self.catalog.retentions.iter().map(restarted).collect();
+        self.catalog_mut().retentions = retentions;
+    }
+}
+
+fn inputs_of(item: &Arc<Item>) -> impl Iterator<Item = ShardId> {
+    let plan = item.plan().into_iter();
+    plan.flat_map(|plan| plan.shards.iter().copied())
+}
