@@ -110,11 +110,9 @@ async fn a_source_goes_on_only_in_the_log_that_it_has_read() {
     // After a reset the place is there again, in a file of a later second.
     let is_later = format!("select unix_timestamp() > {}", position.created);
     while server.rows(&is_later) != [[Some("1".to_owned())]] {}
-    server.execute(if server.is_mysql() {
-        "reset binary logs and gtids"
-    } else {
-        "reset master"
-    });
+    if server.try_rows("reset master").is_err() {
+        server.execute("reset binary logs and gtids");
+    }
     server.execute(&"flush binary logs;".repeat(position.place.order().0 as usize - 1));
     schema.execute("insert into t values (5, repeat('x', 5000))");
     assert_failure(
@@ -140,7 +138,15 @@ async fn a_source_goes_on_only_in_the_log_that_it_has_read() {
 
 #[tokio::test]
 async fn changes_in_another_form_are_never_skipped() {
-    let server = own_server(&[]);
+    let server = own_server(&["--binlog-ignore-db=ignored"]);
+    let ignored = Schema::create(&server, "ignored", TABLES).found().await;
+    let refusal = ignored[0].select(&[], &[]).expect_err("a refusal");
+    assert_failure(
+        &refusal,
+        FailureKind::Final,
+        "leaves out its database",
+        "binlog_ignore_db",
+    );
     let schema = Schema::create(&server, "s", TABLES);
     let source = schema.source().await;
     let mut of_source = vec![
