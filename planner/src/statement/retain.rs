@@ -1,7 +1,7 @@
 //! RETAIN HISTORY: how long an object can be read in the past.
 
 use super::alter::skipped;
-use super::{ParamTypes, Plan, StatementPlanner, postgres_source, predicate_of};
+use super::{ParamTypes, Plan, StatementPlanner, predicate_of};
 use crate::ast::{ObjectKind, Retain, Statement};
 use crate::error::PlanError;
 use crate::names::Name;
@@ -97,10 +97,9 @@ impl StatementPlanner<'_> {
     }
 }
 
-/// Whether RETAIN HISTORY applies to the item. The rows of some sources only say how far they are.
+/// Whether RETAIN HISTORY applies to the item. The rows of sinks and some sources are their progress.
 pub fn can_retain(item: &Item) -> bool {
-    let has_rows = item.shard().is_some() && item.columns().is_some();
-    item.plan().is_some() || has_rows && postgres_source(item).is_none()
+    item.plan().is_some() || item.shard().is_some() && !item.has_progress()
 }
 
 /// Adds the item's RETAIN HISTORY to the statement that creates it. The stored text does not have it.
