@@ -1,7 +1,9 @@
 //! A private broker that speaks Kafka's protocol: tansu, with its topics in memory.
 //!
-//! It fences producers and gives topics ids. Unlike Kafka it shows aborted messages, is silent about offsets that do not exist, finds no offsets by time, and can neither add
-//! partitions nor delete messages.
+//! It fences producers and gives topics ids. Unlike Kafka it shows aborted messages, is silent about offsets that do not exist, finds no offsets by time, reports the end of a partition
+//! as if its last batch had one message, and can neither add partitions nor delete messages.
+//!
+//! Do not delete a topic that a client is reading: librdkafka 2.16 can crash on tansu's answer to the next fetch.
 
 use std::fs::File;
 use std::net::{SocketAddr, TcpStream};

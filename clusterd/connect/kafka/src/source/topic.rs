@@ -151,7 +151,11 @@ impl<'a> Inspector<'a> {
         Ok(())
     }
 
+    /// Stands in for the id of a topic. With one, only a fetch decides that an offset is gone: some brokers report ends that are too low.
     fn check_ends(&self, position: &Position, ends: &[i64]) -> Result<(), Failure> {
+        if position.topic.is_some() {
+            return Ok(());
+        }
         for next in position.tables.values() {
             if let Some(at) = next.iter().zip(ends).position(|(next, end)| next > end) {
                 let message = format!(
