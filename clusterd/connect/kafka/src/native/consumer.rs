@@ -50,13 +50,16 @@ pub(crate) enum Item {
     },
 }
 
+/// A name and a value.
+type Header = (String, Option<Vec<u8>>);
+
 pub(crate) struct Message {
     pub partition: i32,
     pub offset: i64,
     pub timestamp_ms: Option<i64>,
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
+    pub headers: Vec<Header>,
 }
 
 impl Message {
@@ -206,9 +209,7 @@ impl Event {
 
 /// # Safety
 /// The message is part of an event.
-unsafe fn headers(
-    message: *const c::rd_kafka_message_t,
-) -> Result<Vec<(String, Option<Vec<u8>>)>, Error> {
+unsafe fn headers(message: *const c::rd_kafka_message_t) -> Result<Vec<Header>, Error> {
     let mut headers = ptr::null_mut();
     // SAFETY: the message owns its headers, and each index is below their count.
     unsafe {

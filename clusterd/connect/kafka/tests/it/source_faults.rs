@@ -95,7 +95,8 @@ async fn a_commit_that_fails_is_made_again() {
     let database = database(&source);
     let commits = AtomicUsize::new(0);
     let hook: Hook = Arc::new(move |step| {
-        let fails = step == Step::Commit && commits.fetch_add(1, Ordering::Relaxed) % 2 == 0;
+        let fails =
+            step == Step::Commit && commits.fetch_add(1, Ordering::Relaxed).is_multiple_of(2);
         let error = fails.then(|| TargetError::Unavailable("no majority".into()));
         Box::pin(async { error.map_or(Ok(()), Err) })
     });
