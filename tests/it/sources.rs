@@ -2,6 +2,8 @@
 
 mod failures;
 mod generators;
+mod kafka;
+mod mysql;
 mod refusals;
 mod takeover;
 mod webhooks;

@@ -33,9 +33,12 @@ pub enum ExternalStatement {
 pub enum ExternalChange {
     /// The new value of a secret.
     Value(Box<Expr>),
-    /// Options of a connection.
-    Set(Vec<WithOption>),
-    Reset(Vec<WithOption>),
+    /// Options of a connection, and what comes after WITH.
+    Options {
+        set: Vec<WithOption>,
+        reset: Vec<WithOption>,
+        with: Vec<WithOption>,
+    },
     Name(Ident),
     Owner(Ident),
     Schema(Ident),

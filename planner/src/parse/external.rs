@@ -1,7 +1,7 @@
 //! CREATE and ALTER of secrets and connections.
 
 use super::{Front, Parse};
-use crate::ast::{ExternalChange, ExternalStatement, ObjectKind, Statement};
+use crate::ast::{ExternalChange, ExternalStatement, ObjectKind, Statement, WithOption};
 use sqlparser::tokenizer::Token;
 
 fn statement(statement: ExternalStatement) -> Statement {
@@ -34,10 +34,7 @@ impl Front<'_> {
             false => super::fold(&self.ident()?).to_lowercase(),
         };
         let options = self.parenthesized_options()?;
-        let with = match self.accept(&["WITH"]) {
-            true => self.parenthesized_options()?,
-            false => vec![],
-        };
+        let with = self.options_after_with()?;
         Ok(statement(ExternalStatement::CreateConnection {
             name,
             if_not_exists,
@@ -57,17 +54,12 @@ impl Front<'_> {
             ExternalChange::Name(self.ident()?)
         } else if self.accept(&["OWNER", "TO"]) {
             ExternalChange::Owner(self.ident()?)
-        } else if kind == ObjectKind::Connection && self.accept(&["RESET"]) {
-            ExternalChange::Reset(self.parenthesized_options()?)
+        } else if self.accept(&["SET", "SCHEMA"]) {
+            ExternalChange::Schema(self.ident()?)
+        } else if kind == ObjectKind::Connection {
+            self.connection_changes()?
         } else {
-            self.expect("SET")?;
-            match kind == ObjectKind::Connection && self.peek_is(&Token::LParen) {
-                true => ExternalChange::Set(self.parenthesized_options()?),
-                false => {
-                    self.expect("SCHEMA")?;
-                    ExternalChange::Schema(self.ident()?)
-                }
-            }
+            return Err(self.unexpected());
         };
         Ok(statement(ExternalStatement::Alter {
             kind,
@@ -75,6 +67,30 @@ impl Front<'_> {
             if_exists,
             change,
         }))
+    }
+
+    /// `SET (...), RESET (...), ... [WITH (...)]`. DROP means RESET.
+    fn connection_changes(&mut self) -> Parse<ExternalChange> {
+        let (mut set, mut reset) = (vec![], vec![]);
+        loop {
+            let list = match self.accept(&["RESET"]) || self.accept(&["DROP"]) {
+                true => &mut reset,
+                false => self.expect("SET").map(|()| &mut set)?,
+            };
+            list.extend(self.parenthesized_options()?);
+            if !self.accept_token(&Token::Comma) {
+                let with = self.options_after_with()?;
+                return Ok(ExternalChange::Options { set, reset, with });
+            }
+        }
+    }
+
+    /// `[WITH (...)]`
+    pub(super) fn options_after_with(&mut self) -> Parse<Vec<WithOption>> {
+        match self.accept(&["WITH"]) {
+            true => self.parenthesized_options(),
+            false => Ok(vec![]),
+        }
     }
 
     pub(super) fn validate(&mut self) -> Parse<Statement> {

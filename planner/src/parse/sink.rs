@@ -38,10 +38,7 @@ impl Front<'_> {
                 "a sink needs ENVELOPE UPSERT or ENVELOPE DEBEZIUM",
             ));
         };
-        let with = match self.accept(&["WITH"]) {
-            true => self.parenthesized_options()?,
-            false => vec![],
-        };
+        let with = self.options_after_with()?;
         Ok(Statement::CreateSink(Box::new(CreateSink {
             head,
             from,

@@ -146,19 +146,18 @@ impl<'a> StatementPlanner<'a> {
             (ExternalChange::Name(to), _) => external.name = fold(to),
             (ExternalChange::Owner(to), _) => external.owner = self.role_named(to)?,
             (ExternalChange::Schema(to), _) => external.schema = self.schema_of_external(to)?,
-            (ExternalChange::Set(options), ExternalKind::Connection(connection)) => {
-                self.set_options(connection, options)?;
-                is_tried = true;
-            }
-            (ExternalChange::Reset(options), ExternalKind::Connection(connection)) => {
-                for option in options {
+            (
+                ExternalChange::Options { set, reset, with },
+                ExternalKind::Connection(connection),
+            ) => {
+                for option in reset {
                     known_option(connection.to, &option.name)?;
                     connection.options.remove(&option.name);
                 }
-                check_complete(connection)?;
-                is_tried = true;
+                self.set_options(connection, set)?;
+                is_tried = is_validated(with)?;
             }
-            (ExternalChange::Set(_) | ExternalChange::Reset(_), ExternalKind::Secret(_)) => {
+            (ExternalChange::Options { .. }, ExternalKind::Secret(_)) => {
                 return Err(PlanError::syntax(None));
             }
         }
@@ -337,7 +336,7 @@ fn is_validated(with: &[WithOption]) -> Result<bool, PlanError> {
                 return Err(PlanError::new("42601", "VALIDATE requires a Boolean value"));
             }
             (other, _) => {
-                let message = format!("unrecognized CREATE CONNECTION option \"{other}\"");
+                let message = format!("unrecognized option \"{other}\"");
                 return Err(PlanError::new("42601", message));
             }
         }

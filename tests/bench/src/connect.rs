@@ -1,5 +1,7 @@
 //! A source beside what PostgreSQL itself has for the purpose: `pg_dump | psql` for the first copy, and a logical subscriber for changes.
 
+mod pgbench;
+
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -37,6 +39,9 @@ pub struct Options {
     /// Commits whose way into a view is timed.
     #[arg(long, default_value_t = 2_000)]
     commits: usize,
+    /// Instead of all that: TPC-B upstream for so many seconds, with three joined views here.
+    #[arg(long)]
+    pgbench_seconds: Option<u64>,
 }
 
 /// The upstream server and the two that follow it.
@@ -76,6 +81,10 @@ pub async fn run(options: &Options) -> Result<()> {
         clusterd: node.target().connect().await?,
         node,
     };
+    servers.connect().await?;
+    if let Some(seconds) = options.pgbench_seconds {
+        return pgbench::run(&servers, &options.pg_bin, seconds).await;
+    }
     servers.set_up(rows).await?;
     let mut goals = Goals::default();
     println!("medians of {rounds} rounds, alternating; all servers share the cores");
@@ -125,7 +134,10 @@ impl Servers {
             rows,
         )
         .await?;
-        must(&self.upstream, "vacuum analyze").await?;
+        must(&self.upstream, "vacuum analyze").await
+    }
+
+    async fn connect(&self) -> Result<()> {
         let port = self.targets[0].port;
         let connection = format!(
             "create connection pg to postgres (host '127.0.0.1', port {port}, user 'clusterd', database 'postgres')"

@@ -1,0 +1,360 @@
+//! Sources and sinks with a broker that speaks Kafka's protocol.
+
+use harness::Sql;
+use harness::kafka::Broker;
+use harness::registry::Registry;
+use rdkafka::ClientConfig;
+use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
+use rdkafka::client::DefaultClientContext;
+use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
+
+use super::{refused, status};
+use crate::mesh::{form, sessions};
+use crate::node::{Node, column, run};
+use crate::rights::all;
+use crate::wait::{PATIENCE, soon};
+
+fn client<T: rdkafka::config::FromClientConfig>(broker: &Broker) -> T {
+    ClientConfig::new()
+        .set("bootstrap.servers", broker.address())
+        .create()
+        .expect("a client")
+}
+
+async fn create_topic(broker: &Broker, name: &str, partitions: i32) {
+    let admin: AdminClient<DefaultClientContext> = client(broker);
+    let topic = NewTopic::new(name, partitions, TopicReplication::Fixed(1));
+    admin
+        .create_topics([&topic], &AdminOptions::new())
+        .await
+        .expect("a topic");
+}
+
+/// Keys and values.
+fn send(broker: &Broker, topic: &str, messages: &[(&str, Option<&str>)]) {
+    let producer: BaseProducer = client(broker);
+    for (key, value) in messages {
+        let mut record = BaseRecord::<str, str>::to(topic).key(key);
+        record.payload = *value;
+        producer.send(record).expect("room in the queue");
+    }
+    producer.flush(PATIENCE).expect("sent");
+}
+
+fn connection(broker: &Broker) -> String {
+    format!(
+        "create connection kc to kafka (broker '{}', security protocol plaintext)",
+        broker.address()
+    )
+}
+
+fn sink_status(column: &str, name: &str) -> String {
+    format!("select {column} from mz_internal.mz_sink_statuses where name = '{name}'")
+}
+
+async fn soon_sent(sql: &Sql, sink: &str) {
+    soon(
+        sql,
+        &sink_status("status || ' ' || (position is not null)", sink),
+        "running true",
+    )
+    .await;
+}
+
+#[test]
+fn messages_become_rows_once() {
+    run(async {
+        let broker = Broker::start();
+        create_topic(&broker, "events", 2).await;
+        send(
+            &broker,
+            "events",
+            &[("a", Some("1")), ("b", Some("2")), ("a", Some("3"))],
+        );
+        let mut node = Node::start();
+        let sql = node.sql_after(&connection(&broker)).await;
+        all(
+            &sql,
+            &[
+                "create source k from kafka connection kc (topic 'events')",
+                "create table latest from source k (reference events) key format text value format json envelope upsert errors into bad",
+                "create table strict from source k format json include partition, offset as at",
+                "create source lines from kafka connection kc (topic 'events', start timestamp -3600000) format text",
+                "create materialized view total as select sum(data::int) from latest",
+            ],
+        )
+        .await;
+        soon(&sql, "select * from total", "5").await;
+        soon(
+            &sql,
+            "select count(distinct (partition, at)) from strict",
+            "3",
+        )
+        .await;
+        node.crash();
+        send(
+            &broker,
+            "events",
+            &[("c", Some("{")), ("b", None), ("c", Some("10"))],
+        );
+        let sql = node.sql().await;
+        soon(&sql, "select * from total", "13").await;
+        soon(&sql, "select count(*) from lines", "6").await;
+        assert_eq!(
+            column(&sql, "select convert_from(key || value, 'UTF8') from bad").await,
+            "c{"
+        );
+        soon(&sql, &status("status", "strict"), "failed").await;
+        let error = column(&sql, &status("error", "strict")).await;
+        assert!(
+            error.contains("events") && error.contains("offset"),
+            "{error}"
+        );
+        assert_eq!(column(&sql, &status("status", "latest")).await, "running");
+
+        // It reads the topic again, and keeps each error once.
+        all(&sql, &["alter source k refresh table latest"]).await;
+        send(&broker, "events", &[("d", Some("100"))]);
+        soon(&sql, "select * from total", "113").await;
+        assert_eq!(column(&sql, "select count(*) from bad").await, "1");
+        let source =
+            |options: &str| format!("create source s from kafka connection kc ({options})");
+        refused(
+            &sql,
+            &[
+                (&source("topic 'none'"), "55000"),
+                (&source("topic 'a b'"), "22023"),
+                (&source("topic 'events', start offset (0, 0, 0)"), "22023"),
+                ("create table t from source k", "42601"),
+                (
+                    "create table t from source k (reference other) format json",
+                    "42704",
+                ),
+                (
+                    "create table t from source k format json envelope upsert",
+                    "22023",
+                ),
+                (
+                    "create table t from source k format avro using schema '{'",
+                    "22023",
+                ),
+                (
+                    "create table t from source k format json errors into bad",
+                    "42P07",
+                ),
+                (
+                    "create connection c to kafka (broker 'b:1', sasl username 'u')",
+                    "42601",
+                ),
+                ("create connection c to kafka (broker 'b')", "22023"),
+                (
+                    "create connection c to confluent schema registry (url 'http://u:p@h')",
+                    "22023",
+                ),
+                ("delete from bad", "42809"),
+                ("drop table bad", "2BP01"),
+            ],
+        )
+        .await;
+        all(&sql, &["drop connection kc cascade"]).await;
+    });
+}
+
+#[test]
+fn a_sink_sends_every_change_also_after_the_loss_of_its_node() {
+    run(async {
+        let (broker, registry) = (Broker::start(), Registry::start());
+        let (mut mesh, _dir) = form(3).await;
+        let nodes = sessions(&mesh).await;
+        let avro = "format avro using confluent schema registry connection csr";
+        all(
+            &nodes[0],
+            &[
+                &connection(&broker),
+                &format!("create connection csr to confluent schema registry (url '{}')", registry.url()),
+                "create cluster two (replication factor 2)",
+                "create table t (id int primary key, k int not null, n int)",
+                "insert into t select g, g % 5, g from generate_series(1, 100) g",
+                "create materialized view sums in cluster two as select k, sum(n) as n from t group by k",
+                &format!("create sink out in cluster two from sums into kafka connection kc (topic 'sums', topic partition count 2) key (k) {avro} envelope upsert"),
+            ],
+        )
+        .await;
+        soon_sent(&nodes[0], "out").await;
+        let back = format!(
+            "create source back in cluster two from kafka connection kc (topic 'sums') {avro} envelope upsert"
+        );
+        all(&nodes[0], &[&back]).await;
+        let differences = "select count(*) from sums full join back using (k) where sums.n is distinct from back.n";
+        soon(&nodes[0], differences, "0").await;
+        let runner = column(&nodes[0], &sink_status("node_id", "out")).await;
+        let runner = mesh
+            .place(runner.parse().expect("a node"))
+            .expect("a place");
+        mesh.node_mut(runner).kill9();
+        let sql = &nodes[(runner + 1) % 3];
+        all(
+            sql,
+            &[
+                "delete from t where k = 0",
+                "update t set n = n + 1 where k = 1",
+                "insert into t values (0, 9, 9)",
+            ],
+        )
+        .await;
+        soon(sql, differences, "0").await;
+        assert_eq!(
+            column(sql, "select k from back order by 1").await,
+            "1 2 3 4 9"
+        );
+    });
+}
+
+#[test]
+fn a_sink_keeps_the_changes_that_it_cannot_send() {
+    run(async {
+        let broker = Broker::start();
+        let mut node = Node::start();
+        let sql = node.sql_after(&connection(&broker)).await;
+        all(
+            &sql,
+            &[
+                "create table t (id int primary key, v text); insert into t values (1, 'before')",
+                "create materialized view m as select * from t",
+                "create sink of_table from t into kafka connection kc (topic 'a') format json envelope debezium with (snapshot = false)",
+                "create sink of_view from m into kafka connection kc (topic 'b') key (id) format json envelope debezium",
+            ],
+        )
+        .await;
+        soon_sent(&sql, "of_table").await;
+        soon_sent(&sql, "of_view").await;
+        let elsewhere = Broker::start().address();
+        all(
+            &sql,
+            &[&format!(
+                "alter connection kc set (broker '{elsewhere}') with (validate = false)"
+            )],
+        )
+        .await;
+        soon(&sql, &sink_status("status", "of_view"), "stalled").await;
+        all(
+            &sql,
+            &[
+                "create table clock (a int); update t set v = 'after'",
+                "alter table t add later int",
+            ],
+        )
+        .await;
+        // Without the sinks this time would be compacted now.
+        let changed = column(&sql, "select mz_now()").await;
+        let is_compacted = format!(
+            "select read_frontier > {changed} from mz_frontiers f join mz_objects o on o.id = f.object_id where o.name = 'clock'"
+        );
+        soon(&sql, &is_compacted, "t").await;
+        node.crash();
+        let sql = node.sql().await;
+        all(
+            &sql,
+            &[
+                &format!("alter connection kc set (broker '{}')", broker.address()),
+                "create source a from kafka connection kc (topic 'a') format json include offset",
+                "create source b from kafka connection kc (topic 'b') format json include offset",
+            ],
+        )
+        .await;
+        let changes = |topic: &str| {
+            format!(
+                "select concat(data->'before'->>'v', '>', data->'after'->>'v') from {topic} order by \"offset\""
+            )
+        };
+        soon(&sql, &changes("b"), ">before before>after").await;
+        soon(
+            &sql,
+            "select count(*) || ' ' || count(data->'after'->'later') from a",
+            "2 0",
+        )
+        .await;
+    });
+}
+
+#[test]
+fn sinks_are_objects_like_others() {
+    run(async {
+        let broker = Broker::start();
+        let node = Node::start();
+        let sql = node.sql_after(&connection(&broker)).await;
+        let sink = |from: &str, rest: &str| {
+            format!("create sink s from {from} into kafka connection kc (topic 'o') {rest}")
+        };
+        all(&sql, &["create table t (id int primary key, v text); create view v as select * from t; create role ann; grant create on schema public to ann"]).await;
+        refused(
+            &sql,
+            &[
+                (&sink("v", "format json envelope debezium"), "42809"),
+                (&sink("t", "format json"), "42601"),
+                (&sink("t", "format json envelope upsert"), "42601"),
+                (&sink("t", "key (v) format json envelope upsert"), "42P10"),
+                (&sink("t", "key (w) format json envelope upsert"), "42703"),
+                (&sink("t", "format avro using confluent schema registry connection kc envelope debezium"), "42809"),
+            ],
+        )
+        .await;
+        let create = sink("t", "key (v) not enforced format json envelope upsert");
+        all(
+            &sql,
+            &["grant usage on connection kc to ann", "set role ann"],
+        )
+        .await;
+        refused(&sql, &[(&create, "42501")]).await;
+        all(
+            &sql,
+            &[
+                "reset role",
+                "grant select on t to ann",
+                "set role ann",
+                &create,
+                "reset role",
+                "alter sink s rename to out",
+                "alter table t rename to u",
+            ],
+        )
+        .await;
+        soon_sent(&sql, "out").await;
+        assert_eq!(column(&sql, "show sinks").await, "out|kafka|quickstart");
+        assert_eq!(
+            column(&sql, "select count(*) from pg_class where relname = 'out'").await,
+            "0"
+        );
+        assert_eq!(
+            column(&sql, "select type from mz_objects where name = 'out'").await,
+            "sink"
+        );
+        refused(
+            &sql,
+            &[
+                (&sink("u", "format json envelope debezium"), "42710"),
+                ("drop table u", "2BP01"),
+                ("drop source out", "42809"),
+                ("alter table u drop v", "2BP01"),
+                ("insert into out (status) values ('a')", "42809"),
+            ],
+        )
+        .await;
+        all(&sql, &["insert into u values (1, 'twice'), (2, 'twice')"]).await;
+        soon(
+            &sql,
+            &sink_status("status || ' ' || (error like '%twice%')", "out"),
+            "failed true",
+        )
+        .await;
+        let again = column(&sql, "select create_sql from mz_sinks")
+            .await
+            .replace("'o'", "'p'");
+        all(
+            &sql,
+            &["drop sink out", "delete from u where id = 2", &again],
+        )
+        .await;
+        soon(&sql, "select rows from mz_internal.mz_sink_statistics", "1").await;
+    });
+}

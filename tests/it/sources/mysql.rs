@@ -1,0 +1,85 @@
+//! Sources that follow MariaDB.
+
+use harness::mariadb::MariaDb;
+
+use super::{refused, status};
+use crate::node::{Node, column, run};
+use crate::rights::all;
+use crate::wait::soon;
+
+#[test]
+fn tables_follow_the_binary_log() {
+    run(async {
+        let server = MariaDb::start();
+        server.execute(
+            "create database shop; use shop;
+             create table orders (id int primary key, total decimal(10, 2), note text, state enum('new', 'paid'));
+             create table items (id int primary key, place point); create table keyless (a int);
+             insert into orders values (1, 1.5, 'a', 'new'), (2, 2, null, 'paid'); insert into items values (1, null);
+             create user cdc@'127.0.0.1' identified by 'right'; grant all on *.* to cdc@'127.0.0.1'",
+        );
+        let mut node = Node::start();
+        let sql = node.sql_after("create secret pw as 'wrong'").await;
+        let connection = format!(
+            "create connection my to mysql (host '127.0.0.1', port {}, user 'cdc', password secret pw)",
+            server.port
+        );
+        refused(&sql, &[(&connection, "08001")]).await;
+        all(
+            &sql,
+            &[
+                "alter secret pw as 'right'",
+                &connection,
+                "create source shop from mysql connection my (exclude columns (shop.orders.note)) for tables (shop.orders)",
+                "create materialized view paid as select sum(total) from orders where state = 'paid'",
+            ],
+        )
+        .await;
+        soon(&sql, "select * from paid", "2.00").await;
+        node.crash();
+        server.execute("update shop.orders set state = 'paid'; insert into shop.orders values (3, 4, 'c', 'paid'); delete from shop.orders where id = 2");
+        let sql = node.sql().await;
+        soon(&sql, "select * from paid", "5.50").await;
+        refused(
+            &sql,
+            &[
+                ("create table t from source shop (reference items)", "42601"),
+                (
+                    "create table t from source shop (reference shop.none)",
+                    "55000",
+                ),
+                (
+                    "create table t from source shop (reference shop.items)",
+                    "0A000",
+                ),
+                (
+                    "create table t from source shop (reference shop.orders)",
+                    "42710",
+                ),
+                (
+                    "create table t from source shop (reference shop.keyless)",
+                    "",
+                ),
+                (
+                    "create source s from postgres connection my (publication 'p')",
+                    "42809",
+                ),
+            ],
+        )
+        .await;
+        all(&sql, &["create table items from source shop (reference shop.items) with (exclude columns (place))"]).await;
+        soon(&sql, "select * from items", "1").await;
+
+        // A changed table fails alone, and REFRESH brings it back when it fits again.
+        server.execute("alter table shop.orders modify total double; insert into shop.orders values (4, 1, 'd', 'paid'); insert into shop.items values (2, null)");
+        soon(&sql, &status("status", "orders"), "failed").await;
+        soon(&sql, "select count(*) from items", "2").await;
+        assert_eq!(column(&sql, "select * from paid").await, "5.50");
+        refused(&sql, &[("alter source shop refresh table orders", "55000")]).await;
+        server.execute("alter table shop.orders modify total decimal(10, 2)");
+        all(&sql, &["alter source shop refresh table orders"]).await;
+        soon(&sql, "select * from paid", "6.50").await;
+        assert_eq!(column(&sql, &status("type", "shop")).await, "mysql");
+        all(&sql, &["drop source shop cascade", "drop connection my"]).await;
+    });
+}
