@@ -13,7 +13,7 @@ while [ $# -gt 0 ]; do
 done
 target=${CARGO_TARGET_DIR:-target}
 if [ -z "$binary" ]; then
-  cargo build --profile dist --locked -p clusterd
+  cargo build --profile dist --locked -p clusterd --features connectors
   binary=$target/dist/clusterd
 fi
 version=$("$binary" --version | awk '{print $2}')
@@ -46,12 +46,14 @@ install -d "$root/DEBIAN"
 install -m 755 clusterd/package/debian/{postinst,prerm,postrm} "$root/DEBIAN"
 echo /etc/default/clusterd >"$root/DEBIAN/conffiles"
 libc=$(objdump -T "$binary" 2>/dev/null | grep -o 'GLIBC_2\.[0-9]*' | sort -uV | tail -n 1)
+# The client of Kafka uses those of the system.
+libraries=$(objdump -p "$binary" 2>/dev/null | sed -n 's/.*NEEDED *libssl\.so\.3$/libssl3, /p; s/.*NEEDED *libz\.so\.1$/zlib1g, /p' | tr -d '\n')
 cat >"$root/DEBIAN/control" <<END
 Package: clusterd
 Version: $version
 Architecture: $arch
 Maintainer: The clusterd developers <clusterd@localhost>
-Depends: libc6 (>= ${libc#GLIBC_}), libgcc-s1, adduser
+Depends: libc6 (>= ${libc#GLIBC_}), libgcc-s1, ${libraries}adduser
 Section: database
 Priority: optional
 Installed-Size: $(du -sk "$root/usr" | cut -f 1)

@@ -1,10 +1,12 @@
 # From the root of the repository: docker build -f docs/containers/Dockerfile -t clusterd .
 FROM rust:1.95-slim-trixie AS build
+RUN apt-get update && apt-get install -y --no-install-recommends g++ make pkg-config libssl-dev
 WORKDIR /src
 COPY . .
-RUN cargo build --locked --profile dist -p clusterd && strip target/dist/clusterd
+RUN cargo build --locked --profile dist -p clusterd --features connectors && strip target/dist/clusterd
 
 FROM debian:trixie-slim
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates libssl3t64 && rm -rf /var/lib/apt/lists/*
 RUN useradd --uid 10001 --home-dir /data --create-home clusterd
 COPY --from=build /src/target/dist/clusterd /usr/local/bin/clusterd
 USER 10001
