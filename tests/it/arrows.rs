@@ -12,7 +12,10 @@ const HEAVY: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("quinn", &["mesh"]),
     // Connections between nodes, those of clients, and those to other systems.
-    ("rustls", &["mesh", "clusterd", "connect", "kafka", "mysql", "objects"]),
+    (
+        "rustls",
+        &["mesh", "clusterd", "connect", "kafka", "mysql", "objects"],
+    ),
     ("rdkafka", &["kafka"]),
     ("mysql_async", &["mysql"]),
     ("object_store", &["objects"]),

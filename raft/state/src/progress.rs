@@ -5,7 +5,7 @@
 
 use crate::State;
 use crate::catalog::Column;
-use repr::{Datum, GlobalId, PgTimestamp, Row, RowRef, ShardId, SqlType};
+use repr::{Datum, GlobalId, PgTimestamp, Row, RowRef, ShardId, SqlType, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -78,6 +78,17 @@ fn number(n: u64) -> Datum<'static> {
 
 fn text(text: &Option<String>) -> Datum<'_> {
     text.as_deref().map_or(Datum::Null, Datum::String)
+}
+
+/// The position of a sink, without a copy of its rows.
+pub(crate) fn position_as_time(state: &State, shard: ShardId) -> Option<Timestamp> {
+    let mut time = None;
+    state.shard(shard)?.for_each(state.last_ts(), |row, _| {
+        if let Datum::String(position) = row.column(5) {
+            time = position.parse().ok();
+        }
+    });
+    time
 }
 
 impl Progress {

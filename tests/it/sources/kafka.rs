@@ -122,7 +122,10 @@ fn messages_become_rows_once() {
         refused(
             &sql,
             &[
-                (&source("topic 'none'"), "08001: topic \"none\" does not exist"),
+                (
+                    &source("topic 'none'"),
+                    "08001: topic \"none\" does not exist",
+                ),
                 (&source("topic 'a b'"), "22023"),
                 (&source("topic 'events', start offset (0, 0, 0)"), "22023"),
                 ("create table t from source k", "42601"),

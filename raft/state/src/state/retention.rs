@@ -1,4 +1,4 @@
-//! History beyond the read window, for single objects: RETAIN HISTORY.
+//! History beyond the read window, for single objects: RETAIN HISTORY, and what sinks have not sent.
 //!
 //! [`State::retained_from`] is the only place that decides. The since of a shard follows from it
 //! here. A CLUSTER's leader keeps the grant of a dataflow at or below it, and with the grant the
@@ -15,6 +15,8 @@ use crate::command::Outcome;
 
 /// The longest RETAIN HISTORY: 30 days. History is in memory and in every snapshot.
 pub const RETAINED_US_MAX: u64 = 30 * 86_400_000_000;
+/// How long changes are kept for a sink that stands still: 6 hours. Its outage must not fill the memory.
+const UNSENT_US_MAX: u64 = 6 * 3_600_000_000;
 
 impl State {
     /// The time from which a table, source, materialized view or index stays readable, however old
@@ -24,7 +26,8 @@ impl State {
     /// the read floor, because that history may be gone. Every commit calls this, so it looks only
     /// at the object.
     pub fn retained_from(&self, id: GlobalId) -> Option<Timestamp> {
-        let wanted = self.retained_by_setting(id)?;
+        let wanted = [self.retained_by_setting(id), self.retained_by_sinks(id)];
+        let wanted = wanted.into_iter().flatten().min()?;
         Some(wanted.max(self.begin_of(self.catalog.item(id)?)?))
     }
 
@@ -50,6 +53,19 @@ impl State {
     fn retained_by_setting(&self, id: GlobalId) -> Option<Timestamp> {
         let Retention { for_us, from } = self.catalog.retentions.get(&id)?;
         Some(self.last_ts.saturating_sub(*for_us).max(*from))
+    }
+
+    /// A sink goes on with a subscription as of the last time that it has sent.
+    fn retained_by_sinks(&self, id: GlobalId) -> Option<Timestamp> {
+        let sinks = self
+            .catalog
+            .dependents_of(id)
+            .filter_map(|item| item.sink());
+        let sent = sinks.map(|sink| {
+            let upper = crate::progress::position_as_time(self, sink.shard);
+            upper.unwrap_or(0).saturating_sub(1).max(sink.as_of)
+        });
+        Some(sent.min()?.max(self.last_ts.saturating_sub(UNSENT_US_MAX)))
     }
 
     /// When the object's shard or its current dataflow was created. `None` if it has neither.
