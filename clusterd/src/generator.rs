@@ -1,10 +1,14 @@
 //! Load generators: sources that produce their own rows. They write through ENV like any client.
+//!
+//! A generator runs where the leader of its CLUSTER orders it. Below feature level 1 there are no
+//! orders, and ENV's leader runs all. Two nodes may run one for a moment: a tick commits only if
+//! nobody else has written since its number was read.
 
 use crate::adapter::Adapter;
 use crate::error::{Kind, Result};
 use crate::named;
 use host::Instant;
-use repr::{Datum, Diff, GlobalId, Row, ShardId, Timestamp};
+use repr::{Datum, Diff, GlobalId, Level, Row, ShardId, Timestamp};
 use state::catalog::{ItemKind, Origin, Source};
 use state::command::{Check, Session, Token, Write};
 use state::{Outcome, State, Txn};
@@ -14,8 +18,8 @@ use std::time::Duration;
 
 /// The shortest tick interval.
 const STEP: Duration = Duration::from_millis(10);
-/// How often a node that does not lead ENV checks whether it has become the leader.
-const LEAD_AGAIN: Duration = Duration::from_millis(100);
+/// How often a node that runs no generator checks whether it has got one.
+const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// Session number of the generators' transactions; client sessions start at 1.
 const SESSION: u64 = 0;
 
@@ -35,7 +39,7 @@ struct Count {
     since: Timestamp,
 }
 
-/// Runs all generators of the environment while this node leads ENV, one tick after another.
+/// Runs the generators of this node, one tick after another.
 pub async fn run(adapter: Arc<Adapter>) {
     let mut counters: BTreeMap<GlobalId, Counter> = BTreeMap::new();
     let mut seq = 0;
@@ -47,8 +51,11 @@ pub async fn run(adapter: Arc<Adapter>) {
     // Sources may exist from before this start.
     let mut idle = false;
     loop {
-        let leads = adapter.env.group().is_leader();
-        let pause = if leads { STEP } else { LEAD_AGAIN };
+        let pause = if counters.is_empty() {
+            LOOK_AGAIN
+        } else {
+            STEP
+        };
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => return,
@@ -59,12 +66,8 @@ pub async fn run(adapter: Arc<Adapter>) {
         drop(catalog.drain());
         let state = adapter.env.storage().view();
         idle = state.catalog().items.sources().next().is_none();
-        if !leads {
-            // Another leader runs the generators now.
-            counters.clear();
-            continue;
-        }
-        counters.retain(|id, _| state.catalog().item(*id).is_some());
+        let is_here = |id: GlobalId| runs_here(&adapter, &state, id);
+        counters.retain(|id, _| is_here(*id));
         let sources = state
             .catalog()
             .items
@@ -86,6 +89,9 @@ pub async fn run(adapter: Arc<Adapter>) {
             else {
                 continue;
             };
+            if !is_here(id) {
+                continue;
+            }
             let now = adapter.host.clock.now();
             let counter = counters.entry(id).or_insert(Counter {
                 count: None,
@@ -123,6 +129,17 @@ pub async fn run(adapter: Arc<Adapter>) {
             }
             counter.count = count.after(outcome);
         }
+    }
+}
+
+fn runs_here(adapter: &Adapter, state: &State, id: GlobalId) -> bool {
+    let catalog = state.catalog();
+    let Some(cluster) = catalog.item(id).and_then(|item| item.connector_cluster()) else {
+        return false;
+    };
+    match catalog.level >= Level(1) {
+        true => adapter.clusters.order(cluster, id).is_some(),
+        false => adapter.env.group().is_leader(),
     }
 }
 

@@ -8,7 +8,7 @@
 //!   voters;
 //! * a *lead*, while this node leads the group: `driver` passes events to
 //!   [`controller::Controller`] and carries out its actions, `link` keeps the connection to each
-//!   replica, local or remote, `leadership` answers statements.
+//!   replica, local or remote, `leadership` answers statements, `orders` places connectors.
 //!
 //! The life of a read: `gateway` chooses who answers. The files in the order of the ways that it
 //! can go:
@@ -41,6 +41,7 @@ mod leadership;
 mod link;
 mod local_replica;
 mod member;
+mod orders;
 mod queue;
 mod remote_read;
 mod serve;
@@ -168,6 +169,8 @@ pub(crate) struct Shared {
     memory: Option<Arc<NodeMemory>>,
     /// Whether ENV's leader answered the last request.
     env_contact: AtomicBool,
+    /// See [`Clusters::watch_orders`].
+    ordered: watch::Sender<()>,
 }
 
 /// What the CLUSTERs need from the node.
@@ -218,6 +221,7 @@ impl Shared {
             kept: KeptRows::default(),
             memory,
             env_contact: AtomicBool::new(true),
+            ordered: watch::Sender::new(()),
             env,
             host,
             wal,
@@ -360,11 +364,6 @@ impl Clusters {
     /// The site, if it exists already.
     fn known_site(&self, cluster: ClusterId) -> Option<Arc<Site>> {
         self.sites.read().get(&cluster).map(Arc::clone)
-    }
-
-    /// The epoch in which this node leads the CLUSTER, if it does.
-    pub fn led_epoch(&self, cluster: ClusterId) -> Option<protocol::compute::Epoch> {
-        Some(self.known_site(cluster)?.leading()?.epoch)
     }
 
     fn all_sites(&self) -> Vec<Arc<Site>> {

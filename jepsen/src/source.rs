@@ -1,5 +1,5 @@
-//! Three nodes follow a PostgreSQL server that is written to. The node of the runner, the leader of the view's CLUSTER and ENV's leader are killed, frozen and cut off, while the
-//! source copies and while it streams.
+//! Three nodes follow a PostgreSQL server that is written to. The node of the runner, the leaders of the source's and the view's CLUSTER and ENV's leader are killed, frozen and cut
+//! off, while the source copies and while it streams.
 //!
 //! No reader may see half an upstream transaction, or fewer transactions than before. After each fault the source has to go on, and at the end both sides are equal on every node.
 
@@ -54,6 +54,7 @@ pub struct Options {
 #[derive(Clone, Copy, Debug)]
 enum Victim {
     Runner,
+    SourceLeader,
     ViewLeader,
     EnvLeader,
 }
@@ -95,6 +96,8 @@ async fn check(options: &Options, seed: u64, server: &Postgres, mesh: &mut Mesh)
         ),
         "create source money in cluster ingest from postgres connection pg (publication 'money') for all tables",
         BALANCE,
+        // Shows who leads that CLUSTER.
+        "create materialized view beside_source in cluster ingest as select count(*) from a",
     ] {
         sql.run(statement)
             .await
@@ -146,9 +149,10 @@ async fn round(
     let victim = [
         Victim::Runner,
         Victim::Runner,
+        Victim::SourceLeader,
         Victim::ViewLeader,
         Victim::EnvLeader,
-    ][rng.random_range(0..4)];
+    ][rng.random_range(0..5)];
     let fault = [Fault::Kill, Fault::Freeze, Fault::CutOff][rng.random_range(0..3)];
     // A table that waits for its copy falls behind the others, so it is none of the view.
     let refresh =
@@ -191,7 +195,11 @@ async fn round(
 async fn place_of(victim: Victim, mesh: &Mesh, sql: &Sql) -> Result<usize> {
     let began = Instant::now();
     loop {
-        let roles = mesh.roles(0, Some("balance")).await.ok();
+        let view = match victim {
+            Victim::SourceLeader => "beside_source",
+            Victim::Runner | Victim::ViewLeader | Victim::EnvLeader => "balance",
+        };
+        let roles = mesh.roles(0, Some(view)).await.ok();
         let runner = "select node_id from mz_internal.mz_source_statuses where name = 'money'";
         let node = match victim {
             Victim::Runner => sql
@@ -199,7 +207,9 @@ async fn place_of(victim: Victim, mesh: &Mesh, sql: &Sql) -> Result<usize> {
                 .await
                 .ok()
                 .and_then(|node| node.parse().ok()),
-            Victim::ViewLeader => roles.and_then(|roles| roles.cluster_leader),
+            Victim::SourceLeader | Victim::ViewLeader => {
+                roles.and_then(|roles| roles.cluster_leader)
+            }
             Victim::EnvLeader => roles.map(|roles| roles.env_leader),
         };
         if let Some(place) = node.and_then(|node| mesh.place(node)) {

@@ -27,7 +27,8 @@
 //! pauses, and immediately when something else was dropped; see `retry`.
 //!
 //! In addition, [`placement`] decides for ENV's leader on which nodes replicas run and which nodes
-//! vote in each CLUSTER's group.
+//! vote in each CLUSTER's group, and [`runners`] decides for a CLUSTER's leader which node runs which
+//! connector.
 //!
 //! Caveats:
 //! * Commands are numbered from 1 per epoch and replica, across connections; commands lost with a
@@ -50,6 +51,7 @@ mod replica;
 mod resume;
 mod retry;
 pub mod routes;
+pub mod runners;
 mod transient;
 
 #[cfg(test)]

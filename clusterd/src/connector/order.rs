@@ -1,28 +1,26 @@
-//! Which node runs a connector: the one that leads its CLUSTER.
+//! Which node runs a connector: the one that the leader of its CLUSTER has ordered to.
 
 use crate::adapter::Adapter;
 use crate::upstream::RunnerId;
 use host::Clock;
-use protocol::compute::Epoch;
 use state::State;
 use state::catalog::Item;
 use state::command::Session;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
-/// How often a node looks which CLUSTERs it leads.
+/// How often a node looks whether runners have ended, if no order comes.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// Lets this node run a connector. Another order starts another runner.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Order {
-    epoch: Epoch,
-}
+pub(super) struct Order(protocol::runners::Order);
 
 /// `None` if this node is not to run the connector.
 pub(super) fn order(adapter: &Adapter, item: &Item) -> Option<Order> {
-    let epoch = adapter.clusters.led_epoch(item.connector_cluster()?)?;
-    Some(Order { epoch })
+    let order = adapter.clusters.order(item.connector_cluster()?, item.id);
+    order.map(Order)
 }
 
 impl Order {
@@ -30,7 +28,7 @@ impl Order {
     pub fn runner(&self, state: &State, session: Session) -> RunnerId {
         RunnerId {
             era: RunnerId::era_of(state),
-            epoch: self.epoch,
+            order: self.0,
             session,
         }
     }
@@ -39,17 +37,23 @@ impl Order {
 /// Tells when orders may have changed.
 pub(super) struct Changes {
     clock: Arc<dyn Clock>,
+    orders: watch::Receiver<()>,
 }
 
 impl Changes {
     pub fn new(adapter: &Adapter) -> Changes {
         Changes {
             clock: Arc::clone(&adapter.host.clock),
+            orders: adapter.clusters.watch_orders(),
         }
     }
 
     /// Cancel-safe.
     pub async fn wait(&mut self) {
-        self.clock.sleep(LOOK_EVERY).await;
+        tokio::select! {
+            biased;
+            Ok(()) = self.orders.changed() => {}
+            () = self.clock.sleep(LOOK_EVERY) => {}
+        }
     }
 }

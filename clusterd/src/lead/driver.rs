@@ -7,6 +7,7 @@ use super::group::ClusterGroup;
 use super::leadership::{Failures, Lead, Seen};
 use super::link::{Commands, Link, Target};
 use super::member::Tap;
+use super::orders;
 use super::queue::SubscribeQueue;
 use super::site::{Site, Wanted, cluster_dropped};
 use crate::named;
@@ -153,7 +154,15 @@ pub(super) async fn lead(
     site.shared.takeovers.inc();
     tracing::info!(cluster = %site, term, "became leader of a cluster");
     site.lead.send_replace(Some(lead));
+    let ordering = Arc::clone(site);
+    let give = async move { orders::give(&ordering, epoch).await };
+    let giving = site
+        .shared
+        .host
+        .spawn
+        .spawn("cluster-orders", Box::pin(give));
     let driver = driver.run(state, receiver, stop).await;
+    giving.abort();
     site.lead.send_replace(None);
     *tap.lock() = None;
     driver.end();

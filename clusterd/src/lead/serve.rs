@@ -62,6 +62,11 @@ pub(super) fn serve(clusters: &Arc<Clusters>) {
         Kind::SEES_ENV,
         call(clusters, Clusters::answer_env_contact),
     );
+    transport.serve_calls(
+        Lane::Control,
+        Kind::ORDERS,
+        call(clusters, Clusters::answer_orders),
+    );
     transport.serve_streams(
         Lane::Bulk,
         Kind::PEEK,

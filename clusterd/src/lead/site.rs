@@ -11,6 +11,7 @@ use crate::named;
 use crate::replica::{Hosted, Size};
 use parking_lot::{Mutex, RwLock};
 use protocol::cluster::ClusterInfo;
+use protocol::runners::Orders;
 use repr::{ClusterId, NodeId, ReplicaId, Timestamp};
 use state::State;
 use state::catalog::Cluster;
@@ -123,6 +124,8 @@ pub(crate) struct Site {
     pub mfps: MfpCache,
     /// The leader's latest report about the CLUSTER.
     pub said: Mutex<Option<ClusterInfo>>,
+    /// The latest orders for connectors that this node has got.
+    pub(super) orders: RwLock<Orders>,
     gauges: Gauges,
 }
 
@@ -171,6 +174,7 @@ impl Site {
             hint: AtomicU64::new(0),
             mfps: MfpCache::default(),
             said: Mutex::default(),
+            orders: RwLock::default(),
             gauges: Gauges::default(),
         });
         let run = Arc::clone(&site).run();
@@ -341,6 +345,8 @@ impl Site {
         for (replica, _) in wanted.replicas.iter().filter(|(_, node)| **node == me) {
             all &= self.host_replica(*replica, self.size_of(wanted, *replica));
         }
+        // Connectors run only beside a replica.
+        self.shared.ordered.send_replace(());
         all
     }
 

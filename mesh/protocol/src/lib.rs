@@ -31,6 +31,7 @@ pub mod env;
 pub mod mesh;
 pub mod node;
 pub mod raft;
+pub mod runners;
 
 pub use compute::{
     Command, Epoch, Numbered, Peek, PeekId, PeekResponse, PeekRows, PeekTarget, Refusal, Response,

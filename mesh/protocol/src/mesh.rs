@@ -119,6 +119,9 @@ impl Kind {
     /// To any node, on [`Lane::Control`], a [`SecretsKeysCall`](crate::SecretsKeysCall): the environment's keys for
     /// secrets. The answer is a [`SecretsKeys`](crate::SecretsKeys) with those that the node has.
     pub const SECRETS_KEYS: Kind = Kind(25);
+    /// From a CLUSTER's leader to any node, on [`Lane::Control`], an [`OrdersCall`](crate::runners::OrdersCall): which
+    /// node runs which connector. Sent from feature level 1 on.
+    pub const ORDERS: Kind = Kind(26);
 }
 
 impl fmt::Display for Kind {

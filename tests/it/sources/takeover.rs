@@ -1,4 +1,4 @@
-//! The node of a runner is killed, frozen and cut off while the upstream server is written to.
+//! The node of a runner is killed, frozen and cut off while the upstream server is written to, and runners follow the replicas of their CLUSTER.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -9,9 +9,10 @@ use harness::postgres::Postgres;
 use tokio_postgres::Client;
 
 use super::{change, connection, one, soon_equal, status};
-use crate::node::{binary, run};
+use crate::mesh::form;
+use crate::node::{binary, column, run};
 use crate::rights::all;
-use crate::wait::{PATIENCE, until};
+use crate::wait::{PATIENCE, soon, until};
 
 /// Each transaction moves money from `a` to `b`, and notes the amount in `moves`.
 const MONEY: &str = "create table a (id int primary key, n int); create table b (id int primary key, n int); create table moves (id serial primary key, n int);
@@ -92,7 +93,7 @@ fn kills_freezes_and_partitions_lose_and_repeat_nothing() {
                     // The runner waits for this transaction in the middle of its work.
                     change(&upstream, "begin; insert into moves (n) values (0)").await;
                     all(&sql, &["alter source money refresh"]).await;
-                    crate::wait::soon(&sql, &status("status", "money"), "creating slot").await;
+                    soon(&sql, &status("status", "money"), "creating slot").await;
                 }
                 let victim = runner(&mesh, &sql, None).await;
                 let others = [(victim + 1) % 3, (victim + 2) % 3];
@@ -129,5 +130,82 @@ fn kills_freezes_and_partitions_lose_and_repeat_nothing() {
                 soon_equal(&sql, &upstream, &rows).await;
             }
         }
+    });
+}
+
+/// Until both counters have gone on. Neither may have a gap or a number twice.
+async fn count_on(sql: &Sql) {
+    for counter in ["c1", "c2"] {
+        let last = format!("select coalesce(max(counter), 0) from {counter}");
+        let last = sql.wait_for(&last, PATIENCE, |_| true).await;
+        let last = last.expect("a number");
+        let query = format!(
+            "select max(counter) > {last} + 2, max(counter) = count(*), count(distinct counter) = count(*) from {counter}"
+        );
+        soon(sql, &query, "t|t|t").await;
+    }
+}
+
+#[test]
+fn connectors_run_beside_replicas_and_pause_without_one() {
+    run(async {
+        let (mut mesh, _dir) = form(3).await;
+        mesh.wait_whole(PATIENCE).await.expect("three nodes");
+        let sql = mesh.sql(0).await.expect("a session");
+        let (first, second, third) = (mesh.id(0), mesh.id(1), mesh.id(2));
+        let counter = |name: &str| {
+            format!(
+                "create source {name} in cluster k from load generator counter (tick interval '20ms')"
+            )
+        };
+        let cluster = format!(
+            "create cluster k (workers 1, replication factor 2, placement ({second}, {third}))"
+        );
+        all(&sql, &[&cluster, &counter("c1"), &counter("c2")]).await;
+        let on = |nodes: String| {
+            format!(
+                "select count(*) from mz_internal.mz_source_statuses where status = 'running' and node_id in ({nodes})"
+            )
+        };
+        soon(&sql, &on(format!("{second}, {third}")), "2").await;
+        count_on(&sql).await;
+
+        let victim = column(&sql, &status("node_id", "c1")).await;
+        let victim = mesh
+            .place(victim.parse().expect("a node"))
+            .expect("a place");
+        mesh.node_mut(victim).kill9();
+        soon(&sql, &on(mesh.id(3 - victim).to_string()), "2").await;
+        count_on(&sql).await;
+        mesh.spawn(victim).expect("a node");
+        mesh.wait_ready(PATIENCE).expect("ready nodes");
+
+        mesh.wait_whole(PATIENCE).await.expect("three nodes");
+
+        let elsewhere = format!("alter cluster k set (replication factor 1, placement ({first}))");
+        all(&sql, &[&elsewhere]).await;
+        soon(&sql, &on(first.to_string()), "2").await;
+        count_on(&sql).await;
+
+        // A draining node gets no replica.
+        let unplaced = [
+            &format!("alter node {third} drain"),
+            &format!(
+                "create cluster unplaced (workers 1, replication factor 1, placement ({third}))"
+            ),
+            "create source c3 in cluster unplaced from load generator counter (tick interval '20ms')",
+        ];
+        all(&sql, &unplaced).await;
+        count_on(&sql).await;
+        assert_eq!(column(&sql, &status("status", "c3")).await, "paused");
+        assert!(
+            column(&sql, &status("hint", "c3"))
+                .await
+                .contains("PLACEMENT")
+        );
+        assert_eq!(column(&sql, "select count(*) from c3").await, "0");
+        all(&sql, &[&format!("alter node {third} undrain")]).await;
+        soon(&sql, &on(third.to_string()), "1").await;
+        soon(&sql, "select count(*) > 0 from c3", "t").await;
     });
 }

@@ -4,12 +4,15 @@ use crate::adapter::session::Session;
 use crate::upstream::{self, RunnerId};
 use planner::builtin::Table;
 use planner::statement::rights::Guard;
-use repr::{Datum, GlobalId, NodeId, PgTimestamp};
+use repr::{Datum, GlobalId, Level, NodeId, PgTimestamp};
 use state::State;
 use state::catalog::grants::Privileges;
 use state::catalog::{Item, Origin, Subject};
 use state::progress::{Progress, SourceProgress};
 use std::sync::Arc;
+
+const PAUSED_HINT: &str =
+    "Its CLUSTER has no replica on any node. Give the CLUSTER a PLACEMENT with an active node.";
 
 fn number(n: u64) -> Datum<'static> {
     Datum::Int64(i64::try_from(n).unwrap_or(i64::MAX))
@@ -70,9 +73,10 @@ impl Session {
                 row.push(("source_id", Datum::String(&id)));
             }
             if !item.has_progress() {
-                let leader = item.connector_cluster().and(self.adapter.env.leader());
-                row.push(("status", Datum::String("running")));
-                row.push(("node_id", leader.map_or(Datum::Null, |n| number(n.0))));
+                let (status, hint, node) = self.plain_status(state, item);
+                row.push(("status", Datum::String(status)));
+                row.push(("hint", text(hint)));
+                row.push(("node_id", node.map_or(Datum::Null, |n| number(n.0))));
                 table.add(&row);
                 continue;
             }
@@ -177,6 +181,30 @@ impl Session {
             .filter(move |item| catalog.schemas.get(&item.schema).map(|s| s.database) == database)
     }
 
+    fn is_paused(&self, item: &Item) -> bool {
+        let cluster = item.connector_cluster();
+        cluster.is_some_and(|cluster| !self.adapter.clusters.has_replicas(cluster))
+    }
+
+    /// Status, hint and node of a source that does not store them: a webhook or a COUNTER.
+    fn plain_status(
+        &self,
+        state: &State,
+        item: &Item,
+    ) -> (&'static str, Option<&'static str>, Option<NodeId>) {
+        let Some(cluster) = item.connector_cluster() else {
+            return ("running", None, None);
+        };
+        if state.catalog().level < Level(1) {
+            return ("running", None, self.adapter.env.leader());
+        }
+        match self.adapter.clusters.ordered_node(cluster, item.id) {
+            _ if self.is_paused(item) => ("paused", Some(PAUSED_HINT), None),
+            Some(node) => ("running", None, Some(node)),
+            None => ("starting", None, None),
+        }
+    }
+
     /// The rows of a source, corrected by what its runner cannot say: that it is gone or out of date.
     fn seen(&self, state: &State, item: &Item) -> Seen {
         let shard = item.shard();
@@ -192,14 +220,18 @@ impl Session {
                 let node = state.nodes().get(&gateway.node);
                 node.is_some_and(|node| node.incarnation == gateway.incarnation)
             });
-        let node = gateway.map(|gateway| gateway.node);
+        let is_paused = self.is_paused(item);
+        let node = gateway.map(|gateway| gateway.node).filter(|_| !is_paused);
         let neighbours = self.adapter.neighbours.known();
         let silent_since = node.and_then(|node| neighbours.get(&node)?.silent_since);
         let copies = upstream::copies(state.catalog(), item.id);
         let is_known = |(id, copy)| progress.tables.get(id).is_some_and(|t| t.copy == copy);
         let awaits_copy = !copies.iter().map(|(id, copy)| (id, *copy)).all(is_known);
         let is_settled = matches!(source.status.as_str(), "running" | "created");
-        if node.is_none() || is_settled && awaits_copy {
+        if is_paused {
+            source.status = "paused".to_owned();
+            (source.error, source.hint) = (None, Some(PAUSED_HINT.to_owned()));
+        } else if node.is_none() || is_settled && awaits_copy {
             source.status = "starting".to_owned();
             (source.error, source.hint) = (None, None);
         } else if let Some((node, since)) = node.zip(silent_since) {
@@ -207,7 +239,7 @@ impl Session {
             source.error = Some(format!(
                 "node {node}, which runs the source, does not answer"
             ));
-            source.hint = Some("The next leader of its CLUSTER takes over.".to_owned());
+            source.hint = Some("Another node with a replica of its CLUSTER takes over.".to_owned());
             let silence = self.adapter.host.clock.now().since(since).as_micros();
             let since = self
                 .adapter
