@@ -489,7 +489,7 @@ pub(super) const MZ_INTERNAL: &str = "
     cluster_id int8, incarnation int8, node_id int8
 12252 r mz_input_holds
     cluster_id int8, incarnation int8, object_id text, frontier mz_timestamp
-12290 r mz_history_retention_strategies
+12266 r mz_history_retention_strategies
     id text, strategy text, value jsonb?
 12253 r mz_leases
     node_id int8, incarnation int8, frontier mz_timestamp
