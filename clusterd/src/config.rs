@@ -163,6 +163,10 @@ pub struct StartArgs {
     /// A file whose first line becomes the password of the role clusterd, unless that has one.
     #[arg(long, env = "CLUSTERD_PASSWORD_FILE")]
     pub password_file: Option<PathBuf>,
+    /// Directory below which superusers may read and write files with COPY. Without it, they may
+    /// not. The data directory is always excluded.
+    #[arg(long, env = "CLUSTERD_FILES_DIR")]
+    pub files_dir: Option<PathBuf>,
     /// Timely workers per replica of a new CLUSTER.
     #[arg(long, env = "CLUSTERD_WORKERS")]
     pub workers: Option<u32>,
@@ -264,6 +268,8 @@ pub struct Config {
     pub socket_dir: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub password_file: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub files_dir: Option<PathBuf>,
     pub workers: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub memory_limit: Option<String>,
@@ -343,6 +349,7 @@ impl StartArgs {
                 .unwrap_or_default(),
             socket_dir: self.socket_dir.or(file.socket_dir),
             password_file: self.password_file.or(file.password_file),
+            files_dir: self.files_dir.or(file.files_dir),
             workers: self.workers.or(file.workers).unwrap_or(1),
             memory_limit: self.memory_limit.or(file.memory_limit),
             election: self
@@ -493,6 +500,13 @@ impl Config {
     fn check(&self) -> Result<()> {
         self.check_mesh()?;
         self.check_tls()?;
+        if let Some(dir) = &self.files_dir {
+            ensure!(
+                dir.is_dir(),
+                "--files-dir {} is not a directory",
+                dir.display()
+            );
+        }
         ensure!(
             (1..=WORKERS_MAX).contains(&self.workers),
             "--workers must be between 1 and {WORKERS_MAX}"

@@ -659,8 +659,21 @@ pub enum CopySource {
 pub enum CopyDirection {
     FromStdin,
     ToStdout,
-    /// A file or program of the server: refused.
-    Server,
+    /// A file of the server, or an address in S3.
+    From(String),
+    To(String),
+    /// A program of the server: refused.
+    Program,
+}
+
+impl Copy {
+    /// Whether the data goes through the client's connection.
+    pub fn streams(&self) -> bool {
+        match self.direction {
+            CopyDirection::FromStdin | CopyDirection::ToStdout => true,
+            CopyDirection::From(_) | CopyDirection::To(_) | CopyDirection::Program => false,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

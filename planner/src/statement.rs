@@ -9,6 +9,7 @@ mod comment;
 mod conflict;
 mod copy;
 mod copy_options;
+mod copy_place;
 mod create;
 mod create_as;
 mod declared;
@@ -48,6 +49,7 @@ mod writable;
 
 pub(crate) use alter::keys_of_view;
 pub use cluster::bytes_of;
+pub use copy_place::{CopyPattern, CopyPlace};
 pub(crate) use declared::{IndexForm, collation_of, index_form, known_collation, parameters_of};
 pub use drawn::{DrawnDefault, with_drawn};
 pub use external::{ExternalPlan, SecretValue};
@@ -797,6 +799,22 @@ pub enum CopyFormat {
     Text,
     Csv,
     Binary,
+    /// One object on each line.
+    Json,
+    Parquet,
+}
+
+impl CopyFormat {
+    /// As in the option FORMAT.
+    pub fn name(self) -> &'static str {
+        match self {
+            CopyFormat::Text => "text",
+            CopyFormat::Csv => "csv",
+            CopyFormat::Binary => "binary",
+            CopyFormat::Json => "json",
+            CopyFormat::Parquet => "parquet",
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -821,12 +839,16 @@ pub struct CopyFromPlan {
     /// `WHERE`, over the table's row.
     pub selection: Option<ScalarExpr>,
     pub options: CopyOptions,
+    /// `None`: STDIN.
+    pub place: Option<Box<CopyPlace>>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct CopyToPlan {
     pub source: CopyToSource,
     pub options: CopyOptions,
+    /// `None`: STDOUT.
+    pub place: Option<Box<CopyPlace>>,
 }
 
 #[derive(Clone, Debug, PartialEq)]

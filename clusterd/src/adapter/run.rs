@@ -56,7 +56,12 @@ impl Session {
         let began = self.adapter.host.clock.now();
         self.start_clock();
         let guard = self.guard();
-        let result = guard.run(pin!(self.run_inner(prepared, params))).await;
+        let result = match &*prepared.source.statement {
+            Statement::Copy(copy) if !copy.streams() => {
+                Box::pin(self.run_copy(copy, Arc::clone(&prepared), params)).await
+            }
+            _ => guard.run(pin!(self.run_inner(prepared, params))).await,
+        };
         let result = match result {
             Ok(output) if self.locks.has_void() => {
                 let given_back = Box::pin(self.give_back_void()).await;

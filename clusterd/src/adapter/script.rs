@@ -134,10 +134,8 @@ impl Session {
 fn streams_result(statement: &Statement) -> bool {
     match statement {
         Statement::Prepare(prepare) => streams_result(&prepare.statement),
-        statement => matches!(
-            statement,
-            Statement::Copy(_) | Statement::Backup | Statement::Subscribe(_)
-        ),
+        Statement::Copy(copy) => copy.streams(),
+        statement => matches!(statement, Statement::Backup | Statement::Subscribe(_)),
     }
 }
 

@@ -11,7 +11,11 @@ impl Front<'_> {
         if self.accept(&["BINARY"]) {
             options.push(format_option("binary"));
         }
+        let into = self.accept(&["INTO"]);
         let source = self.copy_source()?;
+        if into && !self.peek_words(&["FROM"]) {
+            return Err(self.unexpected());
+        }
         let direction = self.copy_direction()?;
         if self.accept(&["USING"]) && !self.peek_words(&["DELIMITERS"]) {
             return Err(self.unexpected());
@@ -76,9 +80,13 @@ impl Front<'_> {
         if !from && self.accept(&["STDOUT"]) {
             return Ok(CopyDirection::ToStdout);
         }
-        self.accept(&["PROGRAM"]);
-        self.string()?;
-        Ok(CopyDirection::Server)
+        let is_program = self.accept(&["PROGRAM"]);
+        let place = self.string()?;
+        Ok(match (is_program, from) {
+            (true, _) => CopyDirection::Program,
+            (false, true) => CopyDirection::From(place),
+            (false, false) => CopyDirection::To(place),
+        })
     }
 
     fn old_copy_options(&mut self, options: &mut Vec<WithOption>) -> Parse<()> {

@@ -23,12 +23,12 @@ use state::catalog::ItemKind;
 impl StatementPlanner<'_> {
     pub(super) fn copy(&self, copy: &Copy, params: &mut ParamTypes) -> Result<Plan, PlanError> {
         match copy.direction {
-            CopyDirection::Server => Err(PlanError::unsupported(
-                "COPY with a file or program of the server",
-            )
-            .with_hint("Use COPY FROM STDIN or TO STDOUT, or psql's \\copy.")),
-            CopyDirection::FromStdin => self.copy_from(copy, params),
-            CopyDirection::ToStdout => self.copy_to(copy, params),
+            CopyDirection::Program => {
+                Err(PlanError::unsupported("COPY with a program of the server")
+                    .with_hint("Use COPY FROM STDIN or TO STDOUT, or psql's \\copy."))
+            }
+            CopyDirection::FromStdin | CopyDirection::From(_) => self.copy_from(copy, params),
+            CopyDirection::ToStdout | CopyDirection::To(_) => self.copy_to(copy, params),
         }
     }
 
@@ -67,16 +67,15 @@ impl StatementPlanner<'_> {
                 "COPY ... WHERE with a column that gets its value from a sequence",
             ));
         }
+        let copied = Copied {
+            desc: &desc,
+            relation: Some((&target.item.name, &target.desc)),
+        };
+        let options = copy_options(&copy.options, copied, true)?;
         Ok(Plan::CopyFrom(CopyFromPlan {
             table: target.item.id,
-            options: copy_options(
-                &copy.options,
-                Copied {
-                    desc: &desc,
-                    relation: Some((&target.item.name, &target.desc)),
-                },
-                true,
-            )?,
+            place: self.copy_place(copy, options.format)?,
+            options,
             desc,
             row,
             sequences,
@@ -148,16 +147,12 @@ impl StatementPlanner<'_> {
             }
         };
         let relation = relation.as_ref().map(|(name, desc)| (name.as_str(), desc));
+        let desc = &desc;
+        let options = copy_options(&copy.options, Copied { desc, relation }, false)?;
         Ok(Plan::CopyTo(CopyToPlan {
             source,
-            options: copy_options(
-                &copy.options,
-                Copied {
-                    desc: &desc,
-                    relation,
-                },
-                false,
-            )?,
+            place: self.copy_place(copy, options.format)?,
+            options,
         }))
     }
 

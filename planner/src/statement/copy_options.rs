@@ -1,5 +1,6 @@
 //! The options of COPY, checked in PostgreSQL's order and with its messages.
 
+use super::copy_place::PLACE_OPTIONS;
 use super::{CopyFormat, CopyHeader, CopyOptions};
 use crate::ast::{OptionValue, WithOption};
 use crate::error::PlanError;
@@ -14,11 +15,11 @@ pub(super) struct Copied<'a> {
     pub relation: Option<(&'a str, &'a RelationDesc)>,
 }
 
-fn invalid(message: impl Into<String>) -> PlanError {
+pub(super) fn invalid(message: impl Into<String>) -> PlanError {
     PlanError::new("22023", message)
 }
 
-fn refused(message: impl Into<String>) -> PlanError {
+pub(super) fn refused(message: impl Into<String>) -> PlanError {
     PlanError::new("0A000", message)
 }
 
@@ -41,8 +42,13 @@ pub(super) fn copy_options(
         None | Some("text") => CopyFormat::Text,
         Some("csv") => CopyFormat::Csv,
         Some("binary") => CopyFormat::Binary,
+        Some("json") => CopyFormat::Json,
+        Some("parquet") => CopyFormat::Parquet,
         Some(other) => return Err(invalid(format!("COPY format \"{other}\" not recognized"))),
     };
+    if matches!(format, CopyFormat::Json | CopyFormat::Parquet) {
+        check_by_names(format, options, copied.desc)?;
+    }
     let freeze = match find("freeze").map(WithOption::as_bool) {
         None => false,
         Some(Some(freeze)) => freeze,
@@ -127,11 +133,41 @@ pub(super) fn copy_options(
     })
 }
 
+/// JSON and Parquet are UTF-8, and find columns by their names.
+fn check_by_names(
+    format: CopyFormat,
+    options: &[WithOption],
+    desc: &RelationDesc,
+) -> Result<(), PlanError> {
+    let mode = format.name().to_uppercase();
+    let is_of_lines = |option: &&WithOption| match option.name.as_str() {
+        "header" => option.as_bool() != Some(false),
+        name => ["delimiter", "null", "encoding"].contains(&name),
+    };
+    if let Some(option) = options.iter().find(is_of_lines) {
+        let name = option.name.to_uppercase();
+        return Err(malformed(format!("cannot specify {name} in {mode} mode")));
+    }
+    if format == CopyFormat::Parquet && desc.arity() == 0 {
+        return Err(refused("COPY in PARQUET mode needs a column"));
+    }
+    let mut names = desc.names.iter().enumerate();
+    match names.find(|(i, name)| desc.names[..*i].contains(name)) {
+        None => Ok(()),
+        Some((_, name)) => {
+            let message = format!("column \"{name}\" specified more than once");
+            let hint = format!("In {mode} mode, each column needs a name of its own.");
+            Err(PlanError::new("42701", message).with_hint(hint))
+        }
+    }
+}
+
 fn check_names(options: &[WithOption]) -> Result<(), PlanError> {
     for (i, option) in options.iter().enumerate() {
         let name = option.name.as_str();
         match name {
             "header" | "freeze" => {}
+            name if PLACE_OPTIONS.contains(&name) => {}
             "format" | "delimiter" | "null" | "quote" | "escape" | "force_quote"
             | "force_not_null" | "force_null" | "encoding" => {
                 if option.value.is_none() {
@@ -141,7 +177,11 @@ fn check_names(options: &[WithOption]) -> Result<(), PlanError> {
             other => {
                 let error = malformed(format!("option \"{other}\" not recognized"));
                 let known = "format header freeze delimiter null quote escape force_quote force_not_null force_null encoding";
-                return Err(did_you_mean(error, other, known.split(' ')));
+                return Err(did_you_mean(
+                    error,
+                    other,
+                    known.split(' ').chain(PLACE_OPTIONS),
+                ));
             }
         }
         if options[..i].iter().any(|before| before.name == name) {

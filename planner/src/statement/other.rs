@@ -330,6 +330,10 @@ impl<'a> StatementPlanner<'a> {
     }
 
     pub(super) fn prepare(&self, prepare: &Prepare) -> Result<Plan, PlanError> {
+        if matches!(&*prepare.statement, crate::ast::Statement::Copy(copy) if !copy.streams()) {
+            let error = PlanError::unsupported("PREPARE of COPY with a file or S3");
+            return Err(error.with_hint("Run the COPY itself."));
+        }
         let mut declared = vec![];
         for ty in &prepare.types {
             declared.push(Some(self.session.plain_type(ty)?.without_typmod()));

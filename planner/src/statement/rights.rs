@@ -470,12 +470,20 @@ impl<'a> Guard<'a> {
             } => self.check_locks(tables, *excludes_writers),
             // What it copies was checked when that was looked up.
             Plan::CreateTableLike { table, .. } => self.check_creates(table),
-            Plan::CopyFrom(copy) => self.check_relation(copy.table, Privileges::INSERT),
-            Plan::CopyTo(copy) => match &copy.source {
-                CopyToSource::Select(select) => self.check_reads(&select.mir.depends_on()),
-                CopyToSource::Subscribe(subscribe) => self.check_reads(&subscribe.mir.depends_on()),
-                CopyToSource::Statement(plan) => self.check_plan(plan, None),
-            },
+            Plan::CopyFrom(copy) => {
+                self.check_place(copy.place.as_deref())?;
+                self.check_relation(copy.table, Privileges::INSERT)
+            }
+            Plan::CopyTo(copy) => {
+                self.check_place(copy.place.as_deref())?;
+                match &copy.source {
+                    CopyToSource::Select(select) => self.check_reads(&select.mir.depends_on()),
+                    CopyToSource::Subscribe(subscribe) => {
+                        self.check_reads(&subscribe.mir.depends_on())
+                    }
+                    CopyToSource::Statement(plan) => self.check_plan(plan, None),
+                }
+            }
             Plan::Subscribe(subscribe) => self.check_reads(&subscribe.mir.depends_on()),
             Plan::Declare(declare) => match &declare.source {
                 DeclareSource::Select(select) => self.check_reads(&select.mir.depends_on()),

@@ -16,6 +16,7 @@ pub mod mariadb;
 pub mod mesh;
 pub mod postgres;
 pub mod registry;
+pub mod s3;
 pub mod server;
 pub mod sql;
 pub mod watchdog;

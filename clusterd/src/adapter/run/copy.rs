@@ -1,12 +1,25 @@
-//! COPY FROM STDIN and COPY TO STDOUT (PostgreSQL 15, COPY, "File Formats").
+//! COPY (PostgreSQL 15, COPY, "File Formats").
+//!
+//! An attempt at the statement moves no data: it returns a [`CopyIn`] or a [`CopyOut`], and may be repeated. Then the connection exchanges the data with the client, or
+//! `transfer.rs` with files or S3.
 
 mod binary;
 mod csv;
 mod decode;
 mod encode;
+mod files;
+mod json;
 mod keys;
 mod line_end;
+#[cfg(feature = "objects")]
+mod objects;
+#[cfg(not(feature = "objects"))]
+#[path = "copy/no_objects.rs"]
+mod objects;
+mod origins;
+mod store;
 mod text;
+mod transfer;
 
 use crate::adapter::prepare::compile::Compiled;
 use crate::adapter::prepare::params::Params;
@@ -22,7 +35,7 @@ use plan::scalar::catalog_fns::has_names;
 use planner::statement::{
     CopyFormat, CopyFromPlan, CopyOptions, CopyToPlan, CopyToSource, SequenceCalls,
 };
-use repr::{GlobalId, Row};
+use repr::{Encoding, GlobalId, Row};
 use state::catalog::{Item, ItemKind};
 use std::sync::Arc;
 
@@ -30,6 +43,8 @@ use decode::DecodedRow;
 pub use decode::LineDecoder;
 pub use encode::RowEncoder;
 pub use keys::CopiedKeys;
+use origins::Origins;
+use transfer::Remote;
 
 /// A COPY FROM that waits for data.
 pub struct CopyIn {
@@ -43,6 +58,8 @@ pub struct CopyIn {
     new_rows: NewRows,
     /// Calls that give columns their values when all rows have arrived, and what rows pass then.
     sequences: Option<(SequenceCalls, NewRows)>,
+    /// `None`: the data comes from the client.
+    remote: Option<Remote>,
 }
 
 /// A COPY TO that is ready to send.
@@ -50,6 +67,8 @@ pub struct CopyOut {
     pub columns: usize,
     pub encoder: RowEncoder,
     pub source: CopyRows,
+    /// `None`: the data goes to the client.
+    remote: Option<Remote>,
 }
 
 pub enum CopyRows {
@@ -113,6 +132,7 @@ impl Session {
             item: Arc::clone(item),
             new_rows: self.new_rows(&Arc::new(at_once), item, &catalog),
             sequences,
+            remote: self.remote(plan.place.as_deref(), &plan.options, point)?,
         })
     }
 
@@ -126,13 +146,8 @@ impl Session {
 
     /// Completes and checks the rows that have arrived since the last call.
     pub(crate) fn check_copied(&self, copy: &mut CopyIn) -> Result<()> {
-        let CopyIn {
-            decoder,
-            item,
-            new_rows,
-            ..
-        } = copy;
-        pass_all(decoder.new_rows(), new_rows, item)
+        let (rows, origins) = copy.decoder.new_rows();
+        pass_all(rows, &copy.new_rows, origins)
     }
 
     /// Writes all rows of a COPY FROM and returns their number.
@@ -140,7 +155,7 @@ impl Session {
         let ended = copy.decoder.end();
         self.check_copied(&mut copy)?;
         ended?;
-        let mut rows = copy.decoder.into_rows();
+        let (mut rows, origins) = copy.decoder.into_rows();
         let ItemKind::Table(table) = &copy.item.kind else {
             return Err(SqlError::internal(
                 "COPY into something that is not a table",
@@ -149,10 +164,10 @@ impl Session {
         if let Some((calls, new_rows)) = &copy.sequences {
             self.copied_numbers(calls, &mut rows, copy.item.id, &copy.point)
                 .await?;
-            pass_all(&mut rows, new_rows, &copy.item)?;
+            pass_all(&mut rows, new_rows, &origins)?;
         }
         let count = rows.len() as u64;
-        self.txn.copied = CopiedKeys::of(&rows, &copy.item.name, table);
+        self.txn.copied = CopiedKeys::of(&rows, origins, table);
         let updates = rows.into_iter().map(|row| (row.row, 1)).collect();
         self.write(&copy.point, &copy.item, table.shard, updates, false)?;
         self.settle_references(&copy.point)?;
@@ -188,6 +203,7 @@ impl Session {
         params: &Params,
         point: &ReadPoint,
     ) -> Result<Output, Failure> {
+        let remote = self.remote(plan.place.as_deref(), &plan.options, point)?;
         let (desc, source) = match &plan.source {
             CopyToSource::Subscribe(subscribe) => {
                 let subscription = self.subscribe(subscribe, params, point, None).await?;
@@ -220,6 +236,7 @@ impl Session {
             columns,
             encoder,
             source,
+            remote,
         })))
     }
 
@@ -231,6 +248,7 @@ impl Session {
             CopyFormat::Text | CopyFormat::Csv => {
                 options.encoding.get_or_insert(of_client);
             }
+            CopyFormat::Json | CopyFormat::Parquet => options.encoding = Some(Encoding::default()),
         }
     }
 
@@ -266,13 +284,11 @@ impl Session {
 fn pass_all<'r>(
     rows: impl IntoIterator<Item = &'r mut DecodedRow>,
     new_rows: &NewRows,
-    item: &Item,
+    origins: &Origins,
 ) -> Result<()> {
     for row in rows {
         let given = std::mem::replace(&mut row.row, Row::empty());
-        row.row = new_rows
-            .pass(given)
-            .map_err(|e| row.locate(e, &item.name))?;
+        row.row = new_rows.pass(given).map_err(|e| row.locate(e, origins))?;
     }
     Ok(())
 }

@@ -1,7 +1,8 @@
 //! Decodes the data of COPY FROM into rows of a table.
 
 use super::line_end::{Found, LineEnds, Stray};
-use super::{binary, csv, text};
+use super::origins::Origins;
+use super::{binary, csv, json, text};
 use crate::adapter::prepare::params::is_text;
 use crate::adapter::transaction::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use crate::error::{Result, SqlError};
@@ -25,15 +26,10 @@ pub struct DecodedRow {
     pub(super) line: u64,
 }
 
-/// The context of an error, such as `COPY t, line 3`.
-pub(super) fn context(table: &str, line: u64) -> String {
-    format!("COPY {table}, line {line}")
-}
-
 impl DecodedRow {
     /// Adds the line to an error about this row.
-    pub fn locate(&self, mut error: SqlError, table: &str) -> SqlError {
-        error.context = Some(context(table, self.line));
+    pub(super) fn locate(&self, mut error: SqlError, origins: &Origins) -> SqlError {
+        error.context = Some(origins.context(self.line));
         error
     }
 }
@@ -41,7 +37,7 @@ impl DecodedRow {
 /// Splits the data into lines, or the rows of the binary format, and parses each as it arrives.
 /// Decoding ends at the first error.
 pub struct LineDecoder {
-    table: String,
+    origins: Origins,
     desc: RelationDesc,
     options: CopyOptions,
     /// Computes the table's row from the columns of the data. `None` if they are the same.
@@ -57,10 +53,11 @@ pub struct LineDecoder {
     searched: usize,
     row_scan: binary::RowScan,
     ends: LineEnds,
+    /// Counts through all files.
     line: u64,
     header_done: bool,
-    /// The end marker was read. The rest of the data is ignored after `\.`, and an error in binary
-    /// format.
+    /// The end marker was read. What a client sends after `\.` is ignored. In a file and in binary
+    /// format, more data is an error.
     ended: bool,
     rows: Vec<DecodedRow>,
     /// How many of them [`LineDecoder::new_rows`] has returned.
@@ -83,7 +80,7 @@ impl LineDecoder {
                 .enumerate()
                 .all(|(i, e)| *e == ScalarExpr::Column(i));
         LineDecoder {
-            table: table.to_owned(),
+            origins: Origins::new(table, plan.options.format),
             desc: plan.desc.clone(),
             options: plan.options.clone(),
             row: (!identity).then(|| plan.row.clone()),
@@ -96,8 +93,7 @@ impl LineDecoder {
             row_scan: binary::RowScan::default(),
             ends: LineEnds::default(),
             line: 0,
-            header_done: plan.options.header == CopyHeader::Absent
-                && plan.options.format != CopyFormat::Binary,
+            header_done: !has_header(&plan.options),
             ended: false,
             rows: vec![],
             seen: 0,
@@ -107,6 +103,36 @@ impl LineDecoder {
             packer: RowPacker::new(),
             arena: RowArena::new(),
         }
+    }
+
+    /// Begins with the next file. The one before must have had its [`LineDecoder::end`].
+    pub(super) fn begin_file(&mut self, name: &str) {
+        self.origins.begin_file(name, self.line);
+        self.reader = self.options.encoding.unwrap_or_default().reader();
+        self.buffer.clear();
+        (self.record, self.row_scan, self.ends) = Default::default();
+        (self.searched, self.ended) = (0, false);
+        self.header_done = !has_header(&self.options);
+    }
+
+    /// The columns of the data.
+    pub(super) fn desc(&self) -> &RelationDesc {
+        &self.desc
+    }
+
+    /// Takes a row that another reader has split into values, or that reader's error.
+    pub(super) fn push_values(&mut self, values: Result<Vec<json::Value<'_>>>) -> Result<()> {
+        self.line += 1;
+        self.decode_values(values)?;
+        Ok(self.pool.hold(&mut self.memory, self.bytes)?)
+    }
+
+    /// Adds the current file to an error that is not about a line.
+    pub(super) fn locate_file(&self, mut error: SqlError) -> SqlError {
+        error
+            .context
+            .get_or_insert_with(|| self.origins.file_context());
+        error
     }
 
     /// Decodes the next piece of data.
@@ -124,18 +150,19 @@ impl LineDecoder {
         if !self.header_done && !self.ended {
             self.line += 1;
             self.check_header("")?;
+            self.header_done = true;
         }
         Ok(())
     }
 
     /// The rows that have been decoded since the last call.
-    pub fn new_rows(&mut self) -> &mut [DecodedRow] {
+    pub(super) fn new_rows(&mut self) -> (&mut [DecodedRow], &Origins) {
         let from = std::mem::replace(&mut self.seen, self.rows.len());
-        &mut self.rows[from..]
+        (&mut self.rows[from..], &self.origins)
     }
 
-    pub fn into_rows(self) -> Vec<DecodedRow> {
-        self.rows
+    pub(super) fn into_rows(self) -> (Vec<DecodedRow>, Origins) {
+        (self.rows, self.origins)
     }
 
     fn read(&mut self, bytes: &[u8], last: bool) -> Result<()> {
@@ -157,8 +184,17 @@ impl LineDecoder {
         let buffer = std::mem::take(&mut self.buffer);
         let used = match self.options.format {
             CopyFormat::Binary => self.drain_rows(&buffer, complete)?,
-            CopyFormat::Text | CopyFormat::Csv => self.drain_lines(&buffer, complete)?,
+            CopyFormat::Text | CopyFormat::Csv | CopyFormat::Json => {
+                self.drain_lines(&buffer, complete)?
+            }
+            // Its rows come through `push_values`.
+            CopyFormat::Parquet => 0,
         };
+        if self.ended && self.origins.has_files() && used < buffer.len() {
+            self.line += 1;
+            let error = SqlError::new("22P04", "data after the end-of-data marker");
+            return Err(self.locate(error, None));
+        }
         if self.ended {
             return Ok(());
         }
@@ -250,6 +286,13 @@ impl LineDecoder {
                 .end(&mut self.ends, bytes, quote, escape, complete);
         }
         let mut at = std::mem::take(&mut self.searched);
+        if self.options.format == CopyFormat::Json {
+            // A carriage return is white space there.
+            let found = memchr::memchr(b'\n', &bytes[at..]).map(|found| (at + found, 1));
+            let found = found.or(complete.then_some((bytes.len(), 0)));
+            self.searched = if found.is_none() { bytes.len() } else { 0 };
+            return Ok(found);
+        }
         loop {
             let is_special = |b: &u8| matches!(b, b'\n' | b'\r' | b'\\');
             let Some(found) = bytes[at..].iter().position(is_special) else {
@@ -279,7 +322,13 @@ impl LineDecoder {
     }
 
     fn accept(&mut self, line: &str) -> Result<()> {
-        if line == "\\." {
+        let format = self.options.format;
+        if format == CopyFormat::Json {
+            let values = json::split(line, &self.desc.names).transpose();
+            return values.map_or(Ok(()), |values| self.decode_values(values));
+        }
+        // A file needs no marker, and in CSV this line may be a value.
+        if line == "\\." && !(format == CopyFormat::Csv && self.origins.has_files()) {
             self.ended = true;
             return Ok(());
         }
@@ -310,7 +359,7 @@ impl LineDecoder {
                 self.check_count(&fields)?;
                 self.decode(&fields)
             }
-            CopyFormat::Text | CopyFormat::Binary => {
+            CopyFormat::Text | CopyFormat::Binary | CopyFormat::Json | CopyFormat::Parquet => {
                 let mut fields = Vec::with_capacity(self.desc.types.len());
                 text::split(
                     line,
@@ -357,7 +406,7 @@ impl LineDecoder {
             .into_iter()
             .map(|f| (f.quoted || f.value != self.options.null).then_some(f.value))
             .collect(),
-            CopyFormat::Text | CopyFormat::Binary => {
+            CopyFormat::Text | CopyFormat::Binary | CopyFormat::Json | CopyFormat::Parquet => {
                 let (mut fields, null) = (vec![], &self.options.null);
                 text::split(line, self.options.delimiter, null, &mut fields)?;
                 let fields = fields.into_iter();
@@ -400,6 +449,16 @@ impl LineDecoder {
             ));
         }
         Ok(())
+    }
+
+    fn decode_values(&mut self, values: Result<Vec<json::Value<'_>>>) -> Result<()> {
+        let values = values.map_err(|e| self.locate(e, None))?;
+        let mut fields = Vec::with_capacity(values.len());
+        for (i, (value, column)) in values.into_iter().zip(&self.desc.types).enumerate() {
+            let text = value.into_text(&column.ty);
+            fields.push(text.map_err(|e| self.locate(e, Some(self.column_place(i))))?);
+        }
+        self.decode(&fields)
     }
 
     fn decode<F: Field>(&mut self, fields: &[F]) -> Result<()> {
@@ -464,7 +523,7 @@ impl LineDecoder {
 
     /// Adds a context such as `COPY t, line 3, column v: "x"`. `place` comes after the line.
     fn locate(&self, mut error: SqlError, place: Option<String>) -> SqlError {
-        let mut context = context(&self.table, self.line);
+        let mut context = self.origins.context(self.line);
         context.push_str(&place.unwrap_or_default());
         error.context = Some(match error.context {
             Some(inner) => format!("{inner}\n{context}"),
@@ -472,6 +531,10 @@ impl LineDecoder {
         });
         error
     }
+}
+
+fn has_header(options: &CopyOptions) -> bool {
+    options.header != CopyHeader::Absent || options.format == CopyFormat::Binary
 }
 
 /// A value in the data.

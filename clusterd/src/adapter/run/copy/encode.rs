@@ -1,13 +1,13 @@
 //! Encodes rows as lines of COPY TO, or in its binary format.
 
-use super::{binary, csv, text};
+use super::{binary, csv, json, text};
 use crate::adapter::pgwire::rows::{Style, value};
-use crate::error::Result;
+use crate::error::{Result, SqlError};
 use bytes::BytesMut;
 use plan::scalar::catalog_fns::{self, CatalogFns};
 use planner::statement::{CopyFormat, CopyHeader, CopyOptions};
 use repr::format::{FormatCtx, text_of, write_text};
-use repr::{RelationDesc, Row, RowArena};
+use repr::{Datum, RelationDesc, Row, RowArena, SqlType};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -24,6 +24,14 @@ pub struct RowEncoder {
 
 impl RowEncoder {
     pub fn new(desc: Arc<RelationDesc>, options: CopyOptions, context: FormatCtx) -> Self {
+        let context = match options.format {
+            CopyFormat::Text | CopyFormat::Csv | CopyFormat::Binary => context,
+            // Programs read these, and know nothing of the session's styles.
+            CopyFormat::Json | CopyFormat::Parquet => FormatCtx {
+                timezone: context.timezone,
+                ..FormatCtx::default()
+            },
+        };
         RowEncoder {
             desc,
             options,
@@ -32,6 +40,23 @@ impl RowEncoder {
             value: String::new(),
             binary: BytesMut::new(),
         }
+    }
+
+    pub(super) fn desc(&self) -> &RelationDesc {
+        &self.desc
+    }
+
+    /// Appends the text of a value that is not NULL.
+    pub(super) fn text(&self, ty: &SqlType, datum: Datum<'_>, out: &mut String) {
+        let written = match &self.names {
+            Some(names) if catalog_fns::has_names(ty) => {
+                let arena = RowArena::new();
+                let (ty, datum) = catalog_fns::with_names(&**names, ty, datum, &arena);
+                write_text(&ty, datum, &self.context, out)
+            }
+            _ => write_text(ty, datum, &self.context, out),
+        };
+        written.expect("strings take all text");
     }
 
     fn is_binary(&self) -> bool {
@@ -83,13 +108,13 @@ impl RowEncoder {
     /// If the row cannot be written in binary format: it is too long, or the character set lacks a
     /// character.
     pub fn row(&mut self, row: &Row, out: &mut Vec<u8>) -> Result<()> {
-        match self.is_binary() {
-            true => self.binary_row(row, out),
-            false => {
-                self.line(row, out);
-                Ok(())
-            }
+        match self.options.format {
+            CopyFormat::Binary => return self.binary_row(row, out),
+            CopyFormat::Text | CopyFormat::Csv => self.line(row, out),
+            CopyFormat::Json => out.extend_from_slice(json::line(row, self).as_bytes()),
+            CopyFormat::Parquet => return Err(SqlError::internal("Parquet has no lines")),
         }
+        Ok(())
     }
 
     fn binary_row(&mut self, row: &Row, out: &mut Vec<u8>) -> Result<()> {
@@ -116,15 +141,7 @@ impl RowEncoder {
                 continue;
             }
             value.clear();
-            let written = match &self.names {
-                Some(names) if catalog_fns::has_names(&column.ty) => {
-                    let arena = RowArena::new();
-                    let (ty, datum) = catalog_fns::with_names(&**names, &column.ty, datum, &arena);
-                    write_text(&ty, datum, &self.context, &mut value)
-                }
-                _ => write_text(&column.ty, datum, &self.context, &mut value),
-            };
-            written.expect("strings take all text");
+            self.text(&column.ty, datum, &mut value);
             let force_quote = self.options.force_quote.contains(&i);
             self.field(i, Some(&value), force_quote, out);
         }
@@ -143,9 +160,10 @@ impl RowEncoder {
                 let only = self.desc.arity() == 1;
                 csv::write(value, options, force_quote, only, out);
             }
-            (Some(value), CopyFormat::Text | CopyFormat::Binary) => {
-                text::escape(value, options.delimiter, out)
-            }
+            (
+                Some(value),
+                CopyFormat::Text | CopyFormat::Binary | CopyFormat::Json | CopyFormat::Parquet,
+            ) => text::escape(value, options.delimiter, out),
         }
     }
 }

@@ -1,7 +1,8 @@
 //! Finds the line of a COPY FROM that contains a duplicate key. S reports only the key, at a time
 //! when the lines are no longer in memory.
 
-use super::decode::{DecodedRow, context};
+use super::decode::DecodedRow;
+use super::origins::Origins;
 use repr::{Diff, Row, Timestamp};
 use state::Shard;
 use state::catalog::Table;
@@ -9,7 +10,7 @@ use state::shard::KeySpace;
 
 /// Hashes of the keys in one COPY FROM. The rows themselves have been moved into the transaction.
 pub struct CopiedKeys {
-    table: String,
+    origins: Origins,
     /// For each PRIMARY KEY or UNIQUE constraint, the hash of each row's key; `None` if it contains
     /// a NULL.
     hashes: Vec<Vec<Option<u64>>>,
@@ -18,12 +19,12 @@ pub struct CopiedKeys {
 
 impl CopiedKeys {
     /// Returns `None` if the table has no such constraint.
-    pub fn of(rows: &[DecodedRow], name: &str, table: &Table) -> Option<CopiedKeys> {
+    pub(super) fn of(rows: &[DecodedRow], origins: Origins, table: &Table) -> Option<CopiedKeys> {
         let spaces = KeySpace::of_table(table).filter(|spaces| !spaces.is_empty())?;
         let hash = |space: &KeySpace, row: &Row| space.key(row.as_ref()).map(|key| key.hash64());
         let hashes = |space| rows.iter().map(|row| hash(space, &row.row)).collect();
         Some(CopiedKeys {
-            table: name.to_owned(),
+            origins,
             hashes: spaces.iter().map(hashes).collect(),
             lines: rows.iter().map(|row| row.line).collect(),
         })
@@ -47,6 +48,6 @@ impl CopiedKeys {
             true => first,
             false => lines.next().unwrap_or(first),
         };
-        Some(context(&self.table, line))
+        Some(self.origins.context(line))
     }
 }

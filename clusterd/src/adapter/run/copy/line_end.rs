@@ -67,7 +67,7 @@ impl Stray {
                 "unquoted",
                 format!("Use quoted CSV field to represent {name}."),
             ),
-            CopyFormat::Text | CopyFormat::Binary => {
+            CopyFormat::Text | CopyFormat::Binary | CopyFormat::Json | CopyFormat::Parquet => {
                 ("literal", format!("Use \"{escape}\" to represent {name}."))
             }
         };

@@ -1,0 +1,120 @@
+//! HTTP with one endpoint, and what its errors mean.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use connect::Guard;
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use object_store::ClientOptions;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+};
+use reqwest::Url;
+use reqwest::redirect::Policy;
+
+use super::REQUEST_BYTES_MAX;
+use crate::Error;
+
+const CONNECT_WITHIN: Duration = Duration::from_secs(10);
+/// For one request with its answer: enough for the largest at 70 kB/s.
+const REQUEST_WITHIN: Duration = Duration::from_secs(120);
+/// Objects are read in ranges, and a page of a listing is smaller.
+const RESPONSE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
+
+/// A client that connects only to the addresses that the guard has seen.
+#[derive(Clone, Debug)]
+pub(super) struct Pinned(reqwest::Client);
+
+impl Pinned {
+    pub async fn to(endpoint: &Url, guard: &Guard) -> Result<Pinned, Error> {
+        let host = endpoint.host_str().unwrap_or_default();
+        let port = endpoint.port_or_known_default().unwrap_or_default();
+        let addresses = guard.addresses(host.trim_matches(['[', ']']), port).await;
+        let addresses = addresses.map_err(|error| Error::Address(Box::new(error)))?;
+        // The client takes the provider of the process. An error means that there is one already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let mut builder = reqwest::Client::builder()
+            .resolve_to_addrs(host, &addresses)
+            .redirect(Policy::none())
+            .no_proxy()
+            .connect_timeout(CONNECT_WITHIN)
+            .timeout(REQUEST_WITHIN);
+        if endpoint.scheme() == "http" {
+            // The machine then need not have root certificates.
+            builder = builder.tls_certs_only([]);
+        }
+        builder.build().map(Pinned).map_err(|error| Error::Request {
+            url: endpoint.to_string(),
+            cause: root_cause(&error),
+        })
+    }
+}
+
+impl HttpConnector for Pinned {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+impl HttpService for Pinned {
+    /// Receives the whole answer, to limit its size.
+    fn call<'s, 'f>(
+        &'s self,
+        request: HttpRequest,
+    ) -> BoxFuture<'f, Result<HttpResponse, HttpError>>
+    where
+        's: 'f,
+    {
+        Box::pin(async move {
+            let (head, body) = HttpService::call(&self.0, request).await?.into_parts();
+            let (mut pieces, mut bytes) = (body.bytes_stream(), vec![]);
+            while let Some(piece) = pieces.next().await {
+                let piece = piece.map_err(|e| HttpError::new(HttpErrorKind::Interrupted, e))?;
+                bytes.extend_from_slice(&piece);
+                if bytes.len() > RESPONSE_BYTES_MAX {
+                    let error = std::io::Error::other("the answer is too long");
+                    return Err(HttpError::new(HttpErrorKind::Decode, error));
+                }
+            }
+            Ok(HttpResponse::from_parts(head, Bytes::from(bytes).into()))
+        })
+    }
+}
+
+/// Of an answer only the status and the code are kept: its text may repeat the session token.
+pub(super) fn failure(error: &object_store::Error, url: String) -> Error {
+    let cause = root_cause(error);
+    let status = cause.strip_prefix("Server returned non-2xx status code: ");
+    let status = status.and_then(|rest| rest.split(':').next());
+    let is_answer = cause.starts_with("Server returned");
+    if cause.starts_with("Received redirect") || status.is_some_and(|s| s.starts_with('3')) {
+        return Error::Redirected { url };
+    }
+    let code = match (code_of(&cause), status) {
+        (Some(code), _) => code,
+        (None, Some(status)) => status.to_owned(),
+        (None, None) if is_answer => "the server reported an error".to_owned(),
+        (None, None) => cause.clone(),
+    };
+    match status.and_then(|status| status.get(..3)) {
+        Some("401" | "403") => Error::Denied { url, code },
+        Some("404") if code == "NoSuchBucket" => Error::NoBucket { url },
+        _ if matches!(error, object_store::Error::NotFound { .. }) => Error::NoObject { url },
+        _ => Error::Request { url, cause: code },
+    }
+}
+
+/// The code in an error document of S3.
+pub(super) fn code_of(text: &str) -> Option<String> {
+    let (code, _) = text.split_once("<Code>")?.1.split_once("</Code>")?;
+    let is_code = code.len() <= 64 && code.bytes().all(|b| b.is_ascii_alphanumeric());
+    is_code.then(|| code.to_owned())
+}
+
+pub(super) fn root_cause(mut error: &dyn std::error::Error) -> String {
+    while let Some(cause) = error.source() {
+        error = cause;
+    }
+    error.to_string()
+}

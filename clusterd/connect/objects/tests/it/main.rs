@@ -1,0 +1,9 @@
+//! Parquet against files of pyarrow (`fixtures.py`), and S3 against servers that misbehave. `tests/it/copy_files.rs` has both with a real server.
+
+#![allow(
+    clippy::disallowed_methods,
+    reason = "tests have deadlines of their own"
+)]
+
+mod parquet;
+mod s3;

@@ -1,0 +1,50 @@
+//! Which file and line a row of COPY FROM has come from.
+
+use planner::statement::CopyFormat;
+
+/// Lines are numbered through all files of a statement. This finds the file of such a number.
+pub(super) struct Origins {
+    table: String,
+    unit: &'static str,
+    /// Each file, with the number of lines before it.
+    files: Vec<(u64, String)>,
+}
+
+impl Origins {
+    pub fn new(table: &str, format: CopyFormat) -> Origins {
+        Origins {
+            table: table.to_owned(),
+            unit: if format == CopyFormat::Parquet {
+                "row"
+            } else {
+                "line"
+            },
+            files: vec![],
+        }
+    }
+
+    pub fn begin_file(&mut self, name: &str, lines_before: u64) {
+        self.files.push((lines_before, name.to_owned()));
+    }
+
+    pub fn has_files(&self) -> bool {
+        !self.files.is_empty()
+    }
+
+    /// The context of an error, such as `COPY t, line 3` or `COPY t, file "a.csv", line 3`.
+    pub fn context(&self, line: u64) -> String {
+        let Origins { table, unit, files } = self;
+        match files.iter().rfind(|(before, _)| *before < line) {
+            Some((before, file)) => {
+                format!("COPY {table}, file \"{file}\", {unit} {}", line - before)
+            }
+            None => format!("COPY {table}, {unit} {line}"),
+        }
+    }
+
+    /// The context of an error about the current file as a whole.
+    pub fn file_context(&self) -> String {
+        let file = self.files.last().map_or("", |(_, file)| file);
+        format!("COPY {}, file \"{file}\"", self.table)
+    }
+}
