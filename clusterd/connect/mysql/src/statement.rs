@@ -27,8 +27,8 @@ const HARMLESS: [&str; 13] = [
     "uninstall",
 ];
 
-/// The first words of the parts of an ALTER TABLE that keep all values.
-const HARMLESS_CHANGES: [&str; 34] = [
+/// The first words of the parts of an ALTER TABLE that keep all values. REORGANIZE does not: it drops the rows that fit no new partition.
+const HARMLESS_CHANGES: [&str; 33] = [
     "add",
     "algorithm",
     "alter",
@@ -58,7 +58,6 @@ const HARMLESS_CHANGES: [&str; 34] = [
     "partition",
     "rebuild",
     "remove",
-    "reorganize",
     "row_format",
     "stats_auto_recalc",
     "stats_persistent",

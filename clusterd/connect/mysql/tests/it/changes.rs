@@ -136,6 +136,10 @@ async fn a_table_that_changes_otherwise_fails_alone() {
         ),
         ("$P; alter table $ drop partition a", "DROP PARTITION"),
         (
+            "alter table $ partition by list (id) (partition a values in (1, 2)); alter table $ reorganize partition a into (partition a values in (1))",
+            "ALTER TABLE ... REORGANIZE",
+        ),
+        (
             "create table $_p like $; alter table $_p partition by hash (id); alter table $_p exchange partition p0 with table $",
             "PARTITION",
         ),
