@@ -54,8 +54,6 @@ pub(crate) struct Reader {
 /// What the frame of a message must name.
 struct Frame {
     name: String,
-    /// Where the type is in the table's schema: its index in the file, then in each enclosing message.
-    indexes: Vec<i64>,
     writers: Writers<FileDescriptor>,
 }
 
@@ -71,11 +69,8 @@ impl Reader {
             .map_err(|error| Error::new(format!("invalid Protobuf descriptors: {error}")))?;
         let message = find(&pool, message)?;
         let (plan, shape) = Plan::new(&message, is_event)?;
-        // A path has the number of a descriptor's field before each index.
-        let indexes = message.path().iter().skip(1).step_by(2);
         let frame = is_framed.then(|| Frame {
             name: message.full_name().to_owned(),
-            indexes: indexes.map(|index| i64::from(*index)).collect(),
             writers: Writers::new(),
         });
         Ok((Reader { plan, frame }, shape))
@@ -97,12 +92,10 @@ impl Reader {
         if let Some(frame) = &self.frame {
             let id = input.schema_id()?;
             let indexes = read_indexes(&mut input)?;
-            // Either it is another type, or the type has moved in the writer's file.
-            if indexes != frame.indexes {
-                match frame.writers.get(id)? {
-                    Some(file) => frame.check(file, &indexes)?,
-                    None => return Ok(Read::NeedsSchema(id)),
-                }
+            // Indexes count in the writer's file: the first type of any file has the same ones.
+            match frame.writers.get(id)? {
+                Some(file) => frame.check(file, &indexes)?,
+                None => return Ok(Read::NeedsSchema(id)),
             }
         }
         read::message(&self.plan, input.0, arena).map(Read::Found)

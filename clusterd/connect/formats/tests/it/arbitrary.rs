@@ -53,7 +53,13 @@ fn any_bytes_give_a_valid_row_or_an_error() {
         (Format::Text, b"text".to_vec()),
     ] {
         let decoding = decoding(None, format, Envelope::None);
-        let decoder = Decoder::new(&decoding).unwrap();
+        let mut decoder = Decoder::new(&decoding).unwrap();
+        if let Format::Protobuf { .. } = decoding.value {
+            let writer = protobuf::writer(&decoding.value);
+            decoder.add_schema(1, &writer).unwrap();
+        }
+        let decoded = decoder.decode(&value(&valid));
+        assert!(matches!(decoded, Ok(Decoded::Append(_))), "{decoded:?}");
         let arity = layout(&decoding).unwrap().columns.len();
         check(
             4000,

@@ -5,7 +5,9 @@ use serde_json::json;
 use state::catalog::topic::{Decoding, Envelope, Format, Included};
 
 use crate::avro::{self, record};
-use crate::{Table, decoding, fails, protobuf, refused};
+use crate::{Table, decoding, fails, framed, protobuf, refused};
+
+const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
 pub fn csv(columns: &[&str]) -> Format {
     Format::Csv {
@@ -161,6 +163,7 @@ fn debezium_in_json_may_have_a_wrapper() {
             assert_eq!(event(gone), "delete 1");
         }
         fails(event(r#"{"n": 2}"#), "\"after\"");
+        fails(event(r#"{"op": "u", "after": null}"#), "no row");
         fails(
             table.value(wrap(r#"{"op": "t", "after": null}"#).as_bytes()),
             "truncate",
@@ -193,29 +196,66 @@ fn debezium_in_avro() {
     assert_eq!(event("d", json!(null)), "delete 1");
     assert_eq!(table.pair(Some(&[2]), None), "delete 1");
     fails(event("t", json!(null)), "truncate");
+    for op in ["c", "r", "u"] {
+        fails(event(op, json!(null)), "no row");
+    }
 }
 
 #[test]
 fn debezium_in_protobuf() {
     let key = protobuf::format("message Key { int32 id = 1; }");
     let value = protobuf::format(
-        "message Envelope { V before = 1; V after = 2; string op = 4; message V { int32 id = 1; optional string s = 2; } }",
+        "message Envelope { V before = 1; V after = 2; string op = 4; message V { int32 id = 1; optional string s = 2; bytes y = 3; repeated int32 n = 4; } }",
     );
-    let table = Table::new(decoding(
+    let mut table = Table::new(decoding(
         Some(key.clone()),
         value.clone(),
         Envelope::Debezium,
     ));
-    assert_eq!(table.columns(), "id int4!, s text");
-    let event = |text| {
-        table.pair(
-            Some(&protobuf::write(&key, "id: 1")),
-            Some(&protobuf::write(&value, text)),
-        )
-    };
-    assert_eq!(event("after { id: 1 s: 'x' } op: 'c'"), "1 => 1|x");
+    assert_eq!(table.columns(), "id int4!, s text, y bytea!, n _int4!");
+    for (id, format) in [(1, &value), (2, &key)] {
+        let writer = protobuf::writer(format);
+        table.decoder.add_schema(id, &writer).unwrap();
+    }
+    let key = framed(2, &[0, 8, 1]);
+    let event = |text: &str| table.pair(Some(&key), Some(&protobuf::write(&value, text)));
+    assert_eq!(event("after { id: 1 s: 'x' } op: 'c'"), r"1 => 1|x|\x|{}");
     assert_eq!(event("before { id: 1 } op: 'd'"), "delete 1");
     fails(event("op: 't'"), "truncate");
+    fails(event("op: 'u'"), "no row");
+    for field in [
+        format!("s: '{PLACEHOLDER}'"),
+        format!("y: '{PLACEHOLDER}'"),
+        format!("n: {:?}", PLACEHOLDER.as_bytes()),
+    ] {
+        let update = format!("after {{ id: 1 {field} }} op: 'u'");
+        fails(event(&update), "placeholder");
+    }
+}
+
+#[test]
+fn the_placeholder_of_debezium_is_no_value() {
+    let decoding = decoding(Some(Format::Json), Format::Json, Envelope::Debezium);
+    let decoder = Table::new(decoding).decoder;
+    let update = |body| {
+        let event = json!({"op": "u", "after": {"id": 1, "body": body}}).to_string();
+        decoder.decode(&Message {
+            key: Some(b"1"),
+            value: Some(event.as_bytes()),
+            ..Message::default()
+        })
+    };
+    for body in [
+        json!(PLACEHOLDER),
+        json!("X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ=="),
+        json!([PLACEHOLDER]),
+        json!(PLACEHOLDER.as_bytes()),
+        json!({PLACEHOLDER: PLACEHOLDER}),
+    ] {
+        let error = refused(update(body), "field \"body\": Debezium has sent");
+        assert!(error.hint().unwrap().contains("REPLICA IDENTITY FULL"));
+    }
+    update(json!(format!("about {PLACEHOLDER}"))).unwrap();
 }
 
 #[test]

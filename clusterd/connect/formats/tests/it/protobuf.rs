@@ -30,6 +30,25 @@ pub fn write(format: &Format, text: &str) -> Vec<u8> {
     )
 }
 
+/// A writer's schema whose first type has the name of the format's.
+pub fn writer(format: &Format) -> Registered {
+    let Format::Protobuf { message, .. } = format else {
+        panic!("{format:?}");
+    };
+    registered(&match message.rsplit_once('.') {
+        Some((package, name)) => format!("package {package}; message {name} {{}}"),
+        None => format!("message {message} {{}}"),
+    })
+}
+
+/// A table that knows the schema of [`first`].
+fn table(format: Format) -> Table {
+    let writer = writer(&format);
+    let mut table = Table::of(format);
+    table.decoder.add_schema(1, &writer).unwrap();
+    table
+}
+
 fn first(body: &[u8]) -> Vec<u8> {
     framed(1, &[&[0], body].concat())
 }
@@ -60,7 +79,7 @@ pub fn sample() -> (Format, Vec<u8>) {
 #[test]
 fn each_field_is_a_column() {
     let (format, bytes) = sample();
-    let table = Table::of(format);
+    let table = table(format);
     assert_eq!(
         table.columns(),
         "s text, i int4, l int8, u int8, big numeric, f float4, b bool, y bytea, d float8, e text, list _int4, m jsonb, inner jsonb, at timestamp, w int4, any jsonb, n numeric"
@@ -86,14 +105,14 @@ fn repeated_occurrences_are_merged() {
     // An item that is not packed, then an unknown field and an unknown group.
     let more = [0x10, 2, 0x30, 9, 0x3b, 8, 1, 0x3c];
     assert_eq!(
-        Table::of(format).value(&[&one[..], &two[6..], &more].concat()),
+        table(format).value(&[&one[..], &two[6..], &more].concat()),
         r#"2|{1,2}|{"x": 1, "y": 2}|NULL|b"#
     );
 }
 
 #[test]
 fn bad_data_is_an_error() {
-    let table = Table::of(format(
+    let table = table(format(
         "message M { int32 n = 1; string s = 2; E e = 3; } enum E { A = 0; }",
     ));
     fails(
@@ -113,7 +132,7 @@ fn bad_data_is_an_error() {
 #[test]
 fn proto2_has_required_fields_and_defaults() {
     let text = "message M { required int32 a = 1; optional int32 b = 2 [default = 7]; optional int32 c = 3; }";
-    let table = Table::of(protobuf_format(&registered(text), None).unwrap());
+    let table = table(protobuf_format(&registered(text), None).unwrap());
     assert_eq!(table.value(&first(&[8, 1])), "1|7|NULL");
     fails(table.value(&first(&[])), "required");
 }
@@ -123,14 +142,23 @@ fn a_message_of_another_type_is_an_error() {
     let schema = |body| registered(&format!("syntax = \"proto3\"; package p; {body}"));
     let own = schema("message A { int32 a = 1; } message B { message C { int32 c = 1; } }");
     let mut table = Table::of(protobuf_format(&own, Some("B.C")).unwrap());
-    assert_eq!(table.value(&framed(1, &[4, 2, 0, 8, 5])), "5");
     assert_eq!(table.value(&first(&[8, 5])), "NeedsSchema(1)");
     table.decoder.add_schema(1, &own).unwrap();
+    assert_eq!(table.value(&framed(1, &[4, 2, 0, 8, 5])), "5");
     fails(table.value(&first(&[8, 5])), "has type p.A, not p.B.C");
     let moved = schema("message B { message C { int32 c = 1; } }");
     table.decoder.add_schema(2, &moved).unwrap();
     assert_eq!(table.value(&framed(2, &[4, 0, 0, 8, 5])), "5");
     refused(protobuf_format(&own, Some("D")), "no message \"D\"");
+}
+
+#[test]
+fn another_type_at_the_same_place_in_its_file_is_an_error() {
+    let mut table = Table::of(format("message Order { int32 total = 1; }"));
+    assert_eq!(table.value(&first(&[8, 5])), "NeedsSchema(1)");
+    let other = writer(&format("message Refund { int32 id = 1; }"));
+    table.decoder.add_schema(1, &other).unwrap();
+    fails(table.value(&first(&[8, 5])), "has type Refund, not Order");
 }
 
 #[test]
@@ -142,7 +170,7 @@ fn imports_come_from_references_only() {
             r#"syntax = "proto3"; message P { int32 x = 1; }"#.into(),
         )],
     };
-    let table = Table::of(protobuf_format(&schema, None).unwrap());
+    let table = table(protobuf_format(&schema, None).unwrap());
     assert_eq!(table.value(&first(&[0x0a, 2, 8, 3])), r#"{"x": 3}"#);
     refused(
         protobuf_format(&registered(&schema.text), None),
