@@ -23,6 +23,7 @@ struct State {
     versions: Vec<(String, u32)>,
     authorization: Option<String>,
     forced: Option<(u16, String)>,
+    delay: Duration,
     is_stopped: bool,
 }
 
@@ -84,6 +85,11 @@ impl Registry {
         lock(&self.state).authorization = Some(value.to_owned());
     }
 
+    /// From now on each answer takes this long.
+    pub fn delay_answers(&self, delay: Duration) {
+        lock(&self.state).delay = delay;
+    }
+
     /// Gives every request this status and body. `None` ends that.
     pub fn force_answer(&self, answer: Option<(u16, &str)>) {
         lock(&self.state).forced = answer.map(|(status, body)| (status, body.to_owned()));
@@ -122,6 +128,8 @@ fn serve(mut stream: &TcpStream, state: &Mutex<State>) -> io::Result<()> {
     reader.take(length.unwrap_or(0)).read_to_end(&mut body)?;
     let request = head.first().map_or("", String::as_str);
     let (status, body) = lock(state).answer(request, header("authorization"), &body);
+    let delay = lock(state).delay;
+    std::thread::sleep(delay);
     let length = body.len();
     // The location counts only with a forced status of a redirect.
     let answer = format!(

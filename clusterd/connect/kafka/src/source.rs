@@ -10,13 +10,15 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use connect::{Claim, Connector, Failure, Followed, Run, TableChanges, TableId, Target};
+use connect::{
+    Claim, Connector, Failure, FailureKind, Followed, Run, TableChanges, TableId, Target,
+};
 use host::BoxFuture;
 use repr::{Row, SqlType};
 use state::catalog::Column;
 use state::catalog::topic::{Decoding, Start};
 
-use self::gather::{Batch, Changes, Gather};
+use self::gather::{Batch, Changes, Gather, Stop};
 use self::position::Position;
 use self::progress::Progress;
 use self::reader::Reader;
@@ -106,23 +108,37 @@ impl Source {
                 let counts = commit(run.target, claim, batch).await?;
                 Ok::<_, Failure>((position, ends, counts))
             };
-            let (position, ends, counts) = {
+            let finished = {
                 let mut finish = pin!(finish);
                 loop {
                     tokio::select! {
                         biased;
-                        finished = &mut finish => break finished?,
+                        finished = &mut finish => break finished,
                         () = gather.step(), if stop.is_none() && gather.has_room() => {}
                     }
                 }
+            };
+            let (position, ends, counts) = match (finished, gather.gap()) {
+                // The next attempt might not see the gap again.
+                (
+                    Err(Failure {
+                        kind: FailureKind::Passing | FailureKind::Full,
+                        ..
+                    }),
+                    Some(gap),
+                ) => {
+                    return Err(inspector.explain(gather.position(), gap).await);
+                }
+                (finished, _) => finished?,
             };
             let has_grown = ends
                 .as_ref()
                 .is_some_and(|ends| ends.len() > position.partitions());
             progress.note_commit(&position, ends, counts, gather.message_bytes_mean());
             match stop {
-                Some(failure) => return Err(failure),
-                None if has_grown => return Ok(Followed::Again),
+                Some(Stop::Failed(failure)) => return Err(failure),
+                Some(Stop::Gap(gap)) => return Err(inspector.explain(&position, gap).await),
+                None if has_grown && gather.gap().is_none() => return Ok(Followed::Again),
                 None => progress.note_reading(&gather),
             }
             if is_due {

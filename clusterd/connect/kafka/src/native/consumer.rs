@@ -43,7 +43,7 @@ pub(crate) enum Item {
         partition: i32,
         offset: i64,
     },
-    /// The partition does not have the offset that comes next.
+    /// The partition does not have the offset that comes next. It is negative if a new leader lacks messages that were read.
     OutOfRange {
         partition: i32,
         offset: i64,

@@ -56,8 +56,7 @@ impl Writer {
             return Ok(());
         }
         if !may_create {
-            let message = format!("topic \"{name}\" with the progress of the sink was deleted");
-            return Err(lasting(message).with_hint(CREATE_AGAIN));
+            return Err(absent(name));
         }
         let new = NewTopic {
             name,
@@ -85,7 +84,8 @@ impl Writer {
             (Some(topic), Some(progress)) if !ids_differ(&topic.id, &progress.topic) => {
                 topic.id.or(progress.topic)
             }
-            (Some(_) | None, Some(_)) => return Err(self.deleted()),
+            (Some(_), Some(_)) => return Err(self.deleted()),
+            (None, Some(_)) => return Err(absent(name)),
             (None, None) => {
                 let new = NewTopic {
                     name,
@@ -132,7 +132,7 @@ impl Writer {
     /// A producer would go on with a new topic of the same name. It also shows soon that no broker answers.
     fn check_topic(&self) -> Result<(), Failure> {
         match self.producer.client.topic(&self.topic)? {
-            None => Err(missing(&self.topic)),
+            None => Err(absent(&self.topic)),
             Some(topic) if ids_differ(&topic.id, &self.topic_id) => Err(self.deleted()),
             Some(_) => Ok(()),
         }
@@ -143,4 +143,11 @@ impl Writer {
         let message = format!("topic \"{topic}\" was deleted with what the sink had written");
         lasting(message).with_hint(CREATE_AGAIN)
     }
+}
+
+/// It may pass: a broker that has just started does not know all topics yet.
+fn absent(topic: &str) -> Failure {
+    missing(topic).with_hint(
+        "If the topic was deleted, drop the sink and create it again. It then begins with a snapshot.",
+    )
 }

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
 use connect::{Failure, FailureKind, TableId};
-use formats::{Decoded, Decoder};
+use formats::{Decoded, Decoder, Registered};
+use host::BoxFuture;
 use repr::{Datum, PgTimestamp, Row};
 
-use super::topic::REFRESH;
+use super::topic::Gap;
 use super::{Position, Reader, Source, Table};
 use crate::native::{Item, Message};
 use crate::{format_failure, lasting};
@@ -20,6 +21,18 @@ const BATCH_BYTES: usize = 1 << 20;
 const ROW_BYTES: usize = 32;
 /// How many schemas that cannot be used are remembered for a table, so that their messages cost no request.
 const UNUSABLE_MAX: usize = 1000;
+/// A row has to fit into one entry of the database's log, which has 16 MiB, together with some others.
+const ROW_BYTES_MAX: usize = 15 << 20;
+/// How much of a key or a value, and of the reason, a row of errors keeps. Together they stay below [`ROW_BYTES_MAX`].
+const KEPT_BYTES_MAX: usize = 7 << 20;
+const WHY_BYTES_MAX: usize = 64 << 10;
+
+/// Why nothing can follow a batch.
+#[derive(Clone)]
+pub(super) enum Stop {
+    Failed(Failure),
+    Gap(Gap),
+}
 
 /// Changes, and the position behind them.
 pub(super) struct Batch {
@@ -60,8 +73,7 @@ pub(super) struct Gather<'a> {
     tables: Vec<Follower<'a>>,
     position: Position,
     bytes: usize,
-    /// Why nothing can follow this batch.
-    stop: Option<Failure>,
+    stop: Option<Stop>,
     has_read: bool,
     messages: u64,
     message_bytes: u64,
@@ -72,8 +84,12 @@ struct Follower<'a> {
     table: &'a Table,
     decoder: Decoder,
     unusable: BTreeMap<u32, formats::Error>,
+    /// The request for a schema with its id. It outlives a step that is dropped, or a slow registry would never get to answer.
+    request: Option<(u32, Request<'a>)>,
     changes: Changes,
 }
+
+type Request<'a> = BoxFuture<'a, Result<Option<Registered>, Failure>>;
 
 /// Why a message does not decode.
 struct Undecodable {
@@ -138,8 +154,19 @@ impl<'a> Gather<'a> {
         self.message_bytes.checked_div(self.messages)
     }
 
+    pub(super) fn position(&self) -> &Position {
+        &self.position
+    }
+
+    pub(super) fn gap(&self) -> Option<Gap> {
+        match self.stop {
+            Some(Stop::Gap(gap)) => Some(gap),
+            Some(Stop::Failed(_)) | None => None,
+        }
+    }
+
     /// The batch, and what ends the run after it.
-    pub(super) fn take(&mut self) -> (Batch, Option<Failure>) {
+    pub(super) fn take(&mut self) -> (Batch, Option<Stop>) {
         let take = |Follower { changes, .. }: &mut Follower<'_>| {
             let empty = Changes::new(changes.table, changes.errors_into, false);
             mem::replace(changes, empty)
@@ -155,7 +182,7 @@ impl<'a> Gather<'a> {
     /// Waits for some items, and adds them while there is room. Cancel-safe.
     pub(super) async fn step(&mut self) {
         if let Err(failure) = self.try_step().await {
-            self.stop = Some(failure);
+            self.stop = Some(Stop::Failed(failure));
         }
     }
 
@@ -185,12 +212,10 @@ impl<'a> Gather<'a> {
                         *next = (*next).max(*offset);
                     }
                 }
-                Item::OutOfRange { partition, offset } => {
-                    let message = format!(
-                        "partition {partition} of topic \"{}\" no longer has offset {offset}, which the source needs next",
-                        self.topic
-                    );
-                    return Err(lasting(message).with_hint(REFRESH));
+                &Item::OutOfRange { partition, offset } => {
+                    let partition = index(partition);
+                    self.stop = Some(Stop::Gap(Gap { partition, offset }));
+                    return Ok(());
                 }
             }
             self.waiting.pop_front();
@@ -217,6 +242,7 @@ impl<'a> Follower<'a> {
             table,
             decoder: Decoder::new(&table.decoding).map_err(format_failure)?,
             unusable: BTreeMap::new(),
+            request: None,
             changes: Changes::new(id, table.errors_into, is_new),
         })
     }
@@ -240,6 +266,16 @@ impl<'a> Follower<'a> {
             let changes = &mut self.changes;
             let (key, row) = match self.decoder.decode(&parts) {
                 Ok(Decoded::Nothing) => return Ok(0),
+                Ok(Decoded::Append(row) | Decoded::Put { row, .. })
+                    if row.byte_len() > ROW_BYTES_MAX =>
+                {
+                    let why = format!(
+                        "the row has {} bytes, but at most {} MiB are supported",
+                        row.byte_len(),
+                        ROW_BYTES_MAX >> 20
+                    );
+                    break Undecodable { why, hint: None };
+                }
                 Ok(Decoded::Append(row)) => {
                     let bytes = row.byte_len();
                     changes.appended.push(row);
@@ -272,10 +308,16 @@ impl<'a> Follower<'a> {
         if let Some(error) = self.unusable.get(&id) {
             return Ok(Err(error.clone().into()));
         }
-        let registry = self.table.value_registry.as_ref();
-        let registry = registry.or(self.table.key_registry.as_ref());
+        let table = self.table;
+        let registry = table.value_registry.as_ref();
+        let registry = registry.or(table.key_registry.as_ref());
         let registry = registry.ok_or_else(|| lasting("the table has no schema registry"))?;
-        let Some(schema) = registry.schema(id).await? else {
+        self.request.take_if(|(asked, _)| *asked != id);
+        let (_, request) =
+            (self.request).get_or_insert_with(|| (id, Box::pin(registry.schema(id))));
+        let answer = request.await;
+        self.request = None;
+        let Some(schema) = answer? else {
             let why = format!("the schema registry has no schema {id}");
             return Ok(Err(Undecodable { why, hint: None }));
         };
@@ -292,7 +334,7 @@ impl<'a> Follower<'a> {
         &mut self,
         topic: &str,
         message: &Message,
-        Undecodable { why, hint }: Undecodable,
+        Undecodable { mut why, hint }: Undecodable,
     ) -> Result<usize, Failure> {
         let Message {
             partition, offset, ..
@@ -307,12 +349,24 @@ impl<'a> Follower<'a> {
         }
         let micros = message.timestamp_ms.and_then(|ms| ms.checked_mul(1000));
         let timestamp = micros.and_then(|micros| PgTimestamp::from_unix_micros(micros).ok());
+        why.truncate(why.floor_char_boundary(WHY_BYTES_MAX));
+        let [key, value] =
+            [("key", &message.key), ("value", &message.value)].map(|(part, bytes)| {
+                match bytes.as_deref() {
+                    None => Datum::Null,
+                    Some(bytes) if bytes.len() <= KEPT_BYTES_MAX => Datum::Bytes(bytes),
+                    Some(bytes) => {
+                        why += &format!(" (the {part} is cut: it has {} bytes)", bytes.len());
+                        Datum::Bytes(&bytes[..KEPT_BYTES_MAX])
+                    }
+                }
+            });
         let row = Row::pack_slice(&[
             Datum::Int32(*partition),
             Datum::Int64(*offset),
             timestamp.map_or(Datum::Null, Datum::Timestamp),
-            message.key.as_deref().map_or(Datum::Null, Datum::Bytes),
-            message.value.as_deref().map_or(Datum::Null, Datum::Bytes),
+            key,
+            value,
             Datum::String(&why),
         ]);
         let bytes = row.byte_len();

@@ -53,6 +53,15 @@ impl Position {
         self.tables.values().map(Vec::len).max().unwrap_or(0)
     }
 
+    /// The tables that have not come as far as an offset.
+    pub(super) fn tables_before(&self, partition: usize, offset: i64) -> Vec<TableId> {
+        let before = self
+            .tables
+            .iter()
+            .filter(|(_, next)| next[partition] < offset);
+        before.map(|(id, _)| *id).collect()
+    }
+
     /// For each partition the first offset that some table has not seen.
     pub(super) fn least(&self) -> Vec<i64> {
         let least = |at| self.tables.values().map(|next| next[at]).min();

@@ -1,6 +1,6 @@
 //! Makes sure that the topic is the one that the tables have read, and that it has what they need next.
 
-use connect::{Failure, TableId};
+use connect::{Failure, FailureKind, TableId};
 use state::catalog::topic::Start;
 
 use super::{Position, Source};
@@ -11,6 +11,15 @@ use crate::{ids_differ, lasting, passing};
 
 pub(super) const REFRESH: &str =
     "ALTER SOURCE ... REFRESH empties the tables and reads what the topic has now.";
+const REFRESH_TABLE: &str =
+    "ALTER SOURCE ... REFRESH TABLE empties the table and reads what the topic has now.";
+
+/// An offset that a fetch has not found. See [`crate::native::Item::OutOfRange`].
+#[derive(Clone, Copy)]
+pub(super) struct Gap {
+    pub partition: usize,
+    pub offset: i64,
+}
 
 /// Asks the brokers about the topic. It has a client of its own, whose questions do not wait behind fetches.
 pub(super) struct Inspector<'a> {
@@ -48,18 +57,11 @@ impl<'a> Inspector<'a> {
         for next in position.tables.values_mut() {
             // All messages of a partition that was added are new.
             next.resize(topic.partitions, 0);
-            let is_gone = |at: &usize| next[*at] < oldest[*at];
-            if let Some(at) = (0..topic.partitions).find(is_gone) {
-                let message = format!(
-                    "offsets {} to {} of partition {at} of topic \"{}\" were deleted before the source has read them",
-                    next[at],
-                    oldest[at] - 1,
-                    self.name
-                );
-                return Err(lasting(message).with_hint(REFRESH));
-            }
         }
         self.check_ends(&position, &ends)?;
+        for (partition, oldest) in oldest.iter().enumerate() {
+            self.check_oldest(&position, partition, *oldest)?;
+        }
         if !new.is_empty() {
             let first = self.first(start, &topic, oldest, &ends).await?;
             let tables = new.iter().map(|id| (*id, first.clone()));
@@ -84,6 +86,55 @@ impl<'a> Inspector<'a> {
         let ends = self.offsets(&topic, Place::End).await?;
         self.check_ends(position, &ends)?;
         Ok(Some(ends))
+    }
+
+    /// Fails the tables that a gap concerns.
+    pub(super) async fn explain(&self, position: &Position, gap: Gap) -> Failure {
+        let (name, Gap { partition, offset }) = (self.name, gap);
+        let place = format!("partition {partition} of topic \"{name}\"");
+        if offset < 0 {
+            let message = format!("{place} has lost messages that the source has read");
+            return all_spoiled(position, message);
+        }
+        let message = format!("{place} no longer has offset {offset}, which the source needs next");
+        let oldest = async {
+            let topic = self.topic().await?;
+            self.check_identity(position, &topic)?;
+            Ok::<_, Failure>(self.offsets(&topic, Place::Oldest).await?[partition])
+        };
+        match oldest.await {
+            Ok(oldest) if offset < oldest => {
+                let expired = self.check_oldest(position, partition, oldest);
+                expired.err().unwrap_or_else(|| passing(message))
+            }
+            // The offset is beyond the end, and no table is before it.
+            Ok(_) => all_spoiled(position, message),
+            Err(failure) if matches!(failure.kind, FailureKind::Tables(_)) => failure,
+            // The next start looks at the tables that are further.
+            Err(failure) => match position.tables_before(partition, offset.saturating_add(1)) {
+                tables if tables.is_empty() => failure,
+                tables => spoiled(tables, message),
+            },
+        }
+    }
+
+    /// Fails the tables that need messages which have expired.
+    fn check_oldest(
+        &self,
+        position: &Position,
+        partition: usize,
+        oldest: i64,
+    ) -> Result<(), Failure> {
+        let tables = position.tables_before(partition, oldest);
+        let Some(first) = tables.iter().map(|id| position.tables[id][partition]).min() else {
+            return Ok(());
+        };
+        let message = format!(
+            "offsets {first} to {} of partition {partition} of topic \"{}\" were deleted before the source has read them",
+            oldest - 1,
+            self.name
+        );
+        Err(spoiled(tables, message))
     }
 
     /// Where a new table begins. What is deleted by now is left out, or REFRESH could not help.
@@ -146,7 +197,7 @@ impl<'a> Inspector<'a> {
         }
         if has_shrunk || ids_differ(&position.topic, &topic.id) {
             let message = format!("topic \"{name}\" was deleted and created again");
-            return Err(lasting(message).with_hint(REFRESH));
+            return Err(all_spoiled(position, message));
         }
         Ok(())
     }
@@ -162,7 +213,7 @@ impl<'a> Inspector<'a> {
                     "partition {at} of topic \"{}\" ends at offset {}, but the source has read up to {}: the topic has lost messages, or was created again",
                     self.name, ends[at], next[at]
                 );
-                return Err(lasting(message).with_hint(REFRESH));
+                return Err(all_spoiled(position, message));
             }
         }
         Ok(())
@@ -179,4 +230,13 @@ impl<'a> Inspector<'a> {
         let ask = move |client: &mut Client| client.offsets(&name, partitions, place);
         self.client.call(ask).await
     }
+}
+
+fn spoiled(tables: Vec<TableId>, message: String) -> Failure {
+    Failure::new(FailureKind::Tables(tables), message).with_hint(REFRESH_TABLE)
+}
+
+/// The failure of tables is stored. That of a source is not, and its next runner would see nothing wrong once the topic has grown.
+fn all_spoiled(position: &Position, message: String) -> Failure {
+    spoiled(position.tables.keys().copied().collect(), message).with_hint(REFRESH)
 }

@@ -26,6 +26,7 @@ impl Clients {
     pub fn new(address: &str) -> Clients {
         let mut config = config(address);
         config.set("max.in.flight", "1");
+        config.set("message.max.bytes", "33554432");
         Clients {
             address: address.to_owned(),
             producer: config.create().expect("a producer"),

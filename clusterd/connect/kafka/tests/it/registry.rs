@@ -1,5 +1,7 @@
 //! Schemas from a registry.
 
+use std::time::Duration;
+
 use connect::{FailureKind, Guard, Tls};
 use formats::Registered;
 use harness::registry::Registry as Server;
@@ -8,7 +10,7 @@ use state::catalog::topic::{Envelope, SinkFormat};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::access::Authority;
-use crate::cluster::tansu;
+use crate::cluster::{Mock, tansu};
 use crate::sink::Scene;
 use crate::source::{A, ERRORS, database, gets, rows, source, table};
 use crate::{Runner, assert_has};
@@ -174,4 +176,24 @@ async fn avro_goes_from_a_sink_to_a_source_and_waits_for_the_registry() {
     let errors = rows(&database, ERRORS);
     assert_eq!(errors.len(), 1);
     assert_has(&errors[0], "the schema registry has no schema 99");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_registry_may_take_longer_than_a_survey() {
+    let (server, (mock, clients)) = (Server::start(), Mock::start());
+    server.register("t-value", "AVRO", "\"int\"");
+    let registry = client(server.url());
+    let schema = registry.latest("t-value").await.expect("a schema");
+    let format = formats::avro_format(&schema, true).expect("a format");
+    let table = Table {
+        value_registry: Some(registry),
+        ..table(format, Envelope::None, &[])
+    };
+    mock.create("t", 1);
+    clients.write("t", 0, [b"\0\0\0\0\x01\x0e"]);
+    server.delay_answers(Duration::from_millis(2500));
+    let source = source(&clients.address, [(A, table)]);
+    let database = database(&source);
+    let runner = Runner::start(source, database.access());
+    gets(&runner, &database, A, &["7"]).await;
 }

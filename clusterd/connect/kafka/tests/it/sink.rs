@@ -292,8 +292,13 @@ async fn lost_topics_and_lost_progress_fail_the_sink() {
 
     clients.delete("t").await;
     scene.insert(&mut vec![]);
-    runner.fails_with("topic \"t\" was deleted", again).await;
+    runner.stalled_with("topic \"t\" does not exist").await;
+    // The second error is that of a new start.
+    runner.status_where(|it| it.errors >= 2).await;
+    let status = runner.stalled_with("topic \"t\" does not exist").await;
+    assert_has(&status.hint.expect("a hint"), again);
     clients.create("t", 1).await;
+    runner.fails_with("topic \"t\" was deleted", again).await;
     let runner = scene.start();
     runner.fails_with("topic \"t\" was deleted", again).await;
     assert_eq!(scene.records("t"), [""; 0]);
@@ -306,11 +311,10 @@ async fn lost_topics_and_lost_progress_fail_the_sink() {
     scene.start().fails_with("is not valid", again).await;
     clients.delete("progress").await;
     let runner = scene.start();
-    runner
-        .fails_with("progress of the sink was deleted", again)
-        .await;
+    let status = runner.stalled_with("\"progress\" does not exist").await;
+    assert_has(&status.hint.expect("a hint"), again);
     clients.create("progress", 1).await;
-    scene.start().fails_with("has lost progress", again).await;
+    runner.fails_with("has lost progress", again).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -85,7 +85,8 @@ where
     impl Drop for Show<'_> {
         fn drop(&mut self) {
             if std::thread::panicking() {
-                eprintln!("the table has {:?}", rows(self.0, self.1));
+                let (rows, failure) = (rows(self.0, self.1), self.0.failure(self.1));
+                eprintln!("the table has {rows:?}, and the failure {failure:?}");
             }
         }
     }
@@ -286,6 +287,36 @@ async fn a_bad_message_fails_its_table_or_goes_into_the_one_for_errors() {
     gets(&runner, &database, C, &["1", "2", "3"]).await;
     assert_eq!(rows(&database, ERRORS), errors);
     assert_eq!(rows(&database, B), ["1"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_that_is_too_large_is_treated_like_a_bad_message() {
+    let (mock, clients) = Mock::start();
+    mock.create("t", 2);
+    let large = "v".repeat(16 << 20);
+    put(&clients, 0, "k", Some(&large));
+    clients.flush();
+    let lenient = Table {
+        errors_into: Some(ERRORS),
+        ..upsert()
+    };
+    let source = source(&clients.address, [(A, text()), (B, lenient)]);
+    let database = database(&source);
+    let runner = Runner::start(source, database.access());
+    let has_passed = || database.position().is_some_and(|it| it.contains("[1,0]"));
+    runner.awaits(database.until(has_passed)).await;
+    // The mock has no room for another message in the first partition.
+    put(&clients, 1, "k", Some("small"));
+    clients.flush();
+    gets(&runner, &database, B, &["k|small"]).await;
+    let failure = database.failure(A).expect("a failure");
+    assert_has(&failure, "offset 0: the row has");
+    let errors = database.text(ERRORS);
+    let [.., Some(value), Some(error)] = &errors[0][..] else {
+        panic!("no value or no error");
+    };
+    assert_eq!((errors.len(), value.len()), (1, 2 + 2 * (7 << 20)));
+    assert_has(error, "the value is cut: it has 16777216 bytes");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use connect::model::{Hook, Step};
+use connect::model::{Database, Hook, Step};
 use connect::{Ended, State, TargetError};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -13,7 +13,13 @@ use rdkafka::types::{RDKafkaApiKey as Api, RDKafkaRespErr as Code};
 use crate::cluster::{Clients, Mock, fronted, tansu};
 use crate::front::Demands;
 use crate::source::{A, B, database, gets, put, refreshing, rows, source, text, upsert};
-use crate::{Freezer, Runner};
+use crate::{Freezer, Runner, assert_has};
+
+/// Waits until the run has ended because table A has failed for good.
+async fn gives_up(runner: Runner, database: &Database, message: &str) {
+    runner.fails_with("all tables", "each table").await;
+    assert_has(&database.failure(A).expect("a failure"), message);
+}
 
 /// Writes random messages, and knows what the tables should have.
 struct Workload {
@@ -46,7 +52,7 @@ impl Workload {
         clients.flush();
     }
 
-    async fn arrives(&mut self, runner: &Runner, database: &connect::model::Database) {
+    async fn arrives(&mut self, runner: &Runner, database: &Database) {
         self.all.sort();
         gets(runner, database, A, &self.all).await;
         let line = |(key, value)| format!("{key}|{value}");
@@ -124,18 +130,29 @@ async fn a_recreated_topic_fails_the_source_until_it_is_refreshed() {
     clients.delete("t").await;
     clients.create("t", 1).await;
     Clients::new(&clients.address).write("t", 0, ["x", "y", "z"]);
-    runner.fails_with("created again", "REFRESH").await;
+    gives_up(runner, &database, "created again").await;
     let again = Runner::start(make(), database.access());
-    again.fails_with("created again", "REFRESH").await;
+    gives_up(again, &database, "created again").await;
     assert_eq!(rows(&database, A), ["a"]);
 
     let runner = Runner::start(refreshing(make(), &[A]), database.access());
     gets(&runner, &database, A, &["x", "y", "z"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_cluster_fails_the_source_but_spoils_no_table() {
+    let (_broker, clients) = tansu();
+    clients.create("t", 1).await;
+    let own = source(&clients.address, [(A, text())]);
+    let database = database(&own);
+    let runner = Runner::start(own, database.access());
+    gets(&runner, &database, A, &[""; 0]).await;
     runner.kill().await;
     let (mock, other) = Mock::start();
     mock.create("t", 1);
     let moved = Runner::start(source(&other.address, [(A, text())]), database.access());
     moved.fails_with("another cluster", "connection").await;
+    assert_eq!(database.failure(A), None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -161,10 +178,14 @@ async fn without_topic_ids_a_topic_may_grow_but_not_shrink() {
 
     recreate(2);
     let shorter = Runner::start(make(), database.access());
-    shorter.fails_with("ends at offset 0", "REFRESH").await;
+    gives_up(shorter, &database, "ends at offset 0").await;
+    let database = self::database(&make());
+    let runner = Runner::start(make(), database.access());
+    gets(&runner, &database, A, &[""; 0]).await;
+    runner.kill().await;
     recreate(1);
     let narrower = Runner::start(make(), database.access());
-    narrower.fails_with("created again", "REFRESH").await;
+    gives_up(narrower, &database, "deleted and created again").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -183,16 +204,64 @@ async fn messages_that_expire_unread_fail_the_source() {
     mock.expire("t", 2);
     let late = Runner::start(make(), database.access());
     let lost = "offsets 1 to 1 of partition 0 of topic \"t\" were deleted";
-    late.fails_with(lost, "REFRESH").await;
+    gives_up(late, &database, lost).await;
     let runner = Runner::start(refreshing(make(), &[A]), database.access());
     gets(&runner, &database, A, &["c"]).await;
+}
 
-    // While it runs. Fetches of killed runners may take some of the errors.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncated_partition_stays_a_failure_when_it_has_grown_again() {
+    let (mock, clients) = Mock::start();
+    mock.create("t", 1);
+    clients.write("t", 0, ["a", "b", "c"]);
+    let make = || source(&clients.address, [(A, text())]);
+    let database = database(&make());
+    let runner = Runner::start(make(), database.access());
+    gets(&runner, &database, A, &["a", "b", "c"]).await;
     mock.fail(
         Api::Fetch,
         &[Code::RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE; 9],
     );
-    runner.fails_with("no longer has offset 3", "REFRESH").await;
+    gives_up(runner, &database, "no longer has offset 3").await;
+
+    // The offset exists again, but what is before it may be other messages.
+    mock.mend(Api::Fetch);
+    clients.write("t", 0, ["d"]);
+    let next = Runner::start(make(), database.access());
+    gives_up(next, &database, "no longer has offset 3").await;
+    assert_eq!(rows(&database, A), ["a", "b", "c"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_messages_fail_only_the_tables_that_need_them() {
+    for is_running in [false, true] {
+        let (mock, clients) = Mock::start();
+        mock.create("t", 1);
+        clients.write("t", 0, ["a"]);
+        clients.write("t", 0, ["b"]);
+        let make = || source(&clients.address, [(A, text()), (B, text())]);
+        let database = database(&make());
+        let runner = Runner::start(make(), database.access());
+        gets(&runner, &database, B, &["a", "b"]).await;
+        runner.kill().await;
+        // As if table B had just begun to catch up.
+        let position = database.position().expect("a position");
+        database.set_position(position.replace("\"2\":[2]", "\"2\":[0]"));
+
+        let mut runner = None;
+        if is_running {
+            let moved = [Code::RD_KAFKA_RESP_ERR_NOT_LEADER_FOR_PARTITION; 1000];
+            mock.fail(Api::Fetch, &moved);
+            let started = runner.insert(Runner::start(make(), database.access()));
+            started.status_where(|it| it.lag_bytes > 0).await;
+        }
+        mock.expire("t", 1);
+        mock.mend(Api::Fetch);
+        let runner = runner.unwrap_or_else(|| Runner::start(make(), database.access()));
+        clients.write("t", 0, ["c"]);
+        gets(&runner, &database, A, &["a", "b", "c"]).await;
+        assert_has(&database.failure(B).expect("a failure"), "offsets 0 to 0");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
