@@ -39,6 +39,8 @@ pub struct SqlError {
 pub enum Kind {
     /// 08007: a transaction may have been committed.
     UnknownOutcome,
+    /// The classes 21 and 22: a value cannot be computed.
+    BadData,
     /// 28P01
     WrongPassword,
     /// 42704: there is no object or setting with that name.
@@ -68,6 +70,7 @@ impl Kind {
         match self {
             Kind::Canceled | Kind::ShuttingDown | Kind::Unreachable => true,
             Kind::UnknownOutcome
+            | Kind::BadData
             | Kind::WrongPassword
             | Kind::UndefinedObject
             | Kind::DiskFull
@@ -133,6 +136,7 @@ impl SqlError {
             "57014" => Kind::Canceled,
             "57P01" => Kind::ShuttingDown,
             "57P03" => Kind::Unreachable,
+            code if code.starts_with("21") || code.starts_with("22") => Kind::BadData,
             _ => Kind::Other,
         }
     }

@@ -365,7 +365,12 @@ pub(crate) fn check_may_enter(adapter: &Adapter, user: &str, details: &RoleDetai
     check_may_log_in(user, details)?;
     if let Some(most) = details.sessions_max {
         let known = adapter.sessions.known();
-        if known.iter().filter(|known| known.user == user).count() >= most as usize {
+        if known
+            .iter()
+            .filter(|known| known.is_client && known.user == user)
+            .count()
+            >= most as usize
+        {
             let message = format!("too many connections for role \"{user}\"");
             return Err(SqlError::fatal("53300", message));
         }

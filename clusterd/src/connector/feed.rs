@@ -1,18 +1,22 @@
 //! The changes that a sink sends: a SUBSCRIBE in a session of the sink's owner.
+//!
+//! A subscription ends where its relation has an error, and cannot begin with too many changes. The
+//! feed then goes on with others.
 
 use crate::adapter::login::Proof;
 use crate::adapter::run::output::Output;
 use crate::adapter::run::subscribe::Subscription;
 use crate::adapter::session::Session;
 use crate::adapter::{Adapter, SessionStart};
-use crate::error::{Result, SqlError};
+use crate::error::{Kind, Result, SqlError};
 use connect::{Failure, FailureKind};
 use host::{BoxFuture, TaskHandle};
 use kafka::{Batch, Changes, Feed};
 use planner::names::quote;
-use repr::{Datum, GlobalId, Row, Timestamp};
+use repr::{Datum, Diff, GlobalId, Row, Timestamp};
 use state::Catalog;
 use state::catalog::{Item, Sink};
+use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -20,6 +24,8 @@ use tokio::sync::mpsc;
 const OWN_COLUMNS: usize = 3;
 /// A batch ends at the next timestamp when it has this size. One timestamp is never divided.
 const BATCH_BYTES: usize = 1 << 20;
+
+type Updates = Vec<(Timestamp, Row, Diff)>;
 
 pub(super) struct SinkFeed {
     adapter: Arc<Adapter>,
@@ -38,12 +44,16 @@ impl SinkFeed {
 impl Feed for SinkFeed {
     fn changes(&self, from: Option<Timestamp>) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>> {
         let (sender, batches) = mpsc::channel(1);
-        let (adapter, sink) = (Arc::clone(&self.adapter), self.sink);
+        let mut reader = Reader {
+            adapter: Arc::clone(&self.adapter),
+            sink: self.sink,
+            upper: from.unwrap_or(0),
+            batches: sender,
+        };
         let send = async move {
-            if let Err(error) = subscribe(&adapter, sink, from, &sender).await {
-                // If this fails, the runner has ended.
-                let _ = sender.send(Err(failure(error))).await;
-            }
+            let Err(error) = reader.run().await;
+            // If this fails, the runner has ended.
+            let _ = reader.batches.send(Err(failure(error))).await;
         };
         // On the threads of sessions, for the reason given at `Tables::at_env`.
         let task = self.adapter.host.spawn.spawn("sink-feed", Box::pin(send));
@@ -83,30 +93,194 @@ fn failure(error: SqlError) -> Failure {
     }
 }
 
-async fn subscribe(
-    adapter: &Arc<Adapter>,
-    id: GlobalId,
-    from: Option<Timestamp>,
-    batches: &mpsc::Sender<Result<Batch, Failure>>,
-) -> Result<()> {
-    let mut login = adapter.login().await?;
-    login.proof = Proof::Node;
-    let catalog = Arc::clone(&login.catalog);
-    let item = catalog.item(id).ok_or_else(SqlError::conflict)?;
-    let sink = item.sink().ok_or_else(SqlError::conflict)?;
-    let (start, text) = statement(&catalog, item, sink, from).ok_or_else(SqlError::conflict)?;
-    let mut session = Session::enter(Arc::clone(adapter), login, start)?;
-    session.set_active(&text);
-    let parsed = session.parse(&text)?.pop().ok_or_else(SqlError::conflict)?;
-    let Output::Subscribe(mut subscription) = session.run_simple(parsed).await? else {
-        return Err(SqlError::internal("SUBSCRIBE without a subscription"));
-    };
-    check_same(adapter, &catalog, sink, &subscription)?;
-    let _running = session.cancel.running(None);
-    tokio::select! {
-        biased;
-        interrupt = session.cancel.interrupted() => Err(interrupt.into()),
-        ended = send_all(&mut subscription, sink.sent.len(), batches) => ended,
+/// What one subscription is to return.
+#[derive(Clone, Copy)]
+struct Span {
+    as_of: Timestamp,
+    /// Without the rows at `as_of` it has only the changes after that time.
+    has_snapshot: bool,
+    up_to: Option<Timestamp>,
+}
+
+struct Reader {
+    adapter: Arc<Adapter>,
+    sink: GlobalId,
+    /// The sink has all changes before this time.
+    upper: Timestamp,
+    batches: mpsc::Sender<Result<Batch, Failure>>,
+}
+
+impl Reader {
+    async fn run(&mut self) -> Result<Infallible> {
+        // For how long one subscription may catch up, if all at once is too much.
+        let mut window: Option<u64> = None;
+        loop {
+            let state = self.adapter.read_points.join().await?.state;
+            let sink = state.catalog().item(self.sink).and_then(|item| item.sink());
+            let (sink, now) = (sink.ok_or_else(SqlError::conflict)?, state.last_ts());
+            let as_of = self.upper.saturating_sub(1).max(sink.as_of);
+            let span = Span {
+                as_of,
+                has_snapshot: sink.has_snapshot && self.upper <= sink.as_of,
+                up_to: window.map(|us| as_of + us + 1).filter(|end| *end <= now),
+            };
+            drop(state);
+            let before = self.upper;
+            let Err(error) = self.stream(span).await else {
+                window = window.filter(|us| *us > 0).map(|us| (us * 2).min(now));
+                continue;
+            };
+            let length = span.up_to.map_or(now, |end| end - 1).saturating_sub(as_of);
+            match error.kind() {
+                // The brokers were too slow, and the queue has run over.
+                Kind::LimitExceeded if self.upper > before => {}
+                Kind::LimitExceeded if span.has_snapshot && length > 0 => window = Some(0),
+                Kind::LimitExceeded if length > 1 => window = Some(length / 2),
+                _ if is_of_a_row(&error) && self.upper > before => {}
+                _ if is_of_a_row(&error) => self.skip_error(span).await?,
+                _ => return Err(error),
+            }
+        }
+    }
+
+    /// Sends the changes of a span.
+    async fn stream(&mut self, span: Span) -> Result<()> {
+        let mut reading = Reading::open(&self.adapter, self.sink, span).await?;
+        while let Some(batch) = reading.next().await? {
+            self.send(batch).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends the difference between the beginning of a span and now, as the changes of one timestamp.
+    /// Fails while the relation has an error.
+    async fn skip_error(&mut self, span: Span) -> Result<()> {
+        let now = self.adapter.read_points.join().await?.ts;
+        let mut updates = self
+            .rows_at(now)
+            .await
+            .map_err(|error| match is_of_a_row(&error) {
+                true => error.hint("The sink goes on when its relation can be read again."),
+                false => error,
+            })?;
+        if !span.has_snapshot {
+            let old = self.rows_at(span.as_of).await?.into_iter();
+            updates.extend(old.map(|(_, row, count)| (now, row, -count)));
+        }
+        self.send(Batch {
+            updates,
+            upper: now + 1,
+        })
+        .await
+    }
+
+    async fn rows_at(&self, as_of: Timestamp) -> Result<Updates> {
+        let span = Span {
+            as_of,
+            has_snapshot: true,
+            up_to: Some(as_of + 1),
+        };
+        let mut reading = Reading::open(&self.adapter, self.sink, span).await?;
+        let mut rows = vec![];
+        while let Some(batch) = reading.next().await? {
+            rows.extend(batch.updates);
+        }
+        Ok(rows)
+    }
+
+    async fn send(&mut self, batch: Batch) -> Result<()> {
+        self.upper = batch.upper;
+        let sent = self.batches.send(Ok(batch)).await;
+        sent.map_err(|_| SqlError::shutdown())
+    }
+}
+
+/// Whether a row of the relation cannot be computed: a division by zero, a subquery with several rows.
+fn is_of_a_row(error: &SqlError) -> bool {
+    error.kind() == Kind::BadData && !error.forgotten
+}
+
+/// A subscription, in whole timestamps.
+struct Reading {
+    subscription: Box<Subscription>,
+    session: Session,
+    /// Further columns were added later, and are left out.
+    arity: usize,
+    has_end: bool,
+    updates: Updates,
+}
+
+impl Reading {
+    async fn open(adapter: &Arc<Adapter>, id: GlobalId, span: Span) -> Result<Reading> {
+        let mut login = adapter.login().await?;
+        login.proof = Proof::Node;
+        let catalog = Arc::clone(&login.catalog);
+        let item = catalog.item(id).ok_or_else(SqlError::conflict)?;
+        let sink = item.sink().ok_or_else(SqlError::conflict)?;
+        let (start, text) = statement(&catalog, item, sink, span).ok_or_else(SqlError::conflict)?;
+        let mut session = Session::enter(Arc::clone(adapter), login, start)?;
+        session.set_active(&text);
+        let parsed = session.parse(&text)?.pop().ok_or_else(SqlError::conflict)?;
+        let Output::Subscribe(subscription) = session.run_simple(parsed).await? else {
+            return Err(SqlError::internal("SUBSCRIBE without a subscription"));
+        };
+        check_same(adapter, &catalog, sink, &subscription)?;
+        Ok(Reading {
+            subscription,
+            session,
+            arity: sink.sent.len(),
+            has_end: span.up_to.is_some(),
+            updates: vec![],
+        })
+    }
+
+    /// `None` at the end of the span.
+    async fn next(&mut self) -> Result<Option<Batch>> {
+        let cancel = Arc::clone(&self.session.cancel);
+        let _running = cancel.running(None);
+        tokio::select! {
+            biased;
+            interrupt = cancel.interrupted() => Err(interrupt.into()),
+            batch = self.gather() => batch,
+        }
+    }
+
+    async fn gather(&mut self) -> Result<Option<Batch>> {
+        let mut bytes = 0;
+        while let Some(row) = self.subscription.next().await? {
+            let mut datums = row.iter();
+            let (upper, update) = match (datums.next(), datums.next(), datums.next()) {
+                (Some(Datum::MzTimestamp(upper)), Some(Datum::Bool(true)), _) => (
+                    self.subscription
+                        .complete_through(upper)
+                        .map(|time| time + 1),
+                    None,
+                ),
+                (Some(Datum::MzTimestamp(time)), _, Some(Datum::Int64(diff))) => {
+                    let is_next = self.updates.last().is_some_and(|(last, ..)| *last < time);
+                    let update = (time, Row::pack(datums.take(self.arity)), diff);
+                    (
+                        (is_next && bytes >= BATCH_BYTES).then_some(time),
+                        Some(update),
+                    )
+                }
+                _ => return Err(SqlError::internal("a change without its timestamp")),
+            };
+            let batch = upper.map(|upper| Batch {
+                updates: std::mem::take(&mut self.updates),
+                upper,
+            });
+            bytes += row.byte_len();
+            self.updates.extend(update);
+            if batch.is_some() {
+                return Ok(batch);
+            }
+        }
+        // Only UP TO ends it, and a progress row comes before that. Otherwise the relation is gone.
+        match self.updates.is_empty() && self.has_end {
+            true => Ok(None),
+            false => Err(SqlError::conflict()),
+        }
     }
 }
 
@@ -115,7 +289,7 @@ fn statement(
     catalog: &Catalog,
     item: &Item,
     sink: &Sink,
-    from: Option<Timestamp>,
+    span: Span,
 ) -> Option<(SessionStart, String)> {
     let relation = catalog.item(sink.from)?;
     let schema = catalog.schemas.get(&relation.schema)?;
@@ -131,16 +305,15 @@ fn statement(
             .into(),
         ..SessionStart::default()
     };
-    // Without a snapshot, a subscription has the changes after its AS OF.
-    let sent_through = from
-        .and_then(|from| from.checked_sub(1))
-        .filter(|time| *time >= sink.as_of);
+    let Span {
+        as_of,
+        has_snapshot,
+        up_to,
+    } = span;
+    let (schema, name) = (quote(&schema.name), quote(&relation.name));
+    let up_to = up_to.map_or_else(String::new, |end| format!(" UP TO {end}"));
     let text = format!(
-        "SUBSCRIBE {}.{} WITH (PROGRESS, SNAPSHOT = {}) AS OF {}",
-        quote(&schema.name),
-        quote(&relation.name),
-        sent_through.is_none() && sink.has_snapshot,
-        sent_through.unwrap_or(sink.as_of),
+        "SUBSCRIBE {schema}.{name} WITH (PROGRESS, SNAPSHOT = {has_snapshot}) AS OF {as_of}{up_to}"
     );
     Some((start, text))
 }
@@ -172,44 +345,4 @@ fn check_same(
                 .hint("Drop the sink and create it again."),
         ),
     }
-}
-
-/// Columns after the first `arity` were added later, and are left out.
-async fn send_all(
-    subscription: &mut Subscription,
-    arity: usize,
-    batches: &mpsc::Sender<Result<Batch, Failure>>,
-) -> Result<()> {
-    let (mut updates, mut bytes) = (Vec::<(Timestamp, Row, _)>::new(), 0);
-    while let Some(row) = subscription.next().await? {
-        let mut datums = row.iter();
-        let (upper, update) = match (datums.next(), datums.next(), datums.next()) {
-            (Some(Datum::MzTimestamp(upper)), Some(Datum::Bool(true)), _) => (
-                subscription.complete_through(upper).map(|time| time + 1),
-                None,
-            ),
-            (Some(Datum::MzTimestamp(time)), _, Some(Datum::Int64(diff))) => {
-                let is_full =
-                    bytes >= BATCH_BYTES && updates.last().is_some_and(|(last, ..)| *last < time);
-                (
-                    is_full.then_some(time),
-                    Some((time, Row::pack(datums.take(arity)), diff)),
-                )
-            }
-            _ => return Err(SqlError::internal("a change without its timestamp")),
-        };
-        if let Some(upper) = upper {
-            let batch = Batch {
-                updates: std::mem::take(&mut updates),
-                upper,
-            };
-            bytes = 0;
-            if batches.send(Ok(batch)).await.is_err() {
-                break;
-            }
-        }
-        bytes += row.byte_len();
-        updates.extend(update);
-    }
-    Ok(())
 }

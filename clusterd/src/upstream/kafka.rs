@@ -75,6 +75,11 @@ pub(super) fn source(outside: Outside<'_>, id: GlobalId, origin: &KafkaSource) -
     })
 }
 
+pub(crate) fn progress_topic(options: Options<'_>, sink: &Sink) -> Result<String> {
+    let shared = options.text("progress topic")?;
+    Ok(shared.unwrap_or_else(|| format!("{}-progress", sink.topic.name)))
+}
+
 /// The id contains that of the environment, so that a restored one does not fence the original.
 pub(crate) fn sink(
     outside: Outside<'_>,
@@ -83,11 +88,10 @@ pub(crate) fn sink(
     feed: Arc<dyn Feed>,
 ) -> Result<kafka::Sink> {
     let options = Options::by_id(outside, sink.connection)?;
-    let progress_topic = options.text("progress topic")?;
     Ok(kafka::Sink {
         brokers: brokers(options)?,
         topic: sink.topic.name.clone(),
-        progress_topic: progress_topic.unwrap_or_else(|| format!("{}-progress", sink.topic.name)),
+        progress_topic: progress_topic(options, sink)?,
         id: format!("clusterd-{:032x}-{}", outside.state.environment(), id.0),
         partitions: sink.topic.partitions,
         replication_factor: sink.topic.replication_factor,

@@ -512,6 +512,12 @@ pub fn relation_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope
 /// Like [`relation_hir`], with dropped columns, which no name finds: for statements that write
 /// rows.
 pub fn stored_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope), PlanError> {
+    if matches!(relation, Relation::Item(item) if item.sink().is_some()) {
+        let message = format!("cannot open relation \"{}\"", relation.name());
+        return Err(PlanError::new("42809", message)
+            .with_detail("It is a sink.")
+            .with_hint("mz_internal.mz_sink_statuses shows what it does."));
+    }
     let desc = relation.stored_desc().map_err(|_| {
         PlanError::new(
             "42809",

@@ -617,6 +617,10 @@ impl<'a> Guard<'a> {
         self.check_clusters(item.cluster())?;
         let mut used = item.depends_on.iter().copied();
         used.try_for_each(|id| match self.catalog.externals.get(id) {
+            // The answers of a webhook's CHECK can spell out a secret.
+            Some(external) if external.as_secret().is_some() => {
+                self.check_owner(Subject::External(id))
+            }
             Some(_) => self.check(Subject::External(id), Privileges::USAGE),
             None => self.check_relation(id, Privileges::SELECT),
         })

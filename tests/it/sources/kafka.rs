@@ -12,7 +12,7 @@ use super::{refused, status};
 use crate::mesh::{form, sessions};
 use crate::node::{Node, column, run};
 use crate::rights::all;
-use crate::wait::{PATIENCE, soon};
+use crate::wait::{PATIENCE, soon, until};
 
 fn client<T: rdkafka::config::FromClientConfig>(broker: &Broker) -> T {
     ClientConfig::new()
@@ -336,6 +336,12 @@ fn sinks_are_objects_like_others() {
             &sql,
             &[
                 (&sink("u", "format json envelope debezium"), "42710"),
+                (
+                    &sink("u", "format json envelope debezium").replace("'o'", "'o-progress'"),
+                    "42710",
+                ),
+                ("select * from out", "42809"),
+                ("alter table u add n serial", "2BP01"),
                 ("drop table u", "2BP01"),
                 ("drop source out", "42809"),
                 ("alter table u drop v", "2BP01"),
@@ -359,5 +365,62 @@ fn sinks_are_objects_like_others() {
         )
         .await;
         soon(&sql, "select rows from mz_internal.mz_sink_statistics", "1").await;
+    });
+}
+
+#[test]
+fn a_sink_goes_on_after_an_error_in_its_view() {
+    run(async {
+        let broker = Broker::start();
+        let node = Node::start();
+        let outside = node.sql_after("create database shop").await;
+        let mut target = node.server.target();
+        target.dbname = "shop".to_owned();
+        let sql = target.connect().await.expect("a session");
+        all(
+            &sql,
+            &[
+                &connection(&broker),
+                "create table t (id int primary key, a int); insert into t values (1, 1), (2, 2), (3, 5)",
+                "create view v as select id, a from t",
+                "create materialized view m as select id, 10 / a as b from v",
+                "create sink out from m into kafka connection kc (topic 'm') key (id) not enforced format json envelope upsert",
+            ],
+        )
+        .await;
+        soon_sent(&sql, "out").await;
+        let back = "create source back from kafka connection kc (topic 'm') key format json value format json envelope upsert";
+        all(
+            &sql,
+            &[
+                back,
+                "update t set a = 0 where id = 1",
+                "delete from t where id = 2",
+            ],
+        )
+        .await;
+        soon(
+            &sql,
+            &sink_status("status || ': ' || error", "out"),
+            "stalled: cannot read the changes: division by zero",
+        )
+        .await;
+        all(&sql, &["update t set a = 10 where id = 1"]).await;
+        let rows = "select data->>'id', data->>'b' from back order by 1";
+        soon(&sql, rows, "1|1 3|2").await;
+        all(&sql, &["insert into t values (4, 2)"]).await;
+        soon(&sql, rows, "1|1 3|2 4|5").await;
+        // The topic would keep the rows of the old definition.
+        refused(
+            &sql,
+            &[(
+                "create or replace view v as select id, a + 1 as a from t",
+                "2BP01",
+            )],
+        )
+        .await;
+        drop(sql);
+        let dropped = async || outside.run("drop database shop cascade").await.is_ok();
+        until("the sink's session does not count as a user", dropped).await;
     });
 }

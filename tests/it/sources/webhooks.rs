@@ -131,6 +131,7 @@ fn bad_requests_are_refused_and_add_nothing() {
                 ("insert into s values ('1', '{}')", "42809"),
                 (&create("include header 'a' as body"), "42701"),
                 (&create("check (with (secret none) true)"), "42704"),
+                (&create("deduplicate by header ''"), "22023"),
                 (&create("check (body = 'a')"), "42703"),
                 (&create("check (with (body) length(body))"), "42"),
                 (&create("check ((select true))"), "0A000"),
@@ -153,7 +154,7 @@ fn a_check_admits_only_signed_requests() {
                 "create source s from webhook body format text check (with (headers, body as b, secret shared as k)
                    constant_time_eq(decode(headers->'x-signature', 'hex'), hmac(b, k, 'sha256')) and now() > '2020-01-01')",
                 "create role ann",
-                "grant create on schema public to ann",
+                "grant create on schema public to ann; grant usage on secret shared to ann",
             ],
         )
         .await;

@@ -11,7 +11,7 @@ mod types;
 use crate::adapter::prepare::authorize::Access;
 use crate::adapter::prepare::compile::{ViewDefinitions, plan_check};
 use crate::adapter::run::output::Output;
-use crate::adapter::run::retain::check_keeps_history;
+use crate::adapter::run::retain::{check_keeps_history, check_keeps_sinks};
 use crate::adapter::session::Session;
 use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::session::rights::default_grants;
@@ -127,6 +127,7 @@ impl Session {
         point: &ReadPoint,
         has_new_dataflow: impl Fn(&Item) -> bool,
     ) -> Result<()> {
+        check_keeps_sinks(self.txn.view(point).0.catalog(), &ops)?;
         ops.extend(default_grants(self.txn.view(point).0.catalog(), &ops));
         if self.txn.block != Block::Auto {
             self.show_ops(&ops, point)?;
@@ -359,7 +360,9 @@ impl Session {
         let databases = databases.iter();
         for database in databases.filter_map(|id| catalog.databases.get(id)) {
             let sessions = self.adapter.sessions.known();
-            let inside = sessions.iter().filter(|s| s.database == database.name);
+            let inside = sessions
+                .iter()
+                .filter(|s| s.is_client && s.database == database.name);
             let detail = match inside.count() {
                 0 => continue,
                 1 => "There is 1 other session using the database.".to_owned(),

@@ -7,7 +7,7 @@ use crate::error::{Result, SqlError};
 use planner::optimize::SelectPath;
 use planner::statement::can_retain;
 use repr::{GlobalId, Timestamp};
-use state::State;
+use state::{Catalog, State};
 use state::catalog::Item;
 use state::command::CatalogOp;
 use std::collections::BTreeSet;
@@ -95,4 +95,41 @@ pub(super) fn check_keeps_history(state: &State, ops: &[CatalogOp]) -> Result<()
         }
     }
     Ok(())
+}
+
+/// Refuses what would make a sink lose changes: a new dataflow of its view, which begins without the
+/// old one's rows, and a rewrite of a table below it, which ends that table's history.
+pub(super) fn check_keeps_sinks(catalog: &Catalog, ops: &[CatalogOp]) -> Result<()> {
+    let hash = |item: &Item| item.plan().map(|plan| plan.hash);
+    let disturbs = |op: &CatalogOp, read: &Item| match op {
+        CatalogOp::UpdateItem(item) => item.id == read.id && hash(item) != hash(read),
+        CatalogOp::ChangeTable {
+            item, fills: true, ..
+        } => item.id == read.id || inputs(read).any(|shard| item.shard() == Some(shard)),
+        _ => false,
+    };
+    let is_dropped = |sink: &Item| {
+        ops.iter()
+            .any(|op| matches!(op, CatalogOp::DropItems(ids) if ids.contains(&sink.id)))
+    };
+    for sink in catalog.items.sources() {
+        if let Some(read) = sink.sink().and_then(|sink| catalog.item(sink.from))
+            && ops.iter().any(|op| disturbs(op, read))
+            && !is_dropped(sink)
+        {
+            let message = format!(
+                "cannot change \"{}\" like this: sink {} would lose changes",
+                read.name, sink.name
+            );
+            return Err(SqlError::new("2BP01", message)
+                .hint("Drop the sink first, and create it again with a new topic."));
+        }
+    }
+    Ok(())
+}
+
+fn inputs(item: &Item) -> impl Iterator<Item = repr::ShardId> {
+    item.plan()
+        .into_iter()
+        .flat_map(|plan| plan.shards.iter().copied())
 }

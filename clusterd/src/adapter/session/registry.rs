@@ -277,6 +277,8 @@ pub struct Known {
     pub pid: i32,
     pub user: String,
     pub database: String,
+    /// Otherwise the node works for the role.
+    pub is_client: bool,
     /// `None`: it is not known, or not a network address.
     pub client: Option<SocketAddr>,
     /// Whether the connection uses TLS, and how.
@@ -388,6 +390,7 @@ impl Sessions {
             pid,
             user: user.to_owned(),
             database: database.to_owned(),
+            is_client: proof != Proof::Node,
             client: *client,
             encrypted: start.encrypted,
             cipher: start.cipher.clone(),

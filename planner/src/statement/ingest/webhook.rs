@@ -26,6 +26,7 @@ impl StatementPlanner<'_> {
         new: Connector,
         clauses: &WebhookClauses,
     ) -> Result<Plan, PlanError> {
+        check_header_names(clauses)?;
         let check = clauses.check.as_ref();
         let check = check
             .map(|(variables, sql)| self.webhook_check(variables, sql))
@@ -97,6 +98,24 @@ impl StatementPlanner<'_> {
         };
         plan_webhook_check(self.session.catalog, &check)?;
         Ok(check)
+    }
+}
+
+/// No request could have a header with another name.
+fn check_header_names(clauses: &WebhookClauses) -> Result<(), PlanError> {
+    let filtered = clauses
+        .headers
+        .iter()
+        .flat_map(|filter| filter.only.iter().chain(&filter.except));
+    let columns = clauses.header_columns.iter().map(|(header, ..)| header);
+    let mut names = filtered.chain(columns).chain(&clauses.deduplicate_by);
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    match names.find(|name| name.is_empty() || !name.bytes().all(is_allowed)) {
+        None => Ok(()),
+        Some(name) => Err(PlanError::new(
+            "22023",
+            format!("invalid name of a header: \"{name}\""),
+        )),
     }
 }
 

@@ -10,6 +10,7 @@ use super::replace::{followed, update_with_dependents};
 use super::{
     Maker, alter_sequence_ops, check_level, drop_ops, has_other_plan, importing, plan_again,
 };
+use crate::adapter::run::retain::check_keeps_sinks;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
@@ -102,6 +103,7 @@ impl Session {
             }
             let rewrite = Rewrite::new(self, &plan, &columns.added, checks, point, catalog)?;
             if self.txn.block == Block::Auto && rewrite.is_large() {
+                check_keeps_sinks(catalog, &ops)?;
                 self.txn.catalog_ops.extend(ops);
                 self.txn.sequences.start_all(numbered);
                 return self.rewrite_many(rewrite).await;

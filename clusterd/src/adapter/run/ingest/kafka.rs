@@ -3,7 +3,7 @@
 use super::draft::Draft;
 use crate::adapter::pgwire::writer::Notice;
 use crate::error::{Result, SqlError};
-use crate::upstream::kafka::{brokers, registry, unfit};
+use crate::upstream::kafka::{brokers, progress_topic, registry, unfit};
 use crate::upstream::{Options, Outside, refused};
 use formats::{Encoder, Registered};
 use planner::ast::FormatClause;
@@ -112,25 +112,29 @@ pub(super) fn notice(plan: &IngestPlan) -> Option<Notice> {
 pub(super) async fn check_sink(outside: Outside<'_>, item: &Item) -> Result<()> {
     let sink = item.sink().ok_or_else(SqlError::conflict)?;
     Encoder::new(&sink.sent, &sink.encoding).map_err(|error| unfit(&error))?;
-    let writes_there = |other: &&std::sync::Arc<Item>| {
-        other
-            .sink()
-            .is_some_and(|other| other.topic.name == sink.topic.name)
-    };
-    if let Some(other) = outside
-        .state
-        .catalog()
-        .dependents_of(sink.connection)
-        .find(writes_there)
-    {
-        let message = format!(
-            "sink {} already writes to the topic \"{}\"",
-            other.name, sink.topic.name
-        );
-        return Err(
-            SqlError::new("42710", message).hint("Drop that sink first, or choose another topic.")
-        );
+    let options = Options::by_id(outside, sink.connection)?;
+    let (topic, progress) = (&sink.topic.name, progress_topic(options, sink)?);
+    if *topic == progress {
+        return Err(SqlError::new(
+            "22023",
+            "a sink cannot write to its PROGRESS TOPIC",
+        ));
     }
-    let brokers = brokers(Options::by_id(outside, sink.connection)?)?;
-    brokers.try_login().await.map_err(refused)
+    for user in outside.state.catalog().dependents_of(sink.connection) {
+        let Some(other) = user.sink() else {
+            continue;
+        };
+        let taken = match *topic == progress_topic(options, other)? {
+            true => Some(topic),
+            false => [topic, &progress]
+                .into_iter()
+                .find(|name| **name == other.topic.name),
+        };
+        if let Some(taken) = taken {
+            let message = format!("sink {} already writes to the topic \"{taken}\"", user.name);
+            return Err(SqlError::new("42710", message)
+                .hint("Drop that sink first, or choose another topic."));
+        }
+    }
+    brokers(options)?.try_login().await.map_err(refused)
 }
