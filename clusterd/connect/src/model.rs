@@ -276,6 +276,7 @@ impl Target for Access {
                     state.apply(&self.database.tables, change);
                 }
                 state.progress.position = Some(position);
+                state.progress.failed.retain(|id| !copied.contains(id));
                 state.progress.copied.extend(copied);
             }
             self.database.commits.send_modify(|commits| *commits += 1);

@@ -102,8 +102,16 @@ async fn work(connector: &dyn Connector, run: Run<'_>) -> Result<(), Failure> {
         if claim.position != before {
             pause = PAUSE_MIN;
         }
-        if let Err(failure) = give_up(run, &mut claim, failure).await {
-            interrupted(run, failure, &mut pause).await?;
+        match &failure.kind {
+            FailureKind::Tables(tables) if !tables.is_empty() => {
+                // Its cause may not show again, so it must not be forgotten.
+                while let Err(error) = run.target.give_up(tables, &failure).await {
+                    interrupted(run, error.into(), &mut pause).await?;
+                }
+                claim.copied.retain(|id| !tables.contains(id));
+                claim.failed.extend(tables);
+            }
+            _ => interrupted(run, failure, &mut pause).await?,
         }
     }
 }
@@ -111,18 +119,6 @@ async fn work(connector: &dyn Connector, run: Run<'_>) -> Result<(), Failure> {
 fn all_tables_failed() -> Failure {
     Failure::new(FailureKind::Final, "all tables of the source have failed")
         .with_hint("mz_internal.mz_source_statuses has the error of each table.")
-}
-
-/// Gives up the tables that a failure has spoiled, so that the others can go on. Returns the failure if it concerns no tables.
-async fn give_up(run: Run<'_>, claim: &mut Claim, failure: Failure) -> Result<(), Failure> {
-    let tables = match &failure.kind {
-        FailureKind::Tables(tables) if !tables.is_empty() => tables,
-        _ => return Err(failure),
-    };
-    run.target.give_up(tables, &failure).await?;
-    claim.copied.retain(|id| !tables.contains(id));
-    claim.failed.extend(tables);
-    Ok(())
 }
 
 /// Waits before the next attempt. Returns the failure if there is none.

@@ -206,7 +206,8 @@ struct Reading {
     session: Session,
     /// Further columns were added later, and are left out.
     arity: usize,
-    has_end: bool,
+    up_to: Option<Timestamp>,
+    has_ended: bool,
     updates: Updates,
 }
 
@@ -229,7 +230,8 @@ impl Reading {
             subscription,
             session,
             arity: sink.sent.len(),
-            has_end: span.up_to.is_some(),
+            up_to: span.up_to,
+            has_ended: false,
             updates: vec![],
         })
     }
@@ -276,11 +278,10 @@ impl Reading {
                 return Ok(batch);
             }
         }
-        // Only UP TO ends it, and a progress row comes before that. Otherwise the relation is gone.
-        match self.updates.is_empty() && self.has_end {
-            true => Ok(None),
-            false => Err(SqlError::conflict()),
-        }
+        // Without UP TO it ends only when the relation is gone.
+        let upper = self.up_to.ok_or_else(SqlError::conflict)?;
+        let updates = std::mem::take(&mut self.updates);
+        Ok((!std::mem::replace(&mut self.has_ended, true)).then_some(Batch { updates, upper }))
     }
 }
 

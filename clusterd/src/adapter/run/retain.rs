@@ -7,9 +7,9 @@ use crate::error::{Result, SqlError};
 use planner::optimize::SelectPath;
 use planner::statement::can_retain;
 use repr::{GlobalId, Timestamp};
-use state::{Catalog, State};
 use state::catalog::Item;
 use state::command::CatalogOp;
+use state::{Catalog, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
