@@ -39,7 +39,7 @@ pub struct SqlError {
 pub enum Kind {
     /// 08007: a transaction may have been committed.
     UnknownOutcome,
-    /// The classes 21 and 22: a value cannot be computed.
+    /// The classes 21, 22 and 54: a value cannot be computed.
     BadData,
     /// 28P01
     WrongPassword,
@@ -136,7 +136,7 @@ impl SqlError {
             "57014" => Kind::Canceled,
             "57P01" => Kind::ShuttingDown,
             "57P03" => Kind::Unreachable,
-            code if code.starts_with("21") || code.starts_with("22") => Kind::BadData,
+            code if matches!(code.get(..2), Some("21" | "22" | "54")) => Kind::BadData,
             _ => Kind::Other,
         }
     }

@@ -112,33 +112,40 @@ struct Reader {
 
 impl Reader {
     async fn run(&mut self) -> Result<Infallible> {
-        // For how long one subscription may catch up, if all at once is too much.
-        let mut window: Option<u64> = None;
+        // The changes up to this time fail when they are read at once. A batch fails as a whole, so
+        // they are halved until they fit, or until the time of an error is found.
+        let mut failing: Option<Timestamp> = None;
         loop {
             let state = self.adapter.read_points.join().await?.state;
             let sink = state.catalog().item(self.sink).and_then(|item| item.sink());
             let (sink, now) = (sink.ok_or_else(SqlError::conflict)?, state.last_ts());
             let as_of = self.upper.saturating_sub(1).max(sink.as_of);
+            let has_snapshot = sink.has_snapshot && self.upper <= sink.as_of;
+            drop(state);
+            let last = failing.and_then(|end| match has_snapshot {
+                true => Some(as_of),
+                false => (end > as_of).then(|| as_of + (end - as_of).div_ceil(2)),
+            });
             let span = Span {
                 as_of,
-                has_snapshot: sink.has_snapshot && self.upper <= sink.as_of,
-                up_to: window.map(|us| as_of + us + 1).filter(|end| *end <= now),
+                has_snapshot,
+                up_to: last.map(|last| last + 1),
             };
-            drop(state);
             let before = self.upper;
             let Err(error) = self.stream(span).await else {
-                window = window.filter(|us| *us > 0).map(|us| (us * 2).min(now));
                 continue;
             };
-            let length = span.up_to.map_or(now, |end| end - 1).saturating_sub(as_of);
-            match error.kind() {
-                // The brokers were too slow, and the queue has run over.
-                Kind::LimitExceeded if self.upper > before => {}
-                Kind::LimitExceeded if span.has_snapshot && length > 0 => window = Some(0),
-                Kind::LimitExceeded if length > 1 => window = Some(length / 2),
-                _ if is_of_a_row(&error) && self.upper > before => {}
-                _ if is_of_a_row(&error) => self.skip_error(span).await?,
-                _ => return Err(error),
+            let last = last.unwrap_or(now);
+            if error.kind() != Kind::LimitExceeded && !is_of_a_row(&error) {
+                return Err(error);
+            } else if self.upper > before {
+                // The next subscription shows whether it fails from here on, too.
+            } else if last > as_of + u64::from(!has_snapshot) {
+                failing = Some(last);
+            } else if is_of_a_row(&error) {
+                self.skip_error(span).await?;
+            } else {
+                return Err(error);
             }
         }
     }
@@ -164,8 +171,14 @@ impl Reader {
                 false => error,
             })?;
         if !span.has_snapshot {
-            let old = self.rows_at(span.as_of).await?.into_iter();
-            updates.extend(old.map(|(_, row, count)| (now, row, -count)));
+            match self.rows_at(span.as_of).await {
+                Ok(old) => {
+                    updates.extend(old.into_iter().map(|(_, row, count)| (now, row, -count)))
+                }
+                // A sink without a snapshot was created during the error. It begins now.
+                Err(error) if is_of_a_row(&error) => updates.clear(),
+                Err(error) => return Err(error),
+            }
         }
         self.send(Batch {
             updates,

@@ -21,7 +21,7 @@ use state::command::{Check, Command, Session, Token, Write};
 use state::progress::{Progress, SourceProgress, TableProgress};
 use state::state::STORED_BYTES_MAX;
 use state::{Outcome, State, Txn};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::{Mutex, oneshot, watch};
 
@@ -42,7 +42,7 @@ pub(super) struct Tables {
     status: watch::Receiver<Status>,
     /// Rows and bytes per second.
     rates: parking_lot::Mutex<(u64, u64)>,
-    /// Locked during each call, so that the runner has one entry in flight.
+    /// Locked during each commit, so that the runner has one in flight.
     known: Mutex<Known>,
 }
 
@@ -58,6 +58,14 @@ struct Known {
     seq: u64,
     /// The token of the next commit of rows and the number of its chunks, if any was sent.
     staged: Option<(Token, u32)>,
+    /// Tells what has become of all chunks so far.
+    sending: Option<oneshot::Receiver<Result<(), NotStaged>>>,
+}
+
+#[derive(Clone)]
+enum NotStaged {
+    Error(SqlError),
+    Refused(Outcome),
 }
 
 /// A commit.
@@ -238,22 +246,36 @@ impl Tables {
         changes.into_iter().map(write).collect()
     }
 
-    async fn send_chunk(&self, known: &mut Known, writes: Vec<Write>) -> Result<(), TargetError> {
-        let (token, number) = match known.staged {
+    /// Sends chunks of the next commit, after those of earlier calls. They wait for these on the
+    /// threads of sessions, so ENV is kept busy while the runner decodes more rows.
+    async fn send_chunks(&self, chunks: VecDeque<Vec<Write>>) -> Result<(), TargetError> {
+        if chunks.is_empty() {
+            return Ok(());
+        }
+        let mut known = self.known.lock().await;
+        let (token, first) = match known.staged {
             Some(staged) => staged,
-            None => (self.token(known, self.runner.copy_session()), 0),
+            None => (self.token(&mut known, self.runner.copy_session()), 0),
         };
-        known.staged = Some((token, number + 1));
-        let command = Command::Stage {
-            token,
-            number,
-            writes,
-        };
-        let outcomes = self.at_env(|adapter| async move { adapter.env.propose(&command).await });
-        match outcomes.await.map_err(failure)?.into_iter().next() {
-            // A later chunk may delete the other row: the commit decides.
-            None | Some(Outcome::UniqueViolation { .. }) => Ok(()),
-            Some(outcome) => committed(outcome).map(drop),
+        known.staged = Some((token, first + chunks.len() as u32));
+        let (arrived, sending) = oneshot::channel();
+        let earlier = known.sending.replace(sending);
+        drop(known);
+        let sent = self.at_env(|adapter| async move {
+            if let Some(earlier) = earlier
+                && let Ok(Err(refusal)) = earlier.await
+            {
+                let _ = arrived.send(Err(refusal.clone()));
+                return Ok(Err(refusal));
+            }
+            let sent = propose_chunks(&adapter, token, first, chunks).await;
+            let _ = arrived.send(sent.clone());
+            Ok(sent)
+        });
+        match sent.await.map_err(failure)? {
+            Ok(()) => Ok(()),
+            Err(NotStaged::Error(error)) => Err(failure(error)),
+            Err(NotStaged::Refused(outcome)) => committed(outcome).map(drop),
         }
     }
 
@@ -339,6 +361,28 @@ impl Known {
             ..Step::default()
         }
     }
+}
+
+async fn propose_chunks(
+    adapter: &Adapter,
+    token: Token,
+    first: u32,
+    chunks: VecDeque<Vec<Write>>,
+) -> Result<(), NotStaged> {
+    for (writes, number) in chunks.into_iter().zip(first..) {
+        let command = Command::Stage {
+            token,
+            number,
+            writes,
+        };
+        let outcomes = adapter.env.propose(&command).await;
+        match outcomes.map_err(NotStaged::Error)?.into_iter().next() {
+            // A later chunk may delete the other row: the commit decides.
+            None | Some(Outcome::UniqueViolation { .. }) => {}
+            Some(outcome) => return Err(NotStaged::Refused(outcome)),
+        }
+    }
+    Ok(())
 }
 
 fn shard_of(state: &State, table: TableId) -> Result<ShardId, TargetError> {
@@ -437,18 +481,16 @@ impl Target for Tables {
     }
 
     fn stage(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>> {
-        Box::pin(async move {
-            for chunk in into_chunks(self.writes(changes)?) {
-                self.send_chunk(&mut *self.known.lock().await, chunk)
-                    .await?;
-            }
-            Ok(())
-        })
+        Box::pin(async move { self.send_chunks(into_chunks(self.writes(changes)?)).await })
     }
 
     fn unstage(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let mut known = self.known.lock().await;
+            if let Some(sending) = known.sending.take() {
+                // Calls that were dropped may still be sending.
+                let _ = sending.await;
+            }
             if known.staged.take().is_none() {
                 return;
             }
@@ -474,10 +516,7 @@ impl Target for Tables {
         Box::pin(async move {
             let mut chunks = into_chunks(self.writes(changes)?);
             let writes = chunks.pop_back().unwrap_or_default();
-            for chunk in chunks {
-                self.send_chunk(&mut *self.known.lock().await, chunk)
-                    .await?;
-            }
+            self.send_chunks(chunks).await?;
             let mut known = self.known.lock().await;
             let step = Step {
                 position: Some(position),

@@ -410,6 +410,33 @@ fn a_sink_goes_on_after_an_error_in_its_view() {
         soon(&sql, rows, "1|1 3|2").await;
         all(&sql, &["insert into t values (4, 2)"]).await;
         soon(&sql, rows, "1|1 3|2 4|5").await;
+
+        // While the brokers are away, good changes come before an error. They are sent one by one.
+        let log = "create source log from kafka connection kc (topic 'm') format json";
+        let away = format!(
+            "alter connection kc set (broker '{}') with (validate = false)",
+            Broker::start().address()
+        );
+        all(&sql, &[log, &away]).await;
+        soon(&sql, &sink_status("status", "out"), "stalled").await;
+        let back = format!("alter connection kc set (broker '{}')", broker.address());
+        all(
+            &sql,
+            &[
+                "insert into t values (5, 1)",
+                "update t set a = 0 where id = 5",
+                "update t set a = 5 where id = 5",
+                &back,
+            ],
+        )
+        .await;
+        soon(
+            &sql,
+            "select data->>'b' from log where data->>'id' = '5' order by 1",
+            "10 2",
+        )
+        .await;
+
         // The topic would keep the rows of the old definition.
         refused(
             &sql,

@@ -6,7 +6,7 @@ use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader}
 use parquet::data_type::{ByteArray, DataType, FixedLenByteArray, Int96};
 use parquet::file::metadata::ColumnChunkMetaData;
 
-use super::limits::check_pages;
+use super::limits::{Sizes, check_pages};
 use super::pages::Pages;
 use super::scalar::Raw;
 use crate::Error;
@@ -15,8 +15,7 @@ use crate::error::damaged;
 /// Reads a batch of rows at a time, and steps through it.
 pub(super) struct Column {
     reader: ColumnReader,
-    /// Of the whole chunk, NULLs included.
-    pub count: usize,
+    pub sizes: Sizes,
     definition_max: i16,
     values: Values,
     levels: Levels,
@@ -56,12 +55,12 @@ impl Column {
             return Err(Error::Unsupported(what.to_owned()));
         }
         let described = meta.column_descr_ptr();
-        let count = check_pages(&bytes, described.max_rep_level() > 0)?;
+        let sizes = check_pages(&bytes, described.max_rep_level() > 0, meta.compression())?;
         let pages = Pages::new(meta, bytes, rows);
         Ok(Column {
             definition_max: described.max_def_level(),
             reader: get_column_reader(described, Box::new(pages.map_err(damaged)?)),
-            count,
+            sizes,
             values: Values::default(),
             levels: Levels::default(),
             level: 0,

@@ -1,5 +1,10 @@
 //! Checks the sizes that a file claims. The decoder allocates and recurses by them, and neither can be caught like a panic.
 
+use std::io::{self, Read};
+
+use flate2::read::MultiGzDecoder;
+use parquet::basic::Compression;
+
 use super::thrift::{I32, LIST, STRUCT, Thrift};
 use crate::Error;
 use crate::error::damaged;
@@ -36,18 +41,38 @@ pub(super) fn check_footer(footer: &[u8]) -> Result<(), Error> {
     })
 }
 
-/// Checks the headers of a column chunk's pages (`PageHeader`). Returns the number of values, NULLs included.
-pub(super) fn check_pages(chunk: &[u8], is_repeated: bool) -> Result<usize, Error> {
-    let (mut thrift, mut total) = (Thrift(chunk), 0usize);
+/// What the headers of a column chunk's pages say.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Sizes {
+    /// NULLs included.
+    pub values: usize,
+    /// Unpacked.
+    pub page_bytes_max: usize,
+    /// On average in the page where that is most. A value keeps its whole page in memory.
+    pub value_bytes_max: usize,
+}
+
+/// Checks the headers of a column chunk's pages (`PageHeader`).
+pub(super) fn check_pages(
+    chunk: &[u8],
+    is_repeated: bool,
+    compression: Compression,
+) -> Result<Sizes, Error> {
+    let (mut thrift, mut sizes) = (Thrift(chunk), Sizes::default());
     let size = |number: i64| usize::try_from(number).map_err(|_| damaged("a size is negative"));
     while !thrift.0.is_empty() {
-        let (mut bytes, mut stored, mut entries) = (0, 0, 0);
+        let (mut bytes, mut stored, mut entries, mut values, mut levels) = (0, 0, 0, 0, 0);
         thrift.fields(|thrift, id, kind| {
             match (id, kind) {
                 (2, I32) => bytes = size(thrift.integer()?)?,
                 (3, I32) => stored = size(thrift.integer()?)?,
-                // The headers of data pages, versions 1 and 2.
-                (5 | 8, STRUCT) => total = total.saturating_add(size(thrift.integers([1])?[0])?),
+                // The headers of data pages, versions 1 and 2. The levels of the second are not compressed.
+                (5, STRUCT) => values = values.max(size(thrift.integers([1])?[0])?),
+                (8, STRUCT) => {
+                    let [count, definitions, repetitions] = thrift.integers([1, 5, 6])?;
+                    values = values.max(size(count)?);
+                    levels = size(definitions)?.saturating_add(size(repetitions)?);
+                }
                 (7, STRUCT) => entries = size(thrift.integers([1])?[0])?,
                 (2 | 3 | 5 | 7 | 8, _) => return Err(damaged("a page header has a wrong type")),
                 _ => thrift.skip(kind, 0)?,
@@ -61,14 +86,41 @@ pub(super) fn check_pages(chunk: &[u8], is_repeated: bool) -> Result<usize, Erro
         if entries > bytes.max(2) {
             return Err(damaged("a dictionary has more entries than bytes"));
         }
-        thrift.take(stored)?;
+        let packed = thrift.take(stored)?.get(levels..).unwrap_or_default();
+        check_unpacked(packed, bytes, compression)?;
+        sizes.values = sizes.values.saturating_add(values);
+        sizes.page_bytes_max = sizes.page_bytes_max.max(bytes);
+        sizes.value_bytes_max = sizes
+            .value_bytes_max
+            .max(bytes.checked_div(values).unwrap_or(0));
     }
-    match is_repeated && total > ELEMENTS_MAX {
+    match is_repeated && sizes.values > ELEMENTS_MAX {
         true => Err(too_large(
             "the number of list elements in a row group",
             ELEMENTS_MAX,
         )),
-        false => Ok(total),
+        false => Ok(sizes),
+    }
+}
+
+/// The decoder unpacks gzip and LZ4 frames without a limit, and compares the size only afterwards.
+fn check_unpacked(packed: &[u8], bytes: usize, compression: Compression) -> Result<(), Error> {
+    const LZ4_FRAME: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
+    match compression {
+        Compression::GZIP(_) => {
+            let mut unpacked = MultiGzDecoder::new(packed).take(bytes as u64 + 1);
+            // Other errors are for the decoder to report: a page may also be stored as it is.
+            match io::copy(&mut unpacked, &mut io::sink()) {
+                Ok(length) if length > bytes as u64 => {
+                    Err(damaged("a page is larger than it says"))
+                }
+                Ok(_) | Err(_) => Ok(()),
+            }
+        }
+        Compression::LZ4 if packed.starts_with(&LZ4_FRAME) => {
+            Err(Error::Unsupported("Parquet with LZ4 frames".to_owned()))
+        }
+        _ => Ok(()),
     }
 }
 

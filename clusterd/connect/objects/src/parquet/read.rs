@@ -22,6 +22,8 @@ const FOOTER_BYTES_MAX: usize = 64 << 20;
 const GROUP_BYTES_MAX: usize = 1 << 30;
 /// About so many values of a column are decoded at a time.
 const BATCH_VALUES: usize = 1024;
+/// Fewer, if they would be larger than this.
+const BATCH_BYTES: usize = 16 << 20;
 /// Of the file's columns that an error names.
 const NAMES_SHOWN: usize = 20;
 
@@ -144,11 +146,20 @@ impl Reader {
         for (leaf, bytes) in self.leaves.iter().zip(chunks) {
             columns.push(caught(|| Column::new(group.column(*leaf), bytes, left))?);
         }
-        let values = columns.iter().map(|column| column.count).max().unwrap_or(0);
+        let sizes = || columns.iter().map(|column| column.sizes);
+        if sizes().map(|of| of.page_bytes_max).sum::<usize>() > GROUP_BYTES_MAX {
+            return Err(too_large(
+                "the size of one page of each column in bytes",
+                GROUP_BYTES_MAX,
+            ));
+        }
+        let values = sizes().map(|of| of.values).max().unwrap_or(0);
+        let value_bytes: usize = sizes().map(|of| of.value_bytes_max).sum();
+        let batch_values = BATCH_VALUES.min(BATCH_BYTES / value_bytes.max(1));
         Ok(Rows {
             wanted: &self.wanted,
             columns,
-            batch_rows: (BATCH_VALUES.saturating_mul(left) / values.max(1)).clamp(1, BATCH_VALUES),
+            batch_rows: (batch_values.saturating_mul(left) / values.max(1)).clamp(1, BATCH_VALUES),
             left,
             in_batch: 0,
         })

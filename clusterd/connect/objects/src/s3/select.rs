@@ -101,7 +101,10 @@ impl Bucket {
             }
             for meta in page.result.objects {
                 // The marker of the folder itself has lost its slash.
-                if let Some(name) = meta.location.as_ref().strip_prefix(&prefix) {
+                if let Some(name) = meta.location.as_ref().strip_prefix(&prefix)
+                    // So has that of a folder `x/`, which must not hide the object `x`.
+                    && (meta.size > 0 || !objects.contains_key(name))
+                {
                     objects.insert(name.to_owned(), self.object(meta.clone())?);
                 }
             }

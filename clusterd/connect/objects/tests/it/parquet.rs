@@ -229,3 +229,34 @@ fn values_that_parquet_cannot_store_are_refused() {
         assert!(matches!(error, Some(Error::Unwritable { .. })), "{value}");
     }
 }
+
+#[test]
+fn a_page_that_unpacks_beyond_its_size_is_refused_before_it_is_kept() {
+    use parquet::basic::Compression;
+    use parquet::data_type::ByteArrayType;
+    use parquet::file::properties::WriterProperties;
+    use parquet::file::writer::SerializedFileWriter;
+
+    let schema =
+        parquet::schema::parser::parse_message_type("message m { required binary v (UTF8); }");
+    let gzip = WriterProperties::builder().set_compression(Compression::GZIP(Default::default()));
+    let properties = gzip.set_dictionary_enabled(false).build();
+    let (value, mut file) = ("x".repeat(4 << 20), vec![]);
+    let mut writer =
+        SerializedFileWriter::new(&mut file, schema.unwrap().into(), properties.into()).unwrap();
+    let mut group = writer.next_row_group().unwrap();
+    let mut column = group.next_column().unwrap().unwrap();
+    column
+        .typed::<ByteArrayType>()
+        .write_batch(&[value.as_str().into()], None, None)
+        .unwrap();
+    column.close().unwrap();
+    group.close().unwrap();
+    writer.close().unwrap();
+    assert!(read(&file, &texts(&["v"])).expect("a row") == [value]);
+    // The highest digit of the unpacked size, in the header of the first page.
+    assert_eq!(file[4..11], [0x15, 0, 0x15, 0x88, 0x80, 0x80, 4]);
+    file[10] = 1;
+    let error = read(&file, &texts(&["v"])).expect_err("a lie").to_string();
+    assert!(error.contains("larger than it says"), "{error}");
+}

@@ -258,3 +258,22 @@ async fn files_are_removed_only_if_no_manifest_can_name_them() {
         (Err(Error::Undecided { .. }), false)
     ));
 }
+
+#[tokio::test]
+async fn the_marker_of_a_folder_does_not_hide_an_object_of_its_name() {
+    let server = Scripted::start(|_| {
+        let object = |key, size| {
+            format!(
+                "<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
+            )
+        };
+        let objects = object("p/x", 1) + &object("p/x/", 0) + &object("p/y", 1);
+        (
+            200,
+            String::new(),
+            format!("<ListBucketResult>{objects}</ListBucketResult>"),
+        )
+    });
+    let (_, objects) = select(&login(&server), "s3://b/p/").await.expect("objects");
+    assert_eq!(objects.len(), 2);
+}
