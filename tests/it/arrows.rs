@@ -16,11 +16,13 @@ const HEAVY: &[(&str, &[&str])] = &[
         "rustls",
         &["mesh", "clusterd", "connect", "kafka", "mysql", "objects"],
     ),
-    ("rdkafka", &["kafka"]),
+    // The tests of the server produce messages.
+    ("rdkafka", &["kafka", "clusterd"]),
     ("mysql_async", &["mysql"]),
     ("object_store", &["objects"]),
     ("parquet", &["objects"]),
-    ("rcgen", &["mesh", "clusterd"]),
+    // The tests of connectors give their servers certificates.
+    ("rcgen", &["mesh", "clusterd", "kafka", "mysql"]),
     ("pgwire", &["clusterd"]),
     ("axum", &["clusterd"]),
     ("timely", &["compute"]),

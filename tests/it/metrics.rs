@@ -15,8 +15,9 @@ fn metrics_are_those_of_the_documentation() {
     run(async {
         let text = include_str!("../../docs/metrics.md");
         let documented: BTreeSet<&str> = quoted(text)
-            // Those of sources need one: see `sources.rs`.
-            .filter(|name| name.starts_with("clusterd_") && !name.starts_with("clusterd_source_"))
+            .filter(|name| name.starts_with("clusterd_"))
+            // Those of connectors need one: see `sources.rs`.
+            .filter(|name| !matches!(name.split('_').nth(1), Some("source" | "sink" | "webhook")))
             .map(|name| name.split('{').next().unwrap_or(name))
             .collect();
         let (mesh, _dir) = form(3).await;

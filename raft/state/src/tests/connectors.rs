@@ -184,5 +184,5 @@ fn all_kinds_of_connectors_keep_their_bytes() {
         [SinkFormat::Json, SinkFormat::Avro].map(sink),
     );
     let bytes = repr::codec::encode(0, &all);
-    assert_eq!((bytes.len(), xxh3_64(&bytes)), (0, 0));
+    assert_eq!((bytes.len(), xxh3_64(&bytes)), (415, 3081025710886411061));
 }

@@ -673,7 +673,7 @@ fn sources_and_their_tables_keep_their_bytes() {
     assert_eq!(restored.catalog(), state.catalog());
     assert_eq!(
         (sent, stored),
-        ((105, 16312211204467756067), (400, 4558367802631721978))
+        ((106, 11323509458123819144), (401, 8654856133044565585))
     );
 }
 
