@@ -23,7 +23,7 @@
 //! * If brokers give topics no ids (Kafka before 2.8), a recreated topic is noticed only while it has fewer partitions or messages than the source has read.
 //! * A partition that was truncated, and has grown past the stored offset before a fetch has asked for that, is not noticed.
 //! * A request that is under way when a run is dropped may still reach the broker.
-//! * librdkafka 2.16 can crash if the answer to a fetch names a new leader but no topic id. tansu answers so for a deleted topic.
+//! * Leader hints can crash librdkafka 2.16. They are turned off by the linker (`native/hints.rs`), and only on Linux.
 
 mod brokers;
 mod native;

@@ -5,6 +5,7 @@
 
 mod admin;
 mod consumer;
+mod hints;
 mod producer;
 mod socket;
 

@@ -20,6 +20,8 @@ use crate::{Brokers, Registry, format_failure, lasting};
 
 /// How often the database hears of progress, at most. Each time costs an entry of its log.
 const REPORT_PERIOD: Duration = Duration::from_secs(1);
+/// How often a sink that is reading its progress makes sure that the topic still exists.
+const WATCH_PERIOD: Duration = Duration::from_secs(1);
 /// How often the progress moves without changes, so that the database can forget history.
 const IDLE_PERIOD: Duration = Duration::from_secs(10);
 /// A transaction takes no further batches once it has this many bytes of rows, or this many batches.
@@ -141,7 +143,11 @@ impl Sink {
         writer.call(|writer| writer.fence()).await?;
         run.target.verify_claim().await?;
         let end = writer.call(|writer| writer.progress_end()).await?;
-        let progress = progress::read(self, end).await?;
+        let progress = tokio::select! {
+            biased;
+            progress = progress::read(self, end) => progress?,
+            failure = watch_progress_topic(run, &writer) => return Err(failure),
+        };
         let from = progress.as_ref().map(|progress| progress.upper);
         if from < reported {
             let message = format!(
@@ -170,6 +176,17 @@ impl Sink {
         let value = registry.register(&subject("value"), &value).await?;
         encoder.set_schema_ids(key, value);
         Ok(encoder)
+    }
+}
+
+/// Ends when the progress topic cannot be found. A consumer only falls silent then, as it does behind an open transaction.
+async fn watch_progress_topic(run: Run<'_>, writer: &Worker<Writer>) -> Failure {
+    loop {
+        run.clock.sleep(WATCH_PERIOD).await;
+        let found = writer.call(|writer| writer.prepare_progress_topic(false));
+        if let Err(failure) = found.await {
+            return failure;
+        }
     }
 }
 

@@ -150,7 +150,7 @@ pub fn fronted(demands: Demands) -> (Broker, Front) {
     (broker, front)
 }
 
-/// The mock cluster of librdkafka, with one broker. Crate `rdkafka` lacks most of these methods.
+/// The mock cluster of librdkafka. Crate `rdkafka` lacks most of these methods.
 pub struct Mock {
     cluster: *mut c::rd_kafka_mock_cluster_t,
     _owner: BaseProducer,
@@ -159,12 +159,18 @@ pub struct Mock {
 // SAFETY, for all calls: the cluster is alive until this is dropped, and copies what it is given.
 impl Mock {
     pub fn start() -> (Mock, Clients) {
+        Mock::with_brokers(1)
+    }
+
+    /// Their ids begin at 1. The address is that of the first, which advertises the others.
+    pub fn with_brokers(count: i32) -> (Mock, Clients) {
         let owner: BaseProducer = ClientConfig::new().create().expect("a client");
-        let cluster = unsafe { c::rd_kafka_mock_cluster_new(owner.client().native_ptr(), 1) };
+        let cluster = unsafe { c::rd_kafka_mock_cluster_new(owner.client().native_ptr(), count) };
         assert!(!cluster.is_null());
         unsafe { c::rd_kafka_mock_set_controller_id(cluster, 1) };
         let address = unsafe { CStr::from_ptr(c::rd_kafka_mock_cluster_bootstraps(cluster)) };
-        let clients = Clients::new(address.to_str().expect("text"));
+        let first = address.to_str().expect("text").split(',').next();
+        let clients = Clients::new(first.expect("a broker"));
         let mock = Mock {
             cluster,
             _owner: owner,
@@ -179,6 +185,13 @@ impl Mock {
 
     pub fn delete(&self, topic: &str) {
         ok(unsafe { c::rd_kafka_mock_topic_delete(self.cluster, name(topic).as_ptr()) });
+    }
+
+    pub fn set_leader(&self, topic: &str, partition: i32, broker: i32) {
+        let (cluster, topic) = (self.cluster, name(topic));
+        ok(unsafe {
+            c::rd_kafka_mock_partition_set_leader(cluster, topic.as_ptr(), partition, broker)
+        });
     }
 
     /// Deletes the messages of the first partition before an offset.

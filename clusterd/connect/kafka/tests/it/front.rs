@@ -1,4 +1,4 @@
-//! A proxy in front of tansu that adds what it lacks: TLS, logins by PLAIN, the list of aborted transactions in fetches, and requests that hang.
+//! A proxy in front of tansu that adds what it lacks: TLS, logins by PLAIN, the list of aborted transactions in fetches, the search by time, and requests that hang.
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,6 +26,8 @@ pub struct Front {
 struct Shared {
     trap: Option<Trap>,
     connections: usize,
+    keeps_answers: bool,
+    times_ms: Vec<Vec<i64>>,
 }
 
 struct Trap {
@@ -55,6 +57,16 @@ impl Front {
 
     pub fn connections(&self) -> usize {
         self.shared.lock().expect("no panic").connections
+    }
+
+    /// Leaves versions and answers as tansu has them, so aborted messages show. Call it before the first client connects.
+    pub fn keep_answers(&self) {
+        self.shared.lock().expect("no panic").keeps_answers = true;
+    }
+
+    /// Answers searches by time from these timestamps: one list for each partition, and one entry for each offset.
+    pub fn set_times(&self, times_ms: Vec<Vec<i64>>) {
+        self.shared.lock().expect("no panic").times_ms = times_ms;
     }
 
     /// Holds the request of a kind that has `before` others before it, or its answer if it `is_delivered`. It goes on when the result is sent to, and is lost when that is dropped.
@@ -104,6 +116,7 @@ async fn relay(
     shared: &Mutex<Shared>,
 ) -> io::Result<()> {
     let mut is_logged_in = demands.login.is_none();
+    let keeps_answers = shared.lock().expect("no panic").keeps_answers;
     loop {
         let request = read(&mut client).await?;
         let (api, id) = (number(&request, 0, 2) as i16, &request[4..8]);
@@ -129,7 +142,9 @@ async fn relay(
             let answer = read(&mut broker).await?;
             hold(trap).await?;
             match () {
-                () if is(Api::ApiVersion) => with_old_fetch(answer),
+                () if keeps_answers => answer,
+                () if is(Api::ApiVersion) => with_old_versions(answer),
+                () if is(Api::ListOffsets) => with_times(&request, answer, shared),
                 () if is(Api::Fetch) => with_aborted(&answer),
                 () => answer,
             }
@@ -176,13 +191,39 @@ fn number(bytes: &[u8], at: usize, width: usize) -> i64 {
     digits.fold(0, |number, byte| number << 8 | i64::from(*byte))
 }
 
-/// Offers fetches only in version 4, whose answers are simple and cannot crash librdkafka when a topic is deleted. Each entry of the answer has a key, two versions and an empty list of tags.
-fn with_old_fetch(mut answer: Vec<u8>) -> Vec<u8> {
+/// Offers the requests whose answers are changed in only one simple version. Each entry of the answer has a key, two versions and an empty list of tags.
+fn with_old_versions(mut answer: Vec<u8>) -> Vec<u8> {
     let count = usize::from(answer[6]).saturating_sub(1);
     for entry in answer[7..].chunks_exact_mut(7).take(count) {
-        if entry[..2] == i16::from(Api::Fetch).to_be_bytes() {
-            entry[2..6].copy_from_slice(&[0, 4, 0, 4]);
+        for (api, version) in [(Api::Fetch, 4), (Api::ListOffsets, 2)] {
+            if entry[..2] == i16::from(api).to_be_bytes() {
+                entry[2..6].copy_from_slice(&[0, version, 0, version]);
+            }
         }
+    }
+    answer
+}
+
+/// Finds the first message that is not older than the time that is asked for, as Kafka does. The request is about one topic.
+fn with_times(request: &[u8], mut answer: Vec<u8>, shared: &Mutex<Shared>) -> Vec<u8> {
+    let times_ms = &shared.lock().expect("no panic").times_ms;
+    let behind_text = |bytes: &[u8], at| at + 2 + number(bytes, at, 2) as usize;
+    // Between the client's id and the topic are a replica, the isolation level and a count.
+    let asked = behind_text(request, behind_text(request, 8) + 9) + 4;
+    let answered = behind_text(&answer, 12) + 4;
+    for question in request[asked..].as_chunks::<12>().0 {
+        let (partition, wanted_ms) = (&question[..4], number(question, 4, 8));
+        // Negative times stand for the two ends.
+        let times_ms = times_ms.get(number(partition, 0, 4) as usize);
+        let Some(times_ms) = times_ms.filter(|_| wanted_ms >= 0) else {
+            continue;
+        };
+        let offset = times_ms.iter().position(|ms| *ms >= wanted_ms);
+        let offset = offset.map_or(-1, |offset| offset as i64);
+        // Each entry has a partition, an error, a time and an offset.
+        let entries = answer[answered..].as_chunks_mut::<22>().0;
+        let entry = entries.iter_mut().find(|entry| entry[..4] == *partition);
+        entry.expect("an answer")[14..].copy_from_slice(&offset.to_be_bytes());
     }
     answer
 }

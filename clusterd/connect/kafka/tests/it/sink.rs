@@ -318,6 +318,69 @@ async fn lost_topics_and_lost_progress_fail_the_sink() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_deleted_in_the_middle_of_a_transaction_stalls_the_sink() {
+    let (_broker, front) = fronted(Demands::default());
+    front.keep_answers();
+    let scene = Scene::new(Clients::new(&front.address()));
+    scene.insert(&mut vec![]);
+    let runner = scene.start();
+    scene.settles(&runner).await;
+
+    let held = front.trap(Api::Produce, 0, false);
+    scene.insert(&mut vec![]);
+    let release = runner.awaits(held).await.expect("a request");
+    scene.clients.delete("t").await;
+    release.send(()).expect("the front waits");
+    // tansu may take the records. The next transaction notices it then.
+    scene.insert(&mut vec![]);
+    runner.stalled_with("topic \"t\" does not exist").await;
+    scene.clients.create("t", 1).await;
+    let deleted = "topic \"t\" was deleted";
+    runner.fails_with(deleted, "create it again").await;
+}
+
+/// tansu's answer to the fetch has a leader hint without a topic id.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_progress_topic_that_is_deleted_while_it_is_read_stalls_the_sink() {
+    let (_broker, front) = fronted(Demands::default());
+    front.keep_answers();
+    let scene = Scene::new(Clients::new(&front.address()));
+    scene.insert(&mut vec![]);
+    let first = scene.start();
+    scene.settles(&first).await;
+    first.kill().await;
+
+    let held = front.trap(Api::Fetch, 0, false);
+    let runner = scene.start();
+    let release = runner.awaits(held).await.expect("a request");
+    scene.clients.delete("progress").await;
+    release.send(()).expect("the front waits");
+    runner.stalled_with("\"progress\" does not exist").await;
+    scene.clients.create("progress", 1).await;
+    let lost = "has lost progress";
+    runner.fails_with(lost, "create it again").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leaders_that_move_do_not_disturb_the_sink() {
+    let (mock, clients) = Mock::with_brokers(3);
+    mock.create("t", 1);
+    mock.create("progress", 1);
+    let scene = Scene::new(clients);
+    let (runner, mut wanted) = (scene.start(), vec![]);
+    runner.status_where(|it| it.state == State::Streaming).await;
+    for round in 0..4 {
+        scene.insert(&mut wanted);
+        mock.set_leader("t", 0, 1 + round % 3);
+        mock.set_leader("progress", 0, 1 + (round + 1) % 3);
+        runner.skip_seconds(1);
+        scene.settles(&runner).await;
+    }
+    assert_eq!(runner.status.borrow().errors, 0);
+    assert_eq!(scene.records("t"), wanted);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn two_rows_for_one_key_fail_the_sink() {
     let (_broker, clients) = tansu();
     let scene = Scene::new(clients);

@@ -228,7 +228,33 @@ async fn a_new_table_begins_at_the_start_and_the_old_one_goes_on() {
     assert_eq!(rows(&database, A), ["b", "c", "d"]);
 }
 
-/// Neither broker can search by time: tansu always finds the oldest message, and the mock none.
+/// Neither broker can search by time, so the front does.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_time_begins_each_partition_at_its_first_message_that_is_not_older() {
+    let (_broker, front) = fronted(Demands::default());
+    let clients = Clients::new(&front.address());
+    clients.create("t", 3).await;
+    let times_ms = vec![vec![1000, 2000, 1500], vec![1000, 1999, 3000], vec![1000]];
+    for (partition, times_ms) in (0..).zip(&times_ms) {
+        for ms in times_ms {
+            // tansu reports the right end only if the last batch has one message.
+            clients.write("t", partition, [format!("{partition}:{ms}")]);
+        }
+    }
+    front.set_times(times_ms);
+    let source = Source {
+        start: Start::Timestamp(2000),
+        ..source(&clients.address, [(A, text())])
+    };
+    let database = database(&source);
+    let runner = Runner::start(source, database.access());
+    gets(&runner, &database, A, &["0:1500", "0:2000", "1:3000"]).await;
+    clients.write("t", 2, ["new"]);
+    let all = ["0:1500", "0:2000", "1:3000", "new"];
+    gets(&runner, &database, A, &all).await;
+}
+
+/// The mock finds no message for any time.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_time_without_messages_begins_at_the_end() {
     let (mock, clients) = Mock::start();

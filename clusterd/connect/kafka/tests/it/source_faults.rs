@@ -10,8 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rdkafka::types::{RDKafkaApiKey as Api, RDKafkaRespErr as Code};
 
-use crate::cluster::{Clients, Mock, fronted, tansu};
-use crate::front::Demands;
+use crate::cluster::{Clients, Mock, tansu};
 use crate::source::{A, B, database, gets, put, refreshing, rows, source, text, upsert};
 use crate::{Freezer, Runner, assert_has};
 
@@ -115,10 +114,26 @@ async fn a_commit_that_fails_is_made_again() {
     assert!(runner.status.borrow().errors >= 3);
 }
 
+/// tansu's answer to the next fetch has a leader hint without a topic id.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_topic_that_is_deleted_while_it_is_read_stalls_the_source() {
+    let (_broker, clients) = tansu();
+    clients.create("t", 2).await;
+    clients.write("t", 0, ["a"]);
+    let source = source(&clients.address, [(A, text())]);
+    let database = database(&source);
+    let runner = Runner::start(source, database.access());
+    gets(&runner, &database, A, &["a"]).await;
+    clients.delete("t").await;
+    runner.stalled_with("topic \"t\" does not exist").await;
+    clients.create("t", 2).await;
+    gives_up(runner, &database, "created again").await;
+    assert_eq!(rows(&database, A), ["a"]);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recreated_topic_fails_the_source_until_it_is_refreshed() {
-    let (_broker, front) = fronted(Demands::default());
-    let clients = Clients::new(&front.address());
+    let (_broker, clients) = tansu();
     let make = || source(&clients.address, [(A, text())]);
     let database = database(&make());
     let runner = Runner::start(make(), database.access());
@@ -287,4 +302,22 @@ async fn a_broker_that_is_down_or_refuses_fetches_stalls_the_source() {
     gets(&runner, &database, A, &["a", "b"]).await;
     let status = runner.status_where(|it| it.state == State::Streaming).await;
     assert_eq!(status.error, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leaders_that_move_lose_and_repeat_nothing() {
+    let (mock, clients) = Mock::with_brokers(3);
+    mock.create("t", 3);
+    let source = source(&clients.address, [(A, text()), (B, upsert())]);
+    let database = database(&source);
+    let runner = Runner::start(source, database.access());
+    let mut workload = Workload::new();
+    for round in 0..4 {
+        workload.write(&clients);
+        for partition in 0..3 {
+            mock.set_leader("t", partition, 1 + (round + partition) % 3);
+        }
+        workload.write(&clients);
+        workload.arrives(&runner, &database).await;
+    }
 }
