@@ -106,7 +106,7 @@ async fn a_sink_and_a_source_work_with_tls_and_a_password() {
     let authority = Authority::new();
     let (broker, front) = fronted(Demands {
         tls: Some(authority.server("127.0.0.1")),
-        login: Some(("user", "secret")),
+        login: Some(("PLAIN", "user", "secret")),
     });
     let with = |password| Brokers {
         tls: Some(authority.client()),
@@ -172,6 +172,36 @@ async fn a_broker_has_to_prove_its_name() {
         passing(with(&front, anonymous), "cannot log in"),
         passing(plain(&front.address()), "cannot log in"),
     );
+}
+
+/// The front checks the password: a tansu that demands logins has no first user.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sink_and_a_source_log_in_by_scram() {
+    for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
+        let (broker, front) = fronted(Demands {
+            tls: None,
+            login: Some((mechanism, "user", "secret")),
+        });
+        let with = |password| Brokers {
+            sasl: sasl(mechanism, password),
+            ..plain(&front.address())
+        };
+        let scene = Scene::new(Clients::new(&broker.address()));
+        scene.history.change(&[(1, "a", 1)]);
+        let sink = scene.run(kafka::Sink {
+            brokers: with("secret"),
+            ..scene.sink()
+        });
+        scene.settles(&sink).await;
+        let source = Source {
+            brokers: with("secret"),
+            ..source("", [(A, text())])
+        };
+        let database = database(&source);
+        let runner = Runner::start(source, database.access());
+        gets(&runner, &database, A, &[r#"{"id":1,"name":"a"}"#]).await;
+        refused(with("other secret"), FailureKind::Passing, "wrong password").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! A proxy in front of tansu that adds what it lacks: TLS, logins by PLAIN, the list of aborted transactions in fetches, the search by time, and requests that hang.
+//! A proxy in front of tansu that adds what it lacks: TLS, logins, the list of aborted transactions in fetches, the search by time, and requests that hang.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,11 +10,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use tokio_rustls::TlsAcceptor;
 
+use crate::scram::Scram;
+
 #[derive(Clone, Default)]
 pub struct Demands {
     pub tls: Option<TlsAcceptor>,
-    /// User and password.
-    pub login: Option<(&'static str, &'static str)>,
+    /// Mechanism, user and password.
+    pub login: Option<(&'static str, &'static str, &'static str)>,
 }
 
 pub struct Front {
@@ -115,24 +117,29 @@ async fn relay(
     demands: &Demands,
     shared: &Mutex<Shared>,
 ) -> io::Result<()> {
-    let mut is_logged_in = demands.login.is_none();
+    let (mechanism, user, password) = demands.login.unwrap_or_default();
+    let (mut is_logged_in, mut scram) = (demands.login.is_none(), None);
     let keeps_answers = shared.lock().expect("no panic").keeps_answers;
     loop {
         let request = read(&mut client).await?;
         let (api, id) = (number(&request, 0, 2) as i16, &request[4..8]);
         let is = |kind: Api| api == i16::from(kind);
         let answer = if is(Api::SaslHandshake) {
-            let code = if request.ends_with(b"PLAIN") { 0 } else { 33 };
-            [id, &[0, code, 0, 0, 0, 1, 0, 5], b"PLAIN"].concat()
+            let name = mechanism.as_bytes();
+            let code = if request.ends_with(name) { 0 } else { 33 };
+            [id, &[0, code, 0, 0, 0, 1, 0, name.len() as u8], name].concat()
         } else if is(Api::SaslAuthenticate) {
-            let (user, password) = demands.login.unwrap_or_default();
-            is_logged_in = request.ends_with(format!("\0{user}\0{password}").as_bytes());
-            let verdict: &[u8] = match is_logged_in {
-                true => b"\0\0\xff\xff",
-                false => b"\0\x3a\0\x0ewrong password",
+            let message = String::from_utf8_lossy(&request[behind_text(&request, 8) + 4..]);
+            let reply = match (mechanism, scram.take()) {
+                ("PLAIN", _) => (message == format!("\0{user}\0{password}")).then(String::new),
+                (_, None) => Scram::begin(mechanism, user, &message).map(|(begun, reply)| {
+                    scram = Some(begun);
+                    reply
+                }),
+                (_, Some(begun)) => begun.finish(password, &message),
             };
-            // No bytes, and no end of the session.
-            [id, verdict, &[0; 12]].concat()
+            is_logged_in = reply.is_some() && scram.is_none();
+            [id, &verdict(reply)].concat()
         } else if !is_logged_in && !is(Api::ApiVersion) {
             return Ok(());
         } else {
@@ -151,6 +158,18 @@ async fn relay(
         };
         write(&mut client, &answer).await?;
     }
+}
+
+/// The answer to a step of a login. Without a reply it is a refusal.
+fn verdict(reply: Option<String>) -> Vec<u8> {
+    let error: &[u8] = match reply {
+        Some(_) => b"\0\0\xff\xff",
+        None => b"\0\x3a\0\x0ewrong password",
+    };
+    let reply = reply.unwrap_or_default();
+    let length = (reply.len() as u32).to_be_bytes();
+    // The login has no time limit.
+    [error, &length, reply.as_bytes(), &[0; 8]].concat()
 }
 
 fn spring(shared: &Mutex<Shared>, api: i16) -> Option<Trap> {
@@ -191,6 +210,10 @@ fn number(bytes: &[u8], at: usize, width: usize) -> i64 {
     digits.fold(0, |number, byte| number << 8 | i64::from(*byte))
 }
 
+fn behind_text(bytes: &[u8], at: usize) -> usize {
+    at + 2 + number(bytes, at, 2) as usize
+}
+
 /// Offers the requests whose answers are changed in only one simple version. Each entry of the answer has a key, two versions and an empty list of tags.
 fn with_old_versions(mut answer: Vec<u8>) -> Vec<u8> {
     let count = usize::from(answer[6]).saturating_sub(1);
@@ -207,7 +230,6 @@ fn with_old_versions(mut answer: Vec<u8>) -> Vec<u8> {
 /// Finds the first message that is not older than the time that is asked for, as Kafka does. The request is about one topic.
 fn with_times(request: &[u8], mut answer: Vec<u8>, shared: &Mutex<Shared>) -> Vec<u8> {
     let times_ms = &shared.lock().expect("no panic").times_ms;
-    let behind_text = |bytes: &[u8], at| at + 2 + number(bytes, at, 2) as usize;
     // Between the client's id and the topic are a replica, the isolation level and a count.
     let asked = behind_text(request, behind_text(request, 8) + 9) + 4;
     let answered = behind_text(&answer, 12) + 4;

@@ -7,6 +7,7 @@ mod access;
 mod cluster;
 mod front;
 mod registry;
+mod scram;
 mod sink;
 mod source;
 mod source_faults;
