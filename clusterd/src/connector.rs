@@ -188,7 +188,7 @@ impl Runners {
         self.next_session = id.copy_session().number + 1;
         let status = StatusSender::new(Status::default());
         let tables = Tables::new(adapter, item, &made_for, id, status.subscribe());
-        let slot = upstream::postgres::source(adapter.outside(state), item).ok();
+        let server = upstream::postgres::server(adapter.outside(state), item);
         let end = End {
             has_ended: Arc::default(),
             ended: Arc::clone(&self.ended),
@@ -206,7 +206,7 @@ impl Runners {
         };
         let runner = Runner {
             made_for,
-            slot: slot.map(|source| (source.upstream, source.slot)),
+            slot: server.ok().zip(upstream::postgres::slot(state, item)),
             task: spawn.spawn("connector", Box::pin(work)),
             has_ended,
         };

@@ -1,5 +1,7 @@
 //! The database's side as a model in memory, for tests of connectors. It checks what it is given.
 
+mod clock;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -10,6 +12,8 @@ use repr::{Datum, FormatCtx, Row, RowArena, SqlType};
 use tokio::sync::watch;
 
 use crate::{Claim, Failure, TableChanges, TableId, Target, TargetError};
+
+pub use clock::fast_clock;
 
 /// The form of a table.
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use crate::error::{Result, SqlError};
 use connect::postgres::{Column, Limits, Source, Table, Upstream};
 use repr::GlobalId;
 use state::State;
-use state::catalog::source::{PostgresColumn, PostgresTable, TableOrigin};
+use state::catalog::source::{PostgresColumn, PostgresSource, PostgresTable, TableOrigin};
 use state::catalog::{Catalog, Item, Origin};
 use std::collections::BTreeMap;
 
@@ -30,15 +30,23 @@ pub(crate) fn slot(state: &State, source: &Item) -> Option<String> {
     has_slot.then(|| format!("clusterd_{:032x}_{}", state.environment(), source.id.0))
 }
 
+fn origin(source: &Item) -> Result<&PostgresSource> {
+    match source.origin() {
+        Some(Origin::Postgres(origin)) => Ok(origin),
+        _ => Err(SqlError::conflict()),
+    }
+}
+
+/// The server that a source follows.
+pub(crate) fn server(outside: Outside<'_>, source: &Item) -> Result<Upstream> {
+    upstream(Options::by_id(outside, origin(source)?.connection)?)
+}
+
 pub(crate) fn source(outside: Outside<'_>, item: &Item) -> Result<Source> {
-    let (Some(Origin::Postgres(origin)), Some(slot)) = (item.origin(), slot(outside.state, item))
-    else {
-        return Err(SqlError::conflict());
-    };
     Ok(Source {
-        upstream: upstream(Options::by_id(outside, origin.connection)?)?,
-        publication: origin.publication.clone(),
-        slot,
+        upstream: server(outside, item)?,
+        publication: origin(item)?.publication.clone(),
+        slot: slot(outside.state, item).ok_or_else(SqlError::conflict)?,
         tables: tables(outside.state.catalog(), item.id),
         limits: Limits::default(),
     })

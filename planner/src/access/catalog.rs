@@ -291,14 +291,10 @@ impl OptimizerCatalog for CatalogOracle<'_> {
                 types: column_types(&source.columns),
                 keys: vec![],
             }),
-            ItemKind::Sink(sink) => Some(StoredRelation {
-                shard: sink.shard,
-                types: column_types(state::progress::columns()),
-                keys: vec![],
-            }),
             ItemKind::View(_)
             | ItemKind::MaterializedView(_)
             | ItemKind::Index(_)
+            | ItemKind::Sink(_)
             | ItemKind::Sequence(_) => None,
         }
     }
@@ -310,10 +306,9 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         match &item.kind {
             ItemKind::Table(table) => BTreeSet::from([table.shard]),
             ItemKind::Source(source) => BTreeSet::from([source.shard]),
-            ItemKind::Sink(sink) => BTreeSet::from([sink.shard]),
             ItemKind::MaterializedView(view) => view.plan.shards.clone(),
             ItemKind::Index(index) => index.plan.shards.clone(),
-            ItemKind::Sequence(_) => BTreeSet::new(),
+            ItemKind::Sink(_) | ItemKind::Sequence(_) => BTreeSet::new(),
             ItemKind::View(_) => item
                 .depends_on
                 .iter()

@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connect::model::{self, Access, Database};
+use connect::model::{self, Access, Database, fast_clock};
 use connect::postgres::{Limits, Source, inspect};
 use connect::{Ended, Status, StatusSender, run};
-use host::{BoxFuture, Clock, Instant, RealClock};
+use host::{Clock, RealClock};
 use server::{Server, rows};
 use tokio::task::JoinHandle;
 use tokio_postgres::Client;
@@ -29,29 +29,6 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 fn clock() -> Arc<dyn Clock> {
     Arc::new(RealClock::new())
-}
-
-/// A clock that is ten times as fast as the real one.
-struct FastClock(RealClock);
-
-const FAST: u32 = 10;
-
-impl Clock for FastClock {
-    fn wall_us(&self) -> u64 {
-        self.0.wall_us()
-    }
-
-    fn now(&self) -> Instant {
-        Instant::from_nanos(self.0.now().as_nanos() * u64::from(FAST))
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        self.0.sleep(duration / FAST)
-    }
-}
-
-fn fast_clock() -> Arc<dyn Clock> {
-    Arc::new(FastClock(RealClock::new()))
 }
 
 /// A source with all tables of publication `p`.

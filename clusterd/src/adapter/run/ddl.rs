@@ -631,7 +631,7 @@ fn check_level(catalog: &Catalog, statement: &str) -> Result<()> {
 }
 
 /// Whether the item gets a dataflow that does something else than the one it has.
-fn has_other_plan(catalog: &Catalog, item: &Item) -> bool {
+pub(super) fn has_other_plan(catalog: &Catalog, item: &Item) -> bool {
     let old = catalog.item(item.id).and_then(|old| old.plan());
     item.plan().map(|plan| plan.hash) != old.map(|plan| plan.hash)
 }

@@ -1,6 +1,7 @@
 //! RETAIN HISTORY: statements that set it, and reads of the history that it keeps.
 
 use crate::adapter::prepare::compile::{Compiled, CompiledSelect};
+use crate::adapter::run::ddl::has_other_plan;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::error::{Result, SqlError};
@@ -78,14 +79,10 @@ pub(crate) fn indexes_to_skip(point: &ReadPoint, ts: Timestamp) -> BTreeSet<Glob
 /// Refuses to drop an index that an object with retained history reads: the object would get a new
 /// dataflow, which begins without history.
 pub(super) fn check_keeps_history(state: &State, ops: &[CatalogOp]) -> Result<()> {
-    let catalog = state.catalog();
-    let hash = |item: &Item| item.plan().map(|plan| plan.hash);
     for op in ops {
         if let CatalogOp::UpdateItem(item) = op
             && state.retained_from(item.id).is_some()
-            && catalog
-                .item(item.id)
-                .is_some_and(|old| hash(old) != hash(item))
+            && has_other_plan(state.catalog(), item)
         {
             let name = &item.name;
             let message =
@@ -100,12 +97,11 @@ pub(super) fn check_keeps_history(state: &State, ops: &[CatalogOp]) -> Result<()
 /// Refuses what would make a sink lose changes: a new dataflow of its view, which begins without the
 /// old one's rows, and a rewrite of a table below it, which ends that table's history.
 pub(super) fn check_keeps_sinks(catalog: &Catalog, ops: &[CatalogOp]) -> Result<()> {
-    let hash = |item: &Item| item.plan().map(|plan| plan.hash);
     let disturbs = |op: &CatalogOp, read: &Item| match op {
-        CatalogOp::UpdateItem(item) => item.id == read.id && hash(item) != hash(read),
+        CatalogOp::UpdateItem(item) => item.id == read.id && has_other_plan(catalog, item),
         CatalogOp::ChangeTable {
             item, fills: true, ..
-        } => item.id == read.id || inputs(read).any(|shard| item.shard() == Some(shard)),
+        } => item.id == read.id || read.input_shards().any(|shard| item.shard() == Some(shard)),
         _ => false,
     };
     let is_dropped = |sink: &Item| {
@@ -126,10 +122,4 @@ pub(super) fn check_keeps_sinks(catalog: &Catalog, ops: &[CatalogOp]) -> Result<
         }
     }
     Ok(())
-}
-
-fn inputs(item: &Item) -> impl Iterator<Item = repr::ShardId> {
-    item.plan()
-        .into_iter()
-        .flat_map(|plan| plan.shards.iter().copied())
 }

@@ -324,6 +324,12 @@ impl Item {
         }
     }
 
+    /// The shards that the object's dataflow is computed from; none if it has no dataflow.
+    pub fn input_shards(&self) -> impl Iterator<Item = ShardId> {
+        let plan = self.plan().into_iter();
+        plan.flat_map(|plan| plan.shards.iter().copied())
+    }
+
     /// The dataflow that maintains the object, if there is one.
     pub fn plan(&self) -> Option<&Plan> {
         match &self.kind {

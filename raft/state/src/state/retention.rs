@@ -5,7 +5,6 @@
 //! holds on the dataflow's inputs.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use repr::{GlobalId, ShardId, Timestamp};
 
@@ -38,11 +37,12 @@ impl State {
         let items = &self.catalog.items;
         let (retaining, others): (Vec<_>, Vec<_>) =
             items.maintained().partition(|item| retains(item.id));
-        let inputs: BTreeSet<ShardId> = retaining.into_iter().flat_map(inputs_of).collect();
+        let inputs = retaining.into_iter().flat_map(|item| item.input_shards());
+        let inputs: BTreeSet<ShardId> = inputs.collect();
         let is_kept = |shard| inputs.contains(&shard) || items.owner_of(shard).is_some_and(retains);
         let indexes = others.into_iter();
         let indexes = indexes.filter(|item| matches!(item.kind, ItemKind::Index(_)));
-        let indexes = indexes.filter(|index| inputs_of(index).all(is_kept));
+        let indexes = indexes.filter(|index| index.input_shards().all(is_kept));
         indexes.map(|index| index.id).collect()
     }
 
@@ -98,9 +98,4 @@ impl State {
         let retentions = self.catalog.retentions.iter().map(restarted).collect();
         self.catalog_mut().retentions = retentions;
     }
-}
-
-fn inputs_of(item: &Arc<Item>) -> impl Iterator<Item = ShardId> {
-    let plan = item.plan().into_iter();
-    plan.flat_map(|plan| plan.shards.iter().copied())
 }

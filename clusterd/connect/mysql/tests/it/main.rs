@@ -19,10 +19,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use connect::model::{self, Access, Database};
+use connect::model::{self, Access, Database, fast_clock};
 use connect::{Ended, Failure, State, Status, StatusSender, TableId, run};
 use harness::mariadb::MariaDb;
-use host::{BoxFuture, Clock, Instant, RealClock};
+use host::{Clock, RealClock};
 use mysql::{FoundTable, Position, Server, Source, Table, inspect};
 use tokio::task::JoinHandle;
 
@@ -31,25 +31,6 @@ const PATIENCE: Duration = Duration::from_secs(90);
 
 fn clock() -> Arc<dyn Clock> {
     Arc::new(RealClock::new())
-}
-
-/// A clock that is ten times as fast as the real one.
-struct FastClock(RealClock);
-
-const FAST: u32 = 10;
-
-impl Clock for FastClock {
-    fn wall_us(&self) -> u64 {
-        self.0.wall_us()
-    }
-
-    fn now(&self) -> Instant {
-        Instant::from_nanos(self.0.now().as_nanos() * u64::from(FAST))
-    }
-
-    fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
-        self.0.sleep(duration / FAST)
-    }
 }
 
 /// A server with user `cdc`, who has only the privileges that the manual names.
@@ -213,7 +194,7 @@ struct Runner {
 impl Runner {
     fn start(source: &Source, access: Arc<Access>) -> Runner {
         let status = StatusSender::new(Status::default());
-        let clock = Arc::new(FastClock(RealClock::new()));
+        let clock = fast_clock();
         let run = run(Arc::new(source.clone()), access, clock, status.clone());
         Runner {
             task: tokio::spawn(run),

@@ -4,7 +4,7 @@ use super::draft::{Draft, changed, copied_columns, twice};
 use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::session::Session;
 use crate::error::{Result, SqlError};
-use crate::upstream::postgres::{slot, source, stored};
+use crate::upstream::postgres::{server, slot, source, stored};
 use crate::upstream::{Outside, refused};
 use connect::postgres::{FoundTable, Source, Table, Upstream, check_copy, drop_slot, inspect};
 use futures::future::join_all;
@@ -140,8 +140,7 @@ impl Session {
             let items = ids.iter().filter_map(|id| state.catalog().item(*id));
             for item in items {
                 if let Some(slot) = slot(&state, item) {
-                    let source = source(self.adapter.outside(&state), item);
-                    slots.push((slot, source.map(|source| source.upstream)));
+                    slots.push((slot, server(self.adapter.outside(&state), item)));
                 }
             }
         }
