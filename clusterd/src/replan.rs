@@ -171,7 +171,7 @@ impl Leader {
         let Some((old, next)) = old.zip(next_plan(catalog, new)) else {
             return keeps;
         };
-        let is_equal = old.hash == next.plan.hash && !reads_earlier(catalog, old);
+        let is_equal = old.bytes == next.plan.bytes && !reads_earlier(catalog, old);
         if is_equal && !(why.ends_with(BY_STATEMENT) && self.is_off(state, item.id, old).await) {
             tracing::info!(object, why, "replanned an object: the plan has not changed");
             return keeps;
@@ -390,7 +390,7 @@ fn differs_when_replanned(catalog: &Catalog, item: &Item, plan: &Plan) -> Option
         return None;
     }
     let now = planned_now(catalog, item).ok()?;
-    let differs = now.plan()?.hash != plan.hash;
+    let differs = now.plan()?.bytes != plan.bytes;
     differs.then(|| "this release plans it differently".to_owned())
 }
 

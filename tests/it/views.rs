@@ -191,6 +191,39 @@ fn materialized_view_and_table_are_read_in_one_snapshot() {
 }
 
 #[test]
+fn views_over_a_replaced_dataflow_follow_it() {
+    run(async {
+        let node = Node::start();
+        let setup = "create type mood as enum ('sad', 'glad');
+            create table t (id int primary key, n int); insert into t values (1, 1);
+            create view v as select distinct id, n, 'sad'::mood::text || id as m from t;
+            create materialized view a as select * from v;
+            create materialized view b as select * from a;
+            create view c as select count(*) as rows, max(n) as n, max(m) as m from b;
+            create default index on c";
+        let sql = node.sql_after(setup).await;
+        assert_eq!(column(&sql, "select * from c").await, "1|1|sad1");
+        for (change, expected) in [
+            (
+                "create or replace view v as select distinct id, n + 100 as n, 'sad'::mood::text || id as m from t",
+                "1|101|sad1",
+            ),
+            ("update t set n = 3", "1|103|sad1"),
+            (
+                "alter type mood rename value 'sad' to 'blue'",
+                "1|103|blue1",
+            ),
+            // With the key, `a` has done without DISTINCT.
+            ("alter table t drop constraint t_pkey", "1|103|blue1"),
+            ("insert into t values (1, 3)", "1|103|blue1"),
+        ] {
+            sql.run(change).await.expect(change);
+            assert_eq!(column(&sql, "select * from c").await, expected, "{change}");
+        }
+    });
+}
+
+#[test]
 fn drop_respects_dependencies_and_frees_names() {
     run(async {
         let node = Node::start();

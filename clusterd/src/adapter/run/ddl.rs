@@ -4,6 +4,7 @@
 mod alter;
 mod cluster;
 mod external;
+mod readers;
 mod replace;
 mod role;
 mod types;
@@ -563,14 +564,7 @@ fn drop_ops(catalog: &Catalog, drop: &DropPlan, cancel: &CancelHandle) -> Result
         again: true,
         cancel: Some(cancel),
     };
-    let dropped = &maker.hidden;
-    let mut ops = vec![];
-    for item in importing(catalog, dropped)? {
-        if !dropped.contains(&item.id) {
-            let item = plan_again(catalog, item, &maker)?;
-            ops.push(CatalogOp::UpdateItem(Arc::new(item)));
-        }
-    }
+    let mut ops = readers::update_ops(catalog, vec![], &maker.hidden, &maker)?;
     // A key goes after the foreign keys that refer to it.
     ops.extend(drop.losses.iter().map(|loss| CatalogOp::SetRules {
         table: loss.table,
@@ -600,27 +594,6 @@ fn drop_ops(catalog: &Catalog, drop: &DropPlan, cancel: &CancelHandle) -> Result
     Ok(ops)
 }
 
-/// The items whose dataflows read one of these arrangements.
-fn importing<'a>(
-    catalog: &'a Catalog,
-    arrangements: &BTreeSet<GlobalId>,
-) -> Result<Vec<&'a Arc<Item>>> {
-    let mut found = vec![];
-    for item in catalog
-        .items
-        .maintained()
-        .filter(|_| !arrangements.is_empty())
-    {
-        let Some(plan) = item.plan() else { continue };
-        let dataflow =
-            Dataflow::from_bytes(&plan.bytes).map_err(|e| SqlError::internal(e.to_string()))?;
-        if dataflow.indexes.keys().any(|id| arrangements.contains(id)) {
-            found.push(item);
-        }
-    }
-    Ok(found)
-}
-
 /// Refuses a statement that nodes of the previous release would not understand.
 fn check_level(catalog: &Catalog, statement: &str) -> Result<()> {
     if catalog.level >= Level(1) {
@@ -630,8 +603,8 @@ fn check_level(catalog: &Catalog, statement: &str) -> Result<()> {
     Err(SqlError::new("0A000", message).hint("SHOW NODES lists the version that each node runs."))
 }
 
-/// Whether the item gets a dataflow that does something else than the one it has.
-pub(super) fn has_other_plan(catalog: &Catalog, item: &Item) -> bool {
+/// Whether an update gives the item another dataflow.
+pub(super) fn has_other_dataflow(catalog: &Catalog, item: &Item) -> bool {
     let old = catalog.item(item.id).and_then(|old| old.plan());
     item.plan().map(|plan| plan.hash) != old.map(|plan| plan.hash)
 }

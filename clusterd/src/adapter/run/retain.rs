@@ -1,7 +1,7 @@
 //! RETAIN HISTORY: statements that set it, and reads of the history that it keeps.
 
 use crate::adapter::prepare::compile::{Compiled, CompiledSelect};
-use crate::adapter::run::ddl::has_other_plan;
+use crate::adapter::run::ddl::has_other_dataflow;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::error::{Result, SqlError};
@@ -82,7 +82,7 @@ pub(super) fn check_keeps_history(state: &State, ops: &[CatalogOp]) -> Result<()
     for op in ops {
         if let CatalogOp::UpdateItem(item) = op
             && state.retained_from(item.id).is_some()
-            && has_other_plan(state.catalog(), item)
+            && has_other_dataflow(state.catalog(), item)
         {
             let name = &item.name;
             let message =
@@ -98,7 +98,7 @@ pub(super) fn check_keeps_history(state: &State, ops: &[CatalogOp]) -> Result<()
 /// old one's rows, and a rewrite of a table below it, which ends that table's history.
 pub(super) fn check_keeps_sinks(catalog: &Catalog, ops: &[CatalogOp]) -> Result<()> {
     let disturbs = |op: &CatalogOp, read: &Item| match op {
-        CatalogOp::UpdateItem(item) => item.id == read.id && has_other_plan(catalog, item),
+        CatalogOp::UpdateItem(item) => item.id == read.id && has_other_dataflow(catalog, item),
         CatalogOp::ChangeTable {
             item, fills: true, ..
         } => item.id == read.id || read.input_shards().any(|shard| item.shard() == Some(shard)),

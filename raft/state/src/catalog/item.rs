@@ -213,7 +213,8 @@ pub struct Plan {
     pub cluster: ClusterId,
     /// An encoded `plan::Dataflow`.
     pub bytes: Vec<u8>,
-    /// Hash of `bytes`. Two dataflows are the same if and only if their hashes are equal.
+    /// Hash of `bytes`, seeded with that of the plan that a statement has replaced by this one. The
+    /// object keeps its dataflow for as long as it has the same hash.
     pub hash: u64,
     /// The shards that the dataflow reads, directly or through other objects.
     pub shards: BTreeSet<ShardId>,

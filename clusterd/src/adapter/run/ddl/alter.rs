@@ -6,10 +6,9 @@
 mod checks;
 mod rewrite;
 
+use super::readers::{importing, is_planned_otherwise, update_ops};
 use super::replace::{followed, update_with_dependents};
-use super::{
-    Maker, alter_sequence_ops, check_level, drop_ops, has_other_plan, importing, plan_again,
-};
+use super::{Maker, alter_sequence_ops, check_level, drop_ops, has_other_dataflow, plan_again};
 use crate::adapter::run::retain::check_keeps_sinks;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
@@ -83,7 +82,7 @@ impl Session {
                 || plan.added.iter().any(|column| column.differs),
         };
         let ops = block_in_place(|| self.alter_ops(&plan, &columns, catalog))?;
-        let has_new_dataflow = |item: &Item| has_other_plan(catalog, item);
+        let has_new_dataflow = |item: &Item| has_other_dataflow(catalog, item);
         if self.txn.replaying.is_some() {
             // The rows were checked or written before, and S compares the table.
             return Ok(self.add_ops(ops, point, has_new_dataflow)?);
@@ -256,8 +255,8 @@ impl Session {
             }
         }
         updates.retain(|id, item| catalog.item(*id) != Some(item));
-        ops.extend(updates.values().cloned().map(CatalogOp::UpdateItem));
-        ops.extend(follow_indexes(&before, &updates, &maker)?);
+        let updated = updates.values().cloned().collect();
+        ops.extend(update_ops(&before, updated, &BTreeSet::new(), &maker)?);
         if !columns.added.is_empty() {
             ops.extend(widen_indexes(&before, plan.id, &updates)?);
         }
@@ -378,28 +377,6 @@ fn work_of(plan: &StoredPlan) -> Result<Dataflow> {
     Ok(dataflow)
 }
 
-/// New plans for everything that reads an index with a new dataflow.
-pub(super) fn follow_indexes(
-    before: &Catalog,
-    updates: &BTreeMap<GlobalId, Arc<Item>>,
-    maker: &Maker<'_>,
-) -> Result<Vec<CatalogOp>> {
-    let is_index = |item: &&Arc<Item>| matches!(item.kind, ItemKind::Index(_));
-    let replaced = updates.values().filter(is_index);
-    let replaced = replaced.filter(|index| has_other_plan(before, index));
-    let replaced: BTreeSet<GlobalId> = replaced.map(|index| index.id).collect();
-    let mut after = before.clone();
-    after.items.extend(updates.values().cloned());
-    let readers = importing(before, &replaced)?;
-    let readers = readers
-        .into_iter()
-        .filter(|item| !updates.contains_key(&item.id));
-    let again = readers.map(|item| plan_again(&after, item, maker));
-    again
-        .map(|item| Ok(CatalogOp::UpdateItem(Arc::new(item?))))
-        .collect()
-}
-
 /// Has the indexes on a table with new columns built anew in the background. Indexes that
 /// maintained views read stay: replacing one would replace the views' dataflows, too.
 fn widen_indexes(
@@ -411,7 +388,7 @@ fn widen_indexes(
     for (index, _) in catalog.indexes_on(table) {
         let is_new = updates
             .get(&index.id)
-            .is_some_and(|new| has_other_plan(catalog, new));
+            .is_some_and(|new| is_planned_otherwise(catalog, new));
         if !is_new && importing(catalog, &BTreeSet::from([index.id]))?.is_empty() {
             items.insert(
                 index.id,

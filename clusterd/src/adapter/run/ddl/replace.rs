@@ -1,5 +1,6 @@
 //! CREATE OR REPLACE VIEW, which also updates everything that reads the view.
 
+use super::readers::update_ops;
 use super::{Maker, plan_again};
 use crate::error::Result;
 use repr::{GlobalId, SqlType};
@@ -19,7 +20,7 @@ pub(super) fn replace_view(
     let updated = update_with_dependents(catalog, Arc::new(view.clone()), |after, item| {
         followed(catalog, after, item, maker)
     });
-    Ok(updated?.into_iter().map(CatalogOp::UpdateItem).collect())
+    update_ops(catalog, updated?, &BTreeSet::new(), maker)
 }
 
 /// The item, followed by everything that reads it, as `follow` updates that. `follow` gets the
@@ -90,7 +91,7 @@ pub(super) fn followed(
 }
 
 /// Everything that reads the item, directly or through others.
-fn dependents(catalog: &Catalog, id: GlobalId) -> BTreeSet<GlobalId> {
+pub(super) fn dependents(catalog: &Catalog, id: GlobalId) -> BTreeSet<GlobalId> {
     let mut found = BTreeSet::new();
     let mut queue = vec![id];
     while let Some(id) = queue.pop() {

@@ -4,8 +4,9 @@
 //! also changes the rows that have the label, in the same transaction. A domain gets a condition
 //! only if the values that exist satisfy it.
 
-use super::alter::follow_indexes;
-use super::{Maker, has_other_plan, plan_again};
+use super::readers::update_ops;
+use super::replace::dependents;
+use super::{Maker, has_other_dataflow, plan_again};
 use crate::adapter::session::Session;
 use crate::adapter::transaction::TRANSACTION_BYTES_MAX;
 use crate::adapter::transaction::read_point::ReadPoint;
@@ -13,11 +14,11 @@ use crate::adapter::transaction::transaction_too_large;
 use crate::error::{Result, SqlError};
 use host::turn::block_in_place;
 use planner::statement::{AlterTypePlan, DomainScan, TypePlan, TypeStep};
-use repr::{Datum, Diff, EnumType, Row, RowArena, SqlType};
+use repr::{Datum, Diff, EnumType, GlobalId, Row, RowArena, SqlType};
 use state::Catalog;
 use state::catalog::{Item, ItemKind};
 use state::command::CatalogOp;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Rows processed between two checks for cancellation.
@@ -61,7 +62,7 @@ impl Session {
                 changed = self.relabeled(ty, point, catalog)?;
             }
         }
-        self.add_ops(ops, point, |item| has_other_plan(catalog, item))?;
+        self.add_ops(ops, point, |item| has_other_dataflow(catalog, item))?;
         for (item, rows) in changed {
             if let Some(shard) = item.shard() {
                 self.txn.reads.shards.insert(shard);
@@ -73,8 +74,9 @@ impl Session {
 
     fn type_ops(&self, alter: &AlterTypePlan, catalog: &Catalog) -> Result<Vec<CatalogOp>> {
         let ty = Arc::new(alter.ty.clone());
-        let mut after = catalog.clone();
-        after.change_type(&ty);
+        let mut before = catalog.clone();
+        before.change_type(&ty);
+        let mut after = before.clone();
         let mut updates: BTreeMap<_, _> = (alter.updates.iter().cloned())
             .map(|item| (item.id, Arc::new(item)))
             .collect();
@@ -85,16 +87,21 @@ impl Session {
                 again: true,
                 ..Maker::new(&self.cancel)
             };
-            let stale = after.items.values().filter(|item| has_value(item, renamed));
+            // A plan may also have what was computed from the old name, such as a text.
+            let mut named: BTreeSet<GlobalId> = updates.keys().copied().collect();
+            let views = updates.values().filter(|item| item.query_sql().is_some());
+            named.extend(views.flat_map(|view| dependents(&after, view.id)));
+            let maintained = after.items.maintained();
+            let stale =
+                maintained.filter(|item| named.contains(&item.id) || has_value(item, renamed));
             let stale: Vec<Arc<Item>> = stale.cloned().collect();
             for item in stale {
                 let item = Arc::new(plan_again(&after, &item, &maker)?);
                 after.items.put(Arc::clone(&item));
                 updates.insert(item.id, item);
             }
-            let readers = follow_indexes(catalog, &updates, &maker)?;
-            ops.extend(updates.into_values().map(CatalogOp::UpdateItem));
-            ops.extend(readers);
+            let updates = updates.into_values().collect();
+            ops.extend(update_ops(&before, updates, &BTreeSet::new(), &maker)?);
         } else {
             ops.extend(updates.into_values().map(CatalogOp::UpdateItem));
         }

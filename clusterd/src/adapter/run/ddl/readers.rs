@@ -1,0 +1,109 @@
+//! Dataflows that read a dataflow which a statement replaces or drops.
+//!
+//! A running dataflow keeps the arrangements that it was built with. So it has to be replaced with
+//! them, also if its own plan stays the same. Otherwise it would follow their old definitions until
+//! its replica starts again.
+
+use super::{Maker, plan_again};
+use crate::error::{Result, SqlError};
+use plan::Dataflow;
+use repr::GlobalId;
+use state::Catalog;
+use state::catalog::{Item, ItemKind, Plan};
+use state::command::CatalogOp;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The operations that update these items, and replace every dataflow that reads a replaced or
+/// `dropped` one, directly or through others.
+pub(super) fn update_ops(
+    before: &Catalog,
+    updates: Vec<Arc<Item>>,
+    dropped: &BTreeSet<GlobalId>,
+    maker: &Maker<'_>,
+) -> Result<Vec<CatalogOp>> {
+    let mut order: Vec<GlobalId> = updates.iter().map(|item| item.id).collect();
+    let given: BTreeSet<GlobalId> = order.iter().copied().collect();
+    let differing = updates
+        .iter()
+        .filter(|item| is_planned_otherwise(before, item));
+    let mut replaced: BTreeSet<GlobalId> = differing.map(|item| item.id).collect();
+    let mut after = before.clone();
+    after.items.extend(updates);
+    let mut changed = &replaced | dropped;
+    while !changed.is_empty() {
+        let readers = importing(&after, &std::mem::take(&mut changed))?;
+        let readers = readers
+            .into_iter()
+            .filter(|item| !dropped.contains(&item.id));
+        for reader in readers.cloned().collect::<Vec<_>>() {
+            let is_first = replaced.insert(reader.id);
+            changed.extend(is_first.then_some(reader.id));
+            if given.contains(&reader.id) {
+                continue;
+            }
+            // What it reads may be arranged by another key now.
+            let planned = plan_again(&after, &reader, maker)?;
+            changed.extend(is_planned_otherwise(&after, &planned).then_some(reader.id));
+            order.extend(is_first.then_some(reader.id));
+            after.items.put(Arc::new(planned));
+        }
+    }
+    let update = |item: &Arc<Item>| {
+        let mut item = Item::clone(item);
+        let old = before.item(item.id).and_then(|old| old.plan());
+        let is_replaced = replaced.contains(&item.id);
+        if let Some((plan, old)) = plan_mut(&mut item).zip(old) {
+            plan.hash = match is_replaced {
+                true => xxh3_64_with_seed(&plan.bytes, old.hash),
+                false => old.hash,
+            };
+        }
+        CatalogOp::UpdateItem(Arc::new(item))
+    };
+    Ok(order
+        .iter()
+        .filter_map(|id| after.item(*id))
+        .map(update)
+        .collect())
+}
+
+/// Whether the item's plan does something else than the one in the catalog.
+pub(super) fn is_planned_otherwise(catalog: &Catalog, item: &Item) -> bool {
+    let old = catalog.item(item.id).and_then(|old| old.plan());
+    item.plan().map(|plan| &plan.bytes) != old.map(|plan| &plan.bytes)
+}
+
+fn plan_mut(item: &mut Item) -> Option<&mut Plan> {
+    match &mut item.kind {
+        ItemKind::MaterializedView(view) => Some(&mut view.plan),
+        ItemKind::Index(index) => Some(&mut index.plan),
+        ItemKind::Table(_)
+        | ItemKind::View(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Sequence(_) => None,
+    }
+}
+
+/// The items whose dataflows read one of these arrangements.
+pub(super) fn importing<'a>(
+    catalog: &'a Catalog,
+    arrangements: &BTreeSet<GlobalId>,
+) -> Result<Vec<&'a Arc<Item>>> {
+    let mut found = vec![];
+    for item in catalog
+        .items
+        .maintained()
+        .filter(|_| !arrangements.is_empty())
+    {
+        let Some(plan) = item.plan() else { continue };
+        let dataflow =
+            Dataflow::from_bytes(&plan.bytes).map_err(|e| SqlError::internal(e.to_string()))?;
+        if dataflow.indexes.keys().any(|id| arrangements.contains(id)) {
+            found.push(item);
+        }
+    }
+    Ok(found)
+}
