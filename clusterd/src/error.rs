@@ -39,8 +39,6 @@ pub struct SqlError {
 pub enum Kind {
     /// 08007: a transaction may have been committed.
     UnknownOutcome,
-    /// The classes 21, 22 and 54: a value cannot be computed.
-    BadData,
     /// 28P01
     WrongPassword,
     /// 42704: there is no object or setting with that name.
@@ -70,7 +68,6 @@ impl Kind {
         match self {
             Kind::Canceled | Kind::ShuttingDown | Kind::Unreachable => true,
             Kind::UnknownOutcome
-            | Kind::BadData
             | Kind::WrongPassword
             | Kind::UndefinedObject
             | Kind::DiskFull
@@ -136,9 +133,17 @@ impl SqlError {
             "57014" => Kind::Canceled,
             "57P01" => Kind::ShuttingDown,
             "57P03" => Kind::Unreachable,
-            code if matches!(code.get(..2), Some("21" | "22" | "54")) => Kind::BadData,
             _ => Kind::Other,
         }
+    }
+
+    /// Whether computing a row can fail like this: a division by zero, a subquery with several rows,
+    /// a value outside of its domain, an argument that a function does not support.
+    pub fn may_be_of_a_row(&self) -> bool {
+        let class = self.sqlstate.get(..2);
+        matches!(class, Some("0A" | "21" | "22" | "23" | "42" | "54"))
+            && self.sqlstate != "42501"
+            && !self.forgotten
     }
 
     pub fn fatal(sqlstate: &str, message: impl Into<String>) -> Self {

@@ -18,12 +18,15 @@ use state::Catalog;
 use state::catalog::{Item, Sink};
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::mpsc;
 
 /// The columns of a subscription before those of its relation: timestamp, whether it is progress, count.
 const OWN_COLUMNS: usize = 3;
 /// A batch ends at the next timestamp when it has this size. One timestamp is never divided.
 const BATCH_BYTES: usize = 1 << 20;
+/// How often a constant relation is read again, so that the sink's position follows the time.
+const CONSTANT_PERIOD: Duration = Duration::from_secs(1);
 
 type Updates = Vec<(Timestamp, Row, Diff)>;
 
@@ -132,17 +135,17 @@ impl Reader {
                 up_to: last.map(|last| last + 1),
             };
             let before = self.upper;
-            let Err(error) = self.stream(span).await else {
+            let Err(error) = self.stream(span, now).await else {
                 continue;
             };
             let last = last.unwrap_or(now);
-            if error.kind() != Kind::LimitExceeded && !is_of_a_row(&error) {
+            if error.kind() != Kind::LimitExceeded && !error.may_be_of_a_row() {
                 return Err(error);
             } else if self.upper > before {
                 // The next subscription shows whether it fails from here on, too.
             } else if last > as_of + u64::from(!has_snapshot) {
                 failing = Some(last);
-            } else if is_of_a_row(&error) {
+            } else if error.may_be_of_a_row() {
                 self.skip_error(span).await?;
             } else {
                 return Err(error);
@@ -150,11 +153,18 @@ impl Reader {
         }
     }
 
-    /// Sends the changes of a span.
-    async fn stream(&mut self, span: Span) -> Result<()> {
-        let mut reading = Reading::open(&self.adapter, self.sink, span).await?;
+    /// Sends the changes of a span. `now`: a time that was complete before this call.
+    async fn stream(&mut self, span: Span, now: Timestamp) -> Result<()> {
+        let mut reading = Reading::open(&self.adapter, self.sink, span, now).await?;
         while let Some(batch) = reading.next().await? {
-            self.send(batch).await?;
+            match span.up_to.is_some() && batch.updates.is_empty() {
+                // The sink would take this step towards an error for the end of its trouble.
+                true => self.upper = batch.upper,
+                false => self.send(batch).await?,
+            }
+        }
+        if span.up_to.is_none() {
+            self.adapter.host.clock.sleep(CONSTANT_PERIOD).await;
         }
         Ok(())
     }
@@ -163,20 +173,20 @@ impl Reader {
     /// Fails while the relation has an error.
     async fn skip_error(&mut self, span: Span) -> Result<()> {
         let now = self.adapter.read_points.join().await?.ts;
-        let mut updates = self
-            .rows_at(now)
-            .await
-            .map_err(|error| match is_of_a_row(&error) {
-                true => error.hint("The sink goes on when its relation can be read again."),
-                false => error,
-            })?;
+        let mut updates =
+            self.rows_at(now)
+                .await
+                .map_err(|error| match error.may_be_of_a_row() {
+                    true => error.hint("The sink goes on when its relation can be read again."),
+                    false => error,
+                })?;
         if !span.has_snapshot {
             match self.rows_at(span.as_of).await {
                 Ok(old) => {
                     updates.extend(old.into_iter().map(|(_, row, count)| (now, row, -count)))
                 }
                 // A sink without a snapshot was created during the error. It begins now.
-                Err(error) if is_of_a_row(&error) => updates.clear(),
+                Err(error) if error.may_be_of_a_row() => updates.clear(),
                 Err(error) => return Err(error),
             }
         }
@@ -193,7 +203,7 @@ impl Reader {
             has_snapshot: true,
             up_to: Some(as_of + 1),
         };
-        let mut reading = Reading::open(&self.adapter, self.sink, span).await?;
+        let mut reading = Reading::open(&self.adapter, self.sink, span, as_of).await?;
         let mut rows = vec![];
         while let Some(batch) = reading.next().await? {
             rows.extend(batch.updates);
@@ -208,24 +218,26 @@ impl Reader {
     }
 }
 
-/// Whether a row of the relation cannot be computed: a division by zero, a subquery with several rows.
-fn is_of_a_row(error: &SqlError) -> bool {
-    error.kind() == Kind::BadData && !error.forgotten
-}
-
 /// A subscription, in whole timestamps.
 struct Reading {
     subscription: Box<Subscription>,
     session: Session,
     /// Further columns were added later, and are left out.
     arity: usize,
-    up_to: Option<Timestamp>,
+    /// When the subscription ends, it has returned all changes before this time. Without UP TO only
+    /// that of a constant relation ends.
+    end: Timestamp,
     has_ended: bool,
     updates: Updates,
 }
 
 impl Reading {
-    async fn open(adapter: &Arc<Adapter>, id: GlobalId, span: Span) -> Result<Reading> {
+    async fn open(
+        adapter: &Arc<Adapter>,
+        id: GlobalId,
+        span: Span,
+        now: Timestamp,
+    ) -> Result<Reading> {
         let mut login = adapter.login().await?;
         login.proof = Proof::Node;
         let catalog = Arc::clone(&login.catalog);
@@ -243,7 +255,7 @@ impl Reading {
             subscription,
             session,
             arity: sink.sent.len(),
-            up_to: span.up_to,
+            end: span.up_to.unwrap_or(now.max(span.as_of) + 1),
             has_ended: false,
             updates: vec![],
         })
@@ -285,15 +297,17 @@ impl Reading {
                 updates: std::mem::take(&mut self.updates),
                 upper,
             });
+            self.end = self.end.max(upper.unwrap_or(0));
             bytes += row.byte_len();
             self.updates.extend(update);
             if batch.is_some() {
                 return Ok(batch);
             }
         }
-        // Without UP TO it ends only when the relation is gone.
-        let upper = self.up_to.ok_or_else(SqlError::conflict)?;
         let updates = std::mem::take(&mut self.updates);
+        let upper = updates
+            .last()
+            .map_or(self.end, |(last, ..)| self.end.max(last + 1));
         Ok((!std::mem::replace(&mut self.has_ended, true)).then_some(Batch { updates, upper }))
     }
 }

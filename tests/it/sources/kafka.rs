@@ -456,3 +456,50 @@ fn a_sink_goes_on_after_an_error_in_its_view() {
         until("the sink's session does not count as a user", dropped).await;
     });
 }
+
+#[test]
+fn a_sink_follows_constants_and_outlasts_errors_of_any_class() {
+    run(async {
+        let broker = Broker::start();
+        let node = Node::start();
+        let sql = node.sql_after(&connection(&broker)).await;
+        let sink = |from: &str| {
+            format!(
+                "create sink of_{from} from {from} into kafka connection kc (topic '{from}') key (id) not enforced format json envelope upsert"
+            )
+        };
+        all(
+            &sql,
+            &[
+                "create domain positive as int check (value > 0)",
+                "create table t (id int primary key, n int); insert into t values (1, 1)",
+                "create view v as select * from t; create materialized view below as select * from v",
+                "create materialized view m as select id, n::positive from below",
+                "create materialized view c as select 7 as id",
+                &sink("m"),
+                &sink("c"),
+            ],
+        )
+        .await;
+        for from in ["m", "c"] {
+            soon_sent(&sql, &format!("of_{from}")).await;
+            let back = format!(
+                "create source from_{from} from kafka connection kc (topic '{from}') format json"
+            );
+            all(&sql, &[&back]).await;
+        }
+        let position = column(&sql, &sink_status("position", "of_c")).await;
+
+        all(&sql, &["update t set n = 0"]).await;
+        let stalled = sink_status("status, error like '%domain positive%'", "of_m");
+        soon(&sql, &stalled, "stalled|t").await;
+        all(&sql, &["update t set n = 2"]).await;
+        soon(&sql, "select data->>'n' from from_m order by 1", "1 2").await;
+        let replace = "create or replace view v as select id, n + 1 as n from t";
+        refused(&sql, &[(replace, "2BP01")]).await;
+
+        let has_moved = sink_status(&format!("position > '{position}'"), "of_c");
+        soon(&sql, &has_moved, "t").await;
+        soon(&sql, "select data->>'id' from from_c", "7").await;
+    });
+}
