@@ -284,6 +284,18 @@ fn a_failed_export_leaves_the_old_file_and_the_deleted_rows() {
 }
 
 #[test]
+fn a_directory_of_parquet_files_may_have_an_empty_marker() {
+    run(async {
+        let place = Place::start();
+        place.write("job/_SUCCESS", "");
+        let sql = place.node.sql_after("create table t (a int)").await;
+        let export = "copy (select 1 as a) to 'job/part-0.parquet' (format parquet)";
+        assert_eq!(copied(&sql, export).await, 1);
+        assert_eq!(copied(&sql, "copy t from 'job' (format parquet)").await, 1);
+    });
+}
+
+#[test]
 fn only_superusers_reach_files_and_only_below_the_directory() {
     run(async {
         let outer = tempfile::tempdir().expect("a directory");

@@ -141,6 +141,8 @@ fn a_client_goes_on_at_another_node_and_is_told_if_it_cannot() {
         .await;
         assert!(refusal(&other, &past).await.starts_with("22023"));
         assert!(!copy.follow(at(2), query, &[r#"["3","c"]"#]));
+        copy.last_id = Some((u64::MAX / 2).to_string());
+        assert!(!copy.follow(at(1), query, &[r#"["3","c"]"#]));
     });
 }
 

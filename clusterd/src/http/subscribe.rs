@@ -122,6 +122,9 @@ struct Feed {
 impl Feed {
     async fn open(mut session: Session, text: &str, after: Option<Timestamp>) -> Result<Feed> {
         session.set_active(text);
+        // An id of the future is from another environment. The stream would be silent until then.
+        let now = session.adapter.read_points.join().await?.ts;
+        let after = after.filter(|after| *after <= now);
         let mut begun = begin(&mut session, text, after).await;
         let is_compacted = after.is_some() && begun.as_ref().is_err_and(|error| error.forgotten);
         if is_compacted {

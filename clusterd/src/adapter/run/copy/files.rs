@@ -134,7 +134,7 @@ fn list(dir: &File, path: &Path, place: &CopyPlace) -> Result<Vec<PathBuf>> {
         let name = OsStr::from_bytes(entry.file_name().to_bytes());
         let text = name.to_string_lossy();
         let matches = place.pattern.iter().all(|pattern| pattern.matches(&text));
-        if matches && !text.starts_with('.') && type_of(dir, name) != Some(FileType::Directory) {
+        if matches && !text.starts_with('.') && !has_no_rows(dir, name) {
             paths.push(path.join(name));
         }
     }
@@ -298,6 +298,14 @@ fn blocking<'a, T>(work: impl FnOnce() -> T + Send + 'a) -> BoxFuture<'a, T> {
 
 fn identity(meta: &Metadata) -> (u64, u64) {
     (meta.dev(), meta.ino())
+}
+
+/// Whether an entry is a directory or an empty file, such as the `_SUCCESS` that Spark writes.
+fn has_no_rows(dir: &File, name: &OsStr) -> bool {
+    statat(dir, name, AtFlags::SYMLINK_NOFOLLOW).is_ok_and(|stat| {
+        let kind = FileType::from_raw_mode(stat.st_mode);
+        kind == FileType::Directory || kind == FileType::RegularFile && stat.st_size == 0
+    })
 }
 
 fn type_of(dir: &File, name: &OsStr) -> Option<FileType> {
