@@ -303,6 +303,10 @@ async fn work(
         () = report.run() => {}
         () = run => {}
     }
+    tracing::info!(
+        connector = tables.name(),
+        "a runner has ended: it was replaced, lacks a secret, or does not know the outcome of a commit"
+    );
     clock.sleep(START_AGAIN).await;
 }
 

@@ -1,5 +1,6 @@
 //! Sources and sinks, here those that follow PostgreSQL. The tests of the crates in `clusterd/connect` have more about the other systems' side.
 
+mod delays;
 mod failures;
 mod generators;
 mod kafka;
@@ -198,6 +199,12 @@ fn a_source_shows_what_it_does() {
         let created = column(&sql, "show create source shop").await;
         assert!(
             created.ends_with("FROM POSTGRES CONNECTION public.pg (PUBLICATION 'shop')"),
+            "{created}"
+        );
+        assert_eq!(column(&sql, "show tables on shop").await, "orders");
+        let created = column(&sql, "show create table orders").await;
+        assert!(
+            created.ends_with(") FROM SOURCE public.shop (REFERENCE public.orders)"),
             "{created}"
         );
         let explained = column(&sql, "explain timestamp for select * from orders").await;

@@ -244,7 +244,9 @@ impl Error {
                 "28P01" | "28000" => {
                     "Check USER and PASSWORD of the connection, and pg_hba.conf upstream."
                 }
-                "42501" => "The role needs the attribute REPLICATION, and SELECT on the tables.",
+                "42501" => {
+                    "The role needs the attribute REPLICATION, and SELECT on the tables. With row-level security it also needs BYPASSRLS."
+                }
                 _ => return None,
             },
             Error::NotCopied { source, .. } => return source.hint(),
@@ -273,7 +275,7 @@ impl Error {
             }
             Error::NoKey { problem, .. } => match problem {
                 KeyProblem::Missing | KeyProblem::Full => {
-                    "Add a primary key there, or set REPLICA IDENTITY USING INDEX."
+                    "Add a primary key that is not DEFERRABLE there, or set REPLICA IDENTITY USING INDEX."
                 }
                 KeyProblem::Hidden => "Publish the columns of the key, and do not exclude them.",
             },

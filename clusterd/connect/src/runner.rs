@@ -69,7 +69,7 @@ pub async fn run(
         Ok(()) => {
             status.send_modify(|status| {
                 status.enter(State::Idle);
-                status.behind_since_us = None;
+                (status.behind_since_us, status.measured_us) = (None, None);
             });
             Ended::Idle
         }
@@ -145,6 +145,6 @@ fn show(run: Run<'_>, state: State, failure: &Failure) {
         status.error = Some(failure.message.clone());
         status.hint.clone_from(&failure.hint);
         status.errors += 1;
-        status.behind_since_us.get_or_insert(now);
+        status.behind_since_us = status.behind_since(now).or(Some(now));
     });
 }

@@ -4,6 +4,9 @@ use tokio::sync::watch;
 
 use crate::postgres::Lsn;
 
+/// A server is asked about once a second. After this time without an answer it counts as silent.
+const SILENT_AFTER_US: u64 = 3_000_000;
+
 /// Receives the status of a run. Readers see the latest one.
 pub type StatusSender = watch::Sender<Status>;
 
@@ -49,9 +52,21 @@ pub struct Status {
     pub lag_bytes: u64,
     /// Since when the tables may lack changes, in microseconds since the Unix epoch. `None`: they have what the upstream server had a second ago.
     pub behind_since_us: Option<u64>,
+    /// When the upstream server last said where its log ends.
+    pub measured_us: Option<u64>,
 }
 
 impl Status {
+    /// Since when the tables may lack changes, also those of a server that has stopped answering.
+    pub fn behind_since(&self, now_us: u64) -> Option<u64> {
+        self.behind_since_us.or(self.silent_since(now_us))
+    }
+
+    pub(crate) fn silent_since(&self, now_us: u64) -> Option<u64> {
+        self.measured_us
+            .filter(|at| now_us.saturating_sub(*at) > SILENT_AFTER_US)
+    }
+
     /// The run works again.
     pub fn enter(&mut self, state: State) {
         self.state = state;

@@ -204,7 +204,7 @@ impl Metrics {
             gauge.set((state == now.state).into());
         }
         let lag_us = now
-            .behind_since_us
+            .behind_since(wall_us)
             .map_or(0, |since| wall_us.saturating_sub(since));
         if let Some(gauge) = &self.failed_tables {
             gauge.with_label_values(source).set(failed_tables as i64);

@@ -56,6 +56,8 @@ struct Known {
     since: Timestamp,
     /// The number of its last token.
     seq: u64,
+    /// Whether ENV knows the session that stages chunks.
+    has_copy_session: bool,
     /// The token of the next commit of rows and the number of its chunks, if any was sent.
     staged: Option<(Token, u32)>,
     /// Tells what has become of all chunks so far.
@@ -171,7 +173,8 @@ impl Tables {
     fn row(&self, position: Option<String>) -> SourceProgress {
         let status = self.status.borrow();
         let (rows_per_second, bytes_per_second) = *self.rates.lock();
-        let behind_since = status.behind_since_us.and_then(|us| i64::try_from(us).ok());
+        let behind_since = status.behind_since(self.adapter.host.clock.wall_us());
+        let behind_since = behind_since.and_then(|us| i64::try_from(us).ok());
         let waits = (status.state == Stage::CreatingSlot).then(|| SLOT_HINT.to_owned());
         SourceProgress {
             status: status_name(status.state).to_owned(),
@@ -234,6 +237,19 @@ impl Tables {
         }
     }
 
+    /// An empty transaction of the session that stages chunks. ENV drops those that it has.
+    async fn commit_nothing(&self, known: &mut Known) -> Result<Timestamp, TargetError> {
+        let empty = Txn {
+            token: self.token(known, self.runner.copy_session()),
+            schema: vec![],
+            catalog_ops: vec![],
+            checks: vec![],
+            writes: vec![],
+            staged: 0,
+        };
+        self.send_txn(empty).await
+    }
+
     fn writes(&self, changes: Vec<TableChanges>) -> Result<Vec<Write>, TargetError> {
         let state = self.adapter.env.storage().view();
         let write = |changes: TableChanges| {
@@ -253,6 +269,11 @@ impl Tables {
             return Ok(());
         }
         let mut known = self.known.lock().await;
+        if !known.has_copy_session {
+            // The token of a session that ENV does not know expires when many other sessions end.
+            self.commit_nothing(&mut known).await?;
+            known.has_copy_session = true;
+        }
         let (token, first) = match known.staged {
             Some(staged) => staged,
             None => (self.token(&mut known, self.runner.copy_session()), 0),
@@ -494,16 +515,8 @@ impl Target for Tables {
             if known.staged.take().is_none() {
                 return;
             }
-            let empty = Txn {
-                token: self.token(&mut known, self.runner.copy_session()),
-                schema: vec![],
-                catalog_ops: vec![],
-                checks: vec![],
-                writes: vec![],
-                staged: 0,
-            };
             // If this fails, the chunks go with the next ones, or with the session.
-            let _ = self.send_txn(empty).await;
+            let _ = self.commit_nothing(&mut known).await;
         })
     }
 

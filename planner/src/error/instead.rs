@@ -80,7 +80,15 @@ const INSTEAD: &[(&str, &str)] = &[
     ),
     (
         "SHOW SUBSOURCES",
-        "mz_internal.mz_source_statuses lists the tables of each source.",
+        "SHOW TABLES ON s lists the tables of source s.",
+    ),
+    (
+        "ALTER SOURCE ... REFRESH REFERENCES",
+        "Leave the statement out: CREATE TABLE ... FROM SOURCE asks the upstream server each time.",
+    ),
+    (
+        "ALTER CONNECTION ... ROTATE KEYS",
+        "There are no SSH tunnels. ALTER SECRET changes a password.",
     ),
     (
         "CREATE INDEX with",

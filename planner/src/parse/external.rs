@@ -57,6 +57,9 @@ impl Front<'_> {
         } else if self.accept(&["SET", "SCHEMA"]) {
             ExternalChange::Schema(self.ident()?)
         } else if kind == ObjectKind::Connection {
+            if self.peek_words(&["ROTATE", "KEYS"]) {
+                return Ok(self.unsupported("ALTER CONNECTION ... ROTATE KEYS"));
+            }
             self.connection_changes()?
         } else {
             return Err(self.unexpected());

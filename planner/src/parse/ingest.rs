@@ -176,6 +176,9 @@ impl Front<'_> {
         source: ObjectName,
         if_exists: bool,
     ) -> Parse<Statement> {
+        if self.peek_words(&["REFERENCES"]) {
+            return self.unsupported_after("ALTER SOURCE ... REFRESH");
+        }
         let tables = match self.accept(&["TABLE"]) {
             true => self.object_names()?,
             false => vec![],

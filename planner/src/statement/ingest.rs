@@ -10,6 +10,7 @@ mod webhook;
 
 pub(super) use origin::{number, source_sql, text, topic_name, unknown_option};
 pub use table::NewTable;
+pub(super) use table::from_source_sql;
 pub use topic::WantedTopic;
 pub use webhook::plan_webhook_check;
 

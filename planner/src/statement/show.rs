@@ -4,6 +4,7 @@
 mod relations;
 
 use super::external::{connection_sql, kind_of, system_name};
+use super::ingest::from_source_sql;
 use super::ingest::source_sql;
 use super::rules::{key_parts, predicate_of};
 use super::sink::sink_sql;
@@ -76,10 +77,13 @@ impl StatementPlanner<'_> {
                 })?;
                 // The stored text of a table leaves out its rules, and sequences, connections and secrets may have other names since.
                 let sql = match item.kind {
-                    ItemKind::Table(_)
-                    | ItemKind::Sequence(_)
-                    | ItemKind::Source(_)
-                    | ItemKind::Sink(_) => create_sql(self.session.catalog, item),
+                    ItemKind::Table(_) => {
+                        let from = from_source_sql(self.session.catalog, item);
+                        create_sql(self.session.catalog, item) + &from.unwrap_or_default()
+                    }
+                    ItemKind::Sequence(_) | ItemKind::Source(_) | ItemKind::Sink(_) => {
+                        create_sql(self.session.catalog, item)
+                    }
                     _ => item.create_sql.clone(),
                 };
                 let sql = super::retain::with_retention(self.session.catalog, item, sql);
@@ -245,7 +249,10 @@ impl StatementPlanner<'_> {
         show: &ShowObjects,
         kind: Option<ObjectKind>,
     ) -> Result<Vec<Arc<Item>>, PlanError> {
-        let schema = self.list_schema(show)?.id;
+        let schema = match self.list_schema(show) {
+            Ok(schema) => schema.id,
+            Err(error) => return self.tables_of_source(show).ok_or(error),
+        };
         let cluster = match &show.in_cluster {
             Some(name) => Some(self.session.cluster(Some(&crate::parse::fold(name)))?.id),
             None => None,
@@ -263,6 +270,23 @@ impl StatementPlanner<'_> {
             .filter(wanted)
             .cloned()
             .collect())
+    }
+
+    /// For `SHOW TABLES ON source`.
+    fn tables_of_source(&self, show: &ShowObjects) -> Option<Vec<Arc<Item>>> {
+        let name = show
+            .from
+            .as_ref()
+            .filter(|_| show.kind == ShowKind::Tables)?;
+        let source = self
+            .item_of_kind(&Name::new(name).ok()?, ObjectKind::Source)
+            .ok()?;
+        let catalog = self.session.catalog;
+        let is_its = |table: &&Arc<Item>| {
+            let upstream = catalog.rules.upstream_of(table.id);
+            upstream.is_some_and(|upstream| upstream.source == source.id)
+        };
+        Some(catalog.items.values().filter(is_its).cloned().collect())
     }
 
     fn named_with_cluster(

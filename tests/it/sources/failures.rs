@@ -111,6 +111,11 @@ fn refresh_mends_a_changed_table_a_bad_value_and_a_dropped_slot() {
         soon_equal(&sql, &upstream, A).await;
         let failed = "status, error like 'table public.b has changed upstream: column \"v\"%', hint like '%REFRESH TABLE%'";
         assert_eq!(column(&sql, &status(failed, "b")).await, "failed|t|t");
+        let explained = column(&sql, "explain timestamp for select * from b").await;
+        assert!(
+            explained.contains("failed, no longer updated"),
+            "{explained}"
+        );
         assert_eq!(column(&sql, B).await, "1:1");
         all(&sql, &["alter source s refresh table b"]).await;
         soon(&sql, "select n from m", "2").await;

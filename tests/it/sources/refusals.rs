@@ -130,6 +130,8 @@ fn what_is_not_built_says_so_with_a_hint() {
             "create sink o from t into kafka connection k (topic 't') format text envelope upsert",
             "alter sink o set from t",
             "show subsources on c",
+            "alter source c refresh references",
+            "alter connection k rotate keys",
         ] {
             let error = sql.run(statement).await.expect_err(statement);
             let told = error.as_db_error().expect("an error of the server");

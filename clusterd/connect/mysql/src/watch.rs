@@ -1,10 +1,9 @@
 //! A second look at the server while changes stream: how far its log has come, and whether tables were redefined without a trace in it.
 
-use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use connect::{Run, Status};
+use connect::{Lag, Run};
 use tokio::sync::watch::Receiver;
 
 use crate::error::Error;
@@ -17,8 +16,6 @@ use crate::{Place, Source, inspect};
 const INTERVAL: Duration = Duration::from_secs(1);
 /// It compares the tables at every tenth of these.
 const TABLES_EVERY: u32 = 10;
-/// How many ends of the log are remembered while the tables are behind.
-const ENDS_MAX: usize = 4096;
 
 /// Looks until something is wrong with a table. While the server is away it goes on: the stream notices.
 pub(crate) async fn watch(source: &Source, run: Run<'_>, mut applied: Receiver<Place>) -> Error {
@@ -28,9 +25,6 @@ pub(crate) async fn watch(source: &Source, run: Run<'_>, mut applied: Receiver<P
             return error;
         }
         tracing::debug!(%error, "cannot watch the upstream server");
-        let now = run.clock.wall_us();
-        run.status
-            .send_modify(|status| status.behind_since_us = status.behind_since_us.or(Some(now)));
         run.clock.sleep(INTERVAL * TABLES_EVERY).await;
     }
 }
@@ -88,29 +82,4 @@ async fn distance(session: &mut Session, from: &Place, to: &Place) -> Result<u64
         }
     }
     Ok(bytes.saturating_sub(from.offset))
-}
-
-/// Measures for how long the tables are behind, with this node's clock only.
-#[derive(Default)]
-struct Lag {
-    /// Ends of the log that the tables have not reached, each with the time at which it was seen.
-    ends: VecDeque<((u64, u64), u64)>,
-    /// Whether it has measured before.
-    is_begun: bool,
-}
-
-impl Lag {
-    fn measure(&mut self, applied: (u64, u64), end: (u64, u64), now_us: u64, status: &mut Status) {
-        if !self.is_begun && end > applied {
-            // A run that was interrupted has been behind since then.
-            self.ends
-                .extend(status.behind_since_us.map(|since| (end, since)));
-        }
-        self.is_begun = true;
-        self.ends.retain(|(end, _)| *end > applied);
-        status.behind_since_us = self.ends.front().map(|(_, seen_us)| *seen_us);
-        if self.ends.back().is_none_or(|(last, _)| *last < end) && self.ends.len() < ENDS_MAX {
-            self.ends.push_back((end, now_us));
-        }
-    }
 }

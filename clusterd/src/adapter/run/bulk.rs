@@ -525,11 +525,8 @@ impl Session {
     /// cancel does not drop this future, because the staged chunks have to be removed. Instead,
     /// `send_piece` checks for cancellation before each chunk.
     pub(crate) async fn send_bulks(&mut self, bulks: &[Arc<Bulk>]) -> Result<(), Failure> {
-        // Commits an empty transaction, so that ENV knows the session. The token of an unknown
-        // session expires when many other sessions end before the commit.
-        Box::pin(self.unstage()).await;
         let mut sent = SentAhead {
-            token: self.next_token(),
+            token: self.lasting_token().await,
             chunks: 0,
         };
         for bulk in bulks.iter().filter(|bulk| !bulk.deletes_all()) {

@@ -6,7 +6,7 @@ use crate::adapter::transaction::commit::CHUNK_BYTES;
 use crate::adapter::transaction::places::{ROW_BYTES, take_deletions};
 use crate::error::{Result, SqlError};
 use repr::{Diff, Level, Row, ShardId};
-use state::command::{Command, Write};
+use state::command::{Command, Token, Write};
 use state::{Outcome, Txn};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,6 +14,9 @@ impl Session {
     /// Stages the writes of a large transaction, except for the last chunk, which stays in the
     /// transaction.
     pub(crate) async fn stage(&mut self, txn: &mut Txn) -> Result<()> {
+        if txn.staged == 0 {
+            txn.token = self.lasting_token().await;
+        }
         let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
         let mut is_full = false;
         while let Some(chunk) = chunks.pop_front() {
@@ -43,6 +46,13 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// A token for a transaction that may take long. That of a session which ENV does not know
+    /// expires when many other sessions end, so this first commits an empty transaction.
+    pub(crate) async fn lasting_token(&mut self) -> Token {
+        Box::pin(self.unstage()).await;
+        self.next_token()
     }
 
     /// Drops the chunks of an abandoned attempt. S drops them when it decides any later transaction

@@ -1,11 +1,13 @@
 //! The item of a table that a source writes.
 
+use crate::names::quote;
 use crate::statement::create_sql;
+use crate::statement::external::qualified;
 use crate::statement::taken::free_name;
 use repr::{GlobalId, RoleId, SchemaId, ShardId};
 use state::Catalog;
 use state::catalog::rules::{Attribute, Declared, Part, Rule};
-use state::catalog::source::{TableOrigin, UpstreamTable};
+use state::catalog::source::{MySqlTable, PostgresTable, TableOrigin, UpstreamTable};
 use state::catalog::{Column, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
 use std::collections::BTreeSet;
 
@@ -70,4 +72,20 @@ impl NewTable {
         });
         (item, rule)
     }
+}
+
+/// What SHOW CREATE TABLE says after the columns of a table that a source writes.
+pub(in crate::statement) fn from_source_sql(catalog: &Catalog, table: &Item) -> Option<String> {
+    let upstream = catalog.rules.upstream_of(table.id)?;
+    let source = catalog.item(upstream.source)?;
+    let reference = match &upstream.origin {
+        TableOrigin::Postgres(PostgresTable { schema, name, .. })
+        | TableOrigin::MySql(MySqlTable { schema, name, .. }) => {
+            format!(" (REFERENCE {}.{})", quote(schema), quote(name))
+        }
+        TableOrigin::Generated(name) => format!(" (REFERENCE {})", quote(name)),
+        TableOrigin::Topic(_) | TableOrigin::Errors => String::new(),
+    };
+    let source = qualified(catalog, source.schema, &source.name);
+    Some(format!(" FROM SOURCE {source}{reference}"))
 }

@@ -21,6 +21,7 @@ impl<'a> Progress<'a> {
         let behind = behind(position, &ends);
         run.status.send_modify(|status| {
             status.lag_bytes = behind.saturating_mul(MESSAGE_BYTES_GUESS);
+            status.measured_us = Some(asked_us);
             if behind > 0 {
                 status.behind_since_us.get_or_insert(asked_us);
             }
@@ -62,6 +63,7 @@ impl<'a> Progress<'a> {
             status.rows += rows;
             status.bytes += bytes;
             status.lag_bytes = lag_bytes;
+            status.measured_us = Some(self.asked_us);
             status.behind_since_us = match has_caught_up {
                 true => None,
                 false => status.behind_since_us.or(behind_since_us),

@@ -149,14 +149,14 @@ impl Session {
         let upstream = state.catalog().rules.upstream_of(table.id)?;
         let source = state.catalog().item(upstream.source)?;
         let seen = self.seen(state, source);
-        Some(format!(
-            "table {} of source {}: {}, lag {} bytes, {:.1} s",
-            table.name,
-            source.name,
-            seen.table(table.id, upstream.copy).0,
-            seen.source.lag_bytes,
-            self.lag_seconds(&seen.source)
-        ))
+        let (status, error, _) = seen.table(table.id, upstream.copy);
+        let line = format!("table {} of source {}: {status}", table.name, source.name);
+        let (bytes, seconds) = (seen.source.lag_bytes, self.lag_seconds(&seen.source));
+        Some(match error {
+            // The lag is that of the other tables.
+            Some(_) => format!("{line}, no longer updated"),
+            None => format!("{line}, lag {bytes} bytes, {seconds:.1} s"),
+        })
     }
 
     fn lag_seconds(&self, source: &SourceProgress) -> f64 {

@@ -289,10 +289,8 @@ impl Session {
         // A cancel must not drop this future, because the staged chunks have to be removed.
         // Instead, it is noticed before each chunk.
         let committing = self.cancel.commit();
-        // Commits an empty transaction, so that ENV knows the session.
-        Box::pin(self.unstage()).await;
         let mut sent = SentAhead {
-            token: self.next_token(),
+            token: self.lasting_token().await,
             chunks: 0,
         };
         if let Err(failure) = self.send_rewritten(&rewrite, &mut sent).await {
