@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 const OWN_COLUMNS: usize = 3;
 /// A batch ends at the next timestamp when it has this size. One timestamp is never divided.
 const BATCH_BYTES: usize = 1 << 20;
-/// How often a constant relation is read again, so that the sink's position follows the time.
+/// The pause between two reads of a relation that depends on no table.
 const CONSTANT_PERIOD: Duration = Duration::from_secs(1);
 
 type Updates = Vec<(Timestamp, Row, Diff)>;
@@ -124,18 +124,26 @@ impl Reader {
             let (sink, now) = (sink.ok_or_else(SqlError::conflict)?, state.last_ts());
             let as_of = self.upper.saturating_sub(1).max(sink.as_of);
             let has_snapshot = sink.has_snapshot && self.upper <= sink.as_of;
+            // Its subscription would end at once, with all that temporal filters are going to do.
+            let is_constant = (state.catalog().item(sink.from))
+                .is_some_and(|from| from.shard().is_none() && from.input_shards().next().is_none());
             drop(state);
             let last = failing.and_then(|end| match has_snapshot {
                 true => Some(as_of),
                 false => (end > as_of).then(|| as_of + (end - as_of).div_ceil(2)),
             });
+            let is_search = last.is_some();
+            let last = last.or(is_constant.then_some(now));
             let span = Span {
                 as_of,
                 has_snapshot,
                 up_to: last.map(|last| last + 1),
             };
             let before = self.upper;
-            let Err(error) = self.stream(span, now).await else {
+            let Err(error) = self.stream(span, is_search).await else {
+                if !is_search {
+                    self.adapter.host.clock.sleep(CONSTANT_PERIOD).await;
+                }
                 continue;
             };
             let last = last.unwrap_or(now);
@@ -153,18 +161,15 @@ impl Reader {
         }
     }
 
-    /// Sends the changes of a span. `now`: a time that was complete before this call.
-    async fn stream(&mut self, span: Span, now: Timestamp) -> Result<()> {
-        let mut reading = Reading::open(&self.adapter, self.sink, span, now).await?;
+    /// Sends the changes of a span.
+    async fn stream(&mut self, span: Span, is_search: bool) -> Result<()> {
+        let mut reading = Reading::open(&self.adapter, self.sink, span).await?;
         while let Some(batch) = reading.next().await? {
-            match span.up_to.is_some() && batch.updates.is_empty() {
+            match is_search && batch.updates.is_empty() {
                 // The sink would take this step towards an error for the end of its trouble.
                 true => self.upper = batch.upper,
                 false => self.send(batch).await?,
             }
-        }
-        if span.up_to.is_none() {
-            self.adapter.host.clock.sleep(CONSTANT_PERIOD).await;
         }
         Ok(())
     }
@@ -203,7 +208,7 @@ impl Reader {
             has_snapshot: true,
             up_to: Some(as_of + 1),
         };
-        let mut reading = Reading::open(&self.adapter, self.sink, span, as_of).await?;
+        let mut reading = Reading::open(&self.adapter, self.sink, span).await?;
         let mut rows = vec![];
         while let Some(batch) = reading.next().await? {
             rows.extend(batch.updates);
@@ -224,20 +229,13 @@ struct Reading {
     session: Session,
     /// Further columns were added later, and are left out.
     arity: usize,
-    /// When the subscription ends, it has returned all changes before this time. Without UP TO only
-    /// that of a constant relation ends.
-    end: Timestamp,
+    up_to: Option<Timestamp>,
     has_ended: bool,
     updates: Updates,
 }
 
 impl Reading {
-    async fn open(
-        adapter: &Arc<Adapter>,
-        id: GlobalId,
-        span: Span,
-        now: Timestamp,
-    ) -> Result<Reading> {
+    async fn open(adapter: &Arc<Adapter>, id: GlobalId, span: Span) -> Result<Reading> {
         let mut login = adapter.login().await?;
         login.proof = Proof::Node;
         let catalog = Arc::clone(&login.catalog);
@@ -247,7 +245,14 @@ impl Reading {
         let mut session = Session::enter(Arc::clone(adapter), login, start)?;
         session.set_active(&text);
         let parsed = session.parse(&text)?.pop().ok_or_else(SqlError::conflict)?;
-        let Output::Subscribe(subscription) = session.run_simple(parsed).await? else {
+        let output = session.run_simple(parsed).await.map_err(|error| {
+            // An error about a name that has just changed must not count as one of a row.
+            match adapter.env.storage().view().catalog().version == catalog.version {
+                true => error,
+                false => SqlError::conflict(),
+            }
+        })?;
+        let Output::Subscribe(subscription) = output else {
             return Err(SqlError::internal("SUBSCRIBE without a subscription"));
         };
         check_same(adapter, &catalog, sink, &subscription)?;
@@ -255,7 +260,7 @@ impl Reading {
             subscription,
             session,
             arity: sink.sent.len(),
-            end: span.up_to.unwrap_or(now.max(span.as_of) + 1),
+            up_to: span.up_to,
             has_ended: false,
             updates: vec![],
         })
@@ -297,17 +302,15 @@ impl Reading {
                 updates: std::mem::take(&mut self.updates),
                 upper,
             });
-            self.end = self.end.max(upper.unwrap_or(0));
             bytes += row.byte_len();
             self.updates.extend(update);
             if batch.is_some() {
                 return Ok(batch);
             }
         }
+        // Without UP TO it ends only when the relation is gone.
+        let upper = self.up_to.ok_or_else(SqlError::conflict)?;
         let updates = std::mem::take(&mut self.updates);
-        let upper = updates
-            .last()
-            .map_or(self.end, |(last, ..)| self.end.max(last + 1));
         Ok((!std::mem::replace(&mut self.has_ended, true)).then_some(Batch { updates, upper }))
     }
 }

@@ -475,7 +475,8 @@ fn a_sink_follows_constants_and_outlasts_errors_of_any_class() {
                 "create table t (id int primary key, n int); insert into t values (1, 1)",
                 "create view v as select * from t; create materialized view below as select * from v",
                 "create materialized view m as select id, n::positive from below",
-                "create materialized view c as select 7 as id",
+                "create materialized view c as select id from (values (7, 4000000000000000)) v (id, until) where mz_now() < until
+                   union all select id from t where false",
                 &sink("m"),
                 &sink("c"),
             ],
@@ -497,6 +498,12 @@ fn a_sink_follows_constants_and_outlasts_errors_of_any_class() {
         soon(&sql, "select data->>'n' from from_m order by 1", "1 2").await;
         let replace = "create or replace view v as select id, n + 1 as n from t";
         refused(&sql, &[(replace, "2BP01")]).await;
+        let same = "create or replace view v as select * from t";
+        all(
+            &sql,
+            &["alter materialized view below rename to under", same],
+        )
+        .await;
 
         let has_moved = sink_status(&format!("position > '{position}'"), "of_c");
         soon(&sql, &has_moved, "t").await;

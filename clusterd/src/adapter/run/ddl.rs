@@ -1,7 +1,7 @@
 //! Statements that change the catalog. They are planned here; S checks them again and makes them
 //! durable.
 
-mod alter;
+pub(super) mod alter;
 mod cluster;
 mod external;
 mod readers;
@@ -631,24 +631,30 @@ fn want_replan(catalog: &Catalog, id: GlobalId, kind: ObjectKind) -> Result<Vec<
     }])
 }
 
-/// The item with the plan that it would get if it were created now. The name in the plan is kept,
-/// because a rename alone must not change the plan: that would rebuild the dataflow.
+/// The item with the plan that it would get if it were created now.
 pub(crate) fn planned_now(catalog: &Catalog, item: &Item) -> Result<Item> {
     let maker = Maker {
         hidden: BTreeSet::new(),
         again: true,
         cancel: None,
     };
-    let stored = item.plan().map(|plan| Dataflow::from_bytes(&plan.bytes));
-    let mut item = item.clone();
-    if let Some(Ok(stored)) = stored {
-        item.name = stored.name;
-    }
-    plan_again(catalog, &item, &maker)
+    plan_again(catalog, item, &maker)
 }
 
-/// Plans the item again, without the hidden arrangements.
+/// Plans the item again, without the hidden arrangements. The name in the plan is kept, because a
+/// rename alone must not change the plan: that would rebuild the dataflow.
 fn plan_again(catalog: &Catalog, item: &Item, maker: &Maker<'_>) -> Result<Item> {
+    let mut named = item.clone();
+    if let Some(Ok(stored)) = item.plan().map(|plan| Dataflow::from_bytes(&plan.bytes)) {
+        named.name = stored.name;
+    }
+    Ok(Item {
+        name: item.name.clone(),
+        ..with_new_plan(catalog, named, maker)?
+    })
+}
+
+fn with_new_plan(catalog: &Catalog, item: Item, maker: &Maker<'_>) -> Result<Item> {
     let definitions = ViewDefinitions::default();
     let mut oracle = CatalogOracle::new(catalog, &definitions);
     oracle.with_outdated = true;
@@ -658,7 +664,7 @@ fn plan_again(catalog: &Catalog, item: &Item, maker: &Maker<'_>) -> Result<Item>
             let mir = oracle
                 .definition(item.id)
                 .ok_or_else(|| SqlError::internal("a view without a query"))??;
-            plan_materialized_view(catalog, item.clone(), Mir::clone(&mir), types, maker)
+            plan_materialized_view(catalog, item, Mir::clone(&mir), types, maker)
         }
         ItemKind::Index(index) => {
             let keys = oracle
@@ -667,7 +673,8 @@ fn plan_again(catalog: &Catalog, item: &Item, maker: &Maker<'_>) -> Result<Item>
                 .find(|a| a.export == item.id)
                 .map(|a| a.key)
                 .ok_or_else(|| SqlError::internal("an index without a key"))?;
-            plan_index(catalog, item.clone(), index.on, &keys, maker)
+            let on = index.on;
+            plan_index(catalog, item, on, &keys, maker)
         }
         ItemKind::Table(_)
         | ItemKind::View(_)

@@ -315,7 +315,7 @@ fn table_op(
 
 /// Whether plans may rely on something that is no longer sure: that a column has no NULL, or that
 /// rows have different keys.
-fn guarantees_less(old: &Table, new: &Table) -> bool {
+pub(in crate::adapter::run) fn guarantees_less(old: &Table, new: &Table) -> bool {
     let gone = |key: &KeyConstraint| {
         key.kind.is_constraint() && new.keys.iter().all(|new| new.id != key.id)
     };
