@@ -206,3 +206,42 @@ fn clients_that_do_not_read_take_no_memory() {
         }
     });
 }
+
+#[test]
+fn a_subscription_ends_when_its_plan_would_give_wrong_rows() {
+    run(async {
+        let node = Node::start();
+        let setup = "create table t (a int primary key, b int); create index i on t (b); insert into t values (1, 1);
+            create view v as select a from t where b = 1; create materialized view m as select * from v;
+            create materialized view top as select * from m";
+        let sql = node.sql_after(setup).await;
+        let [mut table, mut view, mut query] =
+            ["t", "top", "(select distinct a from t)"].map(|relation| {
+                let statement = format!("copy (subscribe {relation}) to stdout");
+                let mut session = subscribe(node.server.sql_addr(), &statement);
+                change(&mut session);
+                session
+            });
+        let end = |session: &mut Raw| {
+            let message = session.read().expect("a message");
+            let text = String::from_utf8_lossy(&message.body).into_owned();
+            assert!(message.tag == b'E' && text.contains("0A000"), "{text}");
+        };
+
+        sql.run("drop index i; insert into t values (2, 1)")
+            .await
+            .expect("a row");
+        for session in [&mut table, &mut view, &mut query] {
+            assert!(change(session).contains("\t1\t2"));
+        }
+        let replace = "create or replace view v as select a + 1 as a from t";
+        sql.run(replace).await.expect(replace);
+        end(&mut view);
+        sql.run("alter table t drop constraint t_pkey")
+            .await
+            .expect("no key");
+        sql.run("insert into t values (1, 2)").await.expect("a row");
+        end(&mut query);
+        assert!(change(&mut table).ends_with("\t1\t1\t2\n"));
+    });
+}

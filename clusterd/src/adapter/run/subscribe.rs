@@ -1,5 +1,6 @@
 //! SUBSCRIBE: streams the changes of a query's result.
 
+mod basis;
 mod start;
 
 use crate::adapter::Adapter;
@@ -14,6 +15,7 @@ use crate::adapter::transaction::lease::SubscriptionLease;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::error::{Result, SqlError};
 use crate::lead::SubscribeHandle;
+use basis::{Basis, is_plain};
 use controller::desired::name_imports;
 use futures::FutureExt;
 use host::Clock;
@@ -24,11 +26,9 @@ use planner::optimize::{
 };
 use planner::statement::SubscribePlan;
 use protocol::SubscribeBatch;
-use repr::{Datum, Diff, GlobalId, RelationDesc, Row, RowPacker, Timestamp};
+use repr::{Datum, Diff, RelationDesc, Row, RowPacker, Timestamp};
 use start::{Kept, Start};
-use state::Catalog;
-use state::catalog::{Item, ItemKind};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -84,9 +84,9 @@ struct Changes {
     /// Changes that arrived while the initial rows were being returned, and their size.
     early: Option<SubscribeBatch>,
     early_bytes: usize,
-    /// The tables that are read themselves, not through a view, as they were in the beginning.
-    tables: Vec<Arc<Item>>,
-    /// The last time in the current batch, until their columns were compared.
+    /// `None` if it depends on no table.
+    basis: Option<Basis>,
+    /// The last time that the current batch tells of, until the basis was compared.
     unchecked: Option<Timestamp>,
     adapter: Arc<Adapter>,
     admission: Admission,
@@ -139,6 +139,7 @@ impl Session {
         }
         let catalog = Arc::clone(point.state.catalog());
         let admission = self.admission(plan.mir.depends_on(), &catalog);
+        let (named, is_plain) = (plan.mir.depends_on(), is_plain(&plan.mir, &catalog));
         let mut plan = plan.clone();
         let (_, looked_up) = self.planner().with_values(&catalog, |values| {
             values.put_into(&mut plan.mir);
@@ -234,7 +235,8 @@ impl Session {
             };
             subscription.start = kept.read(&state, &self.adapter, cluster, as_of);
         }
-        let tables = tables_of(&exec.dataflow, &catalog);
+        let basis = (!exec.shards.is_empty())
+            .then(|| Basis::new(named, is_plain, &exec.dataflow, &catalog));
         let mut dataflow = exec.dataflow;
         if subscription.start.is_some() {
             leave_out_start(&mut dataflow);
@@ -252,22 +254,13 @@ impl Session {
             lease,
             early: None,
             early_bytes: 0,
-            tables,
+            basis,
             unchecked: None,
             adapter: Arc::clone(&self.adapter),
             admission,
         });
         Ok(subscription)
     }
-}
-
-/// The tables whose rows a dataflow reads directly or through their indexes.
-fn tables_of(dataflow: &Dataflow, catalog: &Catalog) -> Vec<Arc<Item>> {
-    let on = dataflow.indexes.values().map(|index| index.on);
-    let read: BTreeSet<GlobalId> = dataflow.sources.keys().copied().chain(on).collect();
-    let items = read.into_iter().filter_map(|id| catalog.item(id));
-    let tables = items.filter(|item| matches!(item.kind, ItemKind::Table(_)));
-    tables.cloned().collect()
 }
 
 fn leave_out_start(dataflow: &mut Dataflow) {
@@ -290,27 +283,16 @@ impl Changes {
         batch.unwrap_or_else(|| Err(SqlError::shutdown()))
     }
 
-    /// Ends the subscription if a table has got a column of another type: the client was told the
-    /// types. Cancel-safe.
-    async fn check_types(&mut self) -> Result<()> {
-        let Some(last) = self.unchecked.filter(|_| !self.tables.is_empty()) else {
+    /// Compares the basis with the catalog as of the current batch. Cancel-safe.
+    async fn check_basis(&mut self) -> Result<()> {
+        let Some((last, basis)) = self.unchecked.zip(self.basis.as_mut()) else {
             return Ok(());
         };
         let env = &self.adapter.env;
         if env.storage().view().last_ts() < last {
             env.wait_for_named_time(last).await?;
         }
-        let state = env.storage().view();
-        let changed = self.tables.iter().find(|table| {
-            let now = state.catalog().item(table.id);
-            let now = now.and_then(|now| now.columns()).unwrap_or_default();
-            let mut columns = table.columns().unwrap_or_default().iter().zip(now);
-            columns.any(|(before, now)| !before.ty.same_base(&now.ty))
-        });
-        if let Some(table) = changed {
-            let message = format!("a column of table \"{}\" has another type now", table.name);
-            return Err(SqlError::new("0A000", message).hint("Start the subscription again."));
-        }
+        basis.check(env.storage().view().catalog())?;
         self.unchecked = None;
         Ok(())
     }
@@ -477,7 +459,8 @@ impl Subscription {
         let latest = changes.adapter.env.storage().view();
         changes.admission.check(latest.catalog())?;
         let updates = updates?;
-        changes.unchecked = updates.last().map(|(time, _, _)| *time);
+        let complete = upper.and_then(|upper| upper.checked_sub(1));
+        changes.unchecked = complete.or(updates.last().map(|(time, _, _)| *time));
         self.batch = Some(Batch {
             updates: updates.into_iter(),
             upper,
@@ -487,7 +470,7 @@ impl Subscription {
 
     async fn read_checked(&mut self) -> Result<()> {
         if let Some(changes) = &mut self.changes {
-            changes.check_types().await?;
+            changes.check_basis().await?;
         }
         self.read_batch();
         Ok(())

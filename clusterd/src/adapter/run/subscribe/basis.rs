@@ -1,0 +1,100 @@
+//! The objects that a subscription was planned with. It ends when one of them changes so that its
+//! rows would be wrong.
+
+use crate::adapter::run::ddl::alter::guarantees_less;
+use crate::error::{Result, SqlError};
+use plan::{Dataflow, Mir};
+use repr::GlobalId;
+use state::Catalog;
+use state::catalog::{Item, ItemKind};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub(super) struct Basis {
+    /// What it reads, also through views, as that was in the beginning.
+    items: Vec<Arc<Item>>,
+    /// The relations whose rows its own dataflow reads, directly or from their indexes.
+    inputs: BTreeSet<GlobalId>,
+    /// Whether it only passes on the rows of a table or a materialized view.
+    is_plain: bool,
+    /// The last version of the catalog that was compared.
+    version: u64,
+}
+
+/// Whether the query is the name of something that has rows of its own.
+pub(super) fn is_plain(query: &Mir, catalog: &Catalog) -> bool {
+    let has_rows = |id| {
+        let item = catalog.item(id);
+        item.is_some_and(|item| item.shard().is_some() || item.plan().is_some())
+    };
+    matches!(query, Mir::Get { .. }) && query.depends_on().into_iter().all(has_rows)
+}
+
+impl Basis {
+    /// `named`: the relations in the query.
+    pub(super) fn new(
+        named: BTreeSet<GlobalId>,
+        is_plain: bool,
+        dataflow: &Dataflow,
+        catalog: &Catalog,
+    ) -> Basis {
+        let mut seen = named;
+        seen.extend(dataflow.indexes.keys());
+        let mut waiting: Vec<GlobalId> = seen.iter().copied().collect();
+        let mut items = vec![];
+        while let Some(id) = waiting.pop() {
+            if let Some(item) = catalog.item(id) {
+                waiting.extend(item.depends_on.iter().filter(|id| seen.insert(**id)));
+                items.push(Arc::clone(item));
+            }
+        }
+        let on = dataflow.indexes.values().map(|index| index.on);
+        Basis {
+            items,
+            inputs: dataflow.sources.keys().copied().chain(on).collect(),
+            is_plain,
+            version: catalog.version,
+        }
+    }
+
+    pub(super) fn check(&mut self, catalog: &Catalog) -> Result<()> {
+        if catalog.version <= self.version {
+            return Ok(());
+        }
+        let ended = |message| SqlError::new("0A000", message).hint("Start the subscription again.");
+        let (mut weaker, mut redefined, mut is_replaced) = (None, None, false);
+        for old in &self.items {
+            let Some(new) = catalog.item(old.id) else {
+                continue;
+            };
+            if let (ItemKind::Table(before), ItemKind::Table(now)) = (&old.kind, &new.kind) {
+                let mut columns = before.columns.iter().zip(&now.columns);
+                // The client was told the types.
+                if self.inputs.contains(&old.id)
+                    && columns.any(|(before, now)| !before.ty.same_base(&now.ty))
+                {
+                    let name = &old.name;
+                    return Err(ended(format!(
+                        "a column of table \"{name}\" has another type now"
+                    )));
+                }
+                weaker = weaker.or(guarantees_less(before, now).then_some(old));
+            }
+            redefined = redefined.or((old.query_sql() != new.query_sql()).then_some(old));
+            is_replaced |= old.plan().map(|plan| plan.hash) != new.plan().map(|plan| plan.hash);
+        }
+        // It goes on reading a dataflow that was replaced. After DROP INDEX that has the right rows.
+        let changed = match is_replaced {
+            true => weaker.or(redefined),
+            false => weaker.filter(|_| !self.is_plain),
+        };
+        if let Some(item) = changed {
+            return Err(ended(format!(
+                "the definition of \"{}\" has changed",
+                item.name
+            )));
+        }
+        self.version = catalog.version;
+        Ok(())
+    }
+}
