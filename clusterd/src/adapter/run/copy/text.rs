@@ -92,8 +92,21 @@ fn number(bytes: &[u8], mut at: usize, base: u32, digits: usize, out: &mut Vec<u
     at
 }
 
+/// From this length on, searching a value for special characters is faster than copying it byte by byte.
+const SEARCH_BYTES_MIN: usize = 64;
+
 /// Writes a value and escapes special characters.
 pub fn escape(value: &str, delimiter: u8, out: &mut Vec<u8>) {
+    let bytes = value.as_bytes();
+    let lacks = |[a, b, c]: [u8; 3]| memchr::memchr3(a, b, c, bytes).is_none();
+    let special = [
+        [8, b'\t', b'\n'],
+        [11, 12, b'\r'],
+        [b'\\', delimiter, delimiter],
+    ];
+    if bytes.len() >= SEARCH_BYTES_MIN && special.into_iter().all(lacks) {
+        return out.extend_from_slice(bytes);
+    }
     for b in value.bytes() {
         let letter = match b {
             8 => b'b',
@@ -124,6 +137,17 @@ mod tests {
             .into_iter()
             .map(|f| f.map(|f| f.into_owned()))
             .collect()
+    }
+
+    #[test]
+    fn long_values_are_escaped_like_short_ones() {
+        let long = "x".repeat(SEARCH_BYTES_MIN);
+        for last in (0..128).map(char::from) {
+            let (mut whole, mut expected) = (vec![], long.clone().into_bytes());
+            escape(&format!("{long}{last}"), b'|', &mut whole);
+            escape(&last.to_string(), b'|', &mut expected);
+            assert_eq!(whole, expected);
+        }
     }
 
     #[test]
