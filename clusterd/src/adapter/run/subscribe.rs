@@ -283,7 +283,7 @@ impl Changes {
         batch.unwrap_or_else(|| Err(SqlError::shutdown()))
     }
 
-    /// Compares the basis with the catalog as of the current batch. Cancel-safe.
+    /// Compares the basis with a catalog that is at least as new as the current batch. Cancel-safe.
     async fn check_basis(&mut self) -> Result<()> {
         let Some((last, basis)) = self.unchecked.zip(self.basis.as_mut()) else {
             return Ok(());
