@@ -10,14 +10,16 @@ use super::{PATIENCE, SOURCE, STATUS, Servers};
 use crate::goals::Goals;
 use crate::measure::{load_average, must};
 
+/// The first two sum before they join. Each transaction changes the balance of a branch and of a teller, and a join with their
+/// single accounts or moves would have to replace all those rows: 100,000 for a branch.
 const VIEWS: [(&str, &str); 3] = [
     (
         "by_branch",
-        "select b.bid, b.bbalance, sum(a.abalance) as accounts from pgbench_branches b join pgbench_accounts a using (bid) group by 1, 2",
+        "select bid, bbalance, accounts from pgbench_branches join (select bid, sum(abalance) as accounts from pgbench_accounts group by 1) a using (bid)",
     ),
     (
         "by_teller",
-        "select t.tid, t.tbalance, count(*) as moves, sum(h.delta) as delta from pgbench_tellers t join pgbench_history h using (tid) group by 1, 2",
+        "select tid, tbalance, moves, delta from pgbench_tellers join (select tid, count(*) as moves, sum(delta) as delta from pgbench_history group by 1) h using (tid)",
     ),
     (
         "by_home",
