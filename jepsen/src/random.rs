@@ -217,7 +217,7 @@ impl View {
 }
 
 /// The answers of the queries at one time.
-struct Past {
+struct Checkpoint {
     time: String,
     /// How many changes were made by then.
     changes: usize,
@@ -277,13 +277,13 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
 
 impl Sides {
     /// The answers of now, which have been compared with PostgreSQL's.
-    async fn remember(&self, changes: usize, queries: &[Query]) -> Result<Past> {
+    async fn remember(&self, changes: usize, queries: &[Query]) -> Result<Checkpoint> {
         let time = self.subject.one("select mz_now()").await?;
         let mut answers = vec![];
         for query in queries {
             answers.push(ask(&self.subject, &query.sql).await?);
         }
-        Ok(Past {
+        Ok(Checkpoint {
             time,
             changes,
             answers,
@@ -292,7 +292,7 @@ impl Sides {
 
     async fn compare_past(
         &mut self,
-        past: &Past,
+        past: &Checkpoint,
         history: &History,
         queries: &[Query],
     ) -> Result<()> {

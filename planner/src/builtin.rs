@@ -40,7 +40,7 @@ pub(crate) use object::keys_of;
 pub(crate) use proc::similar_function;
 pub use sequence::pg_sequences;
 pub use table::Table;
-pub(crate) use type_info::is_operator_class;
+pub(crate) use type_info::{is_io_function, is_operator_class};
 
 use crate::session::{INFORMATION_SCHEMA, MZ_CATALOG, MZ_INTERNAL, PG_CATALOG};
 use repr::{Datum, GlobalId, RelationDesc, Row, SqlType};

@@ -20,7 +20,7 @@ mod sequence;
 mod window;
 
 use crate::error::PlanError;
-use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
+use crate::hir::{ColumnRef, Hir, HirScalar};
 use limit::Wanted;
 pub use limit::rows_up_to;
 use plan::mir::{Id, JoinImplementation};
@@ -212,8 +212,7 @@ impl Lower {
                 })
             }
             Hir::Filter { input, predicates } => {
-                let (input, predicates) = before_lateral(*input, predicates);
-                let input = self.relation(input, outer)?;
+                let input = self.relation(*input, outer)?;
                 self.filter(input, predicates, outer)
             }
             Hir::Join {
@@ -674,35 +673,4 @@ fn widen(types: &mut Vec<ColumnType>, more: &[ColumnType]) {
             ty.ty = ty.ty.without_typmod();
         }
     }
-}
-
-/// Conditions on the rows that a LEFT JOIN LATERAL keeps come before it: its right side is not computed for other rows.
-fn before_lateral(hir: Hir, predicates: Vec<HirScalar>) -> (Hir, Vec<HirScalar>) {
-    let Hir::Join {
-        left,
-        right,
-        on,
-        kind: JoinKind::Left,
-        lateral: true,
-    } = hir
-    else {
-        return (hir, predicates);
-    };
-    let arity = left.arity();
-    let is_of_left = |predicate: &HirScalar| {
-        let is_right =
-            |s: &HirScalar| matches!(s, HirScalar::Column(c) if c.level == 0 && c.index >= arity);
-        // A random number is drawn for each joined row.
-        let is_fixed = !predicate.has_subquery() && !predicate.is_drawn();
-        is_fixed && !predicate.any(&mut |s| is_right(s))
-    };
-    let (own, rest): (Vec<_>, Vec<_>) = predicates.into_iter().partition(is_of_left);
-    let join = Hir::Join {
-        left: Box::new(left.filter(own)),
-        right,
-        on,
-        kind: JoinKind::Left,
-        lateral: true,
-    };
-    (join, rest)
 }

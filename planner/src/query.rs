@@ -87,7 +87,7 @@ pub struct QueryPlanner<'a> {
     /// What is named, if somebody wants to know.
     mentions: Option<RefCell<Mentions>>,
     /// The privileges that the names need.
-    noted: RefCell<needs::Noted>,
+    noted: RefCell<needs::NeedsCollector>,
     /// The WITH queries of the whole statement, and which of them were read.
     statement: Option<&'a StatementCtes>,
     read_ctes: RefCell<BTreeSet<usize>>,
@@ -450,7 +450,8 @@ impl<'a> QueryPlanner<'a> {
                 }
                 Some(with) => {
                     check_names(&with.cte_tables)?;
-                    self.with_ctes(&with.cte_tables, query, env, in_order)
+                    let ctes_in_order = in_order || input_order::any_observes_order(query);
+                    self.with_ctes(&with.cte_tables, ctes_in_order, query, env, in_order)
                 }
             }
         })
@@ -460,6 +461,7 @@ impl<'a> QueryPlanner<'a> {
     fn with_ctes(
         &self,
         ctes: &[crate::ast::sql::Cte],
+        ctes_in_order: bool,
         query: &Query,
         env: Env<'_>,
         in_order: bool,
@@ -469,8 +471,7 @@ impl<'a> QueryPlanner<'a> {
         };
         walk::refuse_clauses(first)?;
         let name = crate::parse::fold(&first.alias.name);
-        let is_observed = in_order || input_order::any_observes_order(query);
-        let planned = self.query(&first.query, env, is_observed)?;
+        let planned = self.query(&first.query, env, ctes_in_order)?;
         let planned = self.concrete_outputs(planned)?;
         let (value, scope) = self.as_source(planned)?;
         let scope = recursive::named(scope, &first.alias)?;
@@ -484,7 +485,7 @@ impl<'a> QueryPlanner<'a> {
             ctes: Some(&cte),
             ..env
         };
-        let planned = self.with_ctes(rest, query, inner, in_order)?;
+        let planned = self.with_ctes(rest, ctes_in_order, query, inner, in_order)?;
         Ok(recursive::with_bindings(planned, bound))
     }
 
@@ -905,8 +906,7 @@ impl QueryPlanner<'_> {
     pub fn root_relation(&self, query: &Query) -> Result<(Hir, RelationDesc), PlanError> {
         let (mut hir, scope) = self.ordered_relation(query)?;
         let width = scope.columns.len();
-        let columns = scope.columns.into_iter().filter(|c| !c.is_nameless());
-        let desc = RelationDesc::from_columns(columns.map(|c| (c.name, c.ty)));
+        let desc = scope.named_columns();
         if desc.arity() < width {
             hir = hir.project((0..desc.arity()).collect());
         }

@@ -5,7 +5,7 @@ use crate::names::quote;
 use crate::similar::closest;
 use crate::types::fields::FieldNames;
 use plan::mir::ColumnOrder;
-use repr::{ColumnOrigin, ColumnType, GlobalId, SqlType};
+use repr::{ColumnOrigin, ColumnType, GlobalId, RelationDesc};
 use state::catalog::is_dropped;
 use std::rc::Rc;
 
@@ -46,11 +46,11 @@ impl ScopeColumn {
     }
 
     /// A column that no name reaches.
-    pub fn nameless(ty: SqlType) -> ScopeColumn {
+    pub fn nameless(ty: ColumnType) -> ScopeColumn {
         ScopeColumn {
             relation: None,
             name: String::new(),
-            ty: ty.nullable(false),
+            ty,
             scale: None,
             origin: None,
             hidden: true,
@@ -119,6 +119,12 @@ pub enum WholeRow {
 }
 
 impl Scope {
+    /// The columns of a query's result, without the sort keys that follow them.
+    pub fn named_columns(&self) -> RelationDesc {
+        let named = self.columns.iter().filter(|c| !c.is_nameless());
+        RelationDesc::from_columns(named.map(|c| (c.name.clone(), c.ty.clone())))
+    }
+
     pub fn types(&self) -> Vec<ColumnType> {
         self.columns.iter().map(|c| c.ty.clone()).collect()
     }

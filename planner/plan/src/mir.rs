@@ -135,7 +135,7 @@ pub enum JoinImplementation {
         paths: Vec<Vec<(usize, Vec<ScalarExpr>)>>,
     },
     /// Not chosen yet, and the second of two inputs is a subquery that is computed for the rows of the first. If there are equivalences, the first
-    /// input is a local binding that only this join and the subquery read. The optimizer's first rewrite uses this, and removes it.
+    /// input is a local binding whose rows matter only if they pass the conditions above this join. The optimizer's first rewrite uses this, and removes it.
     Dependent {
         /// Each row of the first input meets exactly one row.
         is_scalar: bool,

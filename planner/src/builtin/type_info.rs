@@ -187,6 +187,10 @@ pub(super) fn io_functions() -> impl Iterator<Item = (&'static str, u32)> {
         .chain(DOMAIN_IO)
 }
 
+pub(crate) fn is_io_function(name: &str) -> bool {
+    io_functions().any(|(known, _)| known == name)
+}
+
 /// `attcollation` of a column of this type.
 pub(super) fn collation(ty: &SqlType) -> u32 {
     match ty {

@@ -153,13 +153,12 @@ impl Lower {
         let sub = self.relation(relation, &correlation.outer)?;
         let present = sub.project((0..n).collect()).distinct();
         let equivalences = correlation.equivalences(arity);
-        let types = input.types.clone();
+        let Lowered { mir: rows, types } = input;
+        let joined = dependent_join(rows.clone(), present.mir, equivalences, false);
+        let matched = project(joined, (0..arity).collect());
         let kept = match negated {
-            true => self.keep(input, arity, present.mir, equivalences, true).mir,
-            false => {
-                let joined = dependent_join(input.mir, present.mir, equivalences, false);
-                project(joined, (0..arity).collect())
-            }
+            true => union(vec![rows, negate(matched)]),
+            false => matched,
         };
         let mir = correlation.close(kept);
         Ok(Lowered { mir, types })

@@ -14,11 +14,11 @@ use repr::SqlType;
 
 /// The conditions under which an operand is evaluated, over the columns of the input. None of them is ever NULL.
 #[derive(Default)]
-pub(super) struct Guard {
+pub(super) struct SubqueryGuard {
     conditions: Vec<ScalarExpr>,
 }
 
-impl Guard {
+impl SubqueryGuard {
     pub(super) fn len(&self) -> usize {
         self.conditions.len()
     }

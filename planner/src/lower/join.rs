@@ -3,7 +3,7 @@
 use super::nulls::fold_nulls;
 use super::scalar::column;
 use super::{
-    Lower, Lowered, Outer, bind, canonical, dependent_join, get_local, identity, join, negate,
+    Lower, Lowered, Outer, bind, canonical, dependent_join, get_local, identity, join, map, negate,
     project, same_key, union,
 };
 use crate::error::PlanError;
@@ -297,50 +297,67 @@ impl Lower {
             return self.filter(Lowered { mir, types: all }, on, outer);
         }
         let arity = left.types.len();
+        // For LEFT JOIN the condition decides which keys have no row, so it is a part of the right side.
+        let keeps_left = kind == JoinKind::Left;
+        let (right, on) = match keeps_left {
+            true => (right.filter(inside_right(on, arity - outer.arity())), vec![]),
+            false => (right, on),
+        };
+        let is_single = right.at_most_one_row();
         let correlation = self.correlate(&right, &mut left, outer, None);
-        let right = self.relation(right, &correlation.outer)?;
+        let mut right = self.relation(right, &correlation.outer)?;
+        if keeps_left {
+            right = self.with_missing_keys(right, &correlation.outer, is_single);
+        }
         let n = correlation.columns.len();
-        let right_own = right.types.len() - n;
         let equivalences = correlation.equivalences(arity);
-        let mut types = left.types.clone();
+        let outputs = (0..arity).chain(arity + n..arity + right.types.len());
+        let pairs = dependent_join(left.mir, right.mir, equivalences, keeps_left && is_single);
+        let mut types = left.types;
         types.extend(right.types[n..].iter().cloned());
-        let outputs = (0..arity).chain(arity + n..arity + n + right_own).collect();
-        let pairs = match kind {
-            JoinKind::Inner => dependent_join(left.mir.clone(), right.mir, equivalences, false),
-            // The rows without a partner are read once more.
-            JoinKind::Left | JoinKind::Right | JoinKind::Full => {
-                join(vec![left.mir.clone(), right.mir], equivalences)
-            }
-        };
-        let joined = Lowered {
-            mir: project(pairs, outputs),
-            types,
-        };
-        let joined = self.filter(joined, on, outer)?;
-        let result = match kind {
-            JoinKind::Inner => joined,
-            JoinKind::Left | JoinKind::Right | JoinKind::Full => {
-                let id = self.fresh();
-                let columns: Vec<usize> = (0..arity).collect();
-                let mut types = joined.types.clone();
-                let nulls: Vec<ScalarExpr> = types[arity..]
-                    .iter()
-                    .map(|t| ScalarExpr::null(t.ty.clone()))
-                    .collect();
-                let rest = self.unmatched(left, id, &joined.types, &columns).map(nulls);
-                types[arity..].iter_mut().for_each(|t| t.nullable = true);
-                let both = union(vec![get_local(id, &joined.types), rest.mir]);
-                Lowered {
-                    mir: bind(id, joined.mir, both),
-                    types,
-                }
-            }
-        };
-        Ok(Lowered {
-            mir: correlation.close(result.mir),
-            types: result.types,
-        })
+        let mir = project(pairs, outputs.collect());
+        let Lowered { mir, types } = self.filter(Lowered { mir, types }, on, outer)?;
+        let mir = correlation.close(mir);
+        Ok(Lowered { mir, types })
     }
+
+    /// Adds a row of NULLs for each key that has no row. With `is_single` no key has more than one.
+    fn with_missing_keys(&mut self, rows: Lowered, keys: &Outer, is_single: bool) -> Lowered {
+        let Lowered { mir, mut types } = rows;
+        let id = self.fresh();
+        let found = Lowered {
+            mir: get_local(id, &types),
+            types: types.clone(),
+        };
+        let all = found.mir.clone();
+        let mut present = found.project((0..keys.arity()).collect());
+        if !is_single {
+            present = present.distinct();
+        }
+        let own = &mut types[keys.arity()..];
+        own.iter_mut().for_each(|ty| ty.nullable = true);
+        let nulls = own.iter().map(|ty| ScalarExpr::null(ty.ty.clone()));
+        let missing = union(vec![keys.keys.clone(), negate(present.mir)]);
+        let mir = bind(id, mir, union(vec![all, map(missing, nulls.collect())]));
+        Lowered { mir, types }
+    }
+}
+
+/// The condition of a lateral join as its right side would say it. The left side has `left_own` columns.
+fn inside_right(mut on: Vec<HirScalar>, left_own: usize) -> Vec<HirScalar> {
+    for predicate in &mut on {
+        predicate.map_columns(&mut |ColumnRef { level, index }| match level {
+            0 if index >= left_own => ColumnRef {
+                level,
+                index: index - left_own,
+            },
+            _ => ColumnRef {
+                level: level + 1,
+                index,
+            },
+        });
+    }
+    on
 }
 
 /// A column such that equal values are identical.

@@ -1,7 +1,7 @@
 //! Scalars: subqueries become columns joined to the input.
 
 use super::correlation::Correlation;
-use super::guard::{Guard, is_quantified, test_to_go_on};
+use super::guard::{SubqueryGuard, is_quantified, test_to_go_on};
 use super::nulls::fold_nulls;
 use super::sequence::session_number;
 use super::{
@@ -24,7 +24,7 @@ impl Lower {
         outer: &Outer,
     ) -> Result<ScalarExpr, PlanError> {
         fold_nulls(&mut scalar);
-        self.folded_scalar(scalar, input, outer, &mut Guard::default())
+        self.folded_scalar(scalar, input, outer, &mut SubqueryGuard::default())
     }
 
     fn folded_scalar(
@@ -32,7 +32,7 @@ impl Lower {
         scalar: HirScalar,
         input: &mut Lowered,
         outer: &Outer,
-        guard: &mut Guard,
+        guard: &mut SubqueryGuard,
     ) -> Result<ScalarExpr, PlanError> {
         match scalar {
             HirScalar::Column(c) => Ok(value(c, outer)),
@@ -110,7 +110,7 @@ impl Lower {
         relation: Hir,
         input: &mut Lowered,
         outer: &Outer,
-        guard: &Guard,
+        guard: &SubqueryGuard,
     ) -> Result<ScalarExpr, PlanError> {
         let correlation = self.correlate(&relation, input, outer, guard.of(&relation));
         let sub = self.relation(relation, &correlation.outer)?;
@@ -139,7 +139,7 @@ impl Lower {
         ty: SqlType,
         input: &mut Lowered,
         outer: &Outer,
-        guard: &Guard,
+        guard: &SubqueryGuard,
     ) -> Result<ScalarExpr, PlanError> {
         let single = relation.at_most_one_row();
         let complete = matches!(&relation, Hir::Reduce { global: true, .. })

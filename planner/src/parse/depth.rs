@@ -27,7 +27,7 @@ const TERMS_MAX: usize = 10_000;
 
 /// One level of brackets.
 #[derive(Default)]
-struct Level {
+struct BracketDepth {
     item: Item,
     /// The depth of the deepest item so far, and of the deepest level inside.
     deepest_item: usize,
@@ -89,7 +89,7 @@ impl Item {
     }
 }
 
-impl Level {
+impl BracketDepth {
     fn add(&mut self, token: &TokenWithSpan, before: Option<&TokenWithSpan>) {
         let word_before = before.and_then(keyword);
         let is_name = word_before == Some(Keyword::COLLATE)
@@ -129,7 +129,7 @@ impl Level {
 
 /// Refuses statements whose trees would be too deep to walk.
 pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<(), PlanError> {
-    let (mut level, mut outer) = (Level::default(), Vec::<Level>::new());
+    let (mut level, mut outer) = (BracketDepth::default(), Vec::<BracketDepth>::new());
     let mut before = None;
     let mut tokens = tokens.iter().filter(is_significant);
     loop {

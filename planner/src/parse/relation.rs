@@ -8,7 +8,7 @@ use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 
 /// What is known about the text within one pair of brackets.
 #[derive(Default)]
-struct Level {
+struct BracketScope {
     /// It is a statement or a query. In the arguments of a function, FROM names no tables.
     is_statement: bool,
     /// Commas separate tables.
@@ -36,7 +36,7 @@ pub(super) fn plain_relations(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSp
 /// The tokens to leave out.
 fn superfluous(tokens: &[&TokenWithSpan]) -> Vec<usize> {
     let mut gone = vec![];
-    let (mut level, mut outer) = (Level::default(), vec![]);
+    let (mut level, mut outer) = (BracketScope::default(), vec![]);
     let mut begins_table = false;
     for (n, token) in tokens.iter().enumerate() {
         if begins_table {

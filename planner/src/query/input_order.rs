@@ -157,15 +157,8 @@ impl QueryPlanner<'_> {
     pub(super) fn with_order_of_rows(&self, hir: &mut Hir, mut scope: Scope) -> Scope {
         if self.keeps_order.get() && self.number_rows(hir) {
             scope.order = vec![ascending(scope.columns.len())];
-            scope.columns.push(ScopeColumn {
-                relation: None,
-                name: String::new(),
-                ty: SqlType::Int64.nullable(false),
-                scale: None,
-                origin: None,
-                hidden: true,
-                is_function_result: false,
-            });
+            let number = SqlType::Int64.nullable(false);
+            scope.columns.push(ScopeColumn::nameless(number));
         }
         scope
     }

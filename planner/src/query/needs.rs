@@ -9,7 +9,7 @@ use state::catalog::grants::Privileges;
 use std::rc::Rc;
 
 #[derive(Default)]
-pub(super) struct Noted {
+pub(super) struct NeedsCollector {
     needs: Needs,
     /// The table that the statement writes, until one of its columns is named.
     target: Option<WrittenTable>,

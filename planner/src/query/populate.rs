@@ -14,7 +14,7 @@ use repr::{CompositeType, SqlType};
 use std::sync::Arc;
 
 /// What the rows of a call have to satisfy.
-pub(super) struct Populated {
+pub(super) struct DomainChecks {
     row: SqlType,
     conditions: Vec<Condition>,
     /// The JSON value. If it is NULL, no row is made.
@@ -48,7 +48,7 @@ impl QueryPlanner<'_> {
         &self,
         function: &str,
         args: &[Typed],
-    ) -> Result<Option<Populated>, PlanError> {
+    ) -> Result<Option<DomainChecks>, PlanError> {
         let ([row, source], true) = (args, is_record_function(function)) else {
             return Ok(None);
         };
@@ -56,7 +56,7 @@ impl QueryPlanner<'_> {
         if conditions.is_empty() {
             return Ok(None);
         }
-        Ok(Some(Populated {
+        Ok(Some(DomainChecks {
             row: row.ty.clone(),
             conditions,
             source: self.coercer().concrete(source.clone())?.expr,
@@ -67,7 +67,7 @@ impl QueryPlanner<'_> {
     pub(super) fn populated_value(
         &self,
         call: Typed,
-        populated: &Populated,
+        populated: &DomainChecks,
     ) -> Result<Typed, PlanError> {
         let checked = self.value_with(call.expr.clone(), &call.ty, &populated.conditions)?;
         let expr = HirScalar::If {
@@ -82,7 +82,7 @@ impl QueryPlanner<'_> {
     pub(super) fn populated_rows(
         &self,
         rows: Hir,
-        populated: &Populated,
+        populated: &DomainChecks,
     ) -> Result<Hir, PlanError> {
         let fields = populated.row.fields().unwrap_or_default();
         let fields = (0..fields.len()).map(HirScalar::column).collect();

@@ -48,14 +48,14 @@ pub(super) fn expand(
 /// Output columns with set-returning functions that are evaluated after DISTINCT ON has chosen its rows. PostgreSQL does so if the query has
 /// an ORDER BY, and neither that nor DISTINCT ON calls such a function.
 #[derive(Default)]
-pub(super) struct Postponed {
+pub(super) struct LateOutputs {
     /// The place of each, and its expression over the columns of the finished query.
     outputs: Vec<(usize, HirScalar)>,
 }
 
-impl Postponed {
+impl LateOutputs {
     /// Leaves NULL in their places. Also returns what they read of the input's columns: that has to follow the select list as hidden columns.
-    pub fn take(list: &mut [Typed], input: &[ColumnType]) -> (Postponed, Vec<Typed>) {
+    pub fn take(list: &mut [Typed], input: &[ColumnType]) -> (LateOutputs, Vec<Typed>) {
         let arity = list.len();
         let (mut outputs, mut read) = (vec![], vec![]);
         for (place, item) in list.iter_mut().enumerate() {
@@ -81,7 +81,7 @@ impl Postponed {
         }
         let hidden = |index: usize| Typed::new(HirScalar::column(index), input[index].ty.clone());
         let hidden = read.into_iter().map(hidden).collect();
-        (Postponed { outputs }, hidden)
+        (LateOutputs { outputs }, hidden)
     }
 
     /// Evaluates them for the rows of the query.

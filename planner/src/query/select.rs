@@ -4,7 +4,7 @@ use super::group::Grouping;
 use super::grouping_sets::Grouped;
 use super::input_order::observes_order;
 use super::order::column_order;
-use super::project_set::Postponed;
+use super::project_set::LateOutputs;
 use super::subquery::column_type;
 use super::window::{Windows, expand_windows};
 use super::{Ctx, Env, PlannedQuery, QueryPlanner, project_set};
@@ -217,7 +217,7 @@ impl QueryPlanner<'_> {
             && !order_terms.is_empty()
             && !order_terms.iter().chain(&distinct_on).any(returns_set);
         let (postponed, arguments) = match is_late {
-            true => Postponed::take(&mut typed, &columns),
+            true => LateOutputs::take(&mut typed, &columns),
             false => Default::default(),
         };
         let terms = order_terms.iter_mut().chain(&mut distinct_on);

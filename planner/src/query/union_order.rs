@@ -32,7 +32,7 @@ pub(super) fn branches(body: &SetExpr) -> Option<Vec<&SetExpr>> {
     (found.len() > 1).then_some(found)
 }
 
-/// Plans the union. It has an order if a branch has one, or with `in_order`.
+/// Plans the union. It has an order if a branch has one, or with `in_order`. A single row, such as a heading or a total, counts as sorted.
 pub(super) fn plan(
     planner: &QueryPlanner<'_>,
     branches: &[&SetExpr],
@@ -50,7 +50,8 @@ pub(super) fn plan(
         })?);
     }
     let mut keys = vec![];
-    if in_order || sides.iter().any(|(_, scope)| !scope.order.is_empty()) {
+    let is_sorted = |(hir, scope): &(Hir, Scope)| !scope.order.is_empty() || hir.at_most_one_row();
+    if in_order || sides.iter().any(is_sorted) {
         keys.push((SqlType::Int64, ascending(0)));
         let places: Vec<_> = sides.iter().map(|(_, s)| share(&mut keys, s)).collect();
         let numbered = (0..).zip(sides).zip(places);
@@ -109,10 +110,7 @@ fn widen((hir, scope): (Hir, Scope), number: i64, places: &[usize], keys: &[Key]
     let outputs = own.iter().copied().chain(width..width + keys.len());
     let hir = hir.map(values).project(outputs.collect());
     let mut scope = scope.project(&own);
-    for (ty, _) in keys {
-        let mut column = ScopeColumn::nameless(ty.clone());
-        column.ty.nullable = true;
-        scope.columns.push(column);
-    }
+    let hidden = keys.iter().map(|(ty, _)| ty.clone().nullable(true));
+    scope.columns.extend(hidden.map(ScopeColumn::nameless));
     (hir, scope)
 }

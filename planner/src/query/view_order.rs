@@ -52,10 +52,8 @@ pub(super) fn in_order(
     let is_indexed = || planner.session.catalog.indexes_on(item.id).next().is_some();
     if matches!(item.kind, ItemKind::View(_)) && (is_decisive || !is_indexed()) {
         for ty in hidden {
-            let mut column = ScopeColumn::nameless(ty);
-            column.ty.nullable = true;
-            types.push(column.ty.clone());
-            scope.columns.push(column);
+            types.push(ty.clone().nullable(true));
+            scope.columns.push(ScopeColumn::nameless(ty.nullable(true)));
         }
     } else {
         keys.truncate(keys.iter().take_while(|key| key.column < arity).count());

@@ -170,8 +170,7 @@ fn plan_as(
             planner.read_at_any_time();
         }
         let (mut hir, scope) = planner.ordered_relation(&query)?;
-        let named = scope.columns.iter().filter(|c| !c.is_nameless());
-        let desc = RelationDesc::from_columns(named.map(|c| (c.name.clone(), c.ty.clone())));
+        let desc = scope.named_columns();
         let width = scope.columns.len();
         let columns = match stored.arity() > 0 && desc.arity() > stored.arity() {
             true => stored_columns(&desc, stored),

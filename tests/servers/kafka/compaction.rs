@@ -18,16 +18,16 @@ const HOUR_S: u64 = 3600;
 const LOST: &str = "compaction may have removed tombstones";
 
 /// Topic `t` keeps tombstones for ten hours. Table A has keys, and table B has none.
-struct Scene {
+struct CompactedTopic {
     _broker: Broker,
     front: Front,
     clients: Clients,
     database: Arc<Database>,
 }
 
-impl Scene {
+impl CompactedTopic {
     /// The tables have read the keys `a` and `b`.
-    async fn start(policy: &str, level: Level) -> (Scene, Runner) {
+    async fn start(policy: &str, level: Level) -> (CompactedTopic, Runner) {
         let (broker, front) = fronted(Demands::default());
         let clients = Clients::new(&front.address());
         let settings = [
@@ -35,8 +35,8 @@ impl Scene {
             ("delete.retention.ms", "36000000"),
         ];
         clients.create_with("t", 1, &settings).await;
-        let scene = Scene {
-            database: database(&Scene::source(&clients, level)),
+        let scene = CompactedTopic {
+            database: database(&CompactedTopic::source(&clients, level)),
             _broker: broker,
             front,
             clients,
@@ -56,7 +56,7 @@ impl Scene {
     }
 
     fn run(&self, level: Level) -> Runner {
-        Runner::start(Scene::source(&self.clients, level), self.database.access())
+        Runner::start(CompactedTopic::source(&self.clients, level), self.database.access())
     }
 
     /// In a batch of its own.
@@ -101,7 +101,7 @@ impl Scene {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_that_may_have_missed_a_tombstone_fails_until_it_is_refreshed() {
-    let (scene, runner) = Scene::start("compact,delete", Level::NEWEST).await;
+    let (scene, runner) = CompactedTopic::start("compact,delete", Level::NEWEST).await;
     scene.pause(runner, 11).await;
     scene.delete_and_compact();
     let runner = scene.run(Level::NEWEST);
@@ -113,7 +113,7 @@ async fn a_table_that_may_have_missed_a_tombstone_fails_until_it_is_refreshed() 
     assert_eq!(rows(&scene.database, A), ["a|1", "b|2"]);
     runner.kill().await;
 
-    let source = refreshing(Scene::source(&scene.clients, Level::NEWEST), &[A]);
+    let source = refreshing(CompactedTopic::source(&scene.clients, Level::NEWEST), &[A]);
     let runner = Runner::start(source, scene.database.access());
     gets(&runner, &scene.database, A, &["b|2", "c|3"]).await;
 }
@@ -125,7 +125,7 @@ async fn only_an_old_gap_in_a_compacted_topic_fails_a_table() {
         ("compact", 11, false),
         ("delete", 11, true),
     ] {
-        let (scene, runner) = Scene::start(policy, Level::NEWEST).await;
+        let (scene, runner) = CompactedTopic::start(policy, Level::NEWEST).await;
         scene.pause(runner, hours).await;
         match has_gap {
             true => scene.overwrite_and_compact(),
@@ -138,7 +138,7 @@ async fn only_an_old_gap_in_a_compacted_topic_fails_a_table() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_of_an_idle_topic_stays_current() {
-    let (scene, runner) = Scene::start("compact", Level::NEWEST).await;
+    let (scene, runner) = CompactedTopic::start("compact", Level::NEWEST).await;
     let wanted_ms = scene.current_as_of_ms() + 11 * HOUR_S * 1000;
     runner.skip_seconds(11 * HOUR_S);
     let is_current = || scene.current_as_of_ms() >= wanted_ms;
@@ -149,7 +149,7 @@ async fn a_table_of_an_idle_topic_stays_current() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_the_settings_of_the_topic_an_old_gap_stalls_the_source() {
-    let (scene, runner) = Scene::start("delete", Level::NEWEST).await;
+    let (scene, runner) = CompactedTopic::start("delete", Level::NEWEST).await;
     scene.pause(runner, 25).await;
     scene.front.hide_settings(true);
     scene.overwrite_and_compact();
@@ -162,7 +162,7 @@ async fn without_the_settings_of_the_topic_an_old_gap_stalls_the_source() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_position_of_level_1_has_no_time_so_those_of_messages_count() {
-    let (scene, runner) = Scene::start("compact", Level(1)).await;
+    let (scene, runner) = CompactedTopic::start("compact", Level(1)).await;
     runner.kill().await;
     assert_eq!(scene.position().get("current_as_of_ms"), None);
     scene.front.remove(2);

@@ -12,20 +12,20 @@ use crate::server::{Server, execute, upstream};
 use crate::{Runner, clock, database_of, fast_clock, soon, source, until_equal};
 
 /// A source with all tables of publication `p`, which has copied them.
-pub struct Followed {
+pub struct RunningSource {
     pub source: Source,
     pub database: Arc<Database>,
     pub runner: Runner,
 }
 
-impl Followed {
-    pub async fn start(source: Source) -> Followed {
+impl RunningSource {
+    pub async fn start(source: Source) -> RunningSource {
         let database = database_of(&source);
         let runner = Runner::start(&source, database.access(), fast_clock());
         runner
             .until("streaming", |status| status.state == State::Streaming)
             .await;
-        Followed {
+        RunningSource {
             source,
             database,
             runner,
@@ -64,7 +64,7 @@ async fn a_table_fails_if_its_key_has_not_held_within_a_transaction() {
         execute(&client, &format!("create table {name} (id int primary key, v text); alter table {name} replica identity full; insert into {name} values (1, 'a'), (2, 'b'), (3, 'c')")).await;
     }
     execute(&client, "create publication p for all tables").await;
-    let mut followed = Followed::start(source(&server).await).await;
+    let mut followed = RunningSource::start(source(&server).await).await;
     let without_key = |name: &str, sql: &str| {
         format!(
             "begin; alter table {name} drop constraint {name}_pkey, alter id drop not null; {sql}; alter table {name} add primary key (id); commit"
@@ -105,7 +105,7 @@ async fn a_rewritten_column_fails_its_table_and_other_rewrites_do_not() {
         insert into a values (1, 1); insert into b table a; insert into c table a; insert into parts table a;
         create publication p for all tables with (publish_via_partition_root)").await;
     execute(&client, "alter table c alter v type int using v + 1").await;
-    let mut followed = Followed::start(source(&server).await).await;
+    let mut followed = RunningSource::start(source(&server).await).await;
     for sql in [
         "alter table c alter v set not null, add unique (v)",
         "vacuum full c",
@@ -159,7 +159,7 @@ async fn partitions_need_the_key_of_their_root() {
         );
     }
     execute(&client, "alter table a_1 replica identity default").await;
-    let mut followed = Followed::start(source(&server).await).await;
+    let mut followed = RunningSource::start(source(&server).await).await;
     followed
         .fails(
             &client,
@@ -188,7 +188,7 @@ async fn domains_have_the_type_below_them_at_any_depth() {
         create domain code as varchar(3); create domain code2 as code; create domain codes as code2[]; create domain codes2 as codes; create domain numbers as int[];
         create table t (id code2 primary key, a code[], b codes2, c numbers, d name);
         insert into t values ('x', '{a,NULL}', '{\"b c\"}', '{{1},{2}}', 'n'); create publication p for all tables").await;
-    let followed = Followed::start(source(&server).await).await;
+    let followed = RunningSource::start(source(&server).await).await;
     let columns = &followed.source.tables[&repr::GlobalId(1)].columns;
     let types: Vec<_> = columns
         .iter()

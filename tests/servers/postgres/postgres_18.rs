@@ -1,6 +1,6 @@
 //! What only newer servers have.
 
-use crate::definitions::Followed;
+use crate::definitions::RunningSource;
 use crate::server::{Server, execute, rows};
 use crate::{Runner, fast_clock, soon, source};
 
@@ -24,7 +24,7 @@ async fn a_new_expression_fails_its_table_also_while_the_source_is_away() {
             _ => {}
         }
     }
-    let mut followed = Followed::start(source.clone()).await;
+    let mut followed = RunningSource::start(source.clone()).await;
     let set = |name: &str| format!("alter table {name} alter g set expression as (id * 3)");
     execute(&client, &set("excluded")).await;
     for name in ["unrevised", "a"] {
@@ -60,7 +60,7 @@ async fn an_infinite_interval_fails_only_its_table() {
         "insert into copied values (1, 'infinity'); create publication p for all tables",
     )
     .await;
-    let mut followed = Followed::start(source(&server).await).await;
+    let mut followed = RunningSource::start(source(&server).await).await;
     followed.fails(&client, "copied", "", "in its copy").await;
     let both = "insert into fine values (1, '1 day'); insert into streamed values (1, '-infinity')";
     followed
@@ -91,7 +91,7 @@ async fn timeouts_of_the_role_do_not_apply() {
         .await;
         execute(&writer, "commit").await;
     };
-    let (followed, ()) = tokio::join!(Followed::start(source), commit_late);
+    let (followed, ()) = tokio::join!(RunningSource::start(source), commit_late);
     followed.follows(&client, "insert into t values (2)").await;
 }
 
@@ -104,7 +104,7 @@ async fn slots_are_synchronized_to_standbys() {
         "create table t (id int primary key); create publication p for table t",
     )
     .await;
-    let mut followed = Followed::start(source(&server).await).await;
+    let mut followed = RunningSource::start(source(&server).await).await;
     let slots = async || {
         rows(&client, "select from pg_replication_slots where failover")
             .await

@@ -15,12 +15,7 @@ async fn confirm(name: &str) {
     let target = Target::parse(&target).expect("an address");
     let sql = target.connect().await.expect("a session");
     let version = sql.one(VERSION).await.expect("a version");
-    if version != "15" {
-        // Not `eprintln!`: what a passed test prints is not shown.
-        let message = format!("NOT RUN: the verdicts are those of PostgreSQL 15, not {version}\n");
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), message.as_bytes());
-        return;
-    }
+    assert_eq!(version, "15", "the verdicts are those of one version");
     let matrix = Matrix::read(name);
     let found = matrix.run(&target, |_| true).await;
     if std::env::var_os("RECORD").is_some() {

@@ -5,7 +5,7 @@ use repr::time::UNIX_TO_PG_EPOCH_DAYS;
 use repr::{Datum, JsonbRef, Uuid};
 
 use crate::Error;
-use crate::json::{Described, member};
+use crate::json::{JsonWithSchema, member};
 use crate::value::{self, Value};
 
 pub(crate) const AFTER: &str = "after";
@@ -71,13 +71,13 @@ pub(crate) fn after(event: Value<'_>) -> Result<Value<'_>, Error> {
 }
 
 /// The new row in a JSON event, if there is one.
-pub(crate) fn json_after(message: JsonbRef<'_>) -> Result<Option<Described<'_>>, Error> {
+pub(crate) fn json_after(message: JsonbRef<'_>) -> Result<Option<JsonWithSchema<'_>>, Error> {
     let whole = match (member(message, AFTER), member(message, "payload")) {
-        (None, Some(json)) => Described {
+        (None, Some(json)) => JsonWithSchema {
             json,
             schema: member(message, "schema"),
         },
-        _ => Described {
+        _ => JsonWithSchema {
             json: message,
             schema: None,
         },
@@ -97,7 +97,7 @@ pub(crate) fn json_after(message: JsonbRef<'_>) -> Result<Option<Described<'_>>,
         // The connector for MongoDB sends documents as strings.
         Some((json, JsonValue::Object(_) | JsonValue::String(_))) => {
             check_json_row(json)?;
-            Ok(Some(Described {
+            Ok(Some(JsonWithSchema {
                 json,
                 schema: whole.field_schema(AFTER),
             }))
@@ -109,17 +109,17 @@ pub(crate) fn json_after(message: JsonbRef<'_>) -> Result<Option<Described<'_>>,
 }
 
 /// A JSON key without the schema that Kafka Connect may send with it. The schema can change while the key stays the same.
-pub(crate) fn json_key(key: JsonbRef<'_>) -> Option<Described<'_>> {
+pub(crate) fn json_key(key: JsonbRef<'_>) -> Option<JsonWithSchema<'_>> {
     let key = json_payload(key);
     (!matches!(key.json.value(), JsonValue::Null)).then_some(key)
 }
 
 /// A message and the schema that Kafka Connect may have sent with it.
-pub(crate) fn json_payload(message: JsonbRef<'_>) -> Described<'_> {
+pub(crate) fn json_payload(message: JsonbRef<'_>) -> JsonWithSchema<'_> {
     let is_pair = matches!(message.value(), JsonValue::Object(outer) if outer.len() == 2);
     match (member(message, "payload"), member(message, "schema")) {
-        (Some(json), schema @ Some(_)) if is_pair => Described { json, schema },
-        _ => Described {
+        (Some(json), schema @ Some(_)) if is_pair => JsonWithSchema { json, schema },
+        _ => JsonWithSchema {
             json: message,
             schema: None,
         },

@@ -23,12 +23,12 @@ use crate::value::{self, Budget, Value, deeper};
 
 /// A message, or a part of one.
 #[derive(Clone, Copy)]
-pub(crate) struct Described<'a> {
+pub(crate) struct JsonWithSchema<'a> {
     pub json: JsonbRef<'a>,
     pub schema: Option<JsonbRef<'a>>,
 }
 
-impl<'a> Described<'a> {
+impl<'a> JsonWithSchema<'a> {
     /// The schema of a field, if this is a struct.
     pub fn field_schema(self, name: &str) -> Option<JsonbRef<'a>> {
         let found = fields(self.schema?).find(|(other, _)| *other == name);
