@@ -169,6 +169,12 @@ impl SqlError {
         Self::new("0A000", format!("{what} is not supported")).hint(hint)
     }
 
+    /// Nodes of an older release would not understand it.
+    pub fn needs_upgrade(what: &str) -> Self {
+        let message = format!("{what} cannot be used until all nodes run this release");
+        Self::new("0A000", message).hint("SHOW NODES lists the version that each node runs.")
+    }
+
     /// The history at the time to read was compacted.
     pub fn forgotten(message: impl Into<String>) -> Self {
         SqlError {

@@ -20,8 +20,8 @@ impl Client {
         Client { raw, _node: node }
     }
 
-    /// What the server says to data that arrives in pieces, and the rows afterwards.
-    fn copy(&mut self, options: &str, data: &[u8]) -> (String, String) {
+    /// What the server says to data that arrives in pieces.
+    fn send(&mut self, options: &str, data: &[u8]) -> String {
         let raw = &mut self.raw;
         raw.query("truncate t").expect("an answer");
         let statement = format!("copy t from stdin ({options})");
@@ -36,13 +36,16 @@ impl Client {
             .flat_map(|m| b"SCMHW".map(|code| m.field(code)))
             .flatten()
             .collect();
+        said.join(" ")
+    }
+
+    /// The same, and the rows afterwards.
+    fn copy(&mut self, options: &str, data: &[u8]) -> (String, String) {
+        let said = self.send(options, data);
         let rows = "select coalesce(string_agg(concat(id, '|', name, '|', day, '|', unit_price), ' ' order by id), '') from t";
-        let rows = raw.query(rows).expect("an answer");
+        let rows = self.raw.query(rows).expect("an answer");
         let row = rows.iter().find(|m| m.tag == b'D').expect("a row");
-        (
-            said.join(" "),
-            String::from_utf8_lossy(&row.body[6..]).into_owned(),
-        )
+        (said, String::from_utf8_lossy(&row.body[6..]).into_owned())
     }
 
     /// `expected`: parts of what the server says, with ` .. ` between them. Empty if it says nothing.
@@ -156,6 +159,8 @@ fn detect_reads_the_same_rows_from_many_forms() {
     }
     let text = "name\tid\tday\tunit_price\nAnn, A\t1\t2024-02-13\t1.5\nBob\t2\t2024-03-01\t\\N\n";
     client.expect("format text, detect", text, "", ROWS);
+    let wrapped = "id,name,day,\"Unit\nPrice\"\n1,5\" disk,,\n2,3\" disk,,\n";
+    client.expect("detect", wrapped, "", "1|5\" disk|| 2|3\" disk||");
     let swapped = "name;id;day;unit_price\n;1;;\n";
     client.expect("detect", swapped, "", "1|||");
     client.expect("detect", "\"1\",\"a\",\"\",\"\"", "no header", "1|a||");
@@ -192,6 +197,11 @@ fn detect_does_not_guess_where_rows_could_be_lost() {
             "1,a,2024-01-01,1\nid,name,day,unit_price\n",
             "line 1 may be a row",
         ),
+        (
+            "detect",
+            "1,a,,1\nid,name,day,unit_price\n",
+            "line 1 may be a row",
+        ),
         ("detect", "1,a\n2,b,,\n", "missing data .. line 1"),
         (
             "detect",
@@ -204,6 +214,20 @@ fn detect_does_not_guess_where_rows_could_be_lost() {
         ("detect, header match", "", "42601"),
     ] {
         client.expect(options, data, expected, "");
+    }
+}
+
+#[test]
+fn detect_does_not_guess_between_texts() {
+    let mut client = Client::start();
+    for (columns, data, expected) in [
+        ("word text", "apple\nWord\nplum\n", "line 1 may be a row"),
+        ("a text, b text", "Meier, Hans;Bonn\n", "may be ',' or ';'"),
+    ] {
+        let table = format!("drop table t; create table t ({columns})");
+        client.raw.query(&table).expect("a table");
+        let said = client.send("detect", data.as_bytes());
+        assert!(said.contains(expected), "{data}: {said}");
     }
 }
 

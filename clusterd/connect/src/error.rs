@@ -91,7 +91,7 @@ pub enum Error {
 
     #[error("table {table} has changed upstream: {change}")]
     Changed {
-        id: TableId,
+        ids: Vec<TableId>,
         table: String,
         change: String,
     },

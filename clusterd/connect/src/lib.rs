@@ -34,6 +34,7 @@ pub mod batch;
 mod error;
 mod failure;
 mod guard;
+mod hidden;
 mod lag;
 #[cfg(feature = "model")]
 pub mod model;
@@ -46,6 +47,7 @@ pub mod tls;
 pub use error::{Error, KeyProblem, Place, ServerError};
 pub use failure::{Failure, FailureKind};
 pub use guard::Guard;
+pub use hidden::is_hidden;
 pub use lag::Lag;
 pub use postgres::{Lsn, Position};
 pub use runner::{Connector, Ended, Followed, Run, run};

@@ -78,10 +78,8 @@ impl Connector for Source {
 fn failure(source: &Source, claim: &Claim, error: Error) -> Failure {
     let awaits_copy = source.tables.len() > claim.copied.len() + claim.failed.len();
     let spoiled = match &error {
-        Error::Changed { id, .. } | Error::Diverged { id, .. } | Error::Value { id, .. } => {
-            vec![*id]
-        }
-        Error::NotCopied { tables, .. } => tables.clone(),
+        Error::Diverged { id, .. } | Error::Value { id, .. } => vec![*id],
+        Error::Changed { ids: tables, .. } | Error::NotCopied { tables, .. } => tables.clone(),
         // Changes are not sent meanwhile, so they are missing also when the publication is mended.
         Error::NoPublication(_) | Error::EmptyPublication(_) | Error::Unpublished { .. } => {
             claim.copied.iter().copied().collect()

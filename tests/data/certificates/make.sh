@@ -57,6 +57,7 @@ sign common_name localhost peer root root $long basicConstraints=CA:FALSE
 sign address 127.0.0.1 peer root root $long subjectAltName=DNS:localhost
 sign other_name localhost peer root root $long subjectAltName=DNS:elsewhere
 sign for_clients localhost peer root root $long extendedKeyUsage=clientAuth
+sign only_signs_certificates localhost peer root root $long $authority keyUsage=critical,keyCertSign
 sign critical localhost peer root root $long 1.2.3.4=critical,ASN1:NULL
 
 # below FILE [EXTENSION...]: a certificate of version 1 from an intermediate one with these extensions.

@@ -56,7 +56,10 @@ impl CompactedTopic {
     }
 
     fn run(&self, level: Level) -> Runner {
-        Runner::start(CompactedTopic::source(&self.clients, level), self.database.access())
+        Runner::start(
+            CompactedTopic::source(&self.clients, level),
+            self.database.access(),
+        )
     }
 
     /// In a batch of its own.

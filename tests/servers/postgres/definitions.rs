@@ -104,17 +104,24 @@ async fn a_rewritten_column_fails_its_table_and_other_rewrites_do_not() {
         create table parts (like a including all) partition by range (id); create table parts_1 partition of parts default;
         insert into a values (1, 1); insert into b table a; insert into c table a; insert into parts table a;
         create publication p for all tables with (publish_via_partition_root)").await;
-    execute(&client, "alter table c alter v type int using v + 1").await;
+    let before = "alter table c alter v type int using v + 1; alter table c add w int default 5; alter table c alter w drop default; create role other";
+    execute(&client, before).await;
     let mut followed = RunningSource::start(source(&server).await).await;
     for sql in [
         "alter table c alter v set not null, add unique (v)",
         "vacuum full c",
         "reindex table c",
+        "grant select (v) on c to public",
+        "alter table c owner to other",
         "alter table c add x float8 default random()",
         "alter table c alter x type int",
         "truncate c; insert into c values (5, 5)",
     ] {
         followed.follows(&client, sql).await;
+        // The source itself compares only now and then, and later statements remove the traces.
+        let found = inspect(&upstream(&server), "p", &clock()).await;
+        let found = found.expect("a publication");
+        followed.source.check(&found.tables).expect(sql);
     }
     for (name, column) in [("a", "v"), ("b", "id"), ("parts", "v")] {
         let sql = format!("alter table {name} alter {column} type int using {column} * 2");

@@ -24,6 +24,7 @@ const CASES: &[(&str, &str, [bool; 3])] = &[
     ("address", "root", [true; 3]),
     ("other_name", "root", [true, false, false]),
     ("for_clients", "root", [false; 3]),
+    ("only_signs_certificates", "root", [false; 3]),
     ("critical", "root", [false; 3]),
     ("below_authority", "root", [true, true, false]),
     ("below_v1", "root", [false; 3]),

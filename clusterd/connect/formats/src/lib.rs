@@ -40,7 +40,7 @@ pub use encoder::{Encoder, Record};
 pub use error::Error;
 pub use layout::{Layout, layout};
 pub use part::typed;
-pub use protobuf::protobuf_format;
+pub use protobuf::{is_protobuf_of_level_1, protobuf_format};
 
 /// A schema from a registry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

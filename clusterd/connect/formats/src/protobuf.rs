@@ -9,6 +9,8 @@ mod compile;
 mod plan;
 mod read;
 
+pub use compile::is_protobuf_of_level_1;
+
 use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor};
 use repr::RowArena;
 use state::catalog::topic::Format;

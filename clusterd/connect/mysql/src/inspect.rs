@@ -34,6 +34,8 @@ pub struct FoundTable {
     /// Names and types, without virtual columns.
     columns: Vec<(String, String)>,
     key: Vec<String>,
+    /// Whether a foreign key changes its rows.
+    pub has_cascades: bool,
     /// Why it cannot be followed.
     problem: Option<Problem>,
 }
@@ -215,6 +217,7 @@ async fn find(session: &mut Session, condition: &str) -> Result<Vec<FoundTable>,
             schema,
             name,
             columns: vec![],
+            has_cascades: false,
             key: vec![],
             problem,
         };
@@ -256,7 +259,10 @@ async fn find(session: &mut Session, condition: &str) -> Result<Vec<FoundTable>,
         table.problem = match definition(session, &table.schema, &table.name).await? {
             Err(problem) => Some(problem),
             Ok(_) if table.key.is_empty() => Some(Problem::NoKey),
-            Ok(tokens) => (!logs_cascades && cascades(&tokens)).then_some(Problem::Cascades),
+            Ok(tokens) => {
+                table.has_cascades = cascades(&tokens);
+                (!logs_cascades && table.has_cascades).then_some(Problem::Cascades)
+            }
         };
     }
     Ok(tables.into_values().collect())

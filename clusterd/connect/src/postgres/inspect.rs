@@ -185,25 +185,33 @@ impl Found {
     }
 }
 
+/// An error says of so many tables what has changed.
+const CHANGES_NAMED_MAX: usize = 10;
+
 impl Source {
     /// Whether the tables are still published as they were. New columns do not matter.
-    pub(super) fn check(&self, tables: &[FoundTable]) -> Result<(), Error> {
-        for (id, table) in &self.tables {
-            let found = tables.iter().find(|found| found.oid == table.oid);
-            let change = match found {
-                None => Some("it was dropped or is not published any more".to_owned()),
-                Some(found) => difference(table, found),
+    ///
+    /// # Errors
+    /// One for all tables that differ: a run that begins after it may take their state for the right one.
+    pub fn check(&self, tables: &[FoundTable]) -> Result<(), Error> {
+        let mut changed = self.tables.iter().filter_map(|(id, table)| {
+            let change = match tables.iter().find(|found| found.oid == table.oid) {
+                None => "it was dropped or is not published any more".to_owned(),
+                Some(found) => difference(table, found)?,
             };
-            if let Some(change) = change {
-                let table = table.full_name();
-                return Err(Error::Changed {
-                    id: *id,
-                    table,
-                    change,
-                });
+            Some((*id, table.full_name(), change))
+        });
+        let Some((id, table, mut change)) = changed.next() else {
+            return Ok(());
+        };
+        let mut ids = vec![id];
+        for (id, other, its_change) in changed {
+            if ids.len() < CHANGES_NAMED_MAX {
+                change += &format!("; so has {other}: {its_change}");
             }
+            ids.push(id);
         }
-        Ok(())
+        Err(Error::Changed { ids, table, change })
     }
 
     /// Gives the columns without a revision the one that they have now. The source has been checked.

@@ -243,7 +243,7 @@ fn describe(source: &Source, relation: &Relation<'_>) -> Result<Option<Described
         return Ok(None);
     };
     let changed = |change| Error::Changed {
-        id: *id,
+        ids: vec![*id],
         table: table.full_name(),
         change,
     };

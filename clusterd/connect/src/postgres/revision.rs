@@ -1,8 +1,11 @@
 //! Notices statements that change the values of a column, send no rows, and leave its name and type as they were: `ALTER COLUMN ... SET EXPRESSION` and `... TYPE ... USING`.
 //!
-//! A new expression is a new row of `pg_attrdef`, with another OID. A new type leaves less: one transaction has written the column's row of `pg_attribute`, and has rebuilt the
+//! A new expression is a new row of `pg_attrdef`, with another OID. A new type leaves less: one transaction has written the column's row of `pg_attribute`, and has then rebuilt the
 //! index of the key, as every rewrite of a table does. VACUUM FULL, TRUNCATE and REINDEX do only the second, SET NOT NULL and its like only the first. A transaction that does one of
 //! each counts, too, although the values stay. The trace is gone when either row is written again.
+//!
+//! Three statements write both rows for other reasons. Any rewrite clears the missing value of a column that was added with a default, but after the index. OWNER TO writes them in one
+//! command. ATTACH PARTITION also writes a row of `pg_inherits`.
 
 /// What the upstream catalog says about the last statements that gave a column other values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,7 +22,8 @@ pub(super) const SELECT_LIST: &str = "(select d.oid from pg_attrdef d where (d.a
     from (select c.oid union select relid::oid from pg_partition_tree(c.oid)) part (oid)
       join pg_attribute pa on pa.attrelid = part.oid and pa.attname = a.attname
       join pg_index pi on pi.indrelid = part.oid and (pi.indisprimary or pi.indisreplident)
-      join pg_class pc on pc.oid = pi.indexrelid and pc.relfilenode not in (0, pc.oid) and pc.xmin = pa.xmin)";
+      join pg_class pc on pc.oid = pi.indexrelid and pc.relfilenode not in (0, pc.oid) and pc.xmin = pa.xmin
+    where pa.cmin::text::int8 < pc.cmin::text::int8 and not exists (select from pg_inherits h where h.inhrelid = part.oid and h.xmin = pa.xmin))";
 
 impl Revision {
     /// What has happened to the column since, in words that follow its name.

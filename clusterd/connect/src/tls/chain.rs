@@ -23,6 +23,9 @@ const UNDERSTOOD: [&[u8]; 4] = [
     ALTERNATIVE_NAMES,
 ];
 /// In the first byte of a key usage.
+const SIGNS: u8 = 0x80;
+const ENCIPHERS_KEYS: u8 = 0x20;
+const AGREES_ON_KEYS: u8 = 0x08;
 const SIGNS_CERTIFICATES: u8 = 0x04;
 /// Of extended key usages.
 pub(super) const SERVER: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
@@ -31,7 +34,7 @@ pub(super) const CLIENT: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 2];
 const SIGNATURES_MAX: usize = 32;
 
 /// One search for a chain.
-pub(super) struct Search<'a> {
+pub(super) struct ChainSearch<'a> {
     pub trusted: &'a [Certificate<'a>],
     pub intermediates: &'a [Certificate<'a>],
     pub algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
@@ -41,9 +44,16 @@ pub(super) struct Search<'a> {
     pub now: i64,
 }
 
-impl Search<'_> {
+impl ChainSearch<'_> {
     pub(super) fn verify(&self, peer: &Certificate<'_>) -> Result<(), CertificateError> {
         self.check(peer)?;
+        let usages = match self.purpose {
+            SERVER => SIGNS | AGREES_ON_KEYS | ENCIPHERS_KEYS,
+            _ => SIGNS | AGREES_ON_KEYS,
+        };
+        if !allows_any(peer, usages) {
+            return Err(CertificateError::InvalidPurpose);
+        }
         let is_it = |trusted: &Certificate<'_>| trusted.signed == peer.signed;
         if peer.issuer == peer.subject && self.trusted.iter().any(is_it) {
             return Ok(());
@@ -134,11 +144,16 @@ impl Search<'_> {
     }
 }
 
+/// Whether the key may be used in one of these ways. Without the extension it may.
+fn allows_any(certificate: &Certificate<'_>, usages: u8) -> bool {
+    certificate.extension(KEY_USAGE).is_none_or(
+        |mut usage| matches!(usage.take(BIT_STRING), Some([_, bits, ..]) if bits & usages != 0),
+    )
+}
+
 /// Whether a certificate is that of an authority which may have `below` others under it.
 fn may_issue(issuer: &Certificate<'_>, is_trusted: bool, below: usize) -> bool {
-    if let Some(mut usage) = issuer.extension(KEY_USAGE)
-        && !matches!(usage.take(BIT_STRING), Some([_, bits, ..]) if bits & SIGNS_CERTIFICATES != 0)
-    {
+    if !allows_any(issuer, SIGNS_CERTIFICATES) {
         return false;
     }
     let Some(mut constraints) = issuer.extension(BASIC_CONSTRAINTS) else {

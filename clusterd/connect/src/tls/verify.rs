@@ -13,7 +13,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use super::Certificate;
-use super::chain::{CLIENT, SERVER, Search};
+use super::chain::{CLIENT, ChainSearch, SERVER};
 use super::names;
 
 /// The certificates that a user trusts.
@@ -62,7 +62,7 @@ impl Authorities {
         purpose: &[u8],
         now: UnixTime,
     ) -> Result<(), Error> {
-        let search = Search {
+        let search = ChainSearch {
             trusted: &readable(&self.certificates),
             intermediates: &readable(intermediates),
             algorithms: algorithms().all,

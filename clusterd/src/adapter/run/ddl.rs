@@ -603,8 +603,7 @@ fn check_level(catalog: &Catalog, statement: &str) -> Result<()> {
     if catalog.level >= Level(1) {
         return Ok(());
     }
-    let message = format!("{statement} cannot be used until all nodes run this release");
-    Err(SqlError::new("0A000", message).hint("SHOW NODES lists the version that each node runs."))
+    Err(SqlError::needs_upgrade(statement))
 }
 
 /// Whether an update gives the item another dataflow.

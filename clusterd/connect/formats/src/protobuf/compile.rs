@@ -13,14 +13,18 @@ use crate::{Error, Registered};
 /// The name of the schema itself, which a registry does not keep.
 const MAIN: &str = "registered-schema.proto";
 
+/// Whether the schema needs none of what feature level 2 has added: Google's common types, and Confluent's options without an import.
+pub fn is_protobuf_of_level_1(schema: &Registered) -> bool {
+    let is_added = |name: &str| {
+        let mut given = schema.references.iter();
+        name.starts_with("google/type/") && !given.any(|(given, _)| given == name)
+    };
+    let file = texts(schema).ok().and_then(|texts| open(texts).ok());
+    file.is_some_and(|file| !file.parent_pool().files().any(|file| is_added(file.name())))
+}
+
 pub(super) fn compile(schema: &Registered) -> Result<FileDescriptor, Error> {
-    schema.check_size()?;
-    let references = (schema.references.iter()).map(|(name, text)| (name.as_str(), text.as_str()));
-    let mut texts = BTreeMap::new();
-    for (name, text) in references.chain([(MAIN, &*schema.text)]) {
-        check_nesting(text)?;
-        texts.insert(name.to_owned(), text.to_owned());
-    }
+    let texts = texts(schema)?;
     // A schema may define the options itself, so the import is added only if it fails without.
     let with_imports = texts
         .iter()
@@ -30,6 +34,18 @@ pub(super) fn compile(schema: &Registered) -> Result<FileDescriptor, Error> {
         let message = excerpt(&error.to_string());
         Error::new(format!("invalid Protobuf schema: {message}"))
     })
+}
+
+/// The schema and its references, by the names of their files.
+fn texts(schema: &Registered) -> Result<BTreeMap<String, String>, Error> {
+    schema.check_size()?;
+    let references = (schema.references.iter()).map(|(name, text)| (name.as_str(), text.as_str()));
+    let mut texts = BTreeMap::new();
+    for (name, text) in references.chain([(MAIN, &*schema.text)]) {
+        check_nesting(text)?;
+        texts.insert(name.to_owned(), text.to_owned());
+    }
+    Ok(texts)
 }
 
 fn open(texts: BTreeMap<String, String>) -> Result<FileDescriptor, protox::Error> {

@@ -1,6 +1,6 @@
 //! Protobuf, with data that the crate prost-reflect has written.
 
-use formats::{Registered, layout, protobuf_format, typed};
+use formats::{Registered, is_protobuf_of_level_1, layout, protobuf_format, typed};
 use prost_reflect::prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage};
 use state::catalog::topic::{Envelope, Format};
@@ -198,6 +198,18 @@ fn the_options_of_confluent_need_no_import() {
     let unknown =
         registered("message M { optional Nope a = 1 [(confluent.field_meta).doc = 'x']; }");
     refused(protobuf_format(&unknown, None), "Nope");
+}
+
+#[test]
+fn schemas_that_older_nodes_cannot_compile_are_known() {
+    let is_old =
+        |body: &str| is_protobuf_of_level_1(&registered(&format!("syntax = 'proto3'; {body}")));
+    let with_option = "message M { int32 a = 1 [(confluent.field_meta).doc = 'x']; }";
+    assert!(is_old(&format!(
+        "import 'confluent/meta.proto'; {with_option}"
+    )));
+    assert!(!is_old(with_option));
+    assert!(!is_old("import 'google/type/date.proto'; message M {}"));
 }
 
 #[test]

@@ -29,7 +29,7 @@ const RETENTION_MIN: Duration = Duration::from_secs(3);
 const STEPS: u64 = 32;
 
 /// Offsets that a table passes without a message.
-pub(super) struct Skipped {
+pub(super) struct OffsetGap {
     pub table: TableId,
     pub partition: usize,
     pub first: i64,
@@ -91,8 +91,13 @@ impl Compaction {
     }
 
     /// Fails if a tombstone may have been among the offsets.
-    pub(super) fn check(&self, topic: &str, skipped: Skipped, now_ms: u64) -> Result<(), Failure> {
-        let Skipped {
+    pub(super) fn check(
+        &self,
+        topic: &str,
+        skipped: OffsetGap,
+        now_ms: u64,
+    ) -> Result<(), Failure> {
+        let OffsetGap {
             table,
             partition,
             first,

@@ -10,7 +10,7 @@ use formats::{Decoded, Decoder, Registered};
 use host::{BoxFuture, Clock};
 use repr::{Datum, Level, PgTimestamp, Row};
 
-use super::compaction::{Compaction, Skipped};
+use super::compaction::{Compaction, OffsetGap};
 use super::topic::Gap;
 use super::{Position, Reader, Source, Table};
 use crate::native::{Item, Message};
@@ -261,7 +261,7 @@ impl<'a> Gather<'a> {
         for (follower, (id, next)) in self.tables.iter().zip(&self.position.tables) {
             if next[partition] < offset && follower.table.has_key() {
                 let stored_ms = self.position.current_as_of_ms.get(id).copied();
-                let skipped = Skipped {
+                let skipped = OffsetGap {
                     table: *id,
                     partition,
                     first: next[partition],

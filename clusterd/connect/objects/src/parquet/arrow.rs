@@ -19,8 +19,8 @@ const MILLISECOND: u16 = 1;
 
 /// What the integers of a leaf column count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Count {
-    /// The file has no Arrow schema.
+pub(super) enum IntegerMeaning {
+    /// Arrow has written the file, and its schema is missing or damaged.
     Unknown,
     /// Nothing: they are numbers.
     Number,
@@ -36,20 +36,25 @@ pub(super) enum Count {
 }
 
 /// One for each leaf column.
-pub(super) fn counts(meta: &FileMetaData) -> Vec<Count> {
+pub(super) fn counts(meta: &FileMetaData) -> Vec<IntegerMeaning> {
     let leaves = meta.schema_descr().num_columns();
     let mut pairs = meta.key_value_metadata().into_iter().flatten();
     let schema = pairs.find(|pair| pair.key == KEY);
     let counts = schema.and_then(|pair| read(pair.value.as_deref()?, leaves));
-    counts.unwrap_or_else(|| vec![Count::Unknown; leaves])
+    let is_of_arrow = schema.is_some() || meta.created_by().is_some_and(|by| by.contains("arrow"));
+    let other = match is_of_arrow {
+        true => IntegerMeaning::Unknown,
+        false => IntegerMeaning::Number,
+    };
+    counts.unwrap_or_else(|| vec![other; leaves])
 }
 
 /// `None` if the schema is damaged, or that of other columns.
-fn read(text: &str, leaves: usize) -> Option<Vec<Count>> {
+fn read(text: &str, leaves: usize) -> Option<Vec<IntegerMeaning>> {
     let bytes = STANDARD.decode(text).ok()?;
     // A marker, which old writers leave out, and the length.
     let bytes = bytes.strip_prefix(&[0xff; 4]).unwrap_or(&bytes).get(4..)?;
-    let message = Place { bytes, at: 0 }.follow()?;
+    let message = FlatBufferCursor { bytes, at: 0 }.follow()?;
     let schema = message.field(2)?.follow()?;
     let mut counts = vec![];
     add_leaves(schema.field(1)?.follow()?, 0, leaves, &mut counts)?;
@@ -58,10 +63,10 @@ fn read(text: &str, leaves: usize) -> Option<Vec<Count>> {
 
 /// `fields`: a vector of the table `Field`.
 fn add_leaves(
-    fields: Place<'_>,
+    fields: FlatBufferCursor<'_>,
     depth: usize,
     leaves: usize,
-    counts: &mut Vec<Count>,
+    counts: &mut Vec<IntegerMeaning>,
 ) -> Option<()> {
     for index in 0..fields.number()? {
         // Offsets may point to one field many times.
@@ -71,7 +76,7 @@ fn add_leaves(
         let field = fields
             .plus(index.checked_add(1)?.checked_mul(4)?)?
             .follow()?;
-        match field.field(5).and_then(Place::follow) {
+        match field.field(5).and_then(FlatBufferCursor::follow) {
             Some(children) if children.number()? > 0 => {
                 add_leaves(children, depth + 1, leaves, counts)?;
             }
@@ -81,7 +86,7 @@ fn add_leaves(
     Some(())
 }
 
-fn count(field: Place<'_>) -> Option<Count> {
+fn count(field: FlatBufferCursor<'_>) -> Option<IntegerMeaning> {
     let [kind] = field.field(2)?.array()?;
     let ty = field.field(3)?.follow()?;
     // A field with its default value is left out.
@@ -90,26 +95,26 @@ fn count(field: Place<'_>) -> Option<Count> {
         None => Some(default),
     };
     Some(match kind {
-        DURATION => Count::Duration {
+        DURATION => IntegerMeaning::Duration {
             per_second: 1000i64.pow(unit(MILLISECOND).filter(|unit| *unit <= 3)?.into()),
         },
-        TIME if unit(MILLISECOND)? == 0 => Count::SecondsOfDay,
-        TIMESTAMP if unit(0)? == 0 => Count::Seconds {
+        TIME if unit(MILLISECOND)? == 0 => IntegerMeaning::SecondsOfDay,
+        TIMESTAMP if unit(0)? == 0 => IntegerMeaning::Seconds {
             is_utc: ty.field(1).is_some(),
         },
-        DATE if unit(MILLISECOND)? == MILLISECOND => Count::DateMillis,
-        _ => Count::Number,
+        DATE if unit(MILLISECOND)? == MILLISECOND => IntegerMeaning::DateMillis,
+        _ => IntegerMeaning::Number,
     })
 }
 
 /// A place in a FlatBuffer.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct FlatBufferCursor<'a> {
     bytes: &'a [u8],
     at: usize,
 }
 
-impl<'a> Place<'a> {
+impl<'a> FlatBufferCursor<'a> {
     fn array<const N: usize>(self) -> Option<[u8; N]> {
         self.bytes.get(self.at..)?.first_chunk().copied()
     }
@@ -118,22 +123,22 @@ impl<'a> Place<'a> {
         u32::from_le_bytes(self.array()?).try_into().ok()
     }
 
-    fn plus(self, bytes: usize) -> Option<Place<'a>> {
+    fn plus(self, bytes: usize) -> Option<FlatBufferCursor<'a>> {
         let at = self.at.checked_add(bytes)?;
-        Some(Place { at, ..self })
+        Some(FlatBufferCursor { at, ..self })
     }
 
     /// Where the offset here points.
-    fn follow(self) -> Option<Place<'a>> {
+    fn follow(self) -> Option<FlatBufferCursor<'a>> {
         self.plus(self.number()?)
     }
 
     /// A field of the table here. The table points to a list of offsets, which begins with two sizes.
-    fn field(self, index: usize) -> Option<Place<'a>> {
+    fn field(self, index: usize) -> Option<FlatBufferCursor<'a>> {
         let back = isize::try_from(i32::from_le_bytes(self.array()?)).ok()?;
         let at = self.at.checked_add_signed(back.checked_neg()?)?;
         let short = |bytes| {
-            let place = Place { at, ..self }.plus(bytes)?;
+            let place = FlatBufferCursor { at, ..self }.plus(bytes)?;
             Some(usize::from(u16::from_le_bytes(place.array()?)))
         };
         let entry = 4 + 2 * index;

@@ -8,7 +8,7 @@ use repr::format::{FormatCtx, write_text};
 use repr::time::{UNIX_TO_PG_EPOCH_DAYS, USECS_PER_DAY};
 use repr::{Date, Datum, Interval, PgTimestamp, SqlType, Time, Uuid};
 
-use super::arrow::Count;
+use super::arrow::IntegerMeaning;
 
 /// Of a decimal. The widest that writers make has 32.
 const DECIMAL_BYTES_MAX: usize = 64;
@@ -45,7 +45,7 @@ pub(super) enum Scalar {
     },
     Interval,
     /// An integer without a type of Parquet, for a column of dates, times or intervals.
-    Counted(Count),
+    Counted(IntegerMeaning),
     Uuid,
     String,
     Json,
@@ -166,20 +166,22 @@ impl Scalar {
     }
 }
 
-fn counted(count: Count, number: i64, out: &mut String) -> Result<Form, &'static str> {
+fn counted(count: IntegerMeaning, number: i64, out: &mut String) -> Result<Form, &'static str> {
     match count {
-        Count::Unknown => Err("the file does not say which unit of time its integers have"),
-        Count::Number => bare(number, out),
-        Count::Duration { per_second } => {
+        IntegerMeaning::Unknown => {
+            Err("the file does not say which unit of time its integers have")
+        }
+        IntegerMeaning::Number => bare(number, out),
+        IntegerMeaning::Duration { per_second } => {
             let micros = i128::from(number) * 1_000_000 / i128::from(per_second);
             let micros = micros.try_into().map_err(|_| OUT_OF_RANGE)?;
             quoted(Datum::Interval(Interval::new(0, 0, micros)), out)
         }
-        Count::SecondsOfDay => {
+        IntegerMeaning::SecondsOfDay => {
             Scalar::Time(TimeUnit::MILLIS).write(Raw::Int64(number.saturating_mul(1000)), out)
         }
-        Count::Seconds { is_utc } => timestamp(number.checked_mul(1_000_000), is_utc, out),
-        Count::DateMillis => {
+        IntegerMeaning::Seconds { is_utc } => timestamp(number.checked_mul(1_000_000), is_utc, out),
+        IntegerMeaning::DateMillis => {
             let days = number.div_euclid(USECS_PER_DAY / 1000).try_into();
             Scalar::Date.write(Raw::Int32(days.map_err(|_| OUT_OF_RANGE)?), out)
         }

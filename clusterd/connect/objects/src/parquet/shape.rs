@@ -7,7 +7,7 @@ use parquet::schema::types::Type;
 use repr::SqlType;
 use repr::json::escape_into;
 
-use super::arrow::Count;
+use super::arrow::IntegerMeaning;
 use super::column::Column;
 use super::limits::too_large;
 use super::scalar::{Form, Scalar};
@@ -132,7 +132,7 @@ impl Shape {
     }
 
     /// Gives plain integers their meaning where they go into dates, times or intervals. Other types get the number. `counts`: by the positions of leaves.
-    pub fn count_for(&mut self, ty: &SqlType, counts: &[Count]) {
+    pub fn count_for(&mut self, ty: &SqlType, counts: &[IntegerMeaning]) {
         match (self, ty) {
             (Shape::Optional { value, .. }, _) => value.count_for(ty, counts),
             (Shape::Repeated { value, .. }, SqlType::Array(element)) => {
@@ -153,7 +153,7 @@ impl Shape {
                     *scalar = Scalar::Counted(count);
                 }
                 // A number such as 20240229 is the text of a date.
-                (_, Count::Unknown) => {}
+                (_, IntegerMeaning::Unknown) => {}
                 (
                     SqlType::Date
                     | SqlType::Time

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use connect::is_hidden;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt};
@@ -194,11 +195,6 @@ impl Bucket {
         let found = found.filter(|found| found.version == manifest::VERSION);
         found.ok_or_else(invalid)
     }
-}
-
-/// Hadoop, Spark and Hive give such names to what is not data: `_SUCCESS`, `_temporary/`, `.part-0.crc`. A folder `_day=1` is a partition.
-fn is_hidden(part: &str) -> bool {
-    part.starts_with('.') || (part.starts_with('_') && !part.contains('='))
 }
 
 /// The folder with its slash, and the last part.

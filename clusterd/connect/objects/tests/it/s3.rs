@@ -299,6 +299,7 @@ async fn what_other_programs_keep_beside_their_data_is_not_loaded() {
         "_SUCCESS",
         "_day=1/_committed_7",
         "_day=1/b",
+        "_draft.csv",
         "_temporary/0/_day=1/b",
         "a",
     ]);
@@ -306,7 +307,10 @@ async fn what_other_programs_keep_beside_their_data_is_not_loaded() {
         .await
         .expect("objects");
     let urls = Vec::from_iter(objects.iter().map(|object| &object.url));
-    assert_eq!(urls, ["s3://b/_p/_day=1/b", "s3://b/_p/a"]);
+    assert_eq!(
+        urls,
+        ["s3://b/_p/_day=1/b", "s3://b/_p/_draft.csv", "s3://b/_p/a"]
+    );
 
     let server = with_keys(&["_delta_log/0.json", "a"]);
     let error = refusal(&login(&server), "s3://b/_p/").await;

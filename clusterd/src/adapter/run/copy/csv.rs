@@ -18,9 +18,27 @@ pub struct RecordScan {
     /// Offset of the first byte that has not been searched.
     at: usize,
     quoted: bool,
+    /// With a delimiter, a quote within unquoted text is a character, as in `5" disk`.
+    delimiter: Option<u8>,
+    /// Whether the field has such text so far.
+    has_text: bool,
 }
 
 impl RecordScan {
+    /// For records that [`split_as`] reads with `is_lenient`.
+    pub fn lenient(delimiter: u8) -> RecordScan {
+        RecordScan {
+            delimiter: Some(delimiter),
+            ..RecordScan::default()
+        }
+    }
+
+    /// Ends a record, and returns its length.
+    fn reset(&mut self) -> usize {
+        (self.quoted, self.has_text) = (false, false);
+        std::mem::take(&mut self.at)
+    }
+
     /// Finds the end of the record that begins at `bytes[0]`. Returns the length of the record
     /// without its line end, and the length of the line end. Returns `None` if the record is
     /// incomplete: the next call must pass the same bytes, followed by more. After a record was
@@ -48,21 +66,23 @@ impl RecordScan {
                 } else if b == quote {
                     self.quoted = false;
                 }
-            } else if b == quote {
+            } else if b == quote && !self.has_text {
                 self.quoted = true;
             } else if matches!(b, b'\n' | b'\r') {
                 return match ends.look(bytes, self.at, complete) {
-                    Found::End(length) => Ok(Some((std::mem::take(self).at, length))),
+                    Found::End(length) => Ok(Some((self.reset(), length))),
                     Found::Unknown => Ok(None),
                     Found::Stray(stray) => Err(stray),
                 };
+            } else if let Some(delimiter) = self.delimiter {
+                self.has_text = b != delimiter && (self.has_text || b != b' ');
             }
             self.at += 1;
         }
         if !complete || bytes.is_empty() {
             return Ok(None);
         }
-        *self = RecordScan::default();
+        self.reset();
         Ok(Some((bytes.len(), 0)))
     }
 }
@@ -72,18 +92,18 @@ pub fn split(record: &str, delimiter: u8, quote: u8, escape: u8) -> Result<Vec<F
     split_as(record, delimiter, quote, escape, false)
 }
 
-/// As [`split`]. With `trims`, spaces around a field do not count unless they are quoted.
+/// As [`split`]. With `is_lenient`, spaces around a field do not count unless they are quoted, and a quote within unquoted text is a character.
 pub fn split_as(
     record: &str,
     delimiter: u8,
     quote: u8,
     escape: u8,
-    trims: bool,
+    is_lenient: bool,
 ) -> Result<Vec<Field>> {
     let bytes = record.as_bytes();
     let mut fields = vec![];
     let mut value = vec![];
-    let mut was_quoted = false;
+    let (mut was_quoted, mut has_text) = (false, false);
     // The length of `value` up to its last quote.
     let mut kept = 0;
     let mut quoted = false;
@@ -103,15 +123,18 @@ pub fn split_as(
                     value.push(b);
                 }
             }
-            Some(b) if b == quote => {
+            Some(b) if b == quote && !has_text => {
                 quoted = true;
                 was_quoted = true;
             }
-            Some(b' ') if trims && value.is_empty() && delimiter != b' ' => {}
-            Some(b) if b != delimiter => value.push(b),
+            Some(b' ') if is_lenient && value.is_empty() && delimiter != b' ' => {}
+            Some(b) if b != delimiter => {
+                has_text |= is_lenient && b != b' ';
+                value.push(b);
+            }
             end => {
-                while trims && value.len() > kept && value.pop_if(|b| *b == b' ').is_some() {}
-                kept = 0;
+                while is_lenient && value.len() > kept && value.pop_if(|b| *b == b' ').is_some() {}
+                (kept, has_text) = (0, false);
                 let text = String::from_utf8(std::mem::take(&mut value)).map_err(|_| {
                     SqlError::new("22021", "invalid byte sequence for encoding \"UTF8\"")
                 })?;

@@ -2,7 +2,7 @@
 
 use super::detect::{Detector, Layout, SAMPLE_BYTES};
 use super::hints::{self, BadLine};
-use super::json_array::{self, Beginning, Elements, Next};
+use super::json_array::{self, Elements, JsonFraming, Next};
 use super::line_end::{Found, LineEnds, Stray};
 use super::origins::Origins;
 use super::{binary, csv, header, json, text};
@@ -39,7 +39,7 @@ impl DecodedRow {
 }
 
 /// How the current file is read.
-enum Form {
+enum InputLayout {
     /// It depends on its beginning, which has not arrived yet.
     Unknown,
     /// As the options say.
@@ -71,7 +71,7 @@ pub struct LineDecoder {
     line: u64,
     /// Of earlier files.
     lines_before: u64,
-    form: Form,
+    form: InputLayout,
     header_done: bool,
     /// Whether a row of the current file was read.
     has_rows: bool,
@@ -116,7 +116,7 @@ impl LineDecoder {
             ends: LineEnds::default(),
             line: 0,
             lines_before: 0,
-            form: Form::Unknown,
+            form: InputLayout::Unknown,
             header_done: !has_header(&plan.options),
             has_rows: false,
             notices: vec![],
@@ -140,7 +140,7 @@ impl LineDecoder {
         (self.record, self.row_scan, self.ends) = Default::default();
         (self.searched, self.ended) = (0, false);
         self.header_done = !has_header(&self.options);
-        (self.lines_before, self.form, self.has_rows) = (self.line, Form::Unknown, false);
+        (self.lines_before, self.form, self.has_rows) = (self.line, InputLayout::Unknown, false);
     }
 
     /// What the client should know about the data since the last call.
@@ -225,11 +225,13 @@ impl LineDecoder {
                 let start = self.find_form(&buffer, complete)?;
                 start
                     + match self.form {
-                        Form::Unknown => 0,
-                        Form::Given | Form::Detected(_) => {
+                        InputLayout::Unknown => 0,
+                        InputLayout::Given | InputLayout::Detected(_) => {
                             self.drain_lines(&buffer[start..], complete)?
                         }
-                        Form::JsonArray(_) => self.drain_elements(&buffer[start..], complete)?,
+                        InputLayout::JsonArray(_) => {
+                            self.drain_elements(&buffer[start..], complete)?
+                        }
                     }
             }
             // Its rows come through `push_values`.
@@ -260,23 +262,23 @@ impl LineDecoder {
 
     /// Looks at the beginning of the data, if enough has arrived. Returns how many bytes to skip.
     fn find_form(&mut self, buffer: &[u8], complete: bool) -> Result<usize> {
-        if !matches!(self.form, Form::Unknown) {
+        if !matches!(self.form, InputLayout::Unknown) {
             return Ok(0);
         }
         if self.options.format == CopyFormat::Json {
             match json_array::beginning(buffer) {
-                Beginning::Unknown if !complete => {}
-                Beginning::Unknown | Beginning::Lines => self.form = Form::Given,
-                Beginning::Array(start) => {
+                JsonFraming::Unknown if !complete => {}
+                JsonFraming::Unknown | JsonFraming::Lines => self.form = InputLayout::Given,
+                JsonFraming::Array(start) => {
                     self.origins.count_elements();
-                    self.form = Form::JsonArray(Elements::default());
+                    self.form = InputLayout::JsonArray(Elements::default());
                     return Ok(start);
                 }
             }
             return Ok(0);
         }
         let Some(delimiters) = &self.options.detect else {
-            self.form = Form::Given;
+            self.form = InputLayout::Given;
             return Ok(0);
         };
         if !complete && buffer.len() <= SAMPLE_BYTES {
@@ -295,7 +297,8 @@ impl LineDecoder {
         let layout = detector.layout(buffer, &mut self.notices)?;
         let start = layout.skipped_bytes;
         self.line += layout.skipped_lines;
-        (self.form, self.ends) = (Form::Detected(layout), LineEnds::mixed());
+        self.record = csv::RecordScan::lenient(layout.delimiter);
+        (self.form, self.ends) = (InputLayout::Detected(layout), LineEnds::mixed());
         self.header_done = true;
         Ok(start)
     }
@@ -303,7 +306,7 @@ impl LineDecoder {
     /// Decodes the complete elements of a JSON array. Returns how many bytes they took.
     fn drain_elements(&mut self, buffer: &[u8], complete: bool) -> Result<usize> {
         let mut rest = buffer;
-        while let Form::JsonArray(elements) = &mut self.form {
+        while let InputLayout::JsonArray(elements) = &mut self.form {
             let object = match elements.next(rest, complete) {
                 Ok(Next::Incomplete(used)) => {
                     rest = &rest[used..];
@@ -471,7 +474,7 @@ impl LineDecoder {
             // A row without columns.
             return self.decode::<Option<Cow<'_, str>>>(&[]);
         }
-        if let Form::Detected(layout) = &self.form {
+        if let InputLayout::Detected(layout) = &self.form {
             if layout.skips(line) {
                 return Ok(());
             }

@@ -8,7 +8,7 @@
 use super::header::{self, BYTE_ORDER_MARK};
 use crate::adapter::pgwire::writer::Notice;
 use crate::error::{Result, SqlError};
-use planner::statement::{CopyHeader, CopyOptions};
+use planner::statement::{CopyFormat, CopyHeader, CopyOptions};
 use std::borrow::Cow;
 
 /// How much of a file is looked at.
@@ -74,7 +74,8 @@ impl Detector<'_> {
             true => BYTE_ORDER_MARK.len(),
             false => 0,
         };
-        let lines = lines(data, start);
+        let quote = (self.options.format == CopyFormat::Csv).then_some(self.options.quote);
+        let lines = lines(data, start, quote);
         let first = lines.iter().position(|line| !line.text.trim().is_empty());
         let is_likely = |best: &Candidate| Some(best.line) == first || best.found > 1;
         match self.best(&lines) {
@@ -91,7 +92,7 @@ impl Detector<'_> {
                 let message =
                     "no header was found: the fields are loaded in the order of the columns";
                 notices.extend(first.map(|_| Notice::plain(message)));
-                Ok(self.without_header(&lines, start))
+                self.without_header(&lines, start)
             }
         }
     }
@@ -137,11 +138,13 @@ impl Detector<'_> {
             return Err(SqlError::new("42702", message));
         }
         let is_row = |above: &Line<'_>| {
-            let fields = without_empty_end(header::fields(&above.text, delimiter, self.options));
-            let fits = |(column, at): (usize, &usize)| {
-                !fields[*at].is_empty() && (self.fits)(column, &fields[*at])
-            };
-            names.len() > 1 && fields.len() == names.len() && places.iter().enumerate().all(fits)
+            let fields = header::fields(&above.text, delimiter, self.options);
+            // A spreadsheet pads a title with delimiters, so most fields must have a value.
+            let values = fields.iter().filter(|field| !field.is_empty()).count();
+            let fits = |(column, at): (usize, &usize)| self.is_value(column, &fields[*at]);
+            has_width(&fields, names.len())
+                && 2 * values > names.len()
+                && places.iter().enumerate().all(fits)
         };
         let above = &lines[..line];
         if let Some(row) = above.iter().position(is_row) {
@@ -196,38 +199,56 @@ impl Detector<'_> {
         ))
     }
 
-    fn without_header(&self, lines: &[Line<'_>], start: usize) -> Layout {
+    fn is_value(&self, column: usize, field: &str) -> bool {
+        field.is_empty() || (self.fits)(column, field)
+    }
+
+    /// How many lines have a field for each column with this delimiter, and how many of them have only values of the columns' types.
+    fn count_rows(&self, lines: &[Line<'_>], delimiter: u8) -> (usize, usize) {
         let width = self.columns.len();
-        let rows = |delimiter: &u8| {
-            let fields = lines
-                .iter()
-                .map(|line| header::fields(&line.text, *delimiter, self.options));
-            let is_row = |fields: &Vec<String>| {
-                fields
-                    .get(width..)
-                    .is_some_and(|more| more.iter().all(String::is_empty))
-            };
-            fields.filter(is_row).count()
-        };
-        // Any delimiter that does not occur would fit a single column. Of equal ones the last wins.
-        let delimiters = self.delimiters.iter().copied().rev();
-        let best = delimiters.max_by_key(rows).filter(|_| width > 1);
-        Layout {
-            delimiter: best.unwrap_or(self.options.delimiter),
+        let (mut rows, mut typed) = (0, 0);
+        for line in lines {
+            let fields = header::fields(&line.text, delimiter, self.options);
+            if has_width(&fields, width) {
+                rows += 1;
+                typed += usize::from((0..width).all(|at| self.is_value(at, &fields[at])));
+            }
+        }
+        (rows, typed)
+    }
+
+    fn without_header(&self, lines: &[Line<'_>], start: usize) -> Result<Layout> {
+        let width = self.columns.len();
+        // Any delimiter that does not occur would fit a single column.
+        let delimiters = self.delimiters.iter().filter(|_| width > 1);
+        let mut ranked: Vec<_> = delimiters
+            .map(|d| (self.count_rows(lines, *d), *d))
+            .collect();
+        ranked.sort_by_key(|(counts, _)| std::cmp::Reverse(*counts));
+        if let [(counts, first), (other_counts, second), ..] = ranked[..]
+            && counts == other_counts
+            && counts.1 > 0
+        {
+            let [first, second] = [first, second].map(|d| char::from(d).escape_default());
+            let message = format!("the delimiter may be '{first}' or '{second}'");
+            return Err(SqlError::new("22P04", message).hint("Name it with DELIMITER."));
+        }
+        Ok(Layout {
+            delimiter: ranked.first().map_or(self.options.delimiter, |best| best.1),
             skipped_bytes: start,
             skipped_lines: 0,
             places: (0..width).collect(),
             names: self.columns.to_vec(),
             header: None,
-        }
+        })
     }
 }
 
-/// The first whole lines. Quotes do not count: a title may have a single one.
-fn lines(data: &[u8], mut start: usize) -> Vec<Line<'_>> {
+/// The first whole lines. A line break within quotes ends none, as in a cell of a header that wraps.
+fn lines(data: &[u8], mut start: usize, quote: Option<u8>) -> Vec<Line<'_>> {
     let (sample, mut lines) = (&data[..data.len().min(SAMPLE_BYTES)], vec![]);
     while start < sample.len() && lines.len() < SAMPLE_LINES {
-        let at = match memchr::memchr2(b'\n', b'\r', &sample[start..]) {
+        let at = match line_length(&sample[start..], quote) {
             Some(length) => start + length,
             None if sample.len() == data.len() => data.len(),
             None => break,
@@ -239,6 +260,32 @@ fn lines(data: &[u8], mut start: usize) -> Vec<Line<'_>> {
         lines.push(Line { text, end: start });
     }
     lines
+}
+
+/// The delimiter is not known yet, and a title may have a single quote. So quotes count only in pairs, with nothing but a separator before and after.
+fn line_length(text: &[u8], quote: Option<u8>) -> Option<usize> {
+    let is_separator = |byte: &u8| b",;\t|\r\n".contains(byte);
+    let mut at = 0;
+    loop {
+        let byte = *text.get(at)?;
+        if matches!(byte, b'\n' | b'\r') {
+            return Some(at);
+        }
+        if Some(byte) == quote
+            && text[..at].last().is_none_or(is_separator)
+            && let Some(inside) = memchr::memchr(byte, &text[at + 1..])
+            && text.get(at + inside + 2).is_none_or(is_separator)
+        {
+            at += inside + 1;
+        }
+        at += 1;
+    }
+}
+
+/// Whether there are so many fields. Empty ones may follow.
+fn has_width(fields: &[String], width: usize) -> bool {
+    let more = fields.get(width..);
+    more.is_some_and(|more| more.iter().all(String::is_empty))
 }
 
 fn without_empty_end(mut fields: Vec<String>) -> Vec<String> {

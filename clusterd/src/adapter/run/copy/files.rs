@@ -134,7 +134,7 @@ fn list(dir: &File, path: &Path, place: &CopyPlace) -> Result<Vec<PathBuf>> {
         let name = OsStr::from_bytes(entry.file_name().to_bytes());
         let text = name.to_string_lossy();
         let matches = place.pattern.iter().all(|pattern| pattern.matches(&text));
-        if matches && !text.starts_with(['.', '_']) && !has_no_rows(dir, name) {
+        if matches && !connect::is_hidden(&text) && !has_no_rows(dir, name) {
             paths.push(path.join(name));
         }
     }

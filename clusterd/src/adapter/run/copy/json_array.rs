@@ -10,7 +10,7 @@ use std::ops::Range;
 const WHITE_SPACE_BYTES_MAX: usize = 4096;
 
 /// What JSON data is, by its beginning.
-pub(super) enum Beginning {
+pub(super) enum JsonFraming {
     /// More has to arrive.
     Unknown,
     Lines,
@@ -18,15 +18,15 @@ pub(super) enum Beginning {
     Array(usize),
 }
 
-pub(super) fn beginning(data: &[u8]) -> Beginning {
+pub(super) fn beginning(data: &[u8]) -> JsonFraming {
     let mark = BYTE_ORDER_MARK.as_bytes();
     let rest = data.strip_prefix(mark).unwrap_or(data).trim_ascii_start();
     match rest.first() {
-        _ if mark.starts_with(data) => Beginning::Unknown,
-        _ if data.len() - rest.len() > WHITE_SPACE_BYTES_MAX => Beginning::Lines,
-        None => Beginning::Unknown,
-        Some(b'[') => Beginning::Array(data.len() - rest.len()),
-        Some(_) => Beginning::Lines,
+        _ if mark.starts_with(data) => JsonFraming::Unknown,
+        _ if data.len() - rest.len() > WHITE_SPACE_BYTES_MAX => JsonFraming::Lines,
+        None => JsonFraming::Unknown,
+        Some(b'[') => JsonFraming::Array(data.len() - rest.len()),
+        Some(_) => JsonFraming::Lines,
     }
 }
 

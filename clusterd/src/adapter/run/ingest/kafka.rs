@@ -79,6 +79,7 @@ async fn format(
         let registry = registry(Options::by_id(outside, connection)?)?;
         registry.latest(&subject).await.map_err(refused)
     };
+    let level = outside.state.catalog().level;
     let format = match clause {
         FormatClause::Complete(format) => Ok(format.clone()),
         FormatClause::AvroSchema(text) => formats::avro_format(
@@ -92,11 +93,17 @@ async fn format(
             formats::avro_format(&latest(*registry).await?, true)
         }
         FormatClause::ProtobufRegistry(registry, message) => {
-            formats::protobuf_format(&latest(*registry).await?, message.as_deref())
+            let schema = latest(*registry).await?;
+            let format = formats::protobuf_format(&schema, message.as_deref());
+            // An older node that takes over would compile the schema again.
+            if format.is_ok() && level < Level(2) && !formats::is_protobuf_of_level_1(&schema) {
+                return Err(SqlError::needs_upgrade("this Protobuf schema"));
+            }
+            format
         }
     };
     let format = format.map_err(|error| unfit(&error))?;
-    Ok(match outside.state.catalog().level >= Level(2) {
+    Ok(match level >= Level(2) {
         true => formats::typed(format),
         false => format,
     })

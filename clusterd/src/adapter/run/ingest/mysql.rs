@@ -7,7 +7,7 @@ use crate::upstream::{Outside, refused};
 use host::Clock;
 use mysql::{Found, FoundTable, Source, Table, check_copy, inspect};
 use planner::statement::NewTable;
-use repr::{GlobalId, SqlType};
+use repr::{GlobalId, Level, SqlType};
 use state::catalog::source::TableOrigin;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,10 +20,13 @@ pub(super) async fn add_tables(
 ) -> Result<()> {
     let source = source(outside, draft.plan.source.id, connection)?;
     let found = inspect(&source.server, clock).await.map_err(refused)?;
+    let level = outside.state.catalog().level;
     let mut tables = BTreeMap::new();
     for id in draft.refreshed() {
         let old = source.tables.get(id).ok_or_else(SqlError::conflict)?;
-        let new = with_same_columns(old, find(&found, &old.schema, &old.name)?)?;
+        let table = find(&found, &old.schema, &old.name)?;
+        let new = with_same_columns(old, table)?;
+        check_level(table, level)?;
         draft.copy_again(*id, Some(&stored(&new)));
         tables.insert(*id, new);
     }
@@ -34,8 +37,9 @@ pub(super) async fn add_tables(
             .map(|table| (&*table.schema, &*table.name)),
     )? {
         let [text, excluded] = draft.wishes(&wanted);
-        let table = find(&found, &wanted.schema, &wanted.name)?;
-        let table = table.select(&text, &excluded).map_err(refused)?;
+        let upstream = find(&found, &wanted.schema, &wanted.name)?;
+        let table = upstream.select(&text, &excluded).map_err(refused)?;
+        check_level(upstream, level)?;
         draft.check_once(&wanted, |other| {
             matches!(other, TableOrigin::MySql(other) if (&other.schema, &other.name) == (&table.schema, &table.name))
         })?;
@@ -50,6 +54,16 @@ pub(super) async fn add_tables(
     check_copy(&Source { tables, ..source }, clock)
         .await
         .map_err(refused)
+}
+
+/// An older node that takes over would fail a table with cascading keys.
+fn check_level(table: &FoundTable, level: Level) -> Result<()> {
+    match table.has_cascades && level < Level(2) {
+        true => Err(SqlError::needs_upgrade(
+            "a table with cascading foreign keys",
+        )),
+        false => Ok(()),
+    }
 }
 
 fn find<'a>(found: &'a Found, schema: &str, name: &str) -> Result<&'a FoundTable> {
