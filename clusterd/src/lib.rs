@@ -42,7 +42,7 @@ mod serving;
 pub mod tls;
 mod upstream;
 
-pub use plan::budget::Counting;
+pub use plan::budget::CountingAllocator;
 
 use anyhow::{Context, Result};
 use config::{Cli, CliCommand, ConfigCommand, StartArgs};

@@ -1,13 +1,13 @@
 //! The clusterd binary.
 
 use clap::Parser;
-use clusterd::Counting;
+use clusterd::CountingAllocator;
 use clusterd::config::Cli;
 
 /// Sessions, the apply task and the workers free memory that other threads allocated. glibc's
 /// allocator needs locks for that, and does not return the memory to the system.
 #[global_allocator]
-static ALLOCATOR: Counting<mimalloc::MiMalloc> = Counting(mimalloc::MiMalloc);
+static ALLOCATOR: CountingAllocator<mimalloc::MiMalloc> = CountingAllocator(mimalloc::MiMalloc);
 
 fn main() -> std::process::ExitCode {
     clusterd::run(Cli::parse())

@@ -310,6 +310,33 @@ impl HirScalar {
         self
     }
 
+    /// The inverse of [`HirScalar::shifted`]; `None` if it reads a row that lies further inside.
+    pub fn raised(&self, levels: usize) -> Option<HirScalar> {
+        let mut is_inner = false;
+        self.visit_columns(&mut |c| is_inner |= c.level < levels);
+        let mut raised = (!is_inner).then(|| self.clone())?;
+        raised.map_columns(&mut |c| ColumnRef {
+            level: c.level - levels,
+            index: c.index,
+        });
+        Some(raised)
+    }
+
+    /// The direct parts, also the scalars of a subquery's operators, with the number of levels by which each is deeper.
+    pub fn nested_mut(&mut self) -> Vec<(&mut HirScalar, usize)> {
+        let relation = match self {
+            HirScalar::Exists(relation) | HirScalar::Subquery(relation, _) => relation,
+            other => return other.children_mut().into_iter().map(|c| (c, 0)).collect(),
+        };
+        let (mut found, mut waiting) = (vec![], vec![(&mut **relation, 1)]);
+        while let Some((relation, depth)) = waiting.pop() {
+            let (children, scalars) = relation.parts_mut();
+            found.extend(scalars.into_iter().map(|scalar| (scalar, depth)));
+            waiting.extend(children.into_iter().map(|(c, deeper)| (c, depth + deeper)));
+        }
+        found
+    }
+
     pub fn has_subquery(&self) -> bool {
         let (mut found, mut deeper) = (false, false);
         self.visit_children(&mut |s| deeper |= s.has_subquery(), &mut |_| found = true);

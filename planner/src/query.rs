@@ -25,6 +25,7 @@ mod order;
 mod populate;
 mod project_set;
 mod record;
+mod recursion_order;
 mod recursive;
 mod regression;
 mod rows_from;
@@ -526,7 +527,9 @@ impl<'a> QueryPlanner<'a> {
         let (limit, offset) = self.limit(query, env)?;
         match limit {
             Some(limit) if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) => {
-                planned.hir = order::with_ties(planned.hir, &planned.order_by, limit, offset);
+                // The order of the input follows these keys, and must not part ties.
+                let keys = &planned.order_by[..order_by.len().min(planned.order_by.len())];
+                planned.hir = order::with_ties(planned.hir, keys, limit, offset);
             }
             limit => {
                 planned.limit = limit;
@@ -898,7 +901,7 @@ pub use sequence_fn::SequenceUse;
 pub use special::row_fields;
 pub use system_column::OWN_TRANSACTION;
 pub(crate) use table_function::is_table_function;
-pub use with::{StatementCtes, check_names};
+pub use with::{GivenRows, StatementCtes, check_names};
 
 // What statements around queries ask for.
 impl QueryPlanner<'_> {

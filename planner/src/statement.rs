@@ -78,7 +78,7 @@ pub(crate) use stored::{mentions_of_expr, mentions_of_query, stored_view_session
 pub(crate) use table::key_words;
 pub use temporary::TemporaryPlan;
 pub use types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, broken_rule};
-pub(crate) use writable::is_writable;
+pub(crate) use writable::WritableRelations;
 
 use crate::ast::{
     ChangeNode, CreateTableAs, Discard, ExplainFormat, ExplainStage, FetchDirection, ObjectKind,

@@ -42,12 +42,24 @@ fn recursion_ends_before_the_stack_does() {
             &format!("with c0 as (select 1), {chain} table c5000"),
             &format!("select null::int{}", "[]".repeat(100_000)),
             &format!("select 1, 1{}", " union select 1,1".repeat(13_000)),
+            &format!("select 1 from {}pg_am", "pg_am as on join ".repeat(990)),
+            &format!("select 1 from {}pg_am", "pg_am as cross join ".repeat(990)),
+            &format!("select 1 from {}pg_am", "union(1) join ".repeat(11_000)),
             &format!("select 1 from {}", list(2000, |n| format!("pg_am t{n}"))),
         ] {
             assert_eq!(sql.state(deep).await, "54001", "{deep:.60}");
         }
         let names = format!("select 1{}", " + and".repeat(5000));
         assert_eq!(sql.state(&names).await, "42601");
+        let names = format!("select 1{}", (" + 1".repeat(900) + " + union").repeat(200));
+        assert_eq!(sql.state(&names).await, "54001");
+        // These are not nested.
+        let joins = (0..110).map(|n| format!(" natural left join (select 1 a{n}) t{n}"));
+        let flat = format!(
+            "select count(*) from (select) t{}",
+            joins.collect::<String>()
+        );
+        assert_eq!(column(&sql, &flat).await, "1");
     });
 }
 
@@ -195,6 +207,16 @@ fn what_a_session_keeps_counts_towards_memory() {
             ),
             format!("do $$ begin loop raise notice '%', {value}; end loop; end $$"),
             format!(
+                "do $$ begin execute 'select 1' using {}; end $$",
+                list(100, |_| value.to_owned())
+            ),
+            format!(
+                "do $$ begin raise '{}', {}; end $$",
+                "% ".repeat(100),
+                list(100, |_| value.to_owned())
+            ),
+            format!("select 1 /* é{} */", "\n".repeat(30_000_000)),
+            format!(
                 "do $$ declare {} begin end $$",
                 variables.collect::<String>()
             ),
@@ -202,6 +224,13 @@ fn what_a_session_keeps_counts_towards_memory() {
             assert_eq!(sql.state(&large).await, "53200", "{large:.90}");
             check_peak(&node, &large);
         }
+        let many = "begin; select count(set_config('my.t' || g, '', true)) from generate_series(1, 3000) g";
+        sql.run(many).await.expect("settings");
+        fill(&node, &sql, |_| {
+            "savepoint s; set local my.a = '1';".repeat(30)
+        })
+        .await;
+        sql.run("rollback").await.expect("rollback");
         // All of it was given back.
         assert_eq!(column(&sql, &set(0)).await, "f");
     });
@@ -233,7 +262,11 @@ fn a_query_that_only_computes_ends_when_its_client_leaves() {
             b'Q',
             &cstr("do $$ begin loop /* a + b = 0 */ end loop; end $$"),
         );
+        let flushed = [extended[..3].concat(), frame(b'H', &[])].concat();
+        let copy = frame(b'Q', &cstr(&format!("copy ({ENDLESS}) to stdout")));
         for (request, farewell) in [
+            (&flushed, vec![]),
+            (&copy, frame(b'X', &[])),
             (&simple, vec![]),
             (&simple, frame(b'X', &[])),
             (&extended.concat(), vec![]),
@@ -273,6 +306,7 @@ fn exponents_in_json_cost_no_more_than_the_text_is_long() {
         let array = format!("[{}]", list(18_000, |_| "1e131000".to_owned()));
         assert_eq!(post(&array), 413);
         assert_eq!(post(&"1e131000\n".repeat(18_000)), 413);
+        assert_eq!(post(&"0.01e131073\n".repeat(60)), 413);
         assert_eq!(post("1e131000"), 200);
         assert_eq!(
             post(&format!("[{}]", list(5000, |_| "1.5e308".to_owned()))),

@@ -40,6 +40,7 @@ use crate::adapter::transaction::{Block, Queued};
 use crate::error::{Kind, Result, SqlError};
 use planner::Plan;
 use planner::ast::{Discard, Statement};
+use planner::statement::{CopyToSource, DeclareSource};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -116,7 +117,7 @@ impl Session {
         let planner = self.planner();
         let authorized = planner.authorize(&current.compiled, params, &point, Occasion::Run)?;
         self.check_still_allowed(&current.needs, &point)?;
-        if matches!(authorized, Compiled::Select(select) if select.effects.is_empty()) {
+        if only_reads(authorized) {
             self.cancel.set_only_reads();
         }
         let notices = self.messages.notice_count();
@@ -343,4 +344,24 @@ pub(crate) fn needs_read_point(statement: &Statement) -> bool {
         | Statement::Unlisten { .. }
         | Statement::Notify { .. } => false,
     }
+}
+
+/// Whether a statement has no effect but its answer.
+fn only_reads(compiled: &Compiled) -> bool {
+    let select = match compiled {
+        Compiled::Select(select) => return select.effects.is_empty(),
+        Compiled::Dml(_) | Compiled::With(_) => return false,
+        Compiled::Plan(plan) => match &**plan {
+            Plan::CopyTo(copy) if copy.place.is_none() => match &copy.source {
+                CopyToSource::Select(select) => select,
+                CopyToSource::Subscribe(_) | CopyToSource::Statement(_) => return false,
+            },
+            Plan::Declare(declare) => match &declare.source {
+                DeclareSource::Select(select) => select,
+                DeclareSource::Subscribe(_) => return false,
+            },
+            _ => return false,
+        },
+    };
+    select.effects.is_empty()
 }

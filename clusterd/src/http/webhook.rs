@@ -61,7 +61,7 @@ impl Sender {
     fn compute<T>(self: &Arc<Self>, body: &[u8], work: impl FnOnce() -> T) -> T {
         let sender: Arc<Sender> = Arc::clone(self);
         block_in_place_if(body.len() > INLINE_BODY_BYTES, || {
-            plan::interruptible(sender, work)
+            repr::json::limit_exponents(body.len(), || plan::interruptible(sender, work))
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Limits on parsing and planning: the statement's time, its memory, and the stack.
 //!
 //! A short text can stand for a huge plan, and in more ways than any list of special cases covers. So
-//! the work itself is measured. [`within`] runs it; the allocator ([`Counting`]) counts what the thread
+//! the work itself is measured. [`within`] runs it; the allocator ([`CountingAllocator`]) counts what the thread
 //! allocates meanwhile; and the functions that every pass over a tree calls, such as
 //! [`crate::Mir::children`], call [`checkpoint`].
 //!
@@ -13,7 +13,7 @@
 
 mod allocator;
 
-pub use allocator::Counting;
+pub use allocator::CountingAllocator;
 
 use crate::effort::{Interrupt, interruptible};
 use crate::error::EvalError;
@@ -29,11 +29,11 @@ const CHECKPOINTS_PER_CHECK: u32 = 256;
 thread_local! {
     static BUDGET: RefCell<Option<Budget>> = const { RefCell::new(None) };
     /// When the budget is checked next; `None` if there is none.
-    static NEXT: Cell<Option<Next>> = const { Cell::new(None) };
+    static NEXT: Cell<Option<NextCheck>> = const { Cell::new(None) };
 }
 
 #[derive(Clone, Copy)]
-struct Next {
+struct NextCheck {
     checkpoints: u32,
     allocated: isize,
 }
@@ -65,7 +65,7 @@ pub fn within<T>(
         share: None,
         exceeded: None,
     }));
-    let outer_next = NEXT.replace(Some(Next::from_now()));
+    let outer_next = NEXT.replace(Some(NextCheck::from_now()));
     let done = catch_unwind(AssertUnwindSafe(|| interruptible(interrupt, work)));
     NEXT.set(outer_next);
     let mut budget = BUDGET.replace(outer).expect("it was set above");
@@ -86,10 +86,17 @@ pub fn checkpoint() {
         return;
     };
     if next.checkpoints == 0 || allocator::allocated() > next.allocated || stack::is_low() {
-        return check_or_unwind();
+        return check_or_unwind(0);
     }
     next.checkpoints -= 1;
     NEXT.set(Some(next));
+}
+
+/// As [`checkpoint`], before so many bytes are allocated at once.
+pub fn reserve(bytes: usize) {
+    if bytes >= PIECE {
+        check_or_unwind(bytes);
+    }
 }
 
 /// The memory that a copy of a value takes.
@@ -100,9 +107,9 @@ pub fn bytes_of<T: Clone>(value: &T) -> usize {
 }
 
 #[cold]
-fn check_or_unwind() {
+fn check_or_unwind(more: usize) {
     // A destructor must not unwind while another unwinding is under way.
-    if matches!(check(0), Some(Err(_))) && !std::thread::panicking() {
+    if matches!(check(more), Some(Err(_))) && !std::thread::panicking() {
         resume_unwind(Box::new(Exceeded));
     }
 }
@@ -115,7 +122,7 @@ pub(crate) fn check(more: usize) -> Option<Result<(), EvalError>> {
             let checked = stack::check().and_then(|()| budget.interrupt.check());
             budget.exceeded = checked.and_then(|()| budget.hold(more)).err();
         }
-        let mut next = Next::from_now();
+        let mut next = NextCheck::from_now();
         if budget.exceeded.is_some() {
             next.checkpoints = 0;
         }
@@ -124,9 +131,9 @@ pub(crate) fn check(more: usize) -> Option<Result<(), EvalError>> {
     })
 }
 
-impl Next {
-    fn from_now() -> Next {
-        Next {
+impl NextCheck {
+    fn from_now() -> NextCheck {
+        NextCheck {
             checkpoints: CHECKPOINTS_PER_CHECK,
             allocated: allocator::allocated() + PIECE as isize,
         }
@@ -154,7 +161,7 @@ mod tests {
     use std::hint::black_box;
 
     #[global_allocator]
-    static ALLOCATOR: Counting<std::alloc::System> = Counting(std::alloc::System);
+    static ALLOCATOR: CountingAllocator<std::alloc::System> = CountingAllocator(std::alloc::System);
 
     struct Statement {
         pool: Arc<Pool>,

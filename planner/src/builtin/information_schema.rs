@@ -4,6 +4,7 @@ use super::object::{Kind, Object, oid};
 use super::sql_text::view_definition;
 use super::table::{Table, yes_or_no};
 use super::{BuiltinCtx, acl, constraint_views, usage};
+use crate::statement::WritableRelations;
 use repr::{Datum, NumericTypmod, SqlType};
 use state::catalog::access::predefined_roles;
 use state::catalog::{Identity, Item, Subject, is_dropped};
@@ -87,14 +88,15 @@ fn is_owner(ctx: &BuiltinCtx<'_>, item: &Item) -> bool {
 }
 
 /// Whether rows can be inserted.
-fn is_writable(ctx: &BuiltinCtx<'_>, object: &Object<'_>) -> bool {
+fn is_writable(ctx: &BuiltinCtx<'_>, object: &Object<'_>, known: &mut WritableRelations) -> bool {
     match object.kind {
-        Kind::Item(item) => crate::statement::is_writable(ctx.catalog, item),
+        Kind::Item(item) => known.contains(ctx.catalog, item),
         Kind::Builtin(_) | Kind::Key(..) | Kind::Composite(..) => false,
     }
 }
 
 fn tables(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    let mut known = WritableRelations::default();
     for object in standard_relations(ctx) {
         let kind = if object.is_temporary() {
             "LOCAL TEMPORARY"
@@ -103,7 +105,7 @@ fn tables(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         } else {
             "BASE TABLE"
         };
-        let writable = is_writable(ctx, &object);
+        let writable = is_writable(ctx, &object, &mut known);
         table.add(&[
             ("table_catalog", Datum::String(ctx.database)),
             ("table_schema", Datum::String(object.schema_name)),
@@ -116,11 +118,12 @@ fn tables(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 }
 
 fn views(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    let mut known = WritableRelations::default();
     let views = ctx.user_relations();
     let views = views.filter(|(o, _)| o.relkind() == "v" && !ctx.is_foreign(o));
     for (object, item) in views.filter(|(o, _)| may_know(ctx, o)) {
         let definition = view_definition(item).filter(|_| is_owner(ctx, item));
-        let writable = yes_or_no(is_writable(ctx, &object));
+        let writable = yes_or_no(is_writable(ctx, &object, &mut known));
         table.add(&[
             ("table_catalog", Datum::String(ctx.database)),
             ("table_schema", Datum::String(object.schema_name)),
@@ -158,9 +161,10 @@ fn schemata(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 }
 
 fn columns(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    let mut known = WritableRelations::default();
     for object in standard_relations(ctx) {
         let columns = object.columns(ctx.catalog);
-        let writable = is_writable(ctx, &object);
+        let writable = is_writable(ctx, &object, &mut known);
         let columns = columns.iter().zip(1..);
         for (column, number) in columns.filter(|(column, _)| !is_dropped(column.name)) {
             let place = usize::try_from(number - 1).unwrap_or_default();

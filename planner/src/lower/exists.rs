@@ -4,7 +4,7 @@ use super::{
     Lower, Lowered, Outer, bind, canonical, dependent_join, get_local, join, negate, project, union,
 };
 use crate::error::PlanError;
-use crate::hir::{ColumnRef, Hir, HirScalar};
+use crate::hir::{Hir, HirScalar};
 use plan::{Mir, ScalarExpr};
 use repr::{ColumnType, Datum, SqlType};
 
@@ -261,8 +261,8 @@ fn classify(predicate: HirScalar) -> Option<Class> {
         return None;
     }
     match (left_own, left_outer, right_own, right_outer) {
-        (false, true, true, false) => Some(Class::Pair(raised(left), right)),
-        (true, false, false, true) => Some(Class::Pair(raised(right), left)),
+        (false, true, true, false) => Some(Class::Pair(left.raised(1)?, right)),
+        (true, false, false, true) => Some(Class::Pair(right.raised(1)?, left)),
         _ => None,
     }
 }
@@ -275,13 +275,4 @@ fn levels(scalar: &HirScalar) -> (bool, bool) {
         _ => outer = true,
     });
     (own, outer)
-}
-
-/// The same value, read one query further outside.
-fn raised(mut scalar: HirScalar) -> HirScalar {
-    scalar.map_columns(&mut |c| ColumnRef {
-        level: c.level - 1,
-        index: c.index,
-    });
-    scalar
 }

@@ -116,20 +116,44 @@ fn scalar_can_fail(scalar: &HirScalar) -> bool {
 
 /// A predicate of a guarded subquery, which reads the guard's column if it can fail. Otherwise the optimizer would apply it to a table before the
 /// table has met the keys. Equalities between columns stay as they are: joins need them.
-pub(super) fn behind_guard(predicate: ScalarExpr, guard: usize) -> ScalarExpr {
-    let reads_row = |part: &ScalarExpr| !part.support().is_empty();
+pub(super) fn behind_guard(mut predicate: ScalarExpr, guard: usize) -> ScalarExpr {
+    if predicate.contains_mz_now() {
+        return predicate;
+    }
+    guard_parameters(&mut predicate, guard);
     let is_join = expr::as_eq(&predicate).is_some_and(|(a, b)| reads_row(a) && reads_row(b));
     let mut fails_for_rows = false;
     predicate.visit(&mut |part| {
         fails_for_rows |=
             matches!(part, ScalarExpr::Call { func, .. } if func.def().can_error && reads_row(part));
     });
-    if is_join || !fails_for_rows || predicate.contains_mz_now() {
+    if is_join || !fails_for_rows {
         return predicate;
     }
+    when(guard, predicate, ScalarExpr::bool(false))
+}
+
+/// Guards the calls that may fail and read no row, such as `$1::int`. An equality with one still finds rows by a key.
+fn guard_parameters(expr: &mut ScalarExpr, guard: usize) {
+    if reads_row(expr) {
+        let children = expr.children_mut().into_iter();
+        return children.for_each(|child| guard_parameters(child, guard));
+    }
+    if expr.as_literal().is_none() && expr::can_error(expr) {
+        let null = ScalarExpr::null(expr.typ(&[]).ty);
+        let value = std::mem::replace(expr, null.clone());
+        *expr = when(guard, value, null);
+    }
+}
+
+fn reads_row(expr: &ScalarExpr) -> bool {
+    !expr.support().is_empty()
+}
+
+fn when(guard: usize, then: ScalarExpr, els: ScalarExpr) -> ScalarExpr {
     ScalarExpr::If {
         cond: Box::new(ScalarExpr::Column(guard)),
-        then: Box::new(predicate),
-        els: Box::new(ScalarExpr::bool(false)),
+        then: Box::new(then),
+        els: Box::new(els),
     }
 }

@@ -300,7 +300,10 @@ impl Lower {
         // For LEFT JOIN the condition decides which keys have no row, so it is a part of the right side.
         let keeps_left = kind == JoinKind::Left;
         let (right, on) = match keeps_left {
-            true => (right.filter(inside_right(on, arity - outer.arity())), vec![]),
+            true => (
+                right.filter(inside_right(on, arity - outer.arity())),
+                vec![],
+            ),
             false => (right, on),
         };
         let is_single = right.at_most_one_row();

@@ -19,7 +19,8 @@ const DEPTH_MAX: usize = 3000;
 /// So many set operations count as one level: generated scripts have thousands, and most passes take them in a loop.
 const SET_OPERATIONS_PER_LEVEL: usize = 4;
 
-/// A join that comes before the condition of another one is nested in it. The library recurses for that without a limit, and with large frames.
+/// A join that comes before the condition of another one is nested in it. The library recurses for that without a limit, and with large frames. Names can hide
+/// such joins from the count, so the dialect also measures the stack at each one.
 const LEVELS_PER_NESTED_JOIN: usize = 30;
 
 /// Conditions joined by AND and OR are planned by going through all pairs of them here and there.
@@ -28,18 +29,21 @@ const TERMS_MAX: usize = 10_000;
 /// One level of brackets.
 #[derive(Default)]
 struct BracketDepth {
-    item: Item,
+    item: ListItem,
     /// The depth of the deepest item so far, and of the deepest level inside.
     deepest_item: usize,
     deepest_inside: usize,
     /// These chains go on after a comma.
     with_queries: usize,
     set_operations: usize,
+    /// Of the token before.
+    last_keyword: Option<Keyword>,
+    expects_name: bool,
 }
 
 /// What is in a row within one item of a list.
 #[derive(Default)]
-struct Item {
+struct ListItem {
     /// Since the last AND or OR, whose terms make a balanced tree.
     operators: usize,
     /// Operators before the last CASE. An AND inside of it does not end their chain.
@@ -50,9 +54,11 @@ struct Item {
     betweens: usize,
     /// Joins whose ON or USING is to come.
     open_joins: usize,
+    /// The next JOIN has no condition.
+    is_unconditional: bool,
 }
 
-impl Item {
+impl ListItem {
     fn add(&mut self, word: Keyword) {
         match word {
             Keyword::AND if self.betweens > 0 => self.betweens -= 1,
@@ -77,7 +83,12 @@ impl Item {
             | Keyword::IS
             | Keyword::COLLATE
             | Keyword::AT => self.operators += 1,
-            Keyword::JOIN | Keyword::APPLY | Keyword::STRAIGHT_JOIN | Keyword::WHEN => {
+            Keyword::CROSS | Keyword::NATURAL => self.is_unconditional = true,
+            Keyword::JOIN => {
+                self.open_joins += usize::from(!std::mem::take(&mut self.is_unconditional));
+                self.steps += 1;
+            }
+            Keyword::APPLY | Keyword::STRAIGHT_JOIN | Keyword::WHEN => {
                 self.steps += 1;
             }
             _ => {}
@@ -90,12 +101,16 @@ impl Item {
 }
 
 impl BracketDepth {
-    fn add(&mut self, token: &TokenWithSpan, before: Option<&TokenWithSpan>) {
-        let word_before = before.and_then(keyword);
-        let is_name = word_before == Some(Keyword::COLLATE)
-            || before.is_some_and(|t| matches!(t.token, Token::Period | Token::DoubleColon));
+    fn add(&mut self, token: &TokenWithSpan, next: Option<&TokenWithSpan>) {
+        // The library takes any word for a name where it expects one.
+        let is_name = self.expects_name;
+        let word_before = self.last_keyword;
+        self.last_keyword =
+            keyword(token).filter(|word| !is_name || *word == Keyword::MATERIALIZED);
+        self.expects_name = matches!(token.token, Token::Period | Token::DoubleColon)
+            || matches!(self.last_keyword, Some(Keyword::AS | Keyword::COLLATE));
         match &token.token {
-            Token::Comma => self.item = Item::default(),
+            Token::Comma => self.item = ListItem::default(),
             Token::LParen => {
                 let is_with = matches!(word_before, Some(Keyword::AS | Keyword::MATERIALIZED));
                 self.with_queries += usize::from(is_with);
@@ -105,14 +120,12 @@ impl BracketDepth {
             word if super::dialect::is_isnull(word) => self.item.operators += 1,
             Token::Word(word) => match word.keyword {
                 Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT => {
-                    self.item = Item::default();
+                    if next.is_some_and(begins_branch) {
+                        self.item = ListItem::default();
+                    }
                     self.set_operations += 1;
                 }
-                word => {
-                    let has_none = matches!(word_before, Some(Keyword::CROSS | Keyword::NATURAL));
-                    self.item.open_joins += usize::from(word == Keyword::JOIN && !has_none);
-                    self.item.add(word);
-                }
+                word => self.item.add(word),
             },
             _ => self.item.operators += 1,
         }
@@ -130,18 +143,17 @@ impl BracketDepth {
 /// Refuses statements whose trees would be too deep to walk.
 pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<(), PlanError> {
     let (mut level, mut outer) = (BracketDepth::default(), Vec::<BracketDepth>::new());
-    let mut before = None;
-    let mut tokens = tokens.iter().filter(is_significant);
+    let mut tokens = tokens.iter().filter(is_significant).peekable();
     loop {
-        let token = tokens.next();
+        let (token, next) = (tokens.next(), tokens.peek().copied());
         match token {
             None if outer.is_empty() => return Ok(()),
             Some(open) if matches!(open.token, Token::LParen | Token::LBracket | Token::LBrace) => {
-                level.add(open, before);
+                level.add(open, next);
                 outer.push(std::mem::take(&mut level));
             }
             Some(t) if !matches!(t.token, Token::RParen | Token::RBracket | Token::RBrace) => {
-                level.add(t, before);
+                level.add(t, next);
             }
             // The end of the text closes all brackets.
             Some(_) | None => {
@@ -154,16 +166,27 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<(), PlanError> {
         if level.item.is_too_long() || level.depth() + outer.len() > DEPTH_MAX {
             return Err(PlanError::too_complex());
         }
-        before = token;
     }
 }
 
-/// Called before each operand. The library would take AND and OR for names there, and [`check`] relies on their ending a chain.
+/// Whether a token after UNION, EXCEPT or INTERSECT shows that a query follows.
+fn begins_branch(token: &TokenWithSpan) -> bool {
+    use Keyword::{ALL, DISTINCT, SELECT, TABLE, VALUES};
+    token.token == Token::LParen
+        || matches!(
+            keyword(token),
+            Some(ALL | DISTINCT | SELECT | TABLE | VALUES)
+        )
+}
+
+/// Called before each operand. The library would take AND, OR and the set operators for names there, and [`check`] relies on their ending a chain.
 pub(super) fn begin_operand(parser: &Parser) -> Result<(), ParserError> {
     plan::budget::checkpoint();
     let token = parser.peek_token_ref();
     match keyword(token) {
-        Some(Keyword::AND | Keyword::OR) => parser.expected_ref("an expression", token),
+        Some(
+            Keyword::AND | Keyword::OR | Keyword::UNION | Keyword::EXCEPT | Keyword::INTERSECT,
+        ) => parser.expected_ref("an expression", token),
         _ => Ok(()),
     }
 }

@@ -214,6 +214,12 @@ impl Dialect for Postgres {
         true
     }
 
+    /// The library asks before it recurses for a nested join.
+    fn supports_left_associative_joins_without_parens(&self) -> bool {
+        plan::budget::checkpoint();
+        LIBRARY.supports_left_associative_joins_without_parens()
+    }
+
     /// `make_interval(days := 3)`
     fn supports_named_fn_args_with_assignment_operator(&self) -> bool {
         true
@@ -241,7 +247,6 @@ impl Dialect for Postgres {
         supports_group_by_expr,
         supports_insert_table_alias,
         supports_interval_options,
-        supports_left_associative_joins_without_parens,
         supports_listen_notify,
         supports_load_extension,
         supports_named_fn_args_with_colon_operator,

@@ -14,7 +14,11 @@ pub(super) struct Source<'s> {
 
 /// The tokens of a text, spans rewritten so that the column counts characters from the start of the text.
 pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), PlanError> {
-    let bytes = if sql.is_ascii() {
+    let (is_ascii, lines) = (sql.is_ascii(), sql.matches('\n').count());
+    let offsets = lines + if is_ascii { 0 } else { sql.len() };
+    // Vectors double as they grow.
+    plan::budget::reserve(2 * offsets * size_of::<u64>());
+    let bytes = if is_ascii {
         vec![]
     } else {
         let mut bytes: Vec<usize> = sql.char_indices().map(|(i, _)| i).collect();

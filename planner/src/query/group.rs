@@ -262,7 +262,10 @@ impl<'s> Grouping<'s> {
                 });
                 Ok(HirScalar::column(self.first() + self.keys.len() + i))
             }
-            HirScalar::Exists(_) | HirScalar::Subquery(..) => self.rewrite_nested(expr),
+            mut nested @ (HirScalar::Exists(_) | HirScalar::Subquery(..)) => {
+                self.rewrite_nested(&mut nested, 0)?;
+                Ok(nested)
+            }
             mut other => {
                 for child in other.children_mut() {
                     let taken = std::mem::replace(child, HirScalar::bool(true));
@@ -273,28 +276,27 @@ impl<'s> Grouping<'s> {
         }
     }
 
-    /// A subquery may name grouped columns of this query.
-    fn rewrite_nested(&self, mut expr: HirScalar) -> Result<HirScalar, PlanError> {
-        let mut failed = None;
-        expr.map_columns(&mut |c| {
-            if c.level > 0 {
-                return c;
-            }
-            match self.key(&HirScalar::Column(c)) {
-                Some(key) => ColumnRef {
-                    level: 0,
-                    index: self.first() + key,
-                },
-                None => {
-                    failed.get_or_insert(c.index);
-                    c
-                }
-            }
-        });
-        match failed {
-            None => Ok(expr),
-            Some(column) => Err(self.ungrouped(column, true)),
+    /// Rewrites a part of a subquery, `depth` levels inside. It may name grouped columns of this query. It also has the left side of IN, ANY or ALL,
+    /// and with it grouped expressions and aggregates of this query: those of the subquery itself have become operators.
+    fn rewrite_nested(&mut self, expr: &mut HirScalar, depth: usize) -> Result<(), PlanError> {
+        let is_own = matches!(expr, HirScalar::Aggregate(_) | HirScalar::Grouping(_));
+        let mut keys = self.keys.iter();
+        let may_be_key =
+            keys.any(|key| std::mem::discriminant(key) == std::mem::discriminant(expr));
+        let is_candidate = depth > 0 && (is_own || may_be_key);
+        if let Some(outside) = is_candidate.then(|| expr.raised(depth)).flatten()
+            && (is_own || reads_row(&outside) && self.key(&outside).is_some())
+        {
+            *expr = self.rewrite(outside)?.shifted(depth);
+            return Ok(());
         }
+        if let HirScalar::Column(ColumnRef { level, index }) = *expr
+            && level == depth
+        {
+            return Err(self.ungrouped(index, true));
+        }
+        let mut parts = expr.nested_mut().into_iter();
+        parts.try_for_each(|(part, deeper)| self.rewrite_nested(part, depth + deeper))
     }
 
     fn ungrouped(&self, index: usize, nested: bool) -> PlanError {
@@ -312,4 +314,10 @@ impl<'s> Grouping<'s> {
         let at = self.seen.get(&index).copied().unwrap_or(0);
         PlanError::new("42803", message).at(at)
     }
+}
+
+fn reads_row(expr: &HirScalar) -> bool {
+    let mut found = false;
+    expr.visit_columns(&mut |c| found |= c.level == 0);
+    found
 }

@@ -10,7 +10,7 @@
 use super::{PlannedQuery, QueryPlanner};
 use crate::ast::sql::{
     Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Query, Select,
-    SelectItem, SetExpr, WindowType,
+    SelectItem, SetExpr, TableFactor, WindowType,
 };
 use crate::error::PlanError;
 use crate::hir::{Hir, HirScalar, HirWindow};
@@ -36,6 +36,21 @@ pub(super) fn observes_order(select: &Select) -> bool {
             }
             _ => false,
         })
+}
+
+/// Whether FROM makes several rows of one, by a function or a lateral subquery. Their order decides the ties of an ORDER BY.
+pub(super) fn expands_rows(select: &Select) -> bool {
+    let joined = select.from.iter().flat_map(|tree| &tree.joins);
+    let later = select.from.iter().skip(1).map(|tree| &tree.relation);
+    later.chain(joined.map(|join| &join.relation)).any(|item| {
+        matches!(
+            item,
+            TableFactor::Derived { lateral: true, .. }
+                | TableFactor::Table { args: Some(_), .. }
+                | TableFactor::Function { .. }
+                | TableFactor::UNNEST { .. }
+        )
+    })
 }
 
 /// Whether the query takes some of its rows as they come.

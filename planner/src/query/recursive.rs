@@ -4,6 +4,7 @@
 //! need each other. One that names itself is planned in two parts: the rows that it begins with, and the step that makes more of them.
 
 use super::from::alias_scope;
+use super::recursion_order::{self, Observer};
 use super::{Cte, CteRows, Env, PlannedQuery, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{self, Query, SetExpr, SetOperator, SetQuantifier, Spanned, TableAlias};
@@ -42,6 +43,7 @@ pub(super) struct Group<'e> {
     planning: RefCell<Vec<usize>>,
     /// Those that are bound, in the order in which they can be.
     bound: RefCell<Vec<(u64, Hir)>>,
+    observer: Observer,
 }
 
 enum State {
@@ -242,6 +244,7 @@ impl QueryPlanner<'_> {
             states: RefCell::new(ctes.iter().map(|_| State::Waiting).collect()),
             planning: RefCell::default(),
             bound: RefCell::default(),
+            observer: Observer::of(query, in_order),
         };
         let cte = Cte {
             name: String::new(),
@@ -347,7 +350,8 @@ impl QueryPlanner<'_> {
                 match named {
                     Some(at) => {
                         check_outer_joins(name, &step.0, id).map_err(|e| e.at(at))?;
-                        self.recursion(name, id, base, step, places, distinct)?
+                        let found = self.recursion(name, id, base, step, places, distinct)?;
+                        recursion_order::in_order(found, group.observer)
                     }
                     None => {
                         self.set_operation((SetOperator::Union, !distinct), base, step, places)?

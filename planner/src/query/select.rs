@@ -2,7 +2,7 @@
 
 use super::group::Grouping;
 use super::grouping_sets::Grouped;
-use super::input_order::observes_order;
+use super::input_order::{expands_rows, observes_order};
 use super::order::column_order;
 use super::project_set::LateOutputs;
 use super::subquery::column_type;
@@ -41,7 +41,9 @@ impl QueryPlanner<'_> {
         refuse_extensions(select)?;
         let locks = self.own_locks();
         let in_order = in_order && order_by.is_empty();
-        let outside = self.keeps_order.replace(in_order || observes_order(select));
+        let mut breaks_ties = !order_by.is_empty() && expands_rows(select);
+        let is_observed = in_order || breaks_ties || observes_order(select);
+        let outside = self.keeps_order.replace(is_observed);
         let from = self.from(&select.from, env);
         self.keeps_order.set(outside);
         let (mut hir, scope) = from?;
@@ -114,10 +116,10 @@ impl QueryPlanner<'_> {
         }
         // Groups have none.
         let mut natural = vec![];
-        if !grouped && !aggregated && having.is_none() {
+        let is_reduced = grouped || aggregated || having.is_some();
+        if !is_reduced {
             natural.clone_from(&scope.order);
-        }
-        if grouped || aggregated || having.is_some() {
+        } else {
             let mut group_ctx = Ctx::new(&scope, env, "GROUP BY");
             group_ctx.table_functions = true;
             let keys = self.group_exprs(&group_ctx, &select.group_by, &items, &typed)?;
@@ -231,11 +233,20 @@ impl QueryPlanner<'_> {
             let before = columns.len();
             (hir, columns) = project_set::expand(hir, columns, &mut exprs);
             let is_alone = columns.len() == before + 1;
-            if (in_order || !natural.is_empty()) && is_alone && self.number_rows(&mut hir) {
+            breaks_ties = !order_by.is_empty();
+            let is_observed = in_order || breaks_ties || !natural.is_empty();
+            if is_observed && is_alone && self.number_rows(&mut hir) {
+                // The values of one row stay together.
+                if breaks_ties && natural.is_empty() && !is_reduced {
+                    natural = scope.by_keys();
+                }
                 natural.push(ascending(columns.len()));
                 columns.push(SqlType::Int64.nullable(false));
             }
             scales.resize(columns.len(), None);
+        }
+        if !order_by.is_empty() && distinct_on.is_empty() && !breaks_ties {
+            natural.clear();
         }
         let arity = typed.len();
         typed.extend(arguments);
@@ -319,17 +330,15 @@ impl QueryPlanner<'_> {
         }
         // The order of the input, where ORDER BY leaves room for it.
         let mut inherited = vec![];
-        if order.is_empty() || !on.is_empty() {
-            for key in natural {
-                let input = HirScalar::column(key.column);
-                // DISTINCT keeps the order as far as it goes by the columns that are left.
-                if is_distinct && !shown.contains(&input) {
-                    break;
-                }
-                let input = Typed::new(input, columns[key.column].ty.clone());
-                let column = place(Term::Expr(input))?;
-                inherited.push(ColumnOrder { column, ..key });
+        for key in natural {
+            let input = HirScalar::column(key.column);
+            // DISTINCT keeps the order as far as it goes by the columns that are left.
+            if is_distinct && !shown.contains(&input) {
+                break;
             }
+            let input = Typed::new(input, columns[key.column].ty.clone());
+            let column = place(Term::Expr(input))?;
+            inherited.push(ColumnOrder { column, ..key });
         }
         for (order, syntax) in order.iter().zip(order_by) {
             check_order(&exprs[order.column].ty, position(syntax.expr.span()))?;
@@ -392,7 +401,10 @@ impl QueryPlanner<'_> {
                 };
             }
         }
-        let order = if order.is_empty() { inherited } else { order };
+        if order.is_empty() || !matches!(select.distinct, Some(Distinct::On(_))) {
+            inherited.retain(|key| order.iter().all(|own| own.column != key.column));
+            order.extend(inherited);
+        }
         Ok(PlannedQuery::sorted(hir, out_scope, arity, order))
     }
 

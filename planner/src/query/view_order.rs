@@ -115,13 +115,15 @@ fn query_of(item: &Item) -> Option<&str> {
     }
 }
 
-/// Whether the word ORDER is in the text of the view, or of one that it reads.
+/// Whether the word ORDER or UNION is in the text of the view, or of one that it reads.
 fn may_be_sorted(catalog: &Catalog, item: &Item) -> bool {
     let (mut waiting, mut seen) = (vec![item], BTreeSet::new());
     while let Some(item) = waiting.pop() {
         let Some(sql) = query_of(item) else { continue };
         let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
-        if words.any(|word| word.eq_ignore_ascii_case("order")) {
+        if words
+            .any(|word| word.eq_ignore_ascii_case("order") || word.eq_ignore_ascii_case("union"))
+        {
             return true;
         }
         let read = item.depends_on.iter().filter(|id| seen.insert(**id));

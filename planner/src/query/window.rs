@@ -556,7 +556,7 @@ pub(super) fn expand_windows<'s>(
 ) -> (Hir, Vec<ColumnType>) {
     let arity = columns.len();
     let mut calls: Vec<HirWindow> = vec![];
-    exprs.for_each(|expr| take_calls(expr, arity, &mut calls));
+    exprs.for_each(|expr| take_calls(expr, 0, arity, &mut calls));
     if calls.is_empty() {
         return (hir, columns);
     }
@@ -589,20 +589,21 @@ pub(super) fn expand_windows<'s>(
     (hir.project(outputs), columns)
 }
 
-fn take_calls(expr: &mut HirScalar, arity: usize, calls: &mut Vec<HirWindow>) {
+/// `depth`: how far inside of subqueries the expression is. A call there is the left side of IN, ANY or ALL.
+fn take_calls(expr: &mut HirScalar, depth: usize, arity: usize, calls: &mut Vec<HirWindow>) {
     if let HirScalar::Window(_) = expr
-        && let HirScalar::Window(call) = std::mem::replace(expr, HirScalar::bool(true))
+        && let Some(HirScalar::Window(call)) = expr.raised(depth)
     {
         let known = calls.iter().position(|c| *c == *call);
         let place = known.unwrap_or_else(|| {
             calls.push(*call);
             calls.len() - 1
         });
-        *expr = HirScalar::column(arity + place);
+        *expr = HirScalar::column(arity + place).shifted(depth);
         return;
     }
-    for child in expr.children_mut() {
-        take_calls(child, arity, calls);
+    for (part, deeper) in expr.nested_mut() {
+        take_calls(part, depth + deeper, arity, calls);
     }
 }
 

@@ -11,9 +11,9 @@ use crate::hir::Hir;
 use crate::lower::lower;
 use crate::names::Name;
 use crate::parse::fold;
-use crate::scope::Scope;
+use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::Mir;
-use repr::{ColumnOrigin, GlobalId, RelationDesc};
+use repr::{ColumnOrigin, GlobalId, RelationDesc, SqlType};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
@@ -23,6 +23,15 @@ pub struct StatementCtes {
     queries: RefCell<Vec<StatementCte>>,
     next_cte: Cell<u64>,
     random_calls: Cell<u32>,
+}
+
+/// Where the rows come from that the session gives for a WITH query.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum GivenRows {
+    /// From RETURNING. A further column has their numbers.
+    Returned,
+    Locked,
+    Recursive,
 }
 
 struct StatementCte {
@@ -48,13 +57,13 @@ enum Source {
 }
 
 impl StatementCtes {
-    /// Adds a data-modifying query, whose rows are given as `rows`.
+    /// Adds a query whose rows are given as `rows`.
     pub fn add_written(
         &self,
         alias: &TableAlias,
         rows: GlobalId,
         desc: Option<&RelationDesc>,
-        locks: bool,
+        kind: GivenRows,
     ) -> Result<(), PlanError> {
         let mut scope = match desc {
             Some(desc) => cte_scope(super::desc_scope(desc, None, ""), alias)?,
@@ -64,6 +73,12 @@ impl StatementCtes {
         for (column, origin) in scope.columns.iter_mut().zip(origins) {
             column.origin = *origin;
         }
+        if kind == GivenRows::Returned {
+            scope.order = vec![ascending(scope.columns.len())];
+            let number = SqlType::Int64.nullable(false);
+            scope.columns.push(ScopeColumn::nameless(number));
+        }
+        let locks = kind == GivenRows::Locked;
         self.queries.borrow_mut().push(StatementCte {
             name: fold(&alias.name),
             scope,

@@ -445,7 +445,9 @@ impl<'a> StatementPlanner<'a> {
         let table = scope.tables.first();
         scope.written = table.map(|(table, _)| (table.clone(), written));
         if let Written::Either(_) = written {
-            scope.columns.push(ScopeColumn::nameless(SqlType::Xid.nullable(false)));
+            scope
+                .columns
+                .push(ScopeColumn::nameless(SqlType::Xid.nullable(false)));
         }
         let scope = &scope;
         let list = match &target.shown {

@@ -73,7 +73,7 @@ pub fn plan_stored_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<M
         database,
         sql,
         &view.unwrap_or_default(),
-        Reading::default(),
+        ViewReadOptions::default(),
     )
 }
 
@@ -88,7 +88,7 @@ pub fn plan_ordered_query(
     let item = catalog.item(id);
     let is_plain = item.is_some_and(|item| matches!(item.kind, ItemKind::View(_)));
     let view = item.and_then(|item| item_desc(item)).unwrap_or_default();
-    let reading = Reading {
+    let reading = ViewReadOptions {
         with_sort_keys: is_plain,
         any_time,
     };
@@ -97,7 +97,7 @@ pub fn plan_ordered_query(
 
 /// How a view is read: see [`plan_ordered_query`].
 #[derive(Clone, Copy, Default)]
-struct Reading {
+struct ViewReadOptions {
     with_sort_keys: bool,
     any_time: bool,
 }
@@ -152,7 +152,7 @@ pub(super) fn plan_query(catalog: &Catalog, database: &str, sql: &str) -> Result
         database,
         sql,
         &RelationDesc::default(),
-        Reading::default(),
+        ViewReadOptions::default(),
     )
 }
 
@@ -161,7 +161,7 @@ fn plan_as(
     database: &str,
     sql: &str,
     stored: &RelationDesc,
-    reading: Reading,
+    reading: ViewReadOptions,
 ) -> Result<Mir, PlanError> {
     let query = crate::parse::parse_query(sql)?;
     stored_session(catalog, database, |session| {

@@ -6,7 +6,7 @@ use crate::ast::sql::{self, Cte, Query, SetExpr, Statement as SqlStatement};
 use crate::ast::{QueryStatement, Statement, With, position};
 use crate::error::PlanError;
 use crate::parse::{Apart, TAKEN, apart, fold, is_apart, parse_query, query_of};
-use crate::query::{StatementCtes, check_names, mentions, recursive_terms};
+use crate::query::{GivenRows, StatementCtes, check_names, mentions, recursive_terms};
 use plan::Mir;
 use plan::mir::Id;
 use repr::{GlobalId, RelationDesc};
@@ -84,8 +84,11 @@ impl StatementPlanner<'_> {
                     planner.with_queries(params, |queries| queries.add_statement_cte(&alone))?;
                 }
                 Some(plan) => {
-                    let locks = matches!(plan, Plan::Select(_));
-                    ctes.add_written(&cte.alias, returned, plan.desc().as_ref(), locks)?;
+                    let kind = match plan {
+                        Plan::Select(_) => GivenRows::Locked,
+                        _ => GivenRows::Returned,
+                    };
+                    ctes.add_written(&cte.alias, returned, plan.desc().as_ref(), kind)?;
                     written.push(WrittenPlan {
                         name: fold(&cte.alias.name),
                         returned,
@@ -155,7 +158,7 @@ impl StatementPlanner<'_> {
         let mut desc = plan.desc().unwrap_or_else(RelationDesc::empty);
         desc.types.iter_mut().for_each(|ty| ty.nullable = true);
         desc.origins.clear();
-        ctes.add_written(&cte.alias, returned, Some(&desc), false)?;
+        ctes.add_written(&cte.alias, returned, Some(&desc), GivenRows::Recursive)?;
         let step = self.part(query_of(step)?, params)?;
         let types = |plan: &Plan| {
             let desc = plan.desc().unwrap_or_else(RelationDesc::empty);

@@ -17,6 +17,7 @@ use crate::scope::{RelationName, Scope};
 use repr::GlobalId;
 use state::Catalog;
 use state::catalog::{Item, ItemKind, View};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -86,20 +87,34 @@ impl Shown {
     }
 }
 
-/// Whether INSERT, UPDATE and DELETE take the name of a relation.
-pub(crate) fn is_writable(catalog: &Catalog, item: &Item) -> bool {
-    let view = match &item.kind {
-        ItemKind::Table(_) => return true,
-        ItemKind::View(view) => view,
-        ItemKind::MaterializedView(_)
-        | ItemKind::Index(_)
-        | ItemKind::Source(_)
-        | ItemKind::Sink(_)
-        | ItemKind::Sequence(_) => return false,
+/// Tells whether INSERT, UPDATE and DELETE take the name of a relation. Each view is parsed once, also in long chains.
+#[derive(Default)]
+pub(crate) struct WritableRelations(BTreeMap<GlobalId, bool>);
+
+impl WritableRelations {
+    pub fn contains<'c>(&mut self, catalog: &'c Catalog, mut item: &'c Item) -> bool {
+        let mut chain = vec![];
+        let is_writable = loop {
+            if let Some(known) = self.0.get(&item.id) {
+                break *known;
+            }
+            chain.push(item.id);
+            match shown_relation(catalog, item) {
+                Some(below) => item = below,
+                None => break matches!(item.kind, ItemKind::Table(_)),
+            }
+        };
+        self.0.extend(chain.into_iter().map(|id| (id, is_writable)));
+        is_writable
+    }
+}
+
+/// The relation of which a view shows nothing but columns.
+fn shown_relation<'c>(catalog: &'c Catalog, item: &Item) -> Option<&'c Item> {
+    let ItemKind::View(view) = &item.kind else {
+        return None;
     };
-    let Ok(query) = parse_query(&view.query_sql) else {
-        return false;
-    };
+    let query = parse_query(&view.query_sql).ok()?;
     let is_column = |item: &SelectItem| {
         let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else {
             return false;
@@ -110,8 +125,8 @@ pub(crate) fn is_writable(catalog: &Catalog, item: &Item) -> bool {
         plain(&query).is_ok_and(|(select, _)| select.projection.iter().all(is_column));
     let mut read = item.depends_on.iter().filter_map(|id| catalog.item(*id));
     match (read.next(), read.next()) {
-        (Some(only), None) => shows_columns && is_writable(catalog, only),
-        _ => false,
+        (Some(only), None) if shows_columns => Some(only),
+        _ => None,
     }
 }
 

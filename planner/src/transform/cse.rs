@@ -132,7 +132,7 @@ fn largest_repeated(bindings: &[(u64, Mir)]) -> Option<Mir> {
     let mut order = vec![];
     for (_, value) in bindings {
         visit_outside_steps(value, &mut |node| {
-            if is_expensive(node) {
+            if is_expensive(node) && !is_negated(node) {
                 *counts.entry(node).or_default() += 1;
                 order.push(node);
             }
@@ -178,6 +178,16 @@ fn is_expensive(mir: &Mir) -> bool {
         | Mir::Negate { input } => is_expensive(input),
         Mir::Union { inputs } => inputs.iter().any(is_expensive),
         Mir::Constant { .. } | Mir::Get { .. } | Mir::Let { .. } | Mir::ArrangeBy { .. } => false,
+    }
+}
+
+/// What is subtracted is shared below its sign: later stages recognize anti-joins by it.
+fn is_negated(mir: &Mir) -> bool {
+    match mir {
+        Mir::Map { input, .. } | Mir::Filter { input, .. } | Mir::Project { input, .. } => {
+            is_negated(input)
+        }
+        other => matches!(other, Mir::Negate { .. }),
     }
 }
 

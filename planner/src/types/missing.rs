@@ -174,7 +174,9 @@ fn instead_of_function(name: &str) -> Option<&'static str> {
         return Some("Transactions have no numbers. mz_now() is the time of the one that runs.");
     }
     if crate::builtin::is_io_function(name) {
-        return Some("Use a cast to or from text, or the binary format of the protocol or of COPY.");
+        return Some(
+            "Use a cast to or from text, or the binary format of the protocol or of COPY.",
+        );
     }
     let family = MISSING
         .iter()

@@ -109,19 +109,28 @@ pub fn sync_follows(input: &[u8]) -> Option<bool> {
     }
 }
 
-/// Whether the buffered messages only finish the current statement: Bind, Describe, Execute and Sync,
-/// each at most once and in this order.
+/// Whether the buffered messages only finish the current statement.
 pub fn ends_with_statement(input: &[u8]) -> bool {
+    after_messages(input, b"BDECHS").is_empty()
+}
+
+/// What follows the messages that finish a statement whose Execute has been read.
+pub fn after_statement(input: &[u8]) -> &[u8] {
+    after_messages(input, b"CHS")
+}
+
+/// Skips messages of these kinds, each at most once and in this order.
+fn after_messages<'a>(input: &'a [u8], kinds: &[u8]) -> &'a [u8] {
     let mut rest = input;
-    for kind in *b"BDES" {
+    for kind in kinds {
         if let Some((&[first, a, b, c, d], _)) = rest.split_first_chunk()
-            && first == kind
+            && first == *kind
         {
             let length = u32::from_be_bytes([a, b, c, d]) as usize;
             rest = rest.get(1 + length..).unwrap_or_default();
         }
     }
-    rest.is_empty()
+    rest
 }
 
 /// Removes the next complete message from `input`. `encoding` is the client's character set.

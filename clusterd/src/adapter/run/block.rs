@@ -127,6 +127,10 @@ impl Session {
         self.undo_subtransaction(SAVEPOINT)?;
         self.end_subtransaction(SAVEPOINT)?;
         frame.variables.truncate(inside);
+        // The message is kept twice.
+        let texts = [&error.detail, &error.hint].into_iter().flatten();
+        let bytes = 2 * error.message.len() + texts.map(String::len).sum::<usize>();
+        let _charge = self.kept.charge(bytes)?;
         frame
             .variables
             .push(Slot::text("sqlstate", &error.sqlstate));
@@ -272,9 +276,11 @@ impl Session {
             let message = "query string argument of EXECUTE is null";
             return Err(SqlError::new("22004", message));
         };
-        let mut values = vec![];
+        let (mut values, mut charges) = (vec![], vec![]);
         for value in &command.using {
-            values.push(self.value_of(value, frame).await?);
+            let (value, ty) = self.value_of(value, frame).await?;
+            charges.push(self.kept.charge(value.byte_len())?);
+            values.push((value, ty));
         }
         let mut output = Output::Empty;
         let (statements, _memory) = self.parse_held(&text)?;

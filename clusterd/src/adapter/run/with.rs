@@ -12,7 +12,7 @@ use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::scratch::gap;
 use crate::error::SqlError;
 use plan::memory::Share;
-use repr::{Diff, GlobalId, Row, ShardId};
+use repr::{Datum, Diff, GlobalId, Row, ShardId};
 use state::catalog::Item;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -120,7 +120,14 @@ impl Session {
     ) -> Result<(), Failure> {
         let rows = match &part.query {
             Compiled::Dml(dml) => match self.dml(dml, params, point).await? {
-                Output::Rows(mut rows) => rows.rest().collect::<Result<Vec<_>, _>>()?,
+                Output::Rows(mut rows) => {
+                    let numbered = |row: Row, n| Row::pack(row.iter().chain([Datum::Int64(n)]));
+                    let rows = rows
+                        .rest()
+                        .zip(1..)
+                        .map(|(row, n)| row.map(|row| numbered(row, n)));
+                    rows.collect::<Result<Vec<_>, _>>()?
+                }
                 _ => return Ok(()),
             },
             Compiled::Select(select) => self.select_rows(select, params, point).await?,

@@ -624,6 +624,21 @@ pub struct SavedSettings {
     local: Arc<Values>,
 }
 
+impl SavedSettings {
+    /// The memory that these take beside `earlier`. The first change after a savepoint copies the names; values are shared.
+    pub fn bytes_beside(&self, earlier: &SavedSettings) -> usize {
+        let pairs = [
+            (&self.current, &earlier.current),
+            (&self.local, &earlier.local),
+        ];
+        let copies = pairs
+            .into_iter()
+            .filter(|(own, other)| !Arc::ptr_eq(own, other));
+        let names = copies.flat_map(|(own, _)| own.keys());
+        names.map(|name| value::ENTRY_BYTES + name.len()).sum()
+    }
+}
+
 /// When a TCP connection to an unresponsive client is closed. 0: the operating system's default, or
 /// no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

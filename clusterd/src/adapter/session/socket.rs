@@ -3,10 +3,10 @@
 //! The task of a connection also runs its statements, and reads from the socket only when they wait.
 //! So a statement that computes asks the operating system itself, without consuming anything.
 
+use crate::adapter::pgwire::frame::after_statement;
 use std::os::fd::{AsRawFd, RawFd};
 use tokio::net::TcpStream;
 
-const SYNC: &[u8] = b"S\0\0\0\x04";
 const TERMINATE: &[u8] = b"X\0\0\0\x04";
 
 /// The TLS records of a Terminate and of a close_notify take less than this.
@@ -50,7 +50,7 @@ impl ClientSocket {
             };
         };
         let unread = &unread[..count];
-        match unread.strip_prefix(SYNC).unwrap_or(unread) {
+        match after_statement(unread) {
             [] if count == 0 || self.is_closed() => Presence::Gone,
             TERMINATE => Presence::Terminated,
             _ if self.encrypted && count < TLS_FAREWELL_BYTES_MAX && self.is_closed() => {

@@ -168,20 +168,18 @@ impl Transaction {
     }
 
     /// Approximate memory of the next savepoint. After a write it holds a scratch state of its own.
-    fn savepoint_bytes(&self) -> usize {
-        let Some(scratch) = &self.scratch else {
-            return SAVEPOINT_BYTES;
-        };
-        let shared = self.savepoints.open.last();
-        let shared = shared.and_then(|newest| newest.catalog.scratch.as_ref());
-        match shared.is_some_and(|shared| Arc::ptr_eq(shared, scratch)) {
-            true => SAVEPOINT_BYTES,
-            false => SAVEPOINT_BYTES + scratch.catalog().items.len() * OBJECT_BYTES,
-        }
+    fn savepoint_bytes(&self, settings: &SavedSettings) -> usize {
+        let newest = self.savepoints.open.last();
+        let settings = newest.map_or(0, |newest| settings.bytes_beside(&newest.settings));
+        let shared = newest.and_then(|newest| newest.catalog.scratch.as_ref());
+        let is_own = |scratch: &&Arc<_>| !shared.is_some_and(|shared| Arc::ptr_eq(shared, scratch));
+        let scratch = self.scratch.as_ref().filter(is_own);
+        let objects = scratch.map_or(0, |scratch| scratch.catalog().items.len());
+        SAVEPOINT_BYTES + settings + objects * OBJECT_BYTES
     }
 
     fn set_savepoint(&mut self, name: &str, settings: SavedSettings) {
-        let bytes = self.savepoints.bytes() + self.savepoint_bytes();
+        let bytes = self.savepoints.bytes() + self.savepoint_bytes(&settings);
         let has_writes = self.savepoints.have_writes() || !self.writes.is_empty();
         self.savepoints.count += 1;
         self.savepoints.open.push(Savepoint {
@@ -333,9 +331,9 @@ impl Session {
 
     /// Sets a savepoint in any kind of block.
     pub(crate) fn begin_subtransaction(&mut self, name: &str) -> Result<()> {
-        let bytes = self.txn.held_bytes(self.txn.write_bytes) + self.txn.savepoint_bytes();
-        self.memory.hold(&mut self.txn.memory, bytes)?;
         let settings = self.context.settings.save();
+        let bytes = self.txn.held_bytes(self.txn.write_bytes) + self.txn.savepoint_bytes(&settings);
+        self.memory.hold(&mut self.txn.memory, bytes)?;
         self.txn.set_savepoint(name, settings);
         Ok(())
     }

@@ -6,7 +6,7 @@ use crate::upstream::Outside;
 use axum::http::{HeaderMap, StatusCode};
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
-use repr::json::{Exponents, JsonValue, parse_jsonb, parse_jsonb_within};
+use repr::json::{JsonValue, parse_jsonb};
 use repr::{Datum, PgTimestamp, Row, RowArena, SqlType};
 use serde::de::IgnoredAny;
 use state::catalog::Column;
@@ -138,11 +138,10 @@ impl Delivery<'_> {
         // It only finds where values end: numbers keep all their digits.
         let mut values = serde_json::Deserializer::from_str(body).into_iter::<IgnoredAny>();
         let (mut bodies, mut start) = (vec![], 0);
-        let mut exponents = Exponents::for_input(body.len());
         while let Some(value) = values.next() {
             value.map_err(|error| not_json(error.to_string()))?;
             let text = &body[start..values.byte_offset()];
-            let value = parse_jsonb_within(text, arena, &mut exponents);
+            let value = parse_jsonb(text, arena);
             let value = value.map_err(|error| match error.sqlstate() {
                 "54000" => Refusal(StatusCode::PAYLOAD_TOO_LARGE, Box::new(error.into())),
                 _ => not_json(error.to_string()),

@@ -9,7 +9,7 @@ thread_local! {
 }
 
 /// Bytes that this thread has allocated, less those that it has freed. Always 0 in a program whose
-/// global allocator is not [`Counting`].
+/// global allocator is not [`CountingAllocator`].
 #[inline]
 pub(super) fn allocated() -> isize {
     ALLOCATED.get()
@@ -21,10 +21,10 @@ fn count(bytes: isize) {
 }
 
 /// A global allocator that counts what it passes on to another one.
-pub struct Counting<A>(pub A);
+pub struct CountingAllocator<A>(pub A);
 
 // SAFETY: each call is passed on unchanged, and counting neither allocates nor unwinds.
-unsafe impl<A: GlobalAlloc> GlobalAlloc for Counting<A> {
+unsafe impl<A: GlobalAlloc> GlobalAlloc for CountingAllocator<A> {
     #[inline]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size() as isize);

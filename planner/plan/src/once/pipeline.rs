@@ -184,12 +184,15 @@ impl<'q> Pipeline<'q> {
     }
 
     pub fn of_rows(rows: Gathered) -> Self {
-        Pipeline::of_shared(Arc::new(rows))
+        Pipeline::new(Source::Rows(Arc::new(rows)))
     }
 
-    /// Rows that may be read elsewhere, too.
+    /// Rows that may be read elsewhere, too. Those of a binding may be the part of a union that is subtracted.
     pub fn of_shared(rows: Arc<Gathered>) -> Self {
-        Pipeline::new(Source::Rows(rows))
+        Pipeline {
+            is_signed: rows.diffs.0.iter().any(|diff| *diff < 1),
+            ..Pipeline::new(Source::Rows(rows))
+        }
     }
 }
 

@@ -3,6 +3,8 @@
 //! `jsonb` keeps all digits of a number, so `1e131000` is stored like a number of 131,001 digits.
 //! Without a limit, a short text would cost as much as one that is ten thousand times as long.
 
+use std::cell::Cell;
+
 use crate::error::FormatError;
 use crate::numeric::WHOLE_DIGITS_MAX;
 
@@ -12,37 +14,49 @@ const FREE_MAX: u64 = 400;
 /// The sum of large exponents in one value: 64 of the largest.
 const SUM_MAX: u64 = 64 * WHOLE_DIGITS_MAX as u64;
 
-/// Adds up the large exponents of numbers.
-pub struct Exponents {
+thread_local! {
+    /// What all texts of [`limit_exponents`] share.
+    static SHARED: Cell<Option<Exponents>> = const { Cell::new(None) };
+}
+
+/// Runs `work` on input of a sender who is not trusted. All JSON that it reads may have any one number, and one more digit for each byte.
+pub fn limit_exponents<T>(input_bytes: usize, work: impl FnOnce() -> T) -> T {
+    struct Restore(Option<Exponents>);
+    impl Drop for Restore {
+        fn drop(&mut self) {
+            SHARED.set(self.0);
+        }
+    }
+    let sum_max = u64::from(WHOLE_DIGITS_MAX) + input_bytes as u64;
+    let _outer = Restore(SHARED.replace(Some(Exponents { sum: 0, sum_max })));
+    work()
+}
+
+/// Adds up the large exponents of the numbers in one text.
+#[derive(Clone, Copy)]
+pub(super) struct Exponents {
     sum: u64,
     sum_max: u64,
 }
 
-impl Default for Exponents {
-    fn default() -> Exponents {
-        Exponents {
+impl Exponents {
+    pub(super) fn new() -> Exponents {
+        SHARED.get().unwrap_or(Exponents {
             sum: 0,
             sum_max: SUM_MAX,
-        }
-    }
-}
-
-impl Exponents {
-    /// For input from a sender who is not trusted: any one number, and one more digit for each byte.
-    pub fn for_input(bytes: usize) -> Exponents {
-        Exponents {
-            sum: 0,
-            sum_max: u64::from(WHOLE_DIGITS_MAX) + bytes as u64,
-        }
+        })
     }
 
     /// Counts a number in JSON's syntax.
     pub(super) fn add(&mut self, number: &str) -> Result<(), FormatError> {
         let exponent = number.split_once(['e', 'E']);
         let exponent = exponent.and_then(|(_, exponent)| exponent.parse::<u64>().ok());
-        // Reading the number refuses those that no numeric has.
-        let counted = FREE_MAX + 1..=u64::from(WHOLE_DIGITS_MAX);
-        self.sum += exponent.filter(|e| counted.contains(e)).unwrap_or(0);
+        let Some(exponent) = exponent.filter(|exponent| *exponent > FREE_MAX) else {
+            return Ok(());
+        };
+        // A larger one is valid behind a fraction, as in `0.01e131073`. No numeric has more digits.
+        self.sum += exponent.min(u64::from(WHOLE_DIGITS_MAX));
+        SHARED.set(SHARED.get().and(Some(*self)));
         if self.sum <= self.sum_max {
             return Ok(());
         }

@@ -39,7 +39,7 @@ pub(super) struct Need {
     pub relation: GlobalId,
     /// One of these is enough.
     pub enough: Privileges,
-    usage: Usage,
+    usage: AccessKind,
 }
 
 /// Who needs a privilege.
@@ -57,7 +57,7 @@ pub(super) enum Holder {
 
 /// What a statement does with a relation. That decides what it does with the inputs of a view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Usage {
+enum AccessKind {
     Read,
     Lock,
     /// The views between the statement and its table are known when it is planned.
@@ -101,7 +101,7 @@ impl Needs {
         self.0.extend(&other.0);
     }
 
-    fn add(&mut self, by: Holder, relation: GlobalId, enough: Privileges, usage: Usage) {
+    fn add(&mut self, by: Holder, relation: GlobalId, enough: Privileges, usage: AccessKind) {
         if !is_given(relation) {
             self.0.insert(Need {
                 by,
@@ -113,13 +113,18 @@ impl Needs {
     }
 
     pub(crate) fn read(&mut self, relation: GlobalId) {
-        self.add(Holder::Session, relation, Privileges::SELECT, Usage::Read);
+        self.add(
+            Holder::Session,
+            relation,
+            Privileges::SELECT,
+            AccessKind::Read,
+        );
     }
 
     /// The relation is read with the rights of a view's owner.
     pub(crate) fn read_by(&mut self, view: &Item, relation: GlobalId) {
         let owner = Holder::owner_of(view, false);
-        self.add(owner, relation, Privileges::SELECT, Usage::Read);
+        self.add(owner, relation, Privileges::SELECT, AccessKind::Read);
     }
 
     /// The same reads, made by a view.
@@ -129,7 +134,7 @@ impl Needs {
     }
 
     pub(crate) fn lock(&mut self, relation: GlobalId, enough: Privileges) {
-        self.add(Holder::Session, relation, enough, Usage::Lock);
+        self.add(Holder::Session, relation, enough, AccessKind::Lock);
     }
 
     /// A privilege on the table of a statement that names it through `views`: the session needs it on
@@ -142,10 +147,10 @@ impl Needs {
     ) {
         let mut by = Holder::Session;
         for view in views.iter().filter_map(|id| catalog.item(*id)) {
-            self.add(by, view.id, privilege, Usage::Write);
+            self.add(by, view.id, privilege, AccessKind::Write);
             by = Holder::owner_of(view, false);
         }
-        self.add(by, table, privilege, Usage::Write);
+        self.add(by, table, privilege, AccessKind::Write);
     }
 
     /// Adds what a plan reads, writes and locks. [`Guard::check_plan`](super::Guard) has what it
@@ -240,7 +245,7 @@ impl Needs {
         reads.remove(&table);
         for need in &self.0 {
             let of_view = matches!(need.by, Holder::View { view, .. } if views.contains(&view));
-            if of_view && need.usage == Usage::Read {
+            if of_view && need.usage == AccessKind::Read {
                 reads.remove(&need.relation);
             }
         }
@@ -256,8 +261,8 @@ impl Needs {
                 continue;
             };
             let is_maintained = match (need.usage, &view.kind) {
-                (Usage::Read, ItemKind::MaterializedView(_)) => true,
-                (Usage::Read | Usage::Lock, ItemKind::View(_)) => {
+                (AccessKind::Read, ItemKind::MaterializedView(_)) => true,
+                (AccessKind::Read | AccessKind::Lock, ItemKind::View(_)) => {
                     matches!(need.by, Holder::View { is_maintained, .. } if is_maintained)
                 }
                 (_, _) => continue,
@@ -269,7 +274,7 @@ impl Needs {
             for relation in inputs_of(view, catalog)? {
                 let kind = catalog.item(relation).map(|input| &input.kind);
                 let has_no_lock = matches!(kind, Some(ItemKind::MaterializedView(_)));
-                if need.usage == Usage::Lock && has_no_lock {
+                if need.usage == AccessKind::Lock && has_no_lock {
                     continue;
                 }
                 let input = Need {

@@ -73,7 +73,7 @@ impl Session {
         raise: &Raise,
         frame: &Frame,
     ) -> Result<String> {
-        let mut message = String::new();
+        let (mut message, mut memory) = (String::new(), None);
         let mut values = raise.values.iter();
         let mut format = format.chars().peekable();
         while let Some(c) = format.next() {
@@ -84,7 +84,11 @@ impl Session {
                         Some(value) => self.text_value(value, frame).await?,
                         None => None,
                     };
-                    message.push_str(value.as_deref().unwrap_or("<NULL>"));
+                    let value = value.as_deref().unwrap_or("<NULL>");
+                    // A string doubles as it grows.
+                    self.memory
+                        .hold(&mut memory, 2 * (message.len() + value.len()))?;
+                    message.push_str(value);
                 }
                 c => message.push(c),
             }

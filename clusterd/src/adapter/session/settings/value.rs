@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 /// What an entry takes beside its name and value.
-const ENTRY_BYTES: usize = 128;
+pub(super) const ENTRY_BYTES: usize = 128;
 
 /// Transactions and savepoints keep copies of all settings, which share the values.
 #[derive(Clone, Debug, Default)]
