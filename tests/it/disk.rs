@@ -20,11 +20,8 @@ fn full_disk_refuses_growth_and_serves_everything_else() {
         assert_eq!(state, "53100", "after {rows} rows");
         assert!(rows > 0);
         assert_eq!(
-            sql.state(&format!(
-                "insert into big values (-1, '{}')",
-                "y".repeat(500_000)
-            ))
-            .await,
+            sql.state("insert into big values (-1, repeat('y', 500000))")
+                .await,
             "53100"
         );
         assert_eq!(
@@ -141,7 +138,7 @@ fn a_disk_has_room_again_whatever_emptied_the_table() {
             room_for(&sql, create).await;
             // What can still be read for some seconds takes its space for so long.
             for n in 1..20 {
-                let insert = format!("insert into big values (-{n}, '{}')", "x".repeat(500_000));
+                let insert = format!("insert into big values (-{n}, repeat('x', 500000))");
                 room_for(&sql, &insert).await;
             }
             assert_eq!(sql.state("delete from big").await, "00000");

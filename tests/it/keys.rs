@@ -23,7 +23,7 @@ pub(crate) fn found_in(dir: &Path, bytes: &[u8]) -> usize {
         true => found_in(&path, bytes),
         false => {
             let content = fs::read(&path).unwrap_or_default();
-            content.windows(bytes.len()).filter(|w| *w == bytes).count()
+            memchr::memmem::find_iter(&content, bytes).count()
         }
     };
     paths.map(count).sum()

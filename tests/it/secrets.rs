@@ -39,7 +39,7 @@ fn a_secret_is_in_no_file_no_answer_and_no_log() {
         let parts: Vec<_> = backup.expect("a backup").try_collect().await.expect("rows");
         let backup = parts.concat();
         assert!(!backup.is_empty());
-        assert!(!backup.windows(WORD.len()).any(|w| w == WORD.as_bytes()));
+        assert!(memchr::memmem::find(&backup, WORD.as_bytes()).is_none());
         for (statement, refused) in [
             (
                 "create secret s as 'x'",

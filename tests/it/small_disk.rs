@@ -48,10 +48,11 @@ pub fn node_on_small_disk() -> Option<Node> {
 
 /// Inserts until the server refuses; its SQLSTATE and the number of acknowledged rows.
 pub async fn fill(sql: &Sql) -> (String, usize) {
-    let value = "x".repeat(500_000);
     for n in 0..4 * DISK_MB {
         let state = sql
-            .state(&format!("insert into big values ({n}, '{value}{n}')"))
+            .state(&format!(
+                "insert into big values ({n}, repeat('x', 500000) || {n})"
+            ))
             .await;
         if state != "00000" {
             return (state, n);

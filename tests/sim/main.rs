@@ -1,4 +1,4 @@
-//! Deterministic simulations of an environment: one script per hazard of docs/consistency.md in `scripts`, each run under several seeds.
+//! Deterministic simulations of an environment: one script per hazard of docs/consistency.md in `scripts`, each run under one seed, and under more by `.ci/run seeds`.
 //!
 //! All nodes live on one thread, whole: SQL, Raft groups, controllers, replicas and their dataflows. Time, chance, disks and the network are simulated, for openraft, too
 //! (`raft::simulate_this_thread`), so a run is a function of its seed: `same_seed_same_run` compares two traces of all messages. Each run is a process of its own (`run_alone`), because tokio
@@ -31,7 +31,7 @@ use std::time::Duration;
 /// A simulation takes some seconds. Its own limits are in simulated time, which may stand still.
 const ENDS_WITHIN: Duration = Duration::from_secs(600);
 /// Seeds of a run that names none.
-const SEEDS: u64 = 2;
+const SEEDS: u64 = 1;
 
 fn path(name: &str) -> PathBuf {
     let folder = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/sim/scripts"));
