@@ -312,6 +312,15 @@ fn exponents_in_json_cost_no_more_than_the_text_is_long() {
             post(&format!("[{}]", list(5000, |_| "1.5e308".to_owned()))),
             200
         );
+        let checked = "create source c from webhook body format text check (with (body) body::jsonb is not null)";
+        sql.run(checked).await.expect("a source");
+        let few = format!("[{}]", list(60, |_| "1e131000".to_owned()));
+        let answer = http_post_json(
+            node.server.http_addr(),
+            "/api/webhook/clusterd/public/c",
+            &few,
+        );
+        assert_eq!(answer.expect("an answer").0, 403);
         let largest = "select count(*) from s where body = '1e131000'";
         assert_eq!(column(&sql, largest).await, "1");
         assert_eq!(

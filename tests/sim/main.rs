@@ -32,6 +32,8 @@ use std::time::Duration;
 const ENDS_WITHIN: Duration = Duration::from_secs(600);
 /// Seeds of a run that names none.
 const SEEDS: u64 = 1;
+/// A planted bug need not show under each seed.
+const PLANTED_SEEDS: u64 = 2;
 
 fn path(name: &str) -> PathBuf {
     let folder = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/sim/scripts"));
@@ -42,10 +44,10 @@ fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().and_then(|text| text.parse().ok())
 }
 
-fn seeds() -> RangeInclusive<u64> {
+fn seeds(default: u64) -> RangeInclusive<u64> {
     match variable("SIM_SEED") {
         Some(seed) => seed..=seed,
-        None => 1..=variable("SIM_SEEDS").unwrap_or(SEEDS),
+        None => 1..=variable("SIM_SEEDS").unwrap_or(default),
     }
 }
 
@@ -125,7 +127,7 @@ macro_rules! scripts {
         mod scripts {
             $(#[test]
             fn $name() {
-                if let Err(error) = super::check(stringify!($name), None, super::seeds()) {
+                if let Err(error) = super::check(stringify!($name), None, super::seeds(super::SEEDS)) {
                     panic!("{error}");
                 }
             })*
@@ -239,7 +241,7 @@ fn planted_bugs_are_caught() {
         {
             panic!("without a bug: {error}");
         }
-        let caught = check(script, Some(bug), seeds()).expect_err(bug);
+        let caught = check(script, Some(bug), seeds(PLANTED_SEEDS)).expect_err(bug);
         println!("{bug} is noticed: {caught}");
     }
 }

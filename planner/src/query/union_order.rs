@@ -3,6 +3,7 @@
 //! Every branch gets hidden columns for its number and its sort keys. Branches share a column where type and direction agree, and have NULL in the
 //! others.
 
+use super::input_order::is_cut;
 use super::{Env, PlannedQuery, QueryPlanner};
 use crate::ast::sql::{SetExpr, SetOperator, SetQuantifier};
 use crate::error::PlanError;
@@ -32,7 +33,8 @@ pub(super) fn branches(body: &SetExpr) -> Option<Vec<&SetExpr>> {
     (found.len() > 1).then_some(found)
 }
 
-/// Plans the union. It has an order if a branch has one, or with `in_order`. A single row, such as a heading or a total, counts as sorted.
+/// Plans the union. It has an order if a branch has one, or with `in_order`. A single row, such as a heading or a total, counts as sorted, and so do
+/// the first rows of anything.
 pub(super) fn plan(
     planner: &QueryPlanner<'_>,
     branches: &[&SetExpr],
@@ -51,7 +53,8 @@ pub(super) fn plan(
     }
     let mut keys = vec![];
     let is_sorted = |(hir, scope): &(Hir, Scope)| !scope.order.is_empty() || hir.at_most_one_row();
-    if in_order || sides.iter().any(is_sorted) {
+    let has_limit = |branch: &&SetExpr| matches!(branch, SetExpr::Query(query) if is_cut(query));
+    if in_order || sides.iter().any(is_sorted) || branches.iter().any(has_limit) {
         keys.push((SqlType::Int64, ascending(0)));
         let places: Vec<_> = sides.iter().map(|(_, s)| share(&mut keys, s)).collect();
         let numbered = (0..).zip(sides).zip(places);
