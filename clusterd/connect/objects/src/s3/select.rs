@@ -164,10 +164,10 @@ impl Bucket {
         }
         let mut objects = vec![];
         for (name, object) in listed.iter().filter(|(name, _)| matches(name)) {
-            if name.split('/').any(is_hidden) {
+            let (folder, file) = split(name);
+            if file == manifest::NAME || name.split('/').any(is_hidden) {
                 continue;
             }
-            let (folder, file) = split(name);
             let is_data = match manifest::is_file_name(file) {
                 true if !complete.contains(folder) => {
                     let url = object.url.clone();
