@@ -177,7 +177,7 @@ fn nodes_are_administered_with_care() {
             let bytes = std::fs::read(dir.join(&file.path)).expect("a file");
             // Not the zeros behind what is written: log segments are preallocated.
             let written = &bytes[..bytes.len().min(file.bytes as usize)];
-            let found = memchr::memmem::find(&written, &secret).is_some();
+            let found = memchr::memmem::find(written, &secret).is_some();
             assert!(!found, "{}", file.path.display());
         }
     });
