@@ -115,10 +115,6 @@ async fn a_table_that_changes_otherwise_fails_alone() {
         ),
         ("alter table $ comment 'x' engine MyISAM", "engine MyISAM"),
         (
-            "alter table $ add foreign key (v) references good (id) on delete set null",
-            "foreign key",
-        ),
-        (
             "alter table $ rename to $_new",
             "dropped, renamed or replaced",
         ),
@@ -157,6 +153,14 @@ async fn a_table_that_changes_otherwise_fails_alone() {
         ),
         ("set sql_log_bin = 0; drop table $", "dropped or renamed"),
     ];
+    // MySQL 9.6 logs the rows that such a key changes.
+    let logs_cascades = "show variables like 'innodb_native_foreign_keys'";
+    if server.rows(logs_cascades).is_empty() {
+        cases.push((
+            "alter table $ add foreign key (v) references good (id) on delete set null",
+            "foreign key",
+        ));
+    }
     if !server.is_mysql() {
         cases.extend([
             (
