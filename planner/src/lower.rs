@@ -483,7 +483,7 @@ impl Lowered {
 /// The groups of a query with their aggregates; `types` are those of both, the first `outer` keys are the outer query's.
 ///
 /// A group shows its keys in their canonical form, but intervals as they are: '30 days' and '1 mon' are equal, and move a date to different
-/// days. Of several in one group the least by its bytes is shown.
+/// days. So are values of `char` without a length, whose canonical form has no trailing blanks. Of several in one group the least by its bytes is shown.
 fn grouped(
     input: Mir,
     keys: Vec<ScalarExpr>,
@@ -496,7 +496,7 @@ fn grouped(
     let mut group_key = Vec::with_capacity(keys.len());
     for (i, key) in keys.into_iter().enumerate() {
         let ty = &types[i].ty;
-        if i >= outer && has_interval(ty) {
+        if i >= outer && (has_interval(ty) || *ty == SqlType::Char(None)) {
             outputs[i] = width + aggregates.len();
             aggregates.push(AggregateExpr {
                 func: AggregateFunc::Min(ty.clone()),
