@@ -6,7 +6,10 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use bytes::Bytes;
 use host::Host;
-use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, IdleTimeout, TransportConfig};
+use quinn::{
+    ClientConfig, Connection, ConnectionError, Endpoint, IdleTimeout, TransportConfig,
+    TransportErrorCode,
+};
 use rustls::pki_types::CertificateDer;
 
 use super::frame::{self, FrameError, Status, is_of_another_version};
@@ -172,6 +175,12 @@ impl From<ConnectionError> for JoinError {
             }
             ConnectionError::Reset => {
                 JoinError::Unreachable("it has restarted, or had dropped the connection".to_owned())
+            }
+            // An endpoint that closes before its side of the handshake is complete sends no reason (RFC 9000, 10.2.3).
+            ConnectionError::ConnectionClosed(close)
+                if close.error_code == TransportErrorCode::APPLICATION_ERROR =>
+            {
+                JoinError::Unreachable("it ended the connection during the handshake".to_owned())
             }
             ConnectionError::ConnectionClosed(close) => {
                 JoinError::Malformed(format!("it violates the join protocol ({close})"))

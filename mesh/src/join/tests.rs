@@ -177,10 +177,8 @@ async fn the_port_is_free_for_the_transport_when_the_listener_has_closed() {
     let before = client.dial(address).await.unwrap();
     early.close().await;
     drop(early);
-    assert!(matches!(
-        before.ask(b"x").await,
-        Err(JoinError::Unreachable(_))
-    ));
+    let asked = before.ask(b"x").await;
+    assert!(matches!(asked, Err(JoinError::Unreachable(_))), "{asked:?}");
     let late = JoinListener::start(socket, &key, &host, proving(b"two")).unwrap();
     let connection = client.dial(address).await.unwrap();
     let binding = connection.binding();
@@ -191,6 +189,21 @@ async fn the_port_is_free_for_the_transport_when_the_listener_has_closed() {
             .is_ok()
     );
     late.close().await;
+}
+
+#[test]
+fn a_listener_that_closes_during_the_handshake_is_unreachable() {
+    let closed_with = |error_code| {
+        JoinError::from(ConnectionError::ConnectionClosed(quinn::ConnectionClose {
+            error_code,
+            frame_type: None,
+            reason: Bytes::new(),
+        }))
+    };
+    let closed = closed_with(quinn::TransportErrorCode::APPLICATION_ERROR);
+    assert!(matches!(closed, JoinError::Unreachable(_)), "{closed}");
+    let violated = closed_with(quinn::TransportErrorCode::PROTOCOL_VIOLATION);
+    assert!(matches!(violated, JoinError::Malformed(_)), "{violated}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
