@@ -182,6 +182,12 @@ async fn ask(sql: &Sql, query: &str) -> Result<Outcome> {
     }
 }
 
+/// Whether two SQLSTATEs of one change agree. If its rows violate several constraints, either may be reported.
+fn ends_alike(left: &str, right: &str) -> bool {
+    let violates_constraint = |state: &str| state.starts_with("23");
+    left == right || (violates_constraint(left) && violates_constraint(right))
+}
+
 struct Sides {
     subject: Sql,
     reference: Option<Sql>,
@@ -217,7 +223,7 @@ impl View {
 }
 
 /// The answers of the queries at one time.
-struct Checkpoint {
+struct PastAnswers {
     time: String,
     /// How many changes were made by then.
     changes: usize,
@@ -277,13 +283,13 @@ async fn one_world(sides: &mut Sides, options: &Options, dice: &mut Dice) -> Res
 
 impl Sides {
     /// The answers of now, which have been compared with PostgreSQL's.
-    async fn remember(&self, changes: usize, queries: &[Query]) -> Result<Checkpoint> {
+    async fn remember(&self, changes: usize, queries: &[Query]) -> Result<PastAnswers> {
         let time = self.subject.one("select mz_now()").await?;
         let mut answers = vec![];
         for query in queries {
             answers.push(ask(&self.subject, &query.sql).await?);
         }
-        Ok(Checkpoint {
+        Ok(PastAnswers {
             time,
             changes,
             answers,
@@ -292,7 +298,7 @@ impl Sides {
 
     async fn compare_past(
         &mut self,
-        past: &Checkpoint,
+        past: &PastAnswers,
         history: &History,
         queries: &[Query],
     ) -> Result<()> {
@@ -369,7 +375,7 @@ impl Sides {
                 let _ = reference.state("rollback").await;
             }
             ensure!(
-                found == right,
+                ends_alike(&found, &right),
                 "{text}\nends with {found}, on PostgreSQL with {right}"
             );
         }
@@ -387,7 +393,7 @@ impl Sides {
             return Ok(());
         };
         match (&found, &ask(reference, text).await?) {
-            (Err(left), Err(right)) if left == right => Ok(()),
+            (Err(left), Err(right)) if ends_alike(left, right) => Ok(()),
             (left, right) => match differ("this", left, "PostgreSQL", right) {
                 None if left.is_ok() => Ok(()),
                 difference => bail!("{text}\nreturns something else: {difference:?}"),
