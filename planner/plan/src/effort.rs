@@ -59,9 +59,9 @@ thread_local! {
 }
 
 /// Puts back what was there before, also after a panic.
-struct Restore(Option<Arc<dyn Interrupt>>);
+struct RestoreInterrupt(Option<Arc<dyn Interrupt>>);
 
-impl Drop for Restore {
+impl Drop for RestoreInterrupt {
     fn drop(&mut self) {
         INTERRUPT.set(self.0.take());
         ROW.take();
@@ -72,7 +72,7 @@ impl Drop for Restore {
 ///
 /// An error that comes from it may have become part of what `work` made, like any error of evaluation: the caller asks `interrupt` once more before it uses or keeps that.
 pub fn interruptible<R>(interrupt: Arc<dyn Interrupt>, work: impl FnOnce() -> R) -> R {
-    let _before = Restore(INTERRUPT.replace(Some(interrupt)));
+    let _before = RestoreInterrupt(INTERRUPT.replace(Some(interrupt)));
     work()
 }
 

@@ -16,7 +16,7 @@ mod value;
 mod writer;
 
 pub use events::{Event, Events};
-use exponents::Exponents;
+use exponents::ExponentBudget;
 pub use exponents::limit_exponents;
 pub use parts::{Part, PartKind, Parts};
 pub use text::{escape_into, write_pretty};
@@ -59,7 +59,7 @@ pub fn check_text(text: &str) -> Result<&str, FormatError> {
 /// # Errors
 /// As [`check_text`]; 22P05 for `\u0000`; 22003 for a number that is no numeric; 54000 if the value is too large.
 pub fn parse_jsonb<'a>(text: &str, arena: &'a RowArena) -> Result<Datum<'a>, FormatError> {
-    let mut exponents = Exponents::new();
+    let mut exponents = ExponentBudget::new();
     let mut events = Events::new(text);
     let mut writer = JsonbWriter::new();
     while let Some(event) = events.next()? {

@@ -12,7 +12,7 @@ use repr::{Datum, SqlType};
 
 /// Who looks at the order of the queries of a WITH RECURSIVE.
 #[derive(Clone, Copy)]
-pub(super) enum Observer {
+pub(super) enum OrderDemand {
     None,
     /// It may want only the first rows.
     Partial,
@@ -20,27 +20,27 @@ pub(super) enum Observer {
     Complete,
 }
 
-impl Observer {
+impl OrderDemand {
     /// `in_order`: the order of the query's own rows is observed.
-    pub(super) fn of(query: &Query, in_order: bool) -> Observer {
+    pub(super) fn of(query: &Query, in_order: bool) -> OrderDemand {
         let collects = any_observes_order(query);
         if collects && !mentions(query, "limit") && !mentions(query, "fetch") {
-            Observer::Complete
+            OrderDemand::Complete
         } else if collects || in_order {
-            Observer::Partial
+            OrderDemand::Partial
         } else {
-            Observer::None
+            OrderDemand::None
         }
     }
 }
 
 /// Numbers the steps of a recursive query if that is needed and possible.
-pub(super) fn in_order((mut hir, mut scope): (Hir, Scope), observer: Observer) -> (Hir, Scope) {
-    let is_wanted = match observer {
-        Observer::None => false,
+pub(super) fn in_order((mut hir, mut scope): (Hir, Scope), demand: OrderDemand) -> (Hir, Scope) {
+    let is_wanted = match demand {
+        OrderDemand::None => false,
         // It is computed for all enclosing rows at once, and never ends early.
-        Observer::Partial => hir.is_correlated(),
-        Observer::Complete => true,
+        OrderDemand::Partial => hir.is_correlated(),
+        OrderDemand::Complete => true,
     };
     let Hir::Recursive {
         id,

@@ -4,7 +4,7 @@
 //! need each other. One that names itself is planned in two parts: the rows that it begins with, and the step that makes more of them.
 
 use super::from::alias_scope;
-use super::recursion_order::{self, Observer};
+use super::recursion_order::{self, OrderDemand};
 use super::{Cte, CteRows, Env, PlannedQuery, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{self, Query, SetExpr, SetOperator, SetQuantifier, Spanned, TableAlias};
@@ -43,7 +43,7 @@ pub(super) struct Group<'e> {
     planning: RefCell<Vec<usize>>,
     /// Those that are bound, in the order in which they can be.
     bound: RefCell<Vec<(u64, Hir)>>,
-    observer: Observer,
+    demand: OrderDemand,
 }
 
 enum State {
@@ -244,7 +244,7 @@ impl QueryPlanner<'_> {
             states: RefCell::new(ctes.iter().map(|_| State::Waiting).collect()),
             planning: RefCell::default(),
             bound: RefCell::default(),
-            observer: Observer::of(query, in_order),
+            demand: OrderDemand::of(query, in_order),
         };
         let cte = Cte {
             name: String::new(),
@@ -351,7 +351,7 @@ impl QueryPlanner<'_> {
                     Some(at) => {
                         check_outer_joins(name, &step.0, id).map_err(|e| e.at(at))?;
                         let found = self.recursion(name, id, base, step, places, distinct)?;
-                        recursion_order::in_order(found, group.observer)
+                        recursion_order::in_order(found, group.demand)
                     }
                     None => {
                         self.set_operation((SetOperator::Union, !distinct), base, step, places)?

@@ -16,32 +16,32 @@ const SUM_MAX: u64 = 64 * WHOLE_DIGITS_MAX as u64;
 
 thread_local! {
     /// What all texts of [`limit_exponents`] share.
-    static SHARED: Cell<Option<Exponents>> = const { Cell::new(None) };
+    static SHARED: Cell<Option<ExponentBudget>> = const { Cell::new(None) };
 }
 
 /// Runs `work` on input of a sender who is not trusted. All JSON that it reads may have any one number, and one more digit for each byte.
 pub fn limit_exponents<T>(input_bytes: usize, work: impl FnOnce() -> T) -> T {
-    struct Restore(Option<Exponents>);
-    impl Drop for Restore {
+    struct RestoreBudget(Option<ExponentBudget>);
+    impl Drop for RestoreBudget {
         fn drop(&mut self) {
             SHARED.set(self.0);
         }
     }
     let sum_max = u64::from(WHOLE_DIGITS_MAX) + input_bytes as u64;
-    let _outer = Restore(SHARED.replace(Some(Exponents { sum: 0, sum_max })));
+    let _outer = RestoreBudget(SHARED.replace(Some(ExponentBudget { sum: 0, sum_max })));
     work()
 }
 
 /// Adds up the large exponents of the numbers in one text.
 #[derive(Clone, Copy)]
-pub(super) struct Exponents {
+pub(super) struct ExponentBudget {
     sum: u64,
     sum_max: u64,
 }
 
-impl Exponents {
-    pub(super) fn new() -> Exponents {
-        SHARED.get().unwrap_or(Exponents {
+impl ExponentBudget {
+    pub(super) fn new() -> ExponentBudget {
+        SHARED.get().unwrap_or(ExponentBudget {
             sum: 0,
             sum_max: SUM_MAX,
         })
