@@ -14,7 +14,7 @@
 //!    replicas through [`crate::lead`].
 //!
 //! [`session`] holds the state of one client that these stages use. Errors are
-//! [`crate::error::SqlError`] everywhere.
+//! [`SqlError`] everywhere.
 
 pub mod login;
 pub mod mail;

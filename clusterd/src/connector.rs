@@ -16,13 +16,13 @@ mod target;
 
 use crate::adapter::Adapter;
 use crate::env::RUNNER_SESSIONS_FROM;
-use crate::error::Result;
 use crate::upstream;
 use connect::postgres::{Upstream, drop_slot};
 use connect::{Connector, Ended, State as Stage, Status, StatusSender, Target};
 use host::{Spawn, TaskHandle, TokioSpawn};
 use order::Order;
 use report::Report;
+use repr::error::Result;
 use repr::{GlobalId, Level};
 use state::State;
 use state::catalog::external::External;
@@ -289,8 +289,8 @@ async fn work(
             Err(error) => {
                 status.send_modify(|status| {
                     status.state = Stage::Stalled;
-                    status.error = Some(error.message);
-                    status.hint = error.hint;
+                    status.error = Some(error.message.clone());
+                    status.hint = error.hint.clone();
                     status.behind_since_us = Some(clock.wall_us());
                 });
                 // The next run tries again.

@@ -19,14 +19,14 @@ mod time;
 pub use leader::Applied;
 
 use crate::env::commit::Committer;
-use crate::error::{Result, SqlError};
 use clocks::Clocks;
 use host::Host;
 use host::metrics::{BusyMeter, Gauge, gauge_f64};
 use mesh::Transport;
 use parking_lot::Mutex;
 use raft::{Committed, Election, RaftGroup, SnapshotWriter, StateMachine};
-use repr::{Level, NodeId, Timestamp};
+use repr::error::Result;
+use repr::{Level, NodeId, SqlError, SqlState, Timestamp};
 use state::{Catalog, Command, Outcome, State, Txn};
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -521,25 +521,25 @@ fn txn_grows(txn: &Txn, catalog: &Catalog) -> bool {
 
 pub(crate) fn disk_full() -> SqlError {
     SqlError::new(
-        "53100",
+        SqlState::DISK_FULL,
         "could not write to the log: the disk is nearly full",
     )
-    .hint("Free some space. Reads, DELETE, TRUNCATE, DROP and REVOKE still work.")
+    .with_hint("Free some space. Reads, DELETE, TRUNCATE, DROP and REVOKE still work.")
 }
 
 /// The error for a write that another node refused, which does not say what it lacks.
 pub(crate) fn leader_full() -> SqlError {
-    SqlError {
-        message: "could not write to the log: the leader's disk or memory is nearly full"
-            .to_owned(),
-        ..disk_full().hint("DELETE, TRUNCATE or DROP some data, or free some disk space.")
-    }
+    disk_full()
+        .with_hint("DELETE, TRUNCATE or DROP some data, or free some disk space.")
+        .with_message("could not write to the log: the leader's disk or memory is nearly full")
 }
 
 fn memory_full() -> SqlError {
-    SqlError::new("53200", "out of memory")
-        .detail("The node is at its memory limit, and the tables use most of it.")
-        .hint("DELETE, TRUNCATE or DROP some data, or start the node with a higher --memory-limit.")
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory")
+        .with_detail("The node is at its memory limit, and the tables use most of it.")
+        .with_hint(
+            "DELETE, TRUNCATE or DROP some data, or start the node with a higher --memory-limit.",
+        )
 }
 
 #[cfg(test)]

@@ -5,9 +5,9 @@
 //! its successor, which does no harm: a tick commits only if nobody else has written since its number was read.
 
 use crate::adapter::Adapter;
-use crate::error::{Kind, Result};
 use crate::named;
 use host::Instant;
+use repr::error::{ErrorKind, Result};
 use repr::{Datum, Diff, GlobalId, Level, Row, ShardId, Timestamp};
 use state::catalog::{ItemKind, Origin, Source};
 use state::command::{Check, Session, Token, Write};
@@ -121,7 +121,7 @@ pub async fn run(adapter: Arc<Adapter>) {
                 Ok(outcome) => {
                     tracing::debug!(%id, ?outcome, "load generator: a tick was rejected")
                 }
-                Err(error) if error.kind() == Kind::ShuttingDown => return,
+                Err(error) if error.kind() == ErrorKind::ShuttingDown => return,
                 Err(error) => {
                     let source = named::item(state.catalog(), id);
                     tracing::warn!(source, %error, "load generator: a tick failed");
@@ -182,7 +182,7 @@ impl Count {
                 | Outcome::Reserved(_),
             ) => None,
             // All errors except an unknown outcome mean that nothing was sent.
-            Err(error) if error.kind() == Kind::UnknownOutcome => None,
+            Err(error) if error.kind() == ErrorKind::UnknownOutcome => None,
             Err(_) => Some(self),
         }
     }
@@ -226,7 +226,8 @@ impl Count {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::SqlError;
+    use crate::error::unknown_outcome;
+    use repr::{SqlError, SqlState};
 
     #[test]
     fn the_shard_is_read_again_only_if_its_rows_may_have_changed() {
@@ -236,8 +237,8 @@ mod tests {
         let nothing_was_written = [
             Ok(Outcome::CatalogMoved),
             Ok(Outcome::TooLarge { limit_bytes: 1 }),
-            Err(SqlError::new("53100", "the disk is full")),
-            Err(SqlError::new("57P03", "no leader")),
+            Err(SqlError::new(SqlState::DISK_FULL, "the disk is full")),
+            Err(SqlError::new(SqlState::CANNOT_CONNECT_NOW, "no leader")),
         ];
         for outcome in nothing_was_written {
             assert_eq!(count.after(outcome), Some(count));
@@ -245,7 +246,7 @@ mod tests {
         let unclear = [
             Ok(Outcome::Conflict { shard: None }),
             Ok(Outcome::TokenExpired),
-            Err(SqlError::unknown_outcome()),
+            Err(unknown_outcome()),
         ];
         for outcome in unclear {
             assert_eq!(count.after(outcome), None);

@@ -9,10 +9,10 @@ mod values;
 mod webhook;
 
 use crate::adapter::login::token;
+use crate::adapter::pgwire::errors::count_error;
 use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::script::no_stream;
 use crate::adapter::{Adapter, SessionStart};
-use crate::error::{Kind, SqlError};
 use crate::proxy::Ends;
 use crate::serving::Serving;
 use axum::extract::{DefaultBodyLimit, FromRequest, FromRequestParts, RawQuery, Request, State};
@@ -27,6 +27,8 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hosts::Hosts;
 use planner::ast::Password;
+use repr::error::ErrorKind;
+use repr::{SqlError, SqlState};
 use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
@@ -150,7 +152,10 @@ async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) 
         return (StatusCode::FORBIDDEN, refused).into_response();
     }
     let Ok(_place) = site.statements.try_acquire() else {
-        let error = SqlError::new("53300", "too many requests are being answered already");
+        let error = SqlError::new(
+            SqlState::TOO_MANY_CONNECTIONS,
+            "too many requests are being answered already",
+        );
         return (StatusCode::SERVICE_UNAVAILABLE, Json(error_body(&error))).into_response();
     };
     let mut start = session_start(&request);
@@ -192,17 +197,17 @@ async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) 
 }
 
 fn refusal(error: &SqlError) -> Response {
-    error.count();
+    count_error(error);
     let body = Json(error_body(error));
     match error.kind() {
-        Kind::WrongPassword => {
+        ErrorKind::WrongPassword => {
             let ask = [(
                 WWW_AUTHENTICATE,
                 "Basic realm=\"clusterd\", charset=\"UTF-8\", Bearer realm=\"clusterd\"",
             )];
             (StatusCode::UNAUTHORIZED, ask, body).into_response()
         }
-        Kind::TooManyClients => (StatusCode::SERVICE_UNAVAILABLE, body).into_response(),
+        ErrorKind::TooManyClients => (StatusCode::SERVICE_UNAVAILABLE, body).into_response(),
         _ => (StatusCode::BAD_REQUEST, body).into_response(),
     }
 }
@@ -245,10 +250,10 @@ fn parameter(value: &serde_json::Value) -> Result<Option<Bytes>, SqlError> {
         Value::String(text) => Ok(Some(text.clone().into())),
         Value::Bool(_) | Value::Number(_) => Ok(Some(value.to_string().into())),
         Value::Array(_) | Value::Object(_) => Err(SqlError::new(
-            "22023",
+            SqlState::INVALID_PARAMETER_VALUE,
             "a parameter is a string, a number, true, false or null",
         )
-        .hint("Write an array as text: \"{1,2}\".")),
+        .with_hint("Write an array as text: \"{1,2}\".")),
     }
 }
 

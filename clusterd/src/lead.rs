@@ -57,7 +57,6 @@ mod wire;
 mod tests;
 
 use crate::env::Env;
-use crate::error::{Result, SqlError};
 use crate::raft_peers::{Groups, MeshPeers};
 use crate::replica::Hosted;
 use crate::replica::memory::NodeMemory;
@@ -75,7 +74,8 @@ use plan::{Dataflow, Mfp};
 use protocol::PeekId;
 use protocol::cluster::{BuildProgress, LedCluster};
 use raft::{Election, Wal};
-use repr::{ClusterId, Diff, GlobalId, NodeId, Row, Timestamp};
+use repr::error::Result;
+use repr::{ClusterId, Diff, GlobalId, NodeId, Row, SqlError, SqlState, Timestamp};
 use site::{Site, Wanted};
 use state::{Catalog, Node, NodeStatus};
 use std::collections::BTreeMap;
@@ -351,7 +351,7 @@ impl Clusters {
                 .contains_key(&cluster)
             {
                 return Err(SqlError::new(
-                    "42704",
+                    SqlState::UNDEFINED_OBJECT,
                     format!("cluster {cluster} does not exist"),
                 ));
             }

@@ -11,11 +11,11 @@ mod runner;
 
 pub(crate) use runner::RunnerId;
 
-use crate::error::{Result, SqlError};
 use crate::node::keys::Keeper;
-use connect::{Connector, Failure, FailureKind, Guard, Tls, TlsMode};
+use connect::{Connector, Failure, Guard, Tls, TlsMode};
 use host::Clock;
-use repr::{GlobalId, NodeId};
+use repr::error::Result;
+use repr::{GlobalId, NodeId, SqlError, SqlState};
 use state::catalog::external::{Connection, ConnectionValue, External, System};
 use state::catalog::source::{TableOrigin, UpstreamTable};
 use state::catalog::{Catalog, Item, Origin};
@@ -44,11 +44,14 @@ impl Outside<'_> {
         let sealed = secret.as_secret().ok_or_else(SqlError::conflict)?;
         let name = &secret.name;
         keys.open(&secret.purpose(), sealed).map_err(|error| {
-            SqlError::new("55000", format!("secret \"{name}\" cannot be read"))
-                .detail(error.to_string())
-                .hint(format!(
-                    "Give it its value again: ALTER SECRET {name} AS ..."
-                ))
+            SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("secret \"{name}\" cannot be read"),
+            )
+            .with_detail(error.to_string())
+            .with_hint(format!(
+                "Give it its value again: ALTER SECRET {name} AS ..."
+            ))
         })
     }
 
@@ -56,7 +59,10 @@ impl Outside<'_> {
         String::from_utf8(self.secret(id)?).map_err(|_| {
             let secret = self.state.catalog().externals.get(id);
             let name = secret.map_or("", |secret| &secret.name);
-            SqlError::new("22021", format!("secret \"{name}\" is not text"))
+            SqlError::new(
+                SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+                format!("secret \"{name}\" is not text"),
+            )
         })
     }
 }
@@ -157,29 +163,15 @@ impl<'a> Options<'a> {
 #[cfg(not(all(feature = "kafka", feature = "mysql", feature = "objects")))]
 pub(crate) fn not_built(what: &str) -> SqlError {
     SqlError::new(
-        "0A000",
+        SqlState::FEATURE_NOT_SUPPORTED,
         format!("this build of clusterd does not support {what}"),
     )
-    .hint("Released binaries have it. Build with: cargo build --release --features connectors")
+    .with_hint("Released binaries have it. Build with: cargo build --release --features connectors")
 }
 
 /// An error of the other system, for a statement that has asked it.
 pub(crate) fn refused(failure: impl Into<Failure>) -> SqlError {
-    let Failure {
-        message,
-        hint,
-        kind,
-    } = failure.into();
-    let sqlstate = match kind {
-        FailureKind::TooLarge => "54000",
-        FailureKind::Unsupported => "0A000",
-        FailureKind::Passing | FailureKind::Full => "08001",
-        FailureKind::Final | FailureKind::Deposed | FailureKind::Tables(_) => "55000",
-    };
-    SqlError {
-        hint,
-        ..SqlError::new(sqlstate, message)
-    }
+    failure.into().into()
 }
 
 /// Hosts and ports of all nodes.

@@ -20,13 +20,13 @@ pub use resolve::{Candidate, Choice, select};
 pub use window::{is_window_function, plan_window_function};
 
 use crate::builtin;
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
 use crate::types::equality::check_equality;
 use crate::types::missing::unsupported_function;
-use repr::SqlType;
+use repr::error::Cause;
+use repr::{SqlError, SqlState, SqlType};
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::OnceLock;
@@ -120,13 +120,13 @@ pub fn call(
     name: &str,
     args: Vec<Typed>,
     position: usize,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     let candidates = overloads(name);
     let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
     match select(candidates, &types) {
         Choice::One(candidate) if !coercer.stored && lacks_element(candidate.signature, &types) => {
             let message = "could not determine polymorphic type because input has type unknown";
-            Err(PlanError::new("42804", message))
+            Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
         }
         Choice::One(candidate) => build(coercer, candidate, args),
         Choice::None => Err(no_function(name, &types, position)),
@@ -154,7 +154,7 @@ pub fn overlaps(
     coercer: &Coercer<'_>,
     args: Vec<Typed>,
     position: usize,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     const NAME: &str = "overlaps";
     let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
     let candidate = match select(overloads(NAME), &types) {
@@ -181,7 +181,7 @@ pub fn build(
     coercer: &Coercer<'_>,
     candidate: Candidate<'_>,
     args: Vec<Typed>,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     if let Some(call) = json::build(coercer, &candidate, &args)? {
         return Ok(call);
     }
@@ -225,7 +225,7 @@ fn compares_elements(func: &str) -> bool {
 }
 
 /// `character(n)` and arrays of it as text, so that they are compared without their padding.
-fn unpadded(expr: HirScalar, ty: &SqlType) -> Result<HirScalar, PlanError> {
+fn unpadded(expr: HirScalar, ty: &SqlType) -> Result<HirScalar, SqlError> {
     match ty {
         SqlType::Char(_) => cast::apply(expr, ty, &SqlType::Text),
         SqlType::Array(element) if matches!(**element, SqlType::Char(_)) => {
@@ -240,19 +240,21 @@ fn describe(name: &str, types: &[SqlType]) -> String {
     format!("{name}({})", types.join(", "))
 }
 
-fn ambiguous(name: &str, types: &[SqlType], position: usize) -> PlanError {
+fn ambiguous(name: &str, types: &[SqlType], position: usize) -> SqlError {
     let message = format!("function {} is not unique", describe(name, types));
-    PlanError::new("42725", message).at(position).with_hint(
+    SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_cause(Cause::NoUniqueFunction(name.to_owned())).at(position).with_hint(
         "Could not choose a best candidate function. You might need to add explicit type casts.",
     )
 }
 
-pub fn no_function(name: &str, types: &[SqlType], position: usize) -> PlanError {
+pub fn no_function(name: &str, types: &[SqlType], position: usize) -> SqlError {
     if let Some(error) = unsupported_function(name).filter(|_| overloads(name).is_empty()) {
         return error.at(position);
     }
     let message = format!("function {} does not exist", describe(name, types));
-    let error = PlanError::new("42883", message).at(position);
+    let error = SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
+        .with_cause(Cause::NoUniqueFunction(name.to_owned()))
+        .at(position);
     error.with_hint(match builtin::similar_function(name) {
         Some(similar) => format!("Perhaps you meant to call the function \"{similar}\"."),
         None => "No function matches the given name and argument types. You might need to add explicit type casts.".to_owned(),
@@ -260,7 +262,7 @@ pub fn no_function(name: &str, types: &[SqlType], position: usize) -> PlanError 
 }
 
 /// A call with exact argument types, of a function known to exist.
-pub fn exact(func: &str, args: Vec<HirScalar>, ty: SqlType) -> Result<Typed, PlanError> {
+pub fn exact(func: &str, args: Vec<HirScalar>, ty: SqlType) -> Result<Typed, SqlError> {
     Ok(Typed::new(cast::call(func, args, ty.clone())?, ty))
 }
 

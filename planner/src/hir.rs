@@ -7,14 +7,14 @@ use plan::budget::checkpoint;
 use plan::mir::ColumnOrder;
 use plan::scalar::Unmaterializable;
 use plan::window::Frame;
-use plan::{AggregateFunc, EvalError, Func, TableFunc, WindowExpr, WindowFunc};
-use repr::{ColumnType, Datum, GlobalId, Row, SqlType};
+use plan::{AggregateFunc, Func, TableFunc, WindowExpr, WindowFunc};
+use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlType};
 use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum HirScalar {
     Column(ColumnRef),
-    Literal(Result<Row, EvalError>, ColumnType),
+    Literal(Result<Row, SqlError>, ColumnType),
     Param(usize, SqlType),
     Unmaterializable(Unmaterializable),
     Call {

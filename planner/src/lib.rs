@@ -30,7 +30,6 @@ pub mod statement;
 pub mod transform;
 pub mod types;
 
-pub use error::{Notice, PlanError};
 pub use parse::{Parsed, parse};
 pub use session::{SessionView, Settings};
 pub use statement::{ParamTypes, Plan, Variable, bytes_of, plan_statement};

@@ -19,18 +19,17 @@ mod scalar;
 mod sequence;
 mod window;
 
-use crate::error::PlanError;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use limit::Wanted;
 pub use limit::rows_up_to;
 use plan::mir::{Id, JoinImplementation};
 use plan::{AggregateExpr, AggregateFunc, Func, Mir, ScalarExpr};
-use repr::{ColumnType, Row, SqlType};
+use repr::{ColumnType, Row, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use window::window;
 
 /// Lowers a query that reads no enclosing row.
-pub fn lower(hir: Hir) -> Result<Mir, PlanError> {
+pub fn lower(hir: Hir) -> Result<Mir, SqlError> {
     let mut lower = Lower {
         of_relation: true,
         ..Lower::default()
@@ -39,7 +38,7 @@ pub fn lower(hir: Hir) -> Result<Mir, PlanError> {
 }
 
 /// Lowers scalars over the columns of one row; they must not contain subqueries.
-pub fn lower_scalar(scalar: HirScalar, types: &[ColumnType]) -> Result<ScalarExpr, PlanError> {
+pub fn lower_scalar(scalar: HirScalar, types: &[ColumnType]) -> Result<ScalarExpr, SqlError> {
     let mut lower = Lower::default();
     let input = Mir::Constant {
         rows: Ok(vec![]),
@@ -51,7 +50,10 @@ pub fn lower_scalar(scalar: HirScalar, types: &[ColumnType]) -> Result<ScalarExp
     };
     let lowered = lower.scalar(scalar, &mut input, &Outer::unit())?;
     if input.types.len() != types.len() {
-        return Err(PlanError::new("0A000", "cannot use subquery in this place"));
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot use subquery in this place",
+        ));
     }
     Ok(lowered)
 }
@@ -119,7 +121,7 @@ impl Lower {
         self.next_id
     }
 
-    fn relation(&mut self, hir: Hir, outer: &Outer) -> Result<Lowered, PlanError> {
+    fn relation(&mut self, hir: Hir, outer: &Outer) -> Result<Lowered, SqlError> {
         plan::budget::checkpoint();
         // What needs neither the keys nor the guard is computed once.
         if outer.guard.is_some() && !hir.is_correlated() && !guard::can_fail(&hir) {
@@ -317,7 +319,7 @@ impl Lower {
         mut input: Lowered,
         predicates: Vec<HirScalar>,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let before = input.types.len();
         let predicates = predicates.into_iter().flat_map(exists::conditions);
         let (nested, plain): (Vec<_>, Vec<_>) = predicates.partition(HirScalar::has_subquery);
@@ -345,7 +347,7 @@ impl Lower {
         mut input: Lowered,
         predicates: Vec<HirScalar>,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let mut exprs = vec![];
         for predicate in predicates {
             let predicate = self.scalar(predicate, &mut input, outer)?;
@@ -364,7 +366,7 @@ impl Lower {
         aggregates: Vec<crate::hir::HirAggregate>,
         global: bool,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let arity = outer.arity();
         let mut keys: Vec<ScalarExpr> = (0..arity).map(ScalarExpr::Column).collect();
         let mut types: Vec<ColumnType> = outer.types.clone();

@@ -12,7 +12,6 @@ mod sources;
 #[cfg(test)]
 mod tests;
 
-use crate::PlanError;
 use crate::access::extract::{KeyForm, lookup_keys};
 use crate::access::lookup::LookupKeys;
 use crate::plans::block::Block;
@@ -20,7 +19,7 @@ use plan::lir::{IndexImport, Node, ReducePlan, SourceImport, TopKPlan, WindowPla
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
 use plan::{AggregateExpr, Func, Mfp, Mir, ScalarExpr};
-use repr::{ColumnType, Datum, GlobalId, Row, SqlType};
+use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 
 pub(crate) use sources::{children, children_mut};
@@ -48,7 +47,7 @@ pub struct Lowered {
 ///
 /// # Errors
 /// If `mz_now()` is used where it cannot be maintained, or a relation cannot be read here.
-pub fn lower(mir: Mir, imports: &dyn Imports, time: Time) -> Result<Lowered, PlanError> {
+pub fn lower(mir: Mir, imports: &dyn Imports, time: Time) -> Result<Lowered, SqlError> {
     let mut lowering = Lowering {
         imports,
         time,
@@ -113,9 +112,11 @@ pub(crate) fn canonical(e: ScalarExpr, ty: SqlType) -> ScalarExpr {
 }
 
 /// Dataflows have no operator for recursion.
-fn not_maintained() -> PlanError {
-    PlanError::unsupported("WITH RECURSIVE in a materialized view, an index or SUBSCRIBE")
-        .with_hint("A plain view can be recursive: each query of it computes it from the tables.")
+fn not_maintained() -> SqlError {
+    SqlError::unsupported(
+        "WITH RECURSIVE in a materialized view, an index or SUBSCRIBE",
+        "A plain view can be recursive: each query of it computes it from the tables.",
+    )
 }
 
 /// What `mz_now()` means in the dataflow.
@@ -128,11 +129,11 @@ pub enum Time {
 }
 
 /// A block ready to run: common subexpressions shared, time conditions set apart.
-pub(crate) fn finished(mut mfp: Mfp, time: Time) -> Result<Mfp, PlanError> {
+pub(crate) fn finished(mut mfp: Mfp, time: Time) -> Result<Mfp, SqlError> {
     mfp.optimize();
     match time {
         Time::Fixed => {}
-        Time::Moving => mfp.extract_temporal().map_err(PlanError::from_eval)?,
+        Time::Moving => mfp.extract_temporal()?,
     }
     Ok(mfp)
 }
@@ -160,12 +161,12 @@ pub(crate) struct Lowering<'a> {
 }
 
 impl Lowering<'_> {
-    pub(crate) fn lower(&mut self, mir: Mir) -> Result<Node, PlanError> {
+    pub(crate) fn lower(&mut self, mir: Mir) -> Result<Node, SqlError> {
         let (block, inner) = Block::extract(mir);
         self.lower_through(block, inner)
     }
 
-    fn lower_through(&mut self, block: Block, inner: Mir) -> Result<Node, PlanError> {
+    fn lower_through(&mut self, block: Block, inner: Mir) -> Result<Node, SqlError> {
         match inner {
             Mir::Get {
                 id: Id::Global(id),
@@ -258,8 +259,8 @@ impl Lowering<'_> {
                 self.through(block, node)
             }
             Mir::Recursive { .. } => Err(not_maintained()),
-            Mir::Map { .. } | Mir::Filter { .. } | Mir::Project { .. } => Err(PlanError::new(
-                "XX000",
+            Mir::Map { .. } | Mir::Filter { .. } | Mir::Project { .. } => Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
                 "a map, filter or project is left below an extracted block",
             )),
         }
@@ -270,7 +271,7 @@ impl Lowering<'_> {
         mut block: Block,
         id: GlobalId,
         types: Vec<ColumnType>,
-    ) -> Result<Node, PlanError> {
+    ) -> Result<Node, SqlError> {
         block.normalize();
         let arrangements = self.imports.arrangements(id);
         for (export, key) in &arrangements {
@@ -293,8 +294,8 @@ impl Lowering<'_> {
             return self.through(block, Node::Get { id: Id::Global(id) });
         }
         let Some((export, key)) = arrangements.first() else {
-            return Err(PlanError::new(
-                "55000",
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 format!("relation {id} cannot be read in this cluster"),
             )
             .with_hint("System relations cannot be part of a maintained query."));
@@ -329,7 +330,7 @@ impl Lowering<'_> {
     }
 
     /// The node, through the block if that does anything.
-    fn through(&self, block: Block, node: Node) -> Result<Node, PlanError> {
+    fn through(&self, block: Block, node: Node) -> Result<Node, SqlError> {
         let mfp = finished(to_mfp(block), self.time)?;
         Ok(if mfp.is_identity() {
             node
@@ -376,7 +377,7 @@ impl Lowering<'_> {
         &mut self,
         input: Mir,
         keys: Vec<Vec<ScalarExpr>>,
-    ) -> Result<Node, PlanError> {
+    ) -> Result<Node, SqlError> {
         let arity = input.arity();
         let types = input.types();
         if let Mir::Get {
@@ -418,7 +419,7 @@ impl Lowering<'_> {
         input: Mir,
         group_key: Vec<ScalarExpr>,
         aggregates: Vec<AggregateExpr>,
-    ) -> Result<Node, PlanError> {
+    ) -> Result<Node, SqlError> {
         let types = input.types();
         let mut below = Below {
             arity: input.arity(),

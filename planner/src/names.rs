@@ -3,7 +3,6 @@
 use crate::ast;
 use crate::ast::sql::{Ident, ObjectName, ObjectNamePart};
 use crate::builtin::{self, BuiltinRelation};
-use crate::error::PlanError;
 use crate::parse::fold;
 use crate::session::{
     INFORMATION_SCHEMA, MZ_CATALOG, MZ_INTERNAL, PG_CATALOG, PG_TEMP, SessionView,
@@ -11,7 +10,7 @@ use crate::session::{
 use crate::similar::closest_of_many;
 use crate::statement::rights::check_lookup;
 use crate::types::missing::unsupported_relation;
-use repr::{ColumnType, GlobalId, RelationDesc, SchemaId};
+use repr::{ColumnType, GlobalId, RelationDesc, SchemaId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::{Item, ItemKind, Schema, is_dropped};
 use std::sync::Arc;
@@ -35,7 +34,7 @@ pub struct Name {
 }
 
 impl Name {
-    pub fn new(name: &ObjectName) -> Result<Name, PlanError> {
+    pub fn new(name: &ObjectName) -> Result<Name, SqlError> {
         let mut parts = vec![];
         for part in &name.0 {
             match part {
@@ -46,7 +45,7 @@ impl Name {
         Name::from_idents(&parts)
     }
 
-    pub fn from_idents(parts: &[&Ident]) -> Result<Name, PlanError> {
+    pub fn from_idents(parts: &[&Ident]) -> Result<Name, SqlError> {
         let position = parts.first().map_or(0, |i| ast::position(i.span));
         let folded: Vec<String> = parts.iter().map(|i| fold(i)).collect();
         let (database, schema, name) = match folded.as_slice() {
@@ -74,9 +73,9 @@ impl std::fmt::Display for Name {
     }
 }
 
-fn improper(name: &str) -> PlanError {
-    PlanError::new(
-        "42601",
+fn improper(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::SYNTAX_ERROR,
         format!("improper relation name (too many dotted names): {name}"),
     )
 }
@@ -101,7 +100,7 @@ impl<'a> SessionView<'a> {
     }
 
     /// The first schema of the search path that is not the system's: whose objects SHOW lists.
-    pub fn first_user_schema(&self) -> Result<&'a Arc<Schema>, PlanError> {
+    pub fn first_user_schema(&self) -> Result<&'a Arc<Schema>, SqlError> {
         let mut schemas = self
             .effective_path()
             .into_iter()
@@ -109,9 +108,9 @@ impl<'a> SessionView<'a> {
                 PathEntry::User(schema) => Some(schema),
                 PathEntry::System(_) | PathEntry::Temporary(_) => None,
             });
-        schemas
-            .next()
-            .ok_or_else(|| PlanError::new("3F000", "no schema has been selected"))
+        schemas.next().ok_or_else(|| {
+            SqlError::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected")
+        })
     }
 
     fn first_listed(&self) -> Option<PathEntry<'a>> {
@@ -132,15 +131,15 @@ impl<'a> SessionView<'a> {
     }
 
     /// The schema in which an object is made that is named without one.
-    fn creation_schema(&self, name: &str) -> Result<&'a Arc<Schema>, PlanError> {
+    fn creation_schema(&self, name: &str) -> Result<&'a Arc<Schema>, SqlError> {
         match self.first_listed() {
             Some(PathEntry::User(schema) | PathEntry::Temporary(schema)) => Ok(schema),
             // PostgreSQL looks no further. Release 0.1.0 did, and programs may rely on that.
             Some(PathEntry::System(schema)) => self
                 .first_user_schema()
                 .map_err(|_| system_schema_is_closed(schema, name)),
-            None => Err(PlanError::new(
-                "3F000",
+            None => Err(SqlError::new(
+                SqlState::INVALID_SCHEMA_NAME,
                 "no schema has been selected to create in",
             )),
         }
@@ -164,39 +163,39 @@ impl<'a> SessionView<'a> {
             .collect()
     }
 
-    fn check_database(&self, name: &Name) -> Result<(), PlanError> {
+    fn check_database(&self, name: &Name) -> Result<(), SqlError> {
         match &name.database {
             Some(database) if database != self.database => {
                 let message =
                     format!("cross-database references are not implemented: \"{database}.{name}\"");
-                Err(PlanError::new("0A000", message).at(name.position))
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(name.position))
             }
             Some(_) | None => Ok(()),
         }
     }
 
     /// A user's schema of this database.
-    pub fn schema(&self, name: &str) -> Result<&'a Arc<Schema>, PlanError> {
+    pub fn schema(&self, name: &str) -> Result<&'a Arc<Schema>, SqlError> {
         if name == PG_TEMP {
             return self
                 .temporary
-                .ok_or_else(|| PlanError::schema_not_found(name));
+                .ok_or_else(|| SqlError::schema_not_found(name));
         }
         let database = self.database()?;
         self.catalog
             .schema_by_name(database.id, name)
-            .ok_or_else(|| PlanError::schema_not_found(name))
+            .ok_or_else(|| SqlError::schema_not_found(name))
     }
 
     /// A user's schema in which a name is looked up. That needs USAGE.
-    pub fn usable_schema(&self, name: &str) -> Result<&'a Arc<Schema>, PlanError> {
+    pub fn usable_schema(&self, name: &str) -> Result<&'a Arc<Schema>, SqlError> {
         let schema = self.schema(name)?;
         check_lookup(self.catalog, self.current_user, schema)?;
         Ok(schema)
     }
 
     /// The schema and name for an object to be created.
-    pub fn schema_for(&self, name: &Name) -> Result<&'a Arc<Schema>, PlanError> {
+    pub fn schema_for(&self, name: &Name) -> Result<&'a Arc<Schema>, SqlError> {
         self.check_database(name)?;
         match &name.schema {
             Some(schema) if is_system_schema(schema) => {
@@ -206,8 +205,8 @@ impl<'a> SessionView<'a> {
                 let schema = self.schema(schema).map_err(|e| e.at(name.position))?;
                 match self.is_foreign(schema) {
                     false => Ok(schema),
-                    true => Err(PlanError::new(
-                        "42P16",
+                    true => Err(SqlError::new(
+                        SqlState::INVALID_TABLE_DEFINITION,
                         "cannot create relations in temporary schemas of other sessions",
                     )),
                 }
@@ -219,14 +218,14 @@ impl<'a> SessionView<'a> {
     }
 
     /// The schema for a temporary object to be created.
-    pub fn temporary_schema_for(&self, name: &Name) -> Result<&'a Arc<Schema>, PlanError> {
+    pub fn temporary_schema_for(&self, name: &Name) -> Result<&'a Arc<Schema>, SqlError> {
         self.check_database(name)?;
         let own = self.schema(PG_TEMP)?;
         match &name.schema {
             None => Ok(own),
             Some(schema) if schema == PG_TEMP || *schema == own.name => Ok(own),
-            Some(_) => Err(PlanError::new(
-                "42P16",
+            Some(_) => Err(SqlError::new(
+                SqlState::INVALID_TABLE_DEFINITION,
                 "cannot create temporary relation in non-temporary schema",
             )
             .at(name.position)),
@@ -265,7 +264,7 @@ impl<'a> SessionView<'a> {
     }
 
     /// The relation (or index) that a name means, if there is one.
-    pub fn find(&self, name: &Name) -> Result<Option<Relation<'a>>, PlanError> {
+    pub fn find(&self, name: &Name) -> Result<Option<Relation<'a>>, SqlError> {
         self.check_database(name)?;
         let found = match &name.schema {
             Some(schema) => match system_schema(schema) {
@@ -276,8 +275,8 @@ impl<'a> SessionView<'a> {
                         .map_err(|e| e.at(name.position))?;
                     let found = self.catalog.item_by_name(schema.id, &name.name);
                     if found.is_some() && self.is_foreign(schema) {
-                        return Err(PlanError::new(
-                            "0A000",
+                        return Err(SqlError::new(
+                            SqlState::FEATURE_NOT_SUPPORTED,
                             "cannot access temporary tables of other sessions",
                         ));
                     }
@@ -301,13 +300,13 @@ impl<'a> SessionView<'a> {
     }
 
     /// The relation or index that a name means.
-    pub fn resolve(&self, name: &Name) -> Result<Relation<'a>, PlanError> {
+    pub fn resolve(&self, name: &Name) -> Result<Relation<'a>, SqlError> {
         // A qualified name in a schema that does not exist is a missing relation, as in PostgreSQL.
         let missing = || {
             if let Some(error) = unsupported_relation(name.schema.as_deref(), &name.name) {
                 return error.at(name.position);
             }
-            let error = PlanError::relation_not_found(&name.to_string()).at(name.position);
+            let error = SqlError::relation_not_found(&name.to_string()).at(name.position);
             match self.similar_relation(name) {
                 Some(similar) => {
                     error.with_hint(format!("Perhaps you meant the relation \"{similar}\"."))
@@ -317,7 +316,7 @@ impl<'a> SessionView<'a> {
         };
         match self.find(name) {
             Ok(found) => found.ok_or_else(missing),
-            Err(error) if error.is_missing_schema() => Err(missing()),
+            Err(error) if error.sqlstate == SqlState::INVALID_SCHEMA_NAME => Err(missing()),
             Err(error) => Err(error),
         }
     }
@@ -348,9 +347,9 @@ impl<'a> SessionView<'a> {
     }
 }
 
-fn system_schema_is_closed(schema: &str, name: &str) -> PlanError {
+fn system_schema_is_closed(schema: &str, name: &str) -> SqlError {
     let message = format!("permission denied to create \"{schema}.{name}\"");
-    PlanError::new("42501", message)
+    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
         .with_detail("System catalog modifications are currently disallowed.")
 }
 
@@ -424,7 +423,7 @@ impl Relation<'_> {
     }
 
     /// The relation's columns that queries see; 42809 for an index.
-    pub fn desc(&self) -> Result<RelationDesc, PlanError> {
+    pub fn desc(&self) -> Result<RelationDesc, SqlError> {
         let all = self.stored_desc()?;
         let visible = visible_columns(&all);
         if visible.len() == all.arity() {
@@ -439,11 +438,15 @@ impl Relation<'_> {
     }
 
     /// The relation's columns, with dropped ones; 42809 for an index.
-    pub fn stored_desc(&self) -> Result<RelationDesc, PlanError> {
+    pub fn stored_desc(&self) -> Result<RelationDesc, SqlError> {
         match self {
             Relation::Builtin(builtin) => Ok(builtin.desc.clone()),
-            Relation::Item(item) => item_desc(item)
-                .ok_or_else(|| PlanError::new("42809", format!("\"{}\" is an index", item.name))),
+            Relation::Item(item) => item_desc(item).ok_or_else(|| {
+                SqlError::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{}\" is an index", item.name),
+                )
+            }),
         }
     }
 }

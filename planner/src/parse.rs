@@ -59,9 +59,8 @@ mod window;
 mod with;
 
 use crate::ast::{Discard, Drop, NoOp, ObjectKind, Prepare, Statement, Truncate, sql};
-use crate::error::{PlanError, without_panic};
+use crate::error::{unsupported_feature, without_panic};
 pub(crate) use depth::CHAIN_MAX;
-pub use do_block::sqlstate_of;
 pub(crate) use fetch_first::is_limit;
 pub(crate) use grouping::{is_distinct_sets, is_grouping_sets};
 pub(crate) use hoist::{Apart, TAKEN, apart, is_apart, query_of};
@@ -69,6 +68,8 @@ use lex::Source;
 pub(crate) use locking::written_lock;
 pub(crate) use node::node_number;
 pub(crate) use records::{is_all_fields, is_no_alias, is_rows_from, is_variadic};
+use repr::error::Cause;
+use repr::{SqlError, SqlState};
 pub(crate) use sequence::{identity_options, split_column};
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::keywords::Keyword;
@@ -92,11 +93,11 @@ pub struct Parsed {
 }
 
 /// Cuts a text into statements and parses each. Nothing is returned if any of them is wrong.
-pub fn parse(sql: &str) -> Result<Vec<Parsed>, PlanError> {
+pub fn parse(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     without_panic(|| parse_statements(sql))
 }
 
-fn parse_statements(sql: &str) -> Result<Vec<Parsed>, PlanError> {
+fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
     source.check_names(&tokens)?;
     let mut parsed = vec![];
@@ -118,7 +119,7 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, PlanError> {
         let statement = statement.map_err(|error| ingest::not_supported(group, error));
         let statement = statement.map_err(|error| missing::not_supported(group, error));
         let statement = statement.map_err(|error| match semicolon {
-            Some(token) if error.is_at_end() => source.syntax_error(token),
+            Some(token) if error.cause == Some(Cause::EndOfInput) => source.syntax_error(token),
             Some(_) | None => error,
         })?;
         // Nothing runs after a statement that fails.
@@ -137,7 +138,7 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, PlanError> {
 }
 
 /// Parses one expression, as stored for a column default or an index key.
-pub fn parse_expr(sql: &str) -> Result<sql::Expr, PlanError> {
+pub fn parse_expr(sql: &str) -> Result<sql::Expr, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
     depth::check(&tokens)?;
     let mut front = Front::new(&source, tokens);
@@ -147,7 +148,7 @@ pub fn parse_expr(sql: &str) -> Result<sql::Expr, PlanError> {
 }
 
 /// The first characters of the tokens of a text with the ones after their last, counted from 1.
-pub(crate) fn token_places(sql: &str) -> Result<BTreeMap<usize, usize>, PlanError> {
+pub(crate) fn token_places(sql: &str) -> Result<BTreeMap<usize, usize>, SqlError> {
     let (_, tokens) = lex::tokenize(sql)?;
     let spans = tokens.iter().map(|t| t.span);
     Ok(spans
@@ -156,7 +157,7 @@ pub(crate) fn token_places(sql: &str) -> Result<BTreeMap<usize, usize>, PlanErro
 }
 
 /// Parses one query, as stored for a view.
-pub fn parse_query(sql: &str) -> Result<Box<sql::Query>, PlanError> {
+pub fn parse_query(sql: &str) -> Result<Box<sql::Query>, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
     depth::check(&tokens)?;
     let mut front = Front::new(&source, tokens);
@@ -199,7 +200,7 @@ struct Front<'s> {
     depth: usize,
 }
 
-type Parse<T> = Result<T, PlanError>;
+type Parse<T> = Result<T, SqlError>;
 
 impl<'s> Front<'s> {
     fn new(source: &'s Source<'s>, tokens: Vec<TokenWithSpan>) -> Front<'s> {
@@ -222,7 +223,7 @@ impl<'s> Front<'s> {
     fn statement(&mut self) -> Parse<Statement> {
         const STATEMENT_DEPTH_MAX: usize = 8;
         if self.depth == STATEMENT_DEPTH_MAX {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         }
         self.depth += 1;
         let statement = self.statement_inner();
@@ -634,8 +635,8 @@ impl<'s> Front<'s> {
     fn single(&self, name: ObjectName) -> Parse<Ident> {
         match name.0.as_slice() {
             [sql::ObjectNamePart::Identifier(ident)] => Ok(ident.clone()),
-            _ => Err(PlanError::new(
-                "42602",
+            _ => Err(SqlError::new(
+                SqlState::INVALID_NAME,
                 format!("improper qualified name: {name}"),
             )),
         }
@@ -721,19 +722,19 @@ impl<'s> Front<'s> {
     }
 
     /// A syntax error at the next token.
-    fn unexpected(&self) -> PlanError {
+    fn unexpected(&self) -> SqlError {
         self.error_at(self.parser.peek_token_ref())
     }
 
     /// PostgreSQL's syntax has more than the library knows: what follows from it is no mistake of the text.
-    fn error_at(&self, token: &TokenWithSpan) -> PlanError {
+    fn error_at(&self, token: &TokenWithSpan) -> SqlError {
         let before = self.tokens.iter().filter(lex::is_significant);
         let before: Vec<_> = before
             .take_while(|t| t.span.start < token.span.start)
             .collect();
         let refused = match before.as_slice() {
             [.., current] if is_word(token, "of") && is_word(current, "current") => {
-                let error = PlanError::unsupported("WHERE CURRENT OF");
+                let error = unsupported_feature("WHERE CURRENT OF");
                 Some(error.with_hint("Name the row by its key."))
             }
             [.., close]
@@ -743,11 +744,11 @@ impl<'s> Front<'s> {
                         .iter()
                         .any(|t| is_word(t, "primary") || is_word(t, "unique")) =>
             {
-                let error = PlanError::unsupported("a storage parameter of a key");
+                let error = unsupported_feature("a storage parameter of a key");
                 Some(error.with_hint("Leave WITH (...) out: it would change nothing."))
             }
             [.., mutually] if is_word(token, "recursive") && is_word(mutually, "mutually") => {
-                let error = PlanError::unsupported("WITH MUTUALLY RECURSIVE");
+                let error = unsupported_feature("WITH MUTUALLY RECURSIVE");
                 Some(error.with_hint("Use WITH RECURSIVE, in a query or a plain view."))
             }
             [.., close] if close.token == Token::RParen && is_keyword(token, Keyword::AS) => {
@@ -761,7 +762,7 @@ impl<'s> Front<'s> {
                     depth == 0
                 });
                 let begins = open.and_then(|open| before.get(open.checked_sub(1)?));
-                let error = PlanError::unsupported("an alias of JOIN ... USING");
+                let error = unsupported_feature("an alias of JOIN ... USING");
                 begins
                     .is_some_and(|t| is_keyword(t, Keyword::USING))
                     .then(|| error.with_hint("Name the column by a table."))
@@ -774,10 +775,10 @@ impl<'s> Front<'s> {
         }
     }
 
-    fn translate(&self, error: ParserError) -> PlanError {
+    fn translate(&self, error: ParserError) -> SqlError {
         match error {
-            ParserError::RecursionLimitExceeded => PlanError::too_complex(),
-            ParserError::TokenizerError(message) => PlanError::new("42601", message),
+            ParserError::RecursionLimitExceeded => SqlError::too_complex(),
+            ParserError::TokenizerError(message) => SqlError::new(SqlState::SYNTAX_ERROR, message),
             ParserError::ParserError(message) => {
                 if let Some(position) = lex::position_in_message(&message) {
                     let found = self

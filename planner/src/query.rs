@@ -47,7 +47,7 @@ mod within_group;
 
 use crate::ast::position;
 use crate::ast::sql::{Expr, Query, SetExpr, Spanned, Values};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::session::SessionView;
@@ -57,7 +57,7 @@ use crate::types::coerce::{Coercer, Rewritten, Typed};
 use mentions::Mentions;
 use plan::Finishing;
 use plan::mir::ColumnOrder;
-use repr::{ColumnType, RelationDesc, SqlType};
+use repr::{ColumnType, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use window::Windows;
@@ -387,10 +387,10 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// Guards recursion.
-    fn nested<T>(&self, f: impl FnOnce() -> Result<T, PlanError>) -> Result<T, PlanError> {
+    fn nested<T>(&self, f: impl FnOnce() -> Result<T, SqlError>) -> Result<T, SqlError> {
         plan::budget::checkpoint();
         if self.depth.get() >= DEPTH_MAX {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         }
         self.depth.set(self.depth.get() + 1);
         let result = f();
@@ -399,7 +399,7 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// Plans a query that stands alone.
-    pub fn root(&self, query: &Query) -> Result<PlannedQuery, PlanError> {
+    pub fn root(&self, query: &Query) -> Result<PlannedQuery, SqlError> {
         // Rows of functions are not numbered for this LIMIT: it ends their computation early, and gets them as they come.
         self.root_keeps_order.set(input_order::is_cut(query));
         let planned = self.query(query, Env::root(), false)?;
@@ -407,7 +407,7 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// The same, with an order also if it only comes from what the query reads.
-    pub fn root_in_order(&self, query: &Query) -> Result<PlannedQuery, PlanError> {
+    pub fn root_in_order(&self, query: &Query) -> Result<PlannedQuery, SqlError> {
         let planned = self.query(query, Env::root(), true)?;
         self.concrete_outputs(planned)
     }
@@ -418,7 +418,7 @@ impl<'a> QueryPlanner<'a> {
         expr: &Expr,
         scope: &Scope,
         clause: &'static str,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         self.expr(&Ctx::new(scope, Env::root(), clause), expr)
     }
 
@@ -429,18 +429,13 @@ impl<'a> QueryPlanner<'a> {
         scope: &Scope,
         clause: &'static str,
         ty: &SqlType,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let ctx = Ctx::new(scope, Env::root(), clause);
         self.wanted(&ctx, expr, ty, CastContext::Assignment)
     }
 
     /// Plans a query. `in_order`: the order of its rows is observed, also without an ORDER BY.
-    fn query(
-        &self,
-        query: &Query,
-        env: Env<'_>,
-        in_order: bool,
-    ) -> Result<PlannedQuery, PlanError> {
+    fn query(&self, query: &Query, env: Env<'_>, in_order: bool) -> Result<PlannedQuery, SqlError> {
         self.nested(|| {
             refuse_extensions(query)?;
             let in_order = in_order || input_order::is_cut(query) && self.depth.get() > 1;
@@ -466,7 +461,7 @@ impl<'a> QueryPlanner<'a> {
         query: &Query,
         env: Env<'_>,
         in_order: bool,
-    ) -> Result<PlannedQuery, PlanError> {
+    ) -> Result<PlannedQuery, SqlError> {
         let Some((first, rest)) = ctes.split_first() else {
             return self.query_body(query, env, in_order);
         };
@@ -475,7 +470,7 @@ impl<'a> QueryPlanner<'a> {
         let planned = self.query(&first.query, env, ctes_in_order)?;
         let planned = self.concrete_outputs(planned)?;
         let (value, scope) = self.as_source(planned)?;
-        let scope = recursive::named(scope, &first.alias)?;
+        let scope = from::cte_scope(scope, &first.alias)?;
         let (planned, bound) = self.bound(value, scope, env);
         let cte = Cte {
             name,
@@ -495,7 +490,7 @@ impl<'a> QueryPlanner<'a> {
         query: &Query,
         env: Env<'_>,
         in_order: bool,
-    ) -> Result<PlannedQuery, PlanError> {
+    ) -> Result<PlannedQuery, SqlError> {
         if let Some(merged) = order::merged(query) {
             return self.query(&merged, env, in_order);
         }
@@ -540,7 +535,7 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// A part of a set operation, or a query in parentheses.
-    fn set_expr(&self, body: &SetExpr, env: Env<'_>) -> Result<(Hir, Scope), PlanError> {
+    fn set_expr(&self, body: &SetExpr, env: Env<'_>) -> Result<(Hir, Scope), SqlError> {
         self.nested(|| match body {
             SetExpr::Select(select) => {
                 let planned = self.select(select, &[], env, false)?;
@@ -552,16 +547,16 @@ impl<'a> QueryPlanner<'a> {
             }
             SetExpr::Values(values) => self.values(values, env),
             SetExpr::SetOperation { .. } => self.set_operations(body, env),
-            SetExpr::Table(_) => Err(PlanError::unsupported("TABLE in this place")),
+            SetExpr::Table(_) => Err(unsupported_feature("TABLE in this place")),
             SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
                 let message =
                     "WITH clause containing a data-modifying statement must be at the top level";
-                Err(PlanError::new("0A000", message))
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
             }
         })
     }
 
-    fn values(&self, values: &Values, env: Env<'_>) -> Result<(Hir, Scope), PlanError> {
+    fn values(&self, values: &Values, env: Env<'_>) -> Result<(Hir, Scope), SqlError> {
         self.values_for(values, env, ValuesIn::Query)
     }
 
@@ -570,7 +565,7 @@ impl<'a> QueryPlanner<'a> {
         values: &Values,
         env: Env<'_>,
         place: ValuesIn,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         let scope = Scope::default();
         let mut ctx = Ctx::new(&scope, env, "VALUES");
         ctx.table_functions = place == ValuesIn::Insert && values.rows.len() == 1;
@@ -583,7 +578,7 @@ impl<'a> QueryPlanner<'a> {
             if fields.len() != columns.len() {
                 let at = row.content.first().map_or(0, |e| position(e.span()));
                 let message = "VALUES lists must all be the same length";
-                return Err(PlanError::new("42601", message).at(at));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
             }
             for (column, field) in columns.iter_mut().zip(fields) {
                 column.push(field);
@@ -623,7 +618,7 @@ impl<'a> QueryPlanner<'a> {
         columns: Vec<Vec<HirScalar>>,
         types: Vec<SqlType>,
         height: usize,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         let no_columns = |_: ColumnRef| SqlType::Unknown.nullable(true);
         let column_types: Vec<ColumnType> = columns
             .iter()
@@ -680,7 +675,7 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// Applies order, limit and projection, so that the query is a relation like any other.
-    fn as_relation(&self, planned: PlannedQuery) -> Result<(Hir, Scope), PlanError> {
+    fn as_relation(&self, planned: PlannedQuery) -> Result<(Hir, Scope), SqlError> {
         let PlannedQuery {
             mut hir,
             scope,
@@ -706,7 +701,7 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// Gives columns that still are of unknown type the type text.
-    fn concrete_outputs(&self, mut planned: PlannedQuery) -> Result<PlannedQuery, PlanError> {
+    fn concrete_outputs(&self, mut planned: PlannedQuery) -> Result<PlannedQuery, SqlError> {
         let unknown: Vec<usize> = (0..planned.arity)
             .filter(|i| planned.scope.columns[*i].ty.ty == SqlType::Unknown)
             .collect();
@@ -727,7 +722,7 @@ impl<'a> QueryPlanner<'a> {
         hir: Hir,
         columns: &[usize],
         to: &SqlType,
-    ) -> Result<Hir, PlanError> {
+    ) -> Result<Hir, SqlError> {
         let cast = |expr: HirScalar| {
             let typed = Typed::new(expr, SqlType::Unknown);
             self.coercer().coerce(typed, to, CastContext::Assignment)
@@ -780,7 +775,7 @@ impl<'a> QueryPlanner<'a> {
                     }
                     let constants = datums.iter().all(|d| d.as_literal().is_some());
                     if !constants {
-                        return Err(PlanError::unsupported("a constant of this type in VALUES"));
+                        return Err(unsupported_feature("a constant of this type in VALUES"));
                     }
                     converted.push(repr::Row::pack(
                         datums.iter().filter_map(HirScalar::as_literal),
@@ -823,7 +818,7 @@ impl PlannedQuery {
     }
 
     /// The plan and the finishing of a query that answers a client, with limit and offset where they are not constants.
-    pub fn into_parts(mut self) -> Result<QueryParts, PlanError> {
+    pub fn into_parts(mut self) -> Result<QueryParts, SqlError> {
         let counts = self.limit.iter().chain(&self.offset);
         if counts.into_iter().any(HirScalar::has_subquery) {
             self.hir = Hir::TopK {
@@ -879,13 +874,13 @@ fn constant_count(expr: &HirScalar) -> Option<u64> {
     }
 }
 
-fn refuse_extensions(query: &Query) -> Result<(), PlanError> {
+fn refuse_extensions(query: &Query) -> Result<(), SqlError> {
     let extended = query.for_clause.is_some()
         || query.settings.is_some()
         || query.format_clause.is_some()
         || !query.pipe_operators.is_empty();
     if extended {
-        return Err(PlanError::unsupported("this clause of a query"));
+        return Err(unsupported_feature("this clause of a query"));
     }
     Ok(())
 }
@@ -906,7 +901,7 @@ pub use with::{GivenRows, StatementCtes, check_names};
 // What statements around queries ask for.
 impl QueryPlanner<'_> {
     /// A query as a relation: its order matters only where it limits the rows.
-    pub fn root_relation(&self, query: &Query) -> Result<(Hir, RelationDesc), PlanError> {
+    pub fn root_relation(&self, query: &Query) -> Result<(Hir, RelationDesc), SqlError> {
         let (mut hir, scope) = self.ordered_relation(query)?;
         let width = scope.columns.len();
         let desc = scope.named_columns();
@@ -917,7 +912,7 @@ impl QueryPlanner<'_> {
     }
 
     /// The same with its order. Sort keys that are not among its columns follow them, without names.
-    pub(crate) fn ordered_relation(&self, query: &Query) -> Result<(Hir, Scope), PlanError> {
+    pub(crate) fn ordered_relation(&self, query: &Query) -> Result<(Hir, Scope), SqlError> {
         let planned = self.query(query, Env::root(), input_order::is_cut(query))?;
         self.as_source(self.concrete_outputs(planned)?)
     }
@@ -926,7 +921,7 @@ impl QueryPlanner<'_> {
     pub fn source_relation(
         &self,
         query: &Query,
-    ) -> Result<(Hir, Scope, Vec<ColumnOrder>), PlanError> {
+    ) -> Result<(Hir, Scope, Vec<ColumnOrder>), SqlError> {
         if let SetExpr::Values(values) = query.body.as_ref()
             && query.with.is_none()
             && query.order_by.is_none()
@@ -950,7 +945,7 @@ impl QueryPlanner<'_> {
         &self,
         from: &[crate::ast::sql::TableWithJoins],
         target: &Scope,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         let (hir, scope) = self.from(from, Env::root())?;
         from::check_duplicates(target, &scope)?;
         Ok((hir, scope))
@@ -962,7 +957,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         scope: &Scope,
         clause: &'static str,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         self.boolean(&Ctx::new(scope, Env::root(), clause), expr, clause)
     }
 
@@ -972,7 +967,7 @@ impl QueryPlanner<'_> {
         from: &[crate::ast::sql::TableWithJoins],
         selection: Option<&Expr>,
         scope: &Scope,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let outer = Ctx::new(scope, Env::root(), "WHERE");
         let env = Env::inside(&outer);
         // USING is a clause beside the table that is written.
@@ -995,7 +990,7 @@ impl QueryPlanner<'_> {
         &self,
         scope: &Scope,
         items: &[crate::ast::sql::SelectItem],
-    ) -> Result<Vec<(String, Typed)>, PlanError> {
+    ) -> Result<Vec<(String, Typed)>, SqlError> {
         let ctx = Ctx::new(scope, Env::root(), "RETURNING");
         let (names, typed) = self.select_list(&ctx, items)?;
         let mut list = vec![];

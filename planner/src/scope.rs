@@ -1,11 +1,10 @@
 //! The columns that a query's expressions can name.
 
-use crate::error::PlanError;
 use crate::names::quote;
 use crate::similar::closest;
 use crate::types::fields::FieldNames;
 use plan::mir::ColumnOrder;
-use repr::{ColumnOrigin, ColumnType, GlobalId, RelationDesc};
+use repr::{ColumnOrigin, ColumnType, GlobalId, RelationDesc, SqlError, SqlState};
 use state::catalog::is_dropped;
 use std::rc::Rc;
 
@@ -250,7 +249,7 @@ impl Scope {
     ///
     /// # Errors
     /// 42702 if several columns have the name.
-    pub fn column(&self, name: &str) -> Result<Option<usize>, PlanError> {
+    pub fn column(&self, name: &str) -> Result<Option<usize>, SqlError> {
         let is = |c: &ScopeColumn| c.name == name && (!c.hidden || c.is_tableoid());
         let mut found = (0..self.columns.len()).filter(|i| is(&self.columns[*i]));
         match (found.next(), found.next()) {
@@ -277,7 +276,7 @@ impl Scope {
         schema: Option<&str>,
         relation: &str,
         name: &str,
-    ) -> Result<Option<usize>, PlanError> {
+    ) -> Result<Option<usize>, SqlError> {
         let columns = self.of_relation(schema, relation);
         if columns.is_empty() {
             return Ok(None);
@@ -291,14 +290,14 @@ impl Scope {
         }
         let mut found = columns.iter().filter(|c| self.columns[**c].name == name);
         match (found.next(), found.next()) {
-            (Some(_), Some(_)) => Err(PlanError::new(
-                "42702",
+            (Some(_), Some(_)) => Err(SqlError::new(
+                SqlState::AMBIGUOUS_COLUMN,
                 format!("column reference \"{relation}.{name}\" is ambiguous"),
             )),
             (Some(column), None) => Ok(Some(*column)),
             (None, _) => {
                 let message = format!("column {relation}.{name} does not exist");
-                let error = PlanError::new("42703", message);
+                let error = SqlError::new(SqlState::UNDEFINED_COLUMN, message);
                 let candidates = columns.iter().map(|c| self.columns[*c].name.as_str());
                 Err(match closest(name, candidates) {
                     Some(hint) => error.with_hint(format!(
@@ -363,7 +362,7 @@ impl Scope {
     }
 }
 
-pub fn ambiguous_column(name: &str) -> PlanError {
+pub fn ambiguous_column(name: &str) -> SqlError {
     let message = format!("column reference \"{name}\" is ambiguous");
-    PlanError::new("42702", message)
+    SqlError::new(SqlState::AMBIGUOUS_COLUMN, message)
 }

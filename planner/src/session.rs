@@ -1,7 +1,7 @@
 //! What planning knows about the session a statement runs in.
 
-use crate::error::PlanError;
 use plan::scalar::EvalCtx;
+use repr::{SqlError, SqlState};
 use state::Catalog;
 use state::catalog::{Cluster, Database, Role, Schema};
 use std::sync::Arc;
@@ -64,7 +64,7 @@ pub trait Settings {
     }
 
     /// Remembers a change that the session makes when its statement has run; whether there is such a session.
-    fn set_later(&self, _name: &str, _value: &str, _local: bool) -> Result<bool, plan::EvalError> {
+    fn set_later(&self, _name: &str, _value: &str, _local: bool) -> Result<bool, SqlError> {
         Ok(false)
     }
 }
@@ -83,10 +83,10 @@ impl Settings for NoSettings {
 }
 
 impl<'a> SessionView<'a> {
-    pub fn database(&self) -> Result<&'a Arc<Database>, PlanError> {
+    pub fn database(&self) -> Result<&'a Arc<Database>, SqlError> {
         self.catalog.database_by_name(self.database).ok_or_else(|| {
-            PlanError::new(
-                "3D000",
+            SqlError::new(
+                SqlState::INVALID_CATALOG_NAME,
                 format!("database \"{}\" does not exist", self.database),
             )
         })
@@ -102,20 +102,20 @@ impl<'a> SessionView<'a> {
         }
     }
 
-    pub fn role(&self) -> Result<&'a Arc<Role>, PlanError> {
+    pub fn role(&self) -> Result<&'a Arc<Role>, SqlError> {
         self.catalog.role_by_name(self.current_user).ok_or_else(|| {
-            PlanError::new(
-                "42704",
+            SqlError::new(
+                SqlState::UNDEFINED_OBJECT,
                 format!("role \"{}\" does not exist", self.current_user),
             )
         })
     }
 
     /// The CLUSTER named, or the session's.
-    pub fn cluster(&self, name: Option<&str>) -> Result<&'a Arc<Cluster>, PlanError> {
+    pub fn cluster(&self, name: Option<&str>) -> Result<&'a Arc<Cluster>, SqlError> {
         let name = name.unwrap_or(self.cluster);
         self.catalog.cluster_by_name(name).ok_or_else(|| {
-            PlanError::cluster_not_found(name)
+            SqlError::cluster_not_found(name)
                 .with_hint("SHOW CLUSTERS lists the clusters; SET cluster = name chooses one.")
         })
     }

@@ -1,6 +1,6 @@
 //! "Did you mean": the name that a misspelled one resembles most.
 
-use crate::error::PlanError;
+use repr::SqlError;
 
 /// More edits than these are no misspelling.
 const DISTANCE_MAX: usize = 3;
@@ -27,10 +27,10 @@ pub fn closest_of_many<'a>(
 
 /// The error of an unknown option, with a hint if its name resembles a known one.
 pub(crate) fn did_you_mean<'a>(
-    error: PlanError,
+    error: SqlError,
     name: &str,
     known: impl IntoIterator<Item = &'a str>,
-) -> PlanError {
+) -> SqlError {
     match closest_of_many(name, known.into_iter()) {
         Some(similar) => error.with_hint(format!("Perhaps you meant \"{similar}\".")),
         None => error,

@@ -84,15 +84,15 @@ use crate::ast::{
     ChangeNode, CreateTableAs, Discard, ExplainFormat, ExplainStage, FetchDirection, ObjectKind,
     Overriding, RenewKeys, SetValue, Statement, TransactionMode, TransactionScope, sql,
 };
-use crate::error::{Notice, PlanError, without_panic};
+use crate::error::{unsupported_feature, without_panic};
 use crate::parse::fold;
 use crate::query::lock_fn::check_locks_are_known;
 use crate::query::{QueryPlanner, StatementCtes};
 use crate::session::SessionView;
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{
-    ClusterId, DatabaseId, Datum, Encoding, GlobalId, NodeId, RelationDesc, RoleId, SchemaId,
-    SqlType,
+    ClusterId, DatabaseId, Datum, Encoding, GlobalId, NodeId, Notice, RelationDesc, RoleId,
+    SchemaId, SqlError, SqlState, SqlType,
 };
 use rights::Needs;
 use state::catalog::rules::{ForeignKey, Rule};
@@ -159,12 +159,12 @@ impl ParamTypes {
     }
 
     /// Notes that the statement uses the parameter.
-    pub(crate) fn mention(&mut self, index: usize) -> Result<(), PlanError> {
+    pub(crate) fn mention(&mut self, index: usize) -> Result<(), SqlError> {
         const PARAMS_MAX: usize = 65_535;
         if self.forbidden || index >= PARAMS_MAX {
             let n = index + 1;
-            return Err(PlanError::new(
-                "42P02",
+            return Err(SqlError::new(
+                SqlState::UNDEFINED_PARAMETER,
                 format!("there is no parameter ${n}"),
             ));
         }
@@ -179,10 +179,10 @@ impl ParamTypes {
     }
 
     /// All types, once planning has ended: a parameter that nothing constrains is an error (42P18).
-    pub fn finish(&self) -> Result<Vec<SqlType>, PlanError> {
+    pub fn finish(&self) -> Result<Vec<SqlType>, SqlError> {
         let undetermined = |n: usize| {
-            PlanError::new(
-                "42P18",
+            SqlError::new(
+                SqlState::INDETERMINATE_DATATYPE,
                 format!("could not determine data type of parameter ${n}"),
             )
         };
@@ -1068,7 +1068,7 @@ pub fn plan_statement(
     session: &SessionView<'_>,
     statement: &Statement,
     params: &mut ParamTypes,
-) -> Result<Plan, PlanError> {
+) -> Result<Plan, SqlError> {
     plan_with_needs(session, statement, params).map(|(plan, _)| plan)
 }
 
@@ -1077,7 +1077,7 @@ pub fn plan_with_needs(
     session: &SessionView<'_>,
     statement: &Statement,
     params: &mut ParamTypes,
-) -> Result<(Plan, Needs), PlanError> {
+) -> Result<(Plan, Needs), SqlError> {
     let needs = RefCell::default();
     let planner = StatementPlanner {
         session,
@@ -1110,20 +1110,18 @@ struct StatementPlanner<'a> {
 }
 
 impl<'a> StatementPlanner<'a> {
-    fn plan(&self, statement: &Statement, params: &mut ParamTypes) -> Result<Plan, PlanError> {
+    fn plan(&self, statement: &Statement, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         match self.plan_whole(statement, params) {
-            Err(refused) if refused.is_unsupported() && self.ctes.is_none() => {
+            Err(refused)
+                if refused.sqlstate == SqlState::FEATURE_NOT_SUPPORTED && self.ctes.is_none() =>
+            {
                 self.in_parts(statement, params, refused)
             }
             planned => planned,
         }
     }
 
-    fn plan_whole(
-        &self,
-        statement: &Statement,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    fn plan_whole(&self, statement: &Statement, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         match statement {
             Statement::Query(query) => Ok(Plan::Select(self.locking_select(query, params)?)),
             Statement::Insert(insert) => self.insert(insert, params),
@@ -1274,11 +1272,11 @@ impl<'a> StatementPlanner<'a> {
                 notices: noop
                     .warning
                     .iter()
-                    .map(|w| Notice::info("00000", w.clone()))
+                    .map(|w| Notice::plain(w.clone()))
                     .collect(),
             }),
             Statement::Unsupported { what, hint } => {
-                let error = PlanError::unsupported(what);
+                let error = unsupported_feature(what);
                 Err(match hint {
                     Some(hint) => error.with_hint(hint),
                     None => error,
@@ -1291,8 +1289,8 @@ impl<'a> StatementPlanner<'a> {
     fn with_queries<T>(
         &self,
         params: &mut ParamTypes,
-        f: impl FnOnce(&QueryPlanner<'a>) -> Result<T, PlanError>,
-    ) -> Result<T, PlanError> {
+        f: impl FnOnce(&QueryPlanner<'a>) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
         let mut planner = QueryPlanner::new(self.session, std::mem::take(params));
         if let Some(ctes) = self.ctes {
             planner = planner.for_statement(ctes);

@@ -9,15 +9,15 @@ use crate::statement::{
     AddedColumn, AlterTypePlan, CopyToSource, DrawnDefault, DropPlan, InsertPlan, Plan, Returning,
     RowRules, SelectPlan, TypePlan, TypeStep, create_sql, with_drawn,
 };
-use crate::{Notice, ParamTypes, PlanError, SessionView, Settings, parse, plan_statement};
+use crate::{ParamTypes, SessionView, Settings, parse, plan_statement};
 use plan::eval::{Collections, Env, Limits};
 use plan::explain::{NoNames, explain_mir};
 use plan::scalar::{EvalCtx, Unmaterializable};
-use plan::{EvalError, Mir, ScalarExpr};
+use plan::{Mir, ScalarExpr};
 use repr::format::DateOrder;
 use repr::{
-    ClusterId, DatabaseId, Datum, Diff, FormatCtx, GlobalId, Level, RelationDesc, RoleId, Row,
-    RowArena, SchemaId, SqlType, TimeZone,
+    ClusterId, DatabaseId, Datum, Diff, FormatCtx, GlobalId, Level, Notice, RelationDesc, RoleId,
+    Row, RowArena, SchemaId, SqlError, SqlState, SqlType, TimeZone,
 };
 use state::Catalog;
 use state::catalog::rules::Rule;
@@ -94,7 +94,7 @@ impl Runner {
         }
     }
 
-    fn execute(&mut self, sql: &str, tags: &[&str], out: &mut String) -> Result<(), PlanError> {
+    fn execute(&mut self, sql: &str, tags: &[&str], out: &mut String) -> Result<(), SqlError> {
         self.format = match tags.contains(&"tokyo") {
             true => FormatCtx {
                 timezone: TimeZone::parse("Asia/Tokyo").expect("a zone"),
@@ -129,7 +129,7 @@ impl Runner {
         Ok(())
     }
 
-    fn carry_out(&mut self, plan: Plan, tags: &[&str], out: &mut String) -> Result<(), PlanError> {
+    fn carry_out(&mut self, plan: Plan, tags: &[&str], out: &mut String) -> Result<(), SqlError> {
         match plan {
             Plan::Select(select) => self.select(select, tags, out)?,
             Plan::CopyTo(copy) => match copy.source {
@@ -153,10 +153,8 @@ impl Runner {
                 let rows = self.eval(&insert.rows)?;
                 let rows = self.with_drawn(rows, insert.drawn)?;
                 let new = |(row, diff)| Ok((self.new_row(&insert.rules, insert.table, row)?, diff));
-                let rows: Vec<(Row, Diff)> = rows
-                    .into_iter()
-                    .map(new)
-                    .collect::<Result<_, PlanError>>()?;
+                let rows: Vec<(Row, Diff)> =
+                    rows.into_iter().map(new).collect::<Result<_, SqlError>>()?;
                 self.tables.entry(insert.table).or_default().extend(rows);
             }
             Plan::Delete(delete) => {
@@ -241,10 +239,7 @@ impl Runner {
                 self.change_rows(alter.id, alter.retyped, alter.added)?;
                 let rows = self.tables.remove(&alter.id).unwrap_or_default();
                 let new = |(row, diff)| Ok((self.new_row(&alter.passes, alter.id, row)?, diff));
-                let rows = rows
-                    .into_iter()
-                    .map(new)
-                    .collect::<Result<_, PlanError>>()?;
+                let rows = rows.into_iter().map(new).collect::<Result<_, SqlError>>()?;
                 self.tables.insert(alter.id, rows);
                 for key in &alter.references {
                     writeln!(out, "rows refer as {} says", key.name).expect("a string");
@@ -371,7 +366,7 @@ impl Runner {
         table: GlobalId,
         mut retyped: Vec<(usize, ScalarExpr)>,
         mut added: Vec<AddedColumn>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         if retyped.is_empty() && added.is_empty() {
             return Ok(());
         }
@@ -385,12 +380,12 @@ impl Runner {
             let mut new = old.clone();
             for (column, value) in &retyped {
                 let value = value.eval(&ctx, &old, &arena);
-                new[*column] = value.map_err(PlanError::from_eval)?;
+                new[*column] = value?;
             }
             let number = [Datum::Int64(number)];
             for column in &added {
                 let value = column.value.eval(&ctx, &number, &arena);
-                new.push(value.map_err(PlanError::from_eval)?);
+                new.push(value?);
             }
             let new = Row::pack_slice(&new);
             *row = new;
@@ -411,7 +406,7 @@ impl Runner {
         &self,
         rows: Vec<(Row, Diff)>,
         mut defaults: Vec<DrawnDefault>,
-    ) -> Result<Vec<(Row, Diff)>, PlanError> {
+    ) -> Result<Vec<(Row, Diff)>, SqlError> {
         if defaults.is_empty() {
             return Ok(rows);
         }
@@ -419,7 +414,7 @@ impl Runner {
             bind_session_values(&mut default.value);
         }
         with_drawn(rows, &defaults, &self.eval_context())
-            .map(|row| Ok((row.map_err(PlanError::from_eval)?, 1)))
+            .map(|row| Ok((row?, 1)))
             .collect()
     }
 
@@ -431,11 +426,11 @@ impl Runner {
     }
 
     /// The row as the table stores it.
-    fn new_row(&self, rules: &RowRules, table: GlobalId, row: Row) -> Result<Row, PlanError> {
+    fn new_row(&self, rules: &RowRules, table: GlobalId, row: Row) -> Result<Row, SqlError> {
         let (mut rules, ctx) = (rules.clone(), self.eval_context());
         rules.exprs_mut().for_each(bind_session_values);
-        let row = rules.complete(row, &ctx).map_err(PlanError::from_eval)?;
-        let Some(broken) = rules.broken(&row, &ctx).map_err(PlanError::from_eval)? else {
+        let row = rules.complete(row, &ctx)?;
+        let Some(broken) = rules.broken(&row, &ctx)? else {
             return Ok(row);
         };
         let item = &self.catalog.items[&table];
@@ -458,7 +453,7 @@ impl Runner {
         rows: &[(Row, Diff)],
         from: usize,
         out: &mut String,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let Some(returning) = returning else {
             return Ok(());
         };
@@ -468,7 +463,7 @@ impl Runner {
             let mut values = vec![];
             for expr in &returning.exprs {
                 let value = expr.eval(&self.eval_context(), &columns[from..], &arena);
-                values.push(value.map_err(PlanError::from_eval)?);
+                values.push(value?);
             }
             let line = text_of(&Row::pack_slice(&values), &returning.desc);
             lines.extend((0..*diff).map(|_| line.clone()));
@@ -500,7 +495,7 @@ impl Runner {
         }
     }
 
-    fn select(&self, select: SelectPlan, tags: &[&str], out: &mut String) -> Result<(), PlanError> {
+    fn select(&self, select: SelectPlan, tags: &[&str], out: &mut String) -> Result<(), SqlError> {
         self.show_plan(&select.mir, tags, out);
         if tags.contains(&"types") {
             let columns: Vec<String> = select
@@ -523,10 +518,7 @@ impl Runner {
         if select.mir.depends_on().iter().any(|id| id.is_system()) {
             self.check_optimized(&select.mir, &rows)?;
         }
-        let finished = select
-            .finishing
-            .finish(rows)
-            .map_err(PlanError::from_eval)?;
+        let finished = select.finishing.finish(rows)?;
         for row in finished {
             writeln!(out, "{}", text_of(&row, &select.desc)).expect("a string");
         }
@@ -552,7 +544,7 @@ impl Runner {
     }
 
     /// System relations are always interpreted, but after rewriting: that must not change the answer.
-    fn check_optimized(&self, mir: &Mir, rows: &[(Row, Diff)]) -> Result<(), PlanError> {
+    fn check_optimized(&self, mir: &Mir, rows: &[(Row, Diff)]) -> Result<(), SqlError> {
         let sorted = |rows: &[(Row, Diff)]| {
             let mut counts = BTreeMap::<Row, Diff>::new();
             rows.iter()
@@ -569,7 +561,7 @@ impl Runner {
         Ok(())
     }
 
-    fn eval(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, PlanError> {
+    fn eval(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, SqlError> {
         let mut mir = mir.clone();
         mir.visit_mut_post(&mut |node| {
             crate::plans::visit_scalars_mut(node, &mut bind_session_values)
@@ -581,7 +573,7 @@ impl Runner {
             limits: Limits::NONE,
             time: Some(1_000_000),
         };
-        plan::eval::eval(&mir, &env).map_err(PlanError::from_eval)
+        plan::eval::eval(&mir, &env)
     }
 }
 
@@ -608,7 +600,7 @@ fn bind_session_values(expr: &mut ScalarExpr) {
 }
 
 impl Collections for Runner {
-    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, EvalError> {
+    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
         if id.is_system() {
             let ctx = BuiltinCtx {
                 catalog: &self.catalog,
@@ -626,7 +618,7 @@ impl Collections for Runner {
             plan::eval::consolidate(&mut rows)?;
             return Ok(Arc::new(rows));
         };
-        let to_eval = |e: PlanError| EvalError::new(e.sqlstate, e.message);
+        let to_eval = |e: SqlError| e.into_brief();
         let mir = crate::statement::plan_stored_query(&self.catalog, id, sql).map_err(to_eval)?;
         self.eval(&mir).map(Arc::new).map_err(to_eval)
     }
@@ -676,10 +668,10 @@ impl goldenscript::Runner for Runner {
                 write!(out, " at {position}")?;
             }
             writeln!(out, ": {}", e.message)?;
-            if let Some(detail) = e.detail {
+            if let Some(detail) = e.detail.clone() {
                 writeln!(out, "DETAIL: {detail}")?;
             }
-            if let Some(hint) = e.hint {
+            if let Some(hint) = e.hint.clone() {
                 writeln!(out, "HINT: {hint}")?;
             }
         }
@@ -960,7 +952,10 @@ fn refuse_recursion_bombs() {
         });
         let error = outcome.expect_err("a bomb was taken for a statement");
         assert!(
-            matches!(error.sqlstate, "54001" | "42601"),
+            matches!(
+                error.sqlstate,
+                SqlState::STATEMENT_TOO_COMPLEX | SqlState::SYNTAX_ERROR
+            ),
             "{}: {error}",
             &bomb[..40]
         );

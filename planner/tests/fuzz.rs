@@ -4,7 +4,7 @@ use fuzz::{Capped, Mutator, Unit};
 use repr::format::{parse_datum, to_text};
 use repr::json::path::parse_path;
 use repr::json::{check_text, parse_jsonb};
-use repr::{FormatCtx, Row, RowArena, SqlType};
+use repr::{FormatCtx, Row, RowArena, SqlState, SqlType};
 
 #[global_allocator]
 static ALLOCATOR: Capped = Capped;
@@ -13,7 +13,7 @@ static ALLOCATOR: Capped = Capped;
 fn parses(input: &[u8]) -> bool {
     let parsed = planner::parse(&String::from_utf8_lossy(input));
     if let Err(error) = &parsed {
-        assert_ne!(error.sqlstate, "XX000", "{error:?}");
+        assert_ne!(error.sqlstate, SqlState::INTERNAL_ERROR, "{error:?}");
     }
     parsed.is_ok()
 }

@@ -2,8 +2,8 @@
 
 use crate::history::Told;
 use crate::nodes::{Life, Shared};
-use clusterd::error::SqlError;
-use repr::{Datum, GlobalId, Row, ShardId, SqlType, Timestamp};
+use repr::SqlState;
+use repr::{Datum, GlobalId, Row, ShardId, SqlError, SqlType, Timestamp};
 use state::catalog::{Column, Item, ItemKind, Table};
 use state::command::{Batch, CatalogOp, Check, Command, Session, Token, Write};
 use state::state::{DEFAULT_ROLE, DEFAULT_SCHEMA};
@@ -19,7 +19,7 @@ pub const COUNTER: u64 = 16_400;
 const BUMPS_MAX: usize = 20;
 
 /// SQLSTATE of an outcome that nobody knows.
-const UNKNOWN: &str = "08007";
+const UNKNOWN: SqlState = SqlState::TRANSACTION_RESOLUTION_UNKNOWN;
 
 fn row(value: i32) -> Row {
     Row::pack_slice(&[Datum::Int32(value)])

@@ -3,10 +3,8 @@
 //! Output must not depend on the seed: nodes are named by what they are (`name old leader`), and only what is promised is printed. Whatever the history of all operations does not
 //! explain is printed where it is found, so a script that shows none has passed for every seed.
 
-use crate::client;
-use crate::load;
 use crate::nodes::{Life, Result, Sim};
-use crate::sql;
+use crate::{client, load, sql};
 use goldenscript::{ArgumentConsumer, Context};
 use host::sim::CrashStyle;
 use host::{Clock, Instant};

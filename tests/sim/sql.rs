@@ -4,7 +4,7 @@ use crate::nodes::{Life, Result, Shared};
 use clusterd::adapter::SessionStart;
 use clusterd::adapter::run::output::Output;
 use clusterd::adapter::session::Session;
-use clusterd::error::SqlError;
+use repr::SqlError;
 use repr::format::{FormatCtx, to_text};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -8,7 +8,7 @@
 //! [`WideDiff::count`], and reports an error if the number is out of range.
 
 use differential_dataflow::difference::{IsZero, Semigroup};
-use plan::EvalError;
+use repr::SqlError;
 use serde::{Deserialize, Serialize};
 use std::ops::{Add, AddAssign, Mul, Neg};
 
@@ -49,8 +49,8 @@ impl WideDiff {
     /// # Errors
     /// 22003 if it is out of range.
     #[inline]
-    pub fn count(self) -> Result<repr::Diff, EvalError> {
-        i64::try_from(self.get()).map_err(|_| EvalError::too_many_rows())
+    pub fn count(self) -> Result<repr::Diff, SqlError> {
+        i64::try_from(self.get()).map_err(|_| SqlError::too_many_rows())
     }
 
     /// Whether a row with this multiplicity is present. A number that is out of range counts as
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn numbers_out_of_range_are_errors() {
-        let too_many = Err(EvalError::too_many_rows());
+        let too_many = Err(SqlError::too_many_rows());
         assert_eq!((WideDiff::from(i64::MAX) + WideDiff::ONE).count(), too_many);
         assert_eq!(product(&[i64::MIN, i64::MIN]).count(), too_many);
         // Joins of a table with itself whose results exceed any fixed number of bits.

@@ -1,12 +1,13 @@
 //! Evaluation errors as rows, so that errors flow through the same operators as data.
 
-use plan::EvalError;
-use repr::{Datum, Row, RowRef};
+use repr::error::StoredError;
+use repr::{Datum, Row, RowRef, SqlError, SqlState};
 
 /// The error as a row of four text columns.
-pub fn to_row(error: &EvalError) -> Row {
+pub fn to_row(error: &SqlError) -> Row {
+    let error = StoredError::from(error.clone());
     Row::pack_slice(&[
-        Datum::String(&error.sqlstate),
+        Datum::String(error.sqlstate.as_str()),
         Datum::String(&error.message),
         error.detail.as_deref().map_or(Datum::Null, Datum::String),
         error.hint.as_deref().map_or(Datum::Null, Datum::String),
@@ -14,18 +15,19 @@ pub fn to_row(error: &EvalError) -> Row {
 }
 
 /// The error that [`to_row`] packed.
-pub fn from_row(row: RowRef<'_>) -> EvalError {
+pub fn from_row(row: RowRef<'_>) -> SqlError {
     let mut texts = row.iter().map(|d| match d {
         Datum::String(text) => Some(text.to_owned()),
         _ => None,
     });
     let mut next = || texts.next().flatten();
-    EvalError {
-        sqlstate: next().unwrap_or_else(|| "XX000".to_owned()),
+    let sqlstate = next().as_deref().and_then(SqlState::parse);
+    SqlError::from(StoredError {
+        sqlstate: sqlstate.unwrap_or(SqlState::INTERNAL_ERROR),
         message: next().unwrap_or_default(),
         detail: next(),
         hint: next(),
-    }
+    })
 }
 
 #[cfg(test)]
@@ -35,17 +37,11 @@ mod tests {
     #[test]
     fn errors_survive_the_round_trip() {
         for error in [
-            EvalError::division_by_zero(),
-            EvalError {
-                detail: Some("d".into()),
-                hint: None,
-                ..EvalError::out_of_range("integer")
-            },
-            EvalError {
-                detail: None,
-                hint: Some(String::new()),
-                ..EvalError::out_of_range("integer")
-            },
+            SqlError::division_by_zero(),
+            SqlError::out_of_range("integer")
+                .with_detail("d")
+                .with_context("c"),
+            SqlError::out_of_range("integer").with_hint(String::new()),
         ] {
             assert_eq!(from_row(to_row(&error).as_ref()), error);
         }

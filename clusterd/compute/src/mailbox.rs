@@ -2,9 +2,8 @@
 
 use crate::feed::{TableChanges, TableSnapshot};
 use crate::peek::PeekTask;
-use plan::EvalError;
 use protocol::compute::{Numbered, PeekId};
-use repr::{GlobalId, ShardId};
+use repr::{GlobalId, ShardId, SqlError};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -40,7 +39,7 @@ pub struct Shortage {
 /// same data.
 pub struct RoutedCommand {
     pub numbered: Numbered,
-    pub snapshots: Result<Snapshots, EvalError>,
+    pub snapshots: Result<Snapshots, SqlError>,
     /// Position among all commands of the process.
     pub number: u64,
     /// The dataflow that it creates is built after all others.

@@ -7,10 +7,10 @@ use crate::traces::TraceEntry;
 use crate::types::*;
 use differential_dataflow::trace::cursor::CursorList;
 use differential_dataflow::trace::{Cursor, Navigable, TraceReader};
+use plan::Mfp;
 use plan::lir::KeyValPermutation;
-use plan::{EvalError, Mfp};
 use protocol::compute::{Peek, PeekResponse, PeekRows, Refusal};
-use repr::{Diff, GlobalId, Row, RowRef};
+use repr::{Diff, GlobalId, Row, RowRef, SqlError, SqlState};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -46,7 +46,7 @@ struct Gathered {
     left: usize,
     rows: Vec<(Row, Diff)>,
     bytes: u64,
-    error: Option<EvalError>,
+    error: Option<SqlError>,
     refusal: Option<Refusal>,
     reply: Option<Reply>,
     counted: Option<Counted>,
@@ -196,11 +196,12 @@ fn row_bytes(row: &Row) -> u64 {
     row.byte_len() as u64 + 16
 }
 
-fn too_large(bytes_max: u64) -> EvalError {
-    EvalError {
-        hint: Some("Add a filter or a limit, or read the result through a cursor.".to_owned()),
-        ..EvalError::new("53400", format!("result is larger than {bytes_max} bytes"))
-    }
+fn too_large(bytes_max: u64) -> SqlError {
+    SqlError::new(
+        SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+        format!("result is larger than {bytes_max} bytes"),
+    )
+    .with_hint("Add a filter or a limit, or read the result through a cursor.")
 }
 
 /// Truncates the rows to `limit`, counting multiplicities.
@@ -247,7 +248,7 @@ struct Answer {
     rows: Vec<(Row, Diff)>,
     count: u64,
     bytes: u64,
-    error: Option<EvalError>,
+    error: Option<SqlError>,
 }
 
 impl Answer {
@@ -268,7 +269,10 @@ impl Answer {
         };
         if count < 0 {
             tracing::error!(count, "a row of an arrangement has a negative multiplicity");
-            self.fail(EvalError::new("XX000", "a row has a negative multiplicity"));
+            self.fail(SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                "a row has a negative multiplicity",
+            ));
             return;
         }
         match mfp.evaluate(parts, ts) {
@@ -282,7 +286,7 @@ impl Answer {
         }
     }
 
-    fn fail(&mut self, error: EvalError) {
+    fn fail(&mut self, error: SqlError) {
         if self.error.as_ref().is_none_or(|e| error < *e) {
             self.error = Some(error);
         }

@@ -32,8 +32,8 @@ use import::Gate;
 use ok_err::{Changes, row_by_row, union};
 use plan::lir::{Dataflow, Export, ExportKind, IndexImport, KeyValPermutation, Node, SourceImport};
 use plan::mir::Id;
-use plan::{EvalError, Mfp, ScalarExpr};
-use repr::{Diff, GlobalId, Row, ShardId};
+use plan::{Mfp, ScalarExpr};
+use repr::{Diff, GlobalId, Row, ShardId, SqlError};
 use row_mfp::RowMfp;
 use source::{KeyedRowMfp, SourceInput, SourcePort, count_uses, import_below};
 use std::cell::Cell;
@@ -581,7 +581,7 @@ impl<'s> Context<'s> {
     }
 
     /// Literal rows, emitted by the first worker only.
-    fn constant(&mut self, rows: &Result<Vec<(Row, Diff)>, EvalError>) -> Bundle<'s> {
+    fn constant(&mut self, rows: &Result<Vec<(Row, Diff)>, SqlError>) -> Bundle<'s> {
         let as_of = self.as_of;
         let mut oks: Vec<Update> = vec![];
         let mut errs: Vec<Update> = vec![];

@@ -8,9 +8,8 @@ use crate::peek::{PeekTask, PendingPeeks, Reply};
 use crate::render::arrange::key_hash;
 use crate::worker::{ComputeWorker, WorkerShared};
 use host::{Clock, Routine, Spawn, ThreadHandle};
-use plan::EvalError;
 use protocol::compute::{Command, Numbered, Peek, PeekId, Response};
-use repr::{GlobalId, Row, ShardId};
+use repr::{GlobalId, Row, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -51,7 +50,7 @@ pub enum Standing {
     /// when the process ended.
     Last,
     /// Not at all.
-    Refused(EvalError),
+    Refused(SqlError),
 }
 
 /// Receives responses on a worker's thread, so it must not block.
@@ -205,10 +204,10 @@ impl ReplicaHandle {
         })));
     }
 
-    fn snapshots(&self, dataflow: &plan::Dataflow) -> Result<Snapshots, EvalError> {
+    fn snapshots(&self, dataflow: &plan::Dataflow) -> Result<Snapshots, SqlError> {
         let Some(as_of) = dataflow.as_of else {
-            return Err(EvalError::new(
-                "XX000",
+            return Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
                 format!("dataflow {} has no as_of", dataflow.name),
             ));
         };
@@ -343,14 +342,14 @@ impl Drop for Inner {
 
 /// 72000 means that history is gone: a statement that did not choose that time may retry at a later
 /// one.
-fn not_readable(error: &FeedError) -> EvalError {
-    EvalError::new(
-        match error {
-            FeedError::Forgotten { .. } => "72000",
-            FeedError::UnknownShard(_) | FeedError::NotReadable { .. } => "55000",
-        },
-        format!("an input of the dataflow cannot be read: {error}"),
-    )
+fn not_readable(error: &FeedError) -> SqlError {
+    let message = format!("an input of the dataflow cannot be read: {error}");
+    match error {
+        FeedError::Forgotten { .. } => SqlError::compacted(message),
+        FeedError::UnknownShard(_) | FeedError::NotReadable { .. } => {
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        }
+    }
 }
 
 /// The workers that answer a peek: all, or the owners of its keys.

@@ -4,9 +4,9 @@ use crate::error_row;
 use crate::render::{DataflowToken, RenderError};
 use crate::types::*;
 use differential_dataflow::trace::{Cursor, TraceReader};
+use plan::ScalarExpr;
 use plan::lir::{Dataflow, KeyValPermutation};
-use plan::{EvalError, ScalarExpr};
-use repr::GlobalId;
+use repr::{GlobalId, SqlError};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use timely::progress::Antichain;
@@ -67,9 +67,9 @@ impl TraceEntry {
     }
 
     /// The least error of the collection at a time.
-    pub fn error_at(&mut self, time: T) -> Option<EvalError> {
+    pub fn error_at(&mut self, time: T) -> Option<SqlError> {
         let (mut cursor, storage) = self.errs.cursor();
-        let mut least: Option<EvalError> = None;
+        let mut least: Option<SqlError> = None;
         while let Some(key) = cursor.get_key(&storage) {
             let mut count = WideDiff::ZERO;
             while cursor.val_valid(&storage) {

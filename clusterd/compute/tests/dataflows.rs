@@ -21,7 +21,7 @@ use plan::mfp::TemporalBound;
 use plan::mir::ColumnOrder;
 use plan::{Dataflow, Mfp, ScalarExpr, TableFunc};
 use protocol::compute::*;
-use repr::{Datum, Decimal, Diff, GlobalId, Numeric, Row, RowArena, SqlType};
+use repr::{Datum, Decimal, Diff, GlobalId, Numeric, Row, RowArena, SqlError, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -567,7 +567,7 @@ fn writes_among(
 }
 
 /// The result of a peek of all rows, sorted.
-fn peeked(engine: &mut Engine, arity: usize, ts: u64) -> Result<Vec<(Row, Diff)>, plan::EvalError> {
+fn peeked(engine: &mut Engine, arity: usize, ts: u64) -> Result<Vec<(Row, Diff)>, SqlError> {
     match engine.peek(100, arity, ts) {
         PeekResponse::Rows(rows) => {
             let mut sums: BTreeMap<Row, Diff> = BTreeMap::new();

@@ -11,7 +11,7 @@ use lir::*;
 use plan::lir::{Export, ExportKind};
 use plan::{Dataflow, Mfp};
 use protocol::compute::*;
-use repr::{Datum, GlobalId, Row, ShardId, SqlType};
+use repr::{Datum, GlobalId, Row, ShardId, SqlState, SqlType};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
@@ -265,7 +265,7 @@ fn answers_are_limited() {
         else {
             panic!("error")
         };
-        assert_eq!(error.sqlstate, "53400");
+        assert_eq!(error.sqlstate, SqlState::CONFIGURATION_LIMIT_EXCEEDED);
     }
 }
 
@@ -286,7 +286,10 @@ fn the_youngest_dataflow_fails_when_memory_runs_out() {
     let ts = engine.commit(vec![(1, vec![(row(1, 1), 1)])]);
     engine.wait(|heard| !heard.failed.is_empty());
     let (id, error) = engine.heard.0.lock().unwrap().failed[0].clone();
-    assert_eq!((id, error.sqlstate.as_str()), (GlobalId(101), "53200"));
+    assert_eq!(
+        (id, error.sqlstate),
+        (GlobalId(101), SqlState::OUT_OF_MEMORY)
+    );
     assert_eq!(engine.rows(100, 2, ts), vec![(row(1, 1), 1)]);
 }
 
@@ -385,7 +388,7 @@ fn a_panic_in_an_expression_is_an_error_of_its_view_alone() {
         let good = engine.commit(vec![(1, vec![(row(1, 1), -1), (row(2, 2), -1)])]);
         match engine.peek(101, 2, bad) {
             PeekResponse::Error(error) => {
-                assert_eq!(error.sqlstate, "XX000", "{what}");
+                assert_eq!(error.sqlstate, SqlState::INTERNAL_ERROR, "{what}");
                 assert!(
                     error.message.starts_with("internal error in"),
                     "{what}: {error}"
@@ -424,7 +427,7 @@ fn an_error_in_a_view_is_served_until_the_bad_row_is_gone() {
             let PeekResponse::Error(error) = response else {
                 panic!("error")
             };
-            assert_eq!(error.sqlstate, "22012");
+            assert_eq!(error.sqlstate, SqlState::DIVISION_BY_ZERO);
         }
         assert_eq!(engine.rows(101, 2, healed), vec![(row(6, 2), 1)]);
     }
@@ -517,7 +520,7 @@ fn lost_history_is_refused_and_the_difference_taken() {
         // A subscription has missed changes, so it fails.
         engine.wait(|heard| !heard.failed.is_empty());
         let (id, error) = engine.heard.0.lock().unwrap().failed[0].clone();
-        assert_eq!((id.0, &error.sqlstate[..]), (102, "72000"));
+        assert_eq!((id.0, error.is_compacted()), (102, true));
     }
 }
 
@@ -588,7 +591,7 @@ fn a_dataflow_dropped_while_it_is_fed_is_neither_read_nor_reported_as_a_bug() {
     let PeekResponse::Error(error) = engine.peek(100, 2, broken) else {
         panic!("a row was removed that was not there");
     };
-    assert_eq!(error.sqlstate, "XX000");
+    assert_eq!(error.sqlstate, SqlState::INTERNAL_ERROR);
     let later = engine.commit(vec![]);
     engine.wait_for(100, later);
     assert_eq!(negative_groups(), 1);

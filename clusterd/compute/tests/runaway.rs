@@ -12,7 +12,7 @@ use lir::*;
 use plan::lir::{DeltaPath, JoinPlan, Node};
 use plan::{Dataflow, Mfp, TableFunc};
 use protocol::compute::Command;
-use repr::{Datum, GlobalId, Row, SqlType};
+use repr::{Datum, GlobalId, Row, SqlState, SqlType};
 use std::time::{Duration, Instant};
 
 /// Rows of table 2: a cross join with itself takes minutes.
@@ -173,8 +173,8 @@ fn a_runaway_view_reaches_the_memory_limit_before_its_first_batch() {
         engine.wait(|heard| !heard.failed.is_empty());
         let (id, error) = engine.heard.0.lock().unwrap().failed[0].clone();
         assert_eq!(
-            (id, error.sqlstate.as_str()),
-            (GlobalId(101), "53200"),
+            (id, error.sqlstate),
+            (GlobalId(101), SqlState::OUT_OF_MEMORY),
             "{what}"
         );
         assert_eq!(engine.rows(100, 2, ts), vec![(row(1, 1), 1)], "{what}");

@@ -1,13 +1,10 @@
 //! What can go wrong between an upstream server and the database, and who can help.
 
-use std::fmt;
-use std::io;
-use std::net::SocketAddr;
-
-use repr::FormatError;
-
 use crate::postgres::pgoutput::DecodeError;
 use crate::{Lsn, TableId, TargetError};
+use repr::SqlError;
+use std::net::SocketAddr;
+use std::{fmt, io};
 
 /// Why a source does not work.
 #[derive(Debug, thiserror::Error)]
@@ -102,7 +99,7 @@ pub enum Error {
         column: String,
         place: Place,
         #[source]
-        source: FormatError,
+        source: SqlError,
     },
     #[error("the changes {place} have more than {bytes_max} bytes")]
     LongTransaction { place: Place, bytes_max: usize },

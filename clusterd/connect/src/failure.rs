@@ -1,6 +1,8 @@
 //! Why a connector does not work, in the terms that all connectors share.
 
 use crate::{TableId, TargetError};
+use repr::SqlError;
+use repr::SqlState;
 
 /// An error of a connector as its status shows it, and what follows from it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,5 +85,27 @@ impl From<crate::Error> for Failure {
             hint: error.hint(),
             ..Failure::of(kind, &error)
         }
+    }
+}
+
+/// For a statement that has asked the other system.
+impl From<Failure> for SqlError {
+    fn from(failure: Failure) -> SqlError {
+        let Failure {
+            message,
+            hint,
+            kind,
+        } = failure;
+        let sqlstate = match kind {
+            FailureKind::TooLarge => SqlState::PROGRAM_LIMIT_EXCEEDED,
+            FailureKind::Unsupported => SqlState::FEATURE_NOT_SUPPORTED,
+            FailureKind::Passing | FailureKind::Full => {
+                SqlState::SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION
+            }
+            FailureKind::Final | FailureKind::Deposed | FailureKind::Tables(_) => {
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+            }
+        };
+        SqlError::new(sqlstate, message).with_optional_hint(hint)
     }
 }

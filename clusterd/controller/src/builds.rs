@@ -9,8 +9,7 @@
 //! The death of a process counts as a failure only if memory was short: an operator who kills a
 //! node three times while a large view is being built does not lose the view.
 
-use plan::EvalError;
-use repr::{ClusterId, GlobalId};
+use repr::{ClusterId, GlobalId, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -59,7 +58,7 @@ pub enum Turn {
     /// After all others, one at a time.
     Last,
     /// The dataflow is disabled, for this reason.
-    Never(EvalError),
+    Never(SqlError),
 }
 
 /// A dataflow that is running or being built.
@@ -206,19 +205,12 @@ impl Builds {
 }
 
 impl Record {
-    fn disabled_error(&self, name: &str) -> EvalError {
+    fn disabled_error(&self, name: &str) -> SqlError {
         let failures = self.failures;
-        EvalError {
-            detail: Some(self.reason.clone()),
-            hint: Some(
-                "Give it more memory (MEMORY LIMIT of its cluster, --memory-limit of the node), or replace it by one that needs less."
-                    .to_owned(),
-            ),
-            ..EvalError::new(
-                "53200",
+        SqlError::new(
+                SqlState::OUT_OF_MEMORY,
                 format!("out of memory: {name} is disabled after {failures} attempts to build it"),
-            )
-        }
+            ).with_detail(self.reason.clone()).with_hint("Give it more memory (MEMORY LIMIT of its cluster, --memory-limit of the node), or replace it by one that needs less.")
     }
 }
 

@@ -1,14 +1,11 @@
 //! Inputs and outputs of the controller.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use plan::EvalError;
+use crate::desired::Desired;
 use plan::lir::Dataflow;
 use protocol::compute::{Epoch, Numbered, PeekId, Response, SubscribeBatch};
-use repr::{GlobalId, ReplicaId, ShardId, Timestamp};
-
-use crate::desired::Desired;
+use repr::{GlobalId, ReplicaId, ShardId, SqlError, Timestamp};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// An input of the controller.
 #[derive(Clone, Debug)]
@@ -97,7 +94,7 @@ pub enum Action {
     Failed {
         id: GlobalId,
         replica: ReplicaId,
-        error: EvalError,
+        error: SqlError,
         last: bool,
     },
 }

@@ -1,16 +1,14 @@
 //! The leader's view of one replica.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use protocol::compute::{Command, InventoryEntry, Numbered, Response};
-use repr::{GlobalId, ReplicaId, Timestamp};
-
 use crate::Controller;
 use crate::controller::{Leading, create};
 use crate::desired::Desired;
 use crate::event::{Action, ExportFrontier};
 use crate::order::creation_order;
 use crate::retry::Failure;
+use protocol::compute::{Command, InventoryEntry, Numbered, Response};
+use repr::{GlobalId, ReplicaId, SqlError, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A connected replica.
 #[derive(Default)]
@@ -308,7 +306,7 @@ impl Controller {
         &mut self,
         replica: ReplicaId,
         id: GlobalId,
-        error: plan::EvalError,
+        error: SqlError,
         actions: &mut Vec<Action>,
     ) {
         let Some(leading) = &mut self.leading else {

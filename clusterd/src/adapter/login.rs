@@ -16,11 +16,12 @@ pub mod strangers;
 pub(crate) mod token;
 
 use crate::adapter::{Adapter, SessionStart};
-use crate::error::{Kind, Result, SqlError};
 use host::turn::block_in_place;
 use policy::{Demand, Refusal};
 use postgres_protocol::authentication::sasl::{ChannelBinding, ScramSha256};
+use repr::error::{ErrorKind, Result};
 use repr::time::UNIX_TO_PG_EPOCH_USECS;
+use repr::{SqlError, SqlState};
 use scram::{Exchange, Keys};
 use state::catalog::access::{RoleDetails, Verifier};
 use state::catalog::logins::Method;
@@ -36,11 +37,11 @@ const NAME_CHARS_MAX: usize = 63;
 /// # Errors
 /// If it is empty, or looks like what PostgreSQL stores of a password, but cannot be used.
 pub(crate) fn verifier_of(password: &str) -> Result<Verifier> {
-    let invalid = |message: &str| Err(SqlError::new("22023", message));
+    let invalid = |message: &str| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     let md5 = password.strip_prefix("md5").unwrap_or_default();
     if password.is_empty() {
-        let refused = SqlError::new("22023", "the password is empty");
-        return Err(refused.hint("PASSWORD NULL removes a password."));
+        let refused = SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "the password is empty");
+        return Err(refused.with_hint("PASSWORD NULL removes a password."));
     } else if md5.len() == 32 && md5.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return invalid("passwords that are stored as MD5 hashes are not supported");
     } else if scram::is_stored(password) && Keys::parse(password).is_none() {
@@ -96,7 +97,7 @@ impl Adapter {
     pub async fn login(&self) -> Result<Login> {
         match self.read_points.join().await {
             Ok(point) => Ok(Login::at(&point.state, None)),
-            Err(error) if error.kind() == Kind::Unreachable => {
+            Err(error) if error.kind() == ErrorKind::Unreachable => {
                 Ok(Login::at(&self.env.storage().view(), Some(error)))
             }
             Err(error) => Err(error),
@@ -222,7 +223,10 @@ impl Adapter {
             }
         };
         self.note_failure(start, reason);
-        Err(login.refusal(SqlError::fatal("28P01", "invalid access token")))
+        Err(login.refusal(SqlError::fatal(
+            SqlState::INVALID_PASSWORD,
+            "invalid access token",
+        )))
     }
 
     async fn check_password(&self, login: &mut Login, start: &SessionStart) -> Result<()> {
@@ -269,8 +273,11 @@ impl Adapter {
         let error = match refusal {
             Refusal::NoTls => {
                 self.note_failure(start, "the connection has no TLS");
-                SqlError::fatal("28000", "connections from other machines need TLS")
-                    .hint("Connect with sslmode=require, or by https.")
+                SqlError::fatal(
+                    SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                    "connections from other machines need TLS",
+                )
+                .with_hint("Connect with sslmode=require, or by https.")
             }
             Refusal::Rule(number, method) => {
                 let name = method.name();
@@ -282,7 +289,10 @@ impl Adapter {
                         "an authentication rule rejects the connection"
                     }
                 };
-                SqlError::fatal("28000", format!("{what} for user \"{user}\""))
+                SqlError::fatal(
+                    SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                    format!("{what} for user \"{user}\""),
+                )
             }
         };
         login.refusal(error)
@@ -372,7 +382,7 @@ pub(crate) fn check_may_enter(adapter: &Adapter, user: &str, details: &RoleDetai
             >= most as usize
         {
             let message = format!("too many connections for role \"{user}\"");
-            return Err(SqlError::fatal("53300", message));
+            return Err(SqlError::fatal(SqlState::TOO_MANY_CONNECTIONS, message));
         }
     }
     Ok(())
@@ -383,12 +393,15 @@ fn check_may_log_in(user: &str, details: &RoleDetails) -> Result<()> {
         true => Ok(()),
         false => {
             let message = format!("role \"{user}\" is not permitted to log in");
-            Err(SqlError::fatal("28000", message))
+            Err(SqlError::fatal(
+                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+                message,
+            ))
         }
     }
 }
 
 fn password_failed(user: &str) -> SqlError {
     let message = format!("password authentication failed for user \"{user}\"");
-    SqlError::fatal("28P01", message)
+    SqlError::fatal(SqlState::INVALID_PASSWORD, message)
 }

@@ -4,9 +4,8 @@
 //! puts messages into it and never waits for a session. If a client reads so slowly that its inbox is
 //! full, its connection ends: no listener misses a notification without knowing it.
 
-use crate::error::SqlError;
 use parking_lot::Mutex;
-use repr::DatabaseId;
+use repr::{DatabaseId, SqlError, SqlState};
 use state::command::Gateway;
 use state::lock::Notification;
 use state::{Changes, Signal};
@@ -250,7 +249,7 @@ impl From<Lost> for SqlError {
                 "This node was cut off for so long that it has skipped a part of the log.",
             ),
         };
-        SqlError::fatal("57P01", message).detail(detail)
+        SqlError::fatal(SqlState::ADMIN_SHUTDOWN, message).with_detail(detail)
     }
 }
 

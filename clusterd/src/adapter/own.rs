@@ -1,7 +1,7 @@
 //! Changes of the catalog that a node commits by itself, outside of any session's transaction.
 
 use crate::adapter::Adapter;
-use crate::error::Result;
+use repr::error::Result;
 use state::command::{CatalogOp, Check, Session, Token};
 use state::{Outcome, Txn};
 use tokio::sync::Mutex;

@@ -7,6 +7,7 @@
 
 mod backup;
 pub mod copy;
+pub mod errors;
 pub mod frame;
 mod keepalive;
 pub mod rows;
@@ -24,7 +25,6 @@ use crate::adapter::session::Session;
 use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::session::socket::ClientSocket;
 use crate::adapter::{Account, Adapter, SessionStart};
-use crate::error::{Result, SqlError};
 use crate::proxy::Ends;
 use crate::tls::Tls;
 use bytes::{Bytes, BytesMut};
@@ -40,7 +40,8 @@ use pgwire::messages::response::TransactionStatus;
 use pgwire::messages::startup::{
     Authentication, BackendKeyData, NegotiateProtocolVersion, SecretKey,
 };
-use repr::Network;
+use repr::error::Result;
+use repr::{Network, SqlError, SqlState};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -223,9 +224,12 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Entered> {
 }
 
 fn starting(stage: String) -> SqlError {
-    SqlError::fatal("57P03", "the database system is starting up")
-        .detail(stage)
-        .hint("Try again, or connect to another node.")
+    SqlError::fatal(
+        SqlState::CANNOT_CONNECT_NOW,
+        "the database system is starting up",
+    )
+    .with_detail(stage)
+    .with_hint("Try again, or connect to another node.")
 }
 
 /// Tells a client why it gets no session.
@@ -233,10 +237,7 @@ async fn refuse(stream: Stream, error: SqlError) -> Option<Entered> {
     let (_reader, socket) = stream.into_split();
     let mut writer = Writer::new(socket);
     // Errors are ignored: the client may have disconnected.
-    let _ = writer.error(&SqlError {
-        fatal: true,
-        ..error
-    });
+    let _ = writer.error(&error.into_fatal());
     let _ = writer.flush().await;
     None
 }
@@ -249,13 +250,14 @@ fn take_parameters(start: &mut SessionStart, parameters: &startup::StartParamete
             "replication" if ["off", "false", "no", "0"].contains(&value.as_str()) => {}
             "replication" => {
                 return Err(SqlError::fatal(
-                    "0A000",
+                    SqlState::FEATURE_NOT_SUPPORTED,
                     "replication connections are not supported",
                 ));
             }
             "options" => {
-                let settings = startup::parse_options(value)
-                    .map_err(|e| SqlError::fatal("22023", e.to_string()))?;
+                let settings = startup::parse_options(value).map_err(|e| {
+                    SqlError::fatal(SqlState::INVALID_PARAMETER_VALUE, e.to_string())
+                })?;
                 start.settings.extend(settings);
             }
             _ => start.settings.push((key.clone(), value.clone())),
@@ -263,7 +265,7 @@ fn take_parameters(start: &mut SessionStart, parameters: &startup::StartParamete
     }
     if start.user.is_empty() {
         return Err(SqlError::fatal(
-            "28000",
+            SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
             "no PostgreSQL user name specified in startup packet",
         ));
     }
@@ -315,10 +317,7 @@ impl Connection {
             Err(Ended::Protocol(violation)) => {
                 Some(SqlError::fatal(violation.sqlstate, violation.message))
             }
-            Err(Ended::Fatal(error)) => Some(SqlError {
-                fatal: true,
-                ..error
-            }),
+            Err(Ended::Fatal(error)) => Some(error.into_fatal()),
         };
         if let Some(error) = last_error {
             let _ = self.writer.error(&error);
@@ -408,7 +407,7 @@ impl Connection {
                 }
                 Message::Password => {
                     return Err(Ended::Fatal(SqlError::fatal(
-                        "08P01",
+                        SqlState::PROTOCOL_VIOLATION,
                         "unexpected message from the client",
                     )));
                 }

@@ -19,22 +19,20 @@ use crate::adapter::prepare::authorize::{Occasion, check_cluster};
 use crate::adapter::prepare::compile::{CompileOptions, Compiled, StatementValues, compile};
 use crate::adapter::prepare::statements::{Prepared, Source};
 use crate::adapter::run::needs_read_point;
-use crate::adapter::session::Session;
 use crate::adapter::session::context::Context;
 use crate::adapter::session::numbers::SessionNumbers;
 use crate::adapter::session::registry::CancelHandle;
-use crate::adapter::session::secrecy;
+use crate::adapter::session::{Session, secrecy};
 use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use plan::memory::Share;
 use planner::optimize::Execution;
 use planner::statement::rights::Needs;
 use planner::statement::{SelectPlan, plan_with_needs};
 use planner::{ParamTypes, Parsed, Plan, SessionView};
-use repr::GlobalId;
+use repr::error::Result;
 use repr::format::FormatCtx;
-use repr::{RelationDesc, SqlType};
+use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use state::Catalog;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,7 +92,7 @@ impl Planner<'_> {
                 .is_some_and(|d| d.arity() > RESULT_COLUMNS_MAX)
             {
                 return Err(SqlError::new(
-                    "54011",
+                    SqlState::TOO_MANY_COLUMNS,
                     format!("target lists can have at most {RESULT_COLUMNS_MAX} entries"),
                 ));
             }
@@ -225,7 +223,7 @@ impl Planner<'_> {
         });
         match planned {
             Err(error) => error.into(),
-            Ok(()) => SqlError::new("42P02", "there is no parameter $1"),
+            Ok(()) => SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"),
         }
     }
 
@@ -281,7 +279,7 @@ fn plan_source(
         plan.map(|(plan, needs)| (plan, needs, params, reads_clock))
     };
     match attempt(values.view, false) {
-        Err(error) if error.is_invalid_datetime() => {
+        Err(error) if error.sqlstate == SqlState::INVALID_DATETIME_FORMAT => {
             let mut eval = values.view.eval.clone();
             eval.format.now = Some(values.now);
             let view = SessionView {
@@ -333,7 +331,7 @@ impl Session {
         let (mut parsed, _memory) = self.parse_held(sql)?;
         if parsed.len() > 1 {
             return Err(SqlError::new(
-                "42601",
+                SqlState::SYNTAX_ERROR,
                 "cannot insert multiple commands into a prepared statement",
             ));
         }

@@ -37,10 +37,11 @@ use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::fair::Contended;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{Block, Queued};
-use crate::error::{Kind, Result, SqlError};
 use planner::Plan;
 use planner::ast::{Discard, Statement};
 use planner::statement::{CopyToSource, DeclareSource};
+use repr::SqlError;
+use repr::error::{ErrorKind, Result};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -181,7 +182,7 @@ impl Session {
 
     /// Whether a query that failed with this error is computed on this node instead.
     pub(crate) fn does_without_cluster(&self, error: &SqlError) -> bool {
-        self.context.settings.relaxed_reads() && error.kind() == Kind::Unreachable
+        self.context.settings.relaxed_reads() && error.kind() == ErrorKind::Unreachable
     }
 
     async fn attempt_control(

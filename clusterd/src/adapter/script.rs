@@ -7,10 +7,11 @@ use crate::adapter::prepare::statements::Source;
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use crate::adapter::{Adapter, SessionStart};
-use crate::error::{Result, SqlError};
 use bytes::Bytes;
 use planner::Parsed;
 use planner::ast::Statement;
+use repr::SqlError;
+use repr::error::Result;
 use std::pin::pin;
 use std::sync::Arc;
 

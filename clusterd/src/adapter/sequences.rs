@@ -9,10 +9,10 @@
 //! their numbers after that is in docs/design/0014-numbers-of-sequences.md.
 
 use crate::env::Env;
-use crate::error::{Result, SqlError};
 use host::{Host, Instant};
 use parking_lot::{Mutex, RwLock};
-use repr::GlobalId;
+use repr::error::Result;
+use repr::{GlobalId, SqlError};
 use state::catalog::{Sequence, SequencePosition};
 use state::state::{ReservedNumbers, SequenceValue};
 use state::{Catalog, Command, Outcome};

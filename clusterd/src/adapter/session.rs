@@ -20,7 +20,6 @@ pub mod socket;
 
 use crate::adapter::login::{self, Login};
 use crate::adapter::mail::Inbox;
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::prepare::control::ControlPlans;
 use crate::adapter::prepare::portal::Portals;
 use crate::adapter::prepare::statements::Statements;
@@ -36,12 +35,12 @@ use crate::adapter::session::rights::{is_identity, may_set_role};
 use crate::adapter::session::settings::Settings;
 use crate::adapter::transaction::{Block, Transaction};
 use crate::adapter::{Adapter, SessionStart};
-use crate::error::{Kind, Result, SqlError};
 use pgwire::messages::response::TransactionStatus;
 use plan::memory::{Account, Pool};
 use planner::statement::rights::Guard;
-use repr::Timestamp;
+use repr::error::{ErrorKind, Result};
 use repr::format::FormatCtx;
+use repr::{Notice, SqlError, SqlState, Timestamp};
 use state::catalog::Subject;
 use state::catalog::grants::Privileges;
 use state::catalog::settings::SettingsOf;
@@ -92,8 +91,8 @@ impl Session {
         let Some(role) = catalog.role_by_name(&start.user) else {
             let message = format!("role \"{}\" does not exist", start.user);
             // The client has not logged in, so it is not told which roles there are.
-            let error = SqlError::fatal("28000", message)
-                .hint("Connect as another role, or create this one with CREATE ROLE.");
+            let error = SqlError::fatal(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+                .with_hint("Connect as another role, or create this one with CREATE ROLE.");
             return Err(login.refusal(error));
         };
         let details = catalog.access.of(role.id);
@@ -110,8 +109,8 @@ impl Session {
                 .map(|d| d.name.as_str())
                 .collect();
             let message = format!("database \"{database}\" does not exist");
-            let error = SqlError::fatal("3D000", message)
-                .hint(format!("Connect to one of: {}.", names.join(", ")));
+            let error = SqlError::fatal(SqlState::INVALID_CATALOG_NAME, message)
+                .with_hint(format!("Connect to one of: {}.", names.join(", ")));
             return Err(login.refusal(error));
         }
         let of_database = catalog.database_by_name(&database).map(|d| d.id);
@@ -119,7 +118,10 @@ impl Session {
             if catalog.logins.closed.contains(&id) {
                 let message =
                     format!("database \"{database}\" is not currently accepting connections");
-                return Err(login.refusal(SqlError::fatal("55000", message)));
+                return Err(login.refusal(SqlError::fatal(
+                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    message,
+                )));
             }
             let guard = Guard::of(&catalog, &start.user)?;
             if guard
@@ -128,7 +130,9 @@ impl Session {
             {
                 let message = format!("permission denied for database \"{database}\"");
                 let detail = "User does not have CONNECT privilege.";
-                return Err(SqlError::fatal("42501", message).detail(detail));
+                return Err(
+                    SqlError::fatal(SqlState::INSUFFICIENT_PRIVILEGE, message).with_detail(detail)
+                );
             }
         }
         let mut settings = Settings::new(&start.user).with_connection(start.port, start.tcp);
@@ -154,16 +158,19 @@ impl Session {
             match is_allowed.and_then(|()| settings.set_base(name, value)) {
                 Ok(()) => {}
                 Err(error)
-                    if error.kind() == Kind::UndefinedObject || settings::is_missing(name) =>
+                    if error.kind() == ErrorKind::UndefinedObject || settings::is_missing(name) =>
                 {
                     messages.notice(Notice::warning(
-                        "42704",
+                        SqlState::UNDEFINED_OBJECT,
                         format!("{}: ignored", error.message),
                     ));
                 }
                 // Otherwise a role could lock itself out.
                 Err(error) if is_of_role => {
-                    messages.notice(Notice::warning("22023", error.message));
+                    messages.notice(Notice::warning(
+                        SqlState::INVALID_PARAMETER_VALUE,
+                        error.message.clone(),
+                    ));
                 }
                 Err(error) => return Err(error),
             }
@@ -265,11 +272,11 @@ impl Session {
     pub fn idle_too_long(&self) -> SqlError {
         match self.txn.block {
             Block::Explicit => SqlError::fatal(
-                "25P03",
+                SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
                 "terminating connection due to idle-in-transaction timeout",
             ),
             Block::Auto | Block::Implicit => SqlError::fatal(
-                "57P05",
+                SqlState::IDLE_SESSION_TIMEOUT,
                 "terminating connection due to idle-session timeout",
             ),
         }

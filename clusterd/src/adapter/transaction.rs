@@ -47,10 +47,10 @@ use crate::adapter::transaction::references::References;
 use crate::adapter::transaction::replay::Steps;
 use crate::adapter::transaction::savepoint::Savepoints;
 use crate::adapter::transaction::sequences::OwnSequences;
-use crate::error::{Result, SqlError};
 use plan::memory::Share;
 use planner::ast::{SnapshotId, Statement};
-use repr::{Diff, GlobalId, Row, ShardId, Timestamp};
+use repr::error::Result;
+use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use state::State;
 use state::command::{CatalogOp, Check, Token, Write};
 use std::collections::{BTreeMap, BTreeSet};
@@ -85,7 +85,11 @@ pub enum Queued {
 }
 
 pub fn transaction_too_large() -> SqlError {
-    SqlError::new("53400", "the transaction is too large").hint(format!(
+    SqlError::new(
+        SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+        "the transaction is too large",
+    )
+    .with_hint(format!(
         "A transaction may write at most {TRANSACTION_BYTES_MAX} bytes; split it."
     ))
 }
@@ -286,7 +290,7 @@ impl Transaction {
     pub fn check_writable(&self, statement: &str) -> Result<()> {
         match self.read_only {
             true => Err(SqlError::new(
-                "25006",
+                SqlState::READ_ONLY_SQL_TRANSACTION,
                 format!("cannot execute {statement} in a read-only transaction"),
             )),
             false => Ok(()),
@@ -306,7 +310,7 @@ impl Transaction {
             return Ok(());
         }
         let message = format!("{statement} cannot run inside a transaction block");
-        Err(SqlError::new("25001", message))
+        Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
     }
 
     pub fn has_effects(&self) -> bool {

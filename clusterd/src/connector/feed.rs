@@ -8,12 +8,12 @@ use crate::adapter::run::output::Output;
 use crate::adapter::run::subscribe::Subscription;
 use crate::adapter::session::Session;
 use crate::adapter::{Adapter, SessionStart};
-use crate::error::{Kind, Result, SqlError};
 use connect::{Failure, FailureKind};
 use host::{BoxFuture, TaskHandle};
 use kafka::{Batch, Changes, Feed};
 use planner::names::quote;
-use repr::{Datum, Diff, GlobalId, Row, Timestamp};
+use repr::error::{ErrorKind, Result};
+use repr::{Datum, Diff, GlobalId, Row, SqlError, SqlState, Timestamp};
 use state::Catalog;
 use state::catalog::{Item, Sink};
 use std::convert::Infallible;
@@ -85,13 +85,13 @@ impl Drop for Subscribed {
 }
 
 fn failure(error: SqlError) -> Failure {
-    if error.forgotten {
+    if error.is_compacted() {
         return Failure::new(FailureKind::Final, "the changes that the sink has not sent are no longer kept")
             .with_hint("Drop the sink, and create it again with a new topic. RETAIN HISTORY keeps changes for longer.");
     }
     Failure {
         message: format!("cannot read the changes: {}", error.message),
-        hint: error.hint,
+        hint: error.hint.clone(),
         kind: FailureKind::Passing,
     }
 }
@@ -147,7 +147,7 @@ impl Reader {
                 continue;
             };
             let last = last.unwrap_or(now);
-            if error.kind() != Kind::LimitExceeded && !error.may_be_of_a_row() {
+            if error.kind() != ErrorKind::LimitExceeded && !error.may_be_of_a_row() {
                 return Err(error);
             } else if self.upper > before {
                 // The next subscription shows whether it fails from here on, too.
@@ -182,7 +182,9 @@ impl Reader {
             self.rows_at(now)
                 .await
                 .map_err(|error| match error.may_be_of_a_row() {
-                    true => error.hint("The sink goes on when its relation can be read again."),
+                    true => {
+                        error.with_hint("The sink goes on when its relation can be read again.")
+                    }
                     false => error,
                 })?;
         if !span.has_snapshot {
@@ -371,9 +373,10 @@ fn check_same(
     let mut pairs = sink.sent.iter().zip(types);
     match types.len() >= sink.sent.len() && pairs.all(|(sent, now)| sent.ty.same_base(&now.ty)) {
         true => Ok(()),
-        false => Err(
-            SqlError::new("55000", "the relation has other columns than the sink")
-                .hint("Drop the sink and create it again."),
-        ),
+        false => Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "the relation has other columns than the sink",
+        )
+        .with_hint("Drop the sink and create it again.")),
     }
 }

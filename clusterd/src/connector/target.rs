@@ -11,11 +11,12 @@ use super::MadeFor;
 use super::report::status_name;
 use crate::adapter::Adapter;
 use crate::adapter::transaction::stage::into_chunks;
-use crate::error::{Kind, SqlError};
+use crate::error::unknown_outcome;
 use crate::upstream::{self, RunnerId};
 use connect::{Claim, Failure, State as Stage, Status, TableChanges, TableId, Target, TargetError};
 use host::BoxFuture;
-use repr::{Diff, GlobalId, PgTimestamp, Row, ShardId, Timestamp};
+use repr::error::ErrorKind;
+use repr::{Diff, GlobalId, PgTimestamp, Row, ShardId, SqlError, SqlState, Timestamp};
 use state::catalog::Item;
 use state::command::{Check, Command, Session, Token, Write};
 use state::progress::{Progress, SourceProgress, TableProgress};
@@ -84,19 +85,29 @@ fn failure(error: SqlError) -> TargetError {
     match error.kind() {
         kind if kind.is_no_space() => TargetError::Full(Box::new(error)),
         // A single row is larger than an entry.
-        _ if error.sqlstate == "54000" => TargetError::Refused(Box::new(error)),
+        _ if error.sqlstate == SqlState::PROGRAM_LIMIT_EXCEEDED => {
+            TargetError::Refused(Box::new(error))
+        }
         _ => TargetError::Unavailable(Box::new(error)),
     }
 }
 
 /// The time of a commit, or what its outcome means for the runner.
 fn committed(outcome: Outcome) -> Result<Timestamp, TargetError> {
-    let refused = |why: String| TargetError::Refused(Box::new(SqlError::new("55000", why)));
+    let refused = |why: String| {
+        TargetError::Refused(Box::new(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            why,
+        )))
+    };
     Err(match outcome {
         Outcome::Committed { ts } => return Ok(ts),
         Outcome::Conflict { .. } | Outcome::TokenExpired => TargetError::Deposed,
         Outcome::CatalogMoved => failure(SqlError::conflict()),
-        Outcome::NotLocked(_) => failure(SqlError::new("55P03", "a session has locked rows")),
+        Outcome::NotLocked(_) => failure(SqlError::new(
+            SqlState::LOCK_NOT_AVAILABLE,
+            "a session has locked rows",
+        )),
         Outcome::NoSpace => failure(crate::env::leader_full()),
         Outcome::TooLarge { limit_bytes } if limit_bytes == state::state::STAGED_BYTES_MAX => {
             refused(format!(
@@ -109,7 +120,7 @@ fn committed(outcome: Outcome) -> Result<Timestamp, TargetError> {
                 false => "open transactions",
             };
             let message = format!("all {what} together hold at most {limit_bytes} bytes");
-            failure(SqlError::new("53100", message))
+            failure(SqlError::new(SqlState::DISK_FULL, message))
         }
         Outcome::UniqueViolation { .. } => refused("a key would occur twice".to_owned()),
         Outcome::Invalid { reason } => refused(reason),
@@ -215,9 +226,7 @@ impl Tables {
                 .spawn
                 .spawn("source-request", Box::pin(task)),
         );
-        answer
-            .await
-            .unwrap_or_else(|_| Err(SqlError::unknown_outcome()))
+        answer.await.unwrap_or_else(|_| Err(unknown_outcome()))
     }
 
     /// The state with every commit that was acknowledged before this call.
@@ -232,7 +241,7 @@ impl Tables {
             .await
         {
             Ok(outcome) => committed(outcome),
-            Err(error) if error.kind() == Kind::UnknownOutcome => Err(TargetError::Deposed),
+            Err(error) if error.kind() == ErrorKind::UnknownOutcome => Err(TargetError::Deposed),
             Err(error) => Err(failure(error)),
         }
     }

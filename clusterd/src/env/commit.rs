@@ -14,12 +14,14 @@
 //! on the way adds latency.
 
 use crate::env::{Applied, Env, disk_full};
-use crate::error::{Result, SqlError};
+use crate::error::unknown_outcome;
 use futures::stream::{FuturesUnordered, StreamExt};
 use host::metrics::{
     BYTES_BUCKETS, BusyMeter, COUNT_BUCKETS, Histogram, IntGauge, SECONDS_BUCKETS, gauge, histogram,
 };
 use host::turn::alone;
+use repr::SqlError;
+use repr::error::Result;
 use state::catalog::rules::Rule;
 use state::command::Check;
 use state::{Batch, Command, Outcome, Txn};
@@ -91,7 +93,7 @@ impl Reply {
                     true
                 }
                 None => {
-                    let _ = reply.send(Err(SqlError::unknown_outcome()));
+                    let _ = reply.send(Err(unknown_outcome()));
                     false
                 }
             },
@@ -105,7 +107,7 @@ impl Reply {
                 let complete = outcomes.len() == count;
                 let answer = match complete {
                     true => Ok(Applied { index, outcomes }),
-                    false => Err(SqlError::unknown_outcome()),
+                    false => Err(unknown_outcome()),
                 };
                 let _ = reply.send(answer);
                 complete
@@ -273,9 +275,7 @@ impl Committer {
         let bytes = txn_bytes(&txn);
         let (reply, answer) = oneshot::channel();
         self.send(Work::One(txn, reply), bytes).await?;
-        answer
-            .await
-            .unwrap_or_else(|_| Err(SqlError::unknown_outcome()))
+        answer.await.unwrap_or_else(|_| Err(unknown_outcome()))
     }
 
     /// Commits transactions of another gateway, in this order and in one entry, where they take
@@ -283,9 +283,7 @@ impl Committer {
     pub async fn commit_many(&self, txns: Vec<Txn>, bytes: usize) -> Result<Applied> {
         let (reply, answer) = oneshot::channel();
         self.send(Work::Many(txns, reply), bytes).await?;
-        answer
-            .await
-            .unwrap_or_else(|_| Err(SqlError::unknown_outcome()))
+        answer.await.unwrap_or_else(|_| Err(unknown_outcome()))
     }
 
     /// Proposes the transactions directly, or adds them to the queue.
@@ -548,7 +546,7 @@ async fn commit(env: Arc<Env>, metrics: Metrics, entry: Entry) -> usize {
 mod tests {
     use super::*;
     use futures::FutureExt;
-    use repr::NodeId;
+    use repr::{NodeId, SqlState};
     use state::command::{Gateway, Session, Token};
 
     fn txn(number: u64) -> Txn {
@@ -606,7 +604,7 @@ mod tests {
             [committed(5), no.clone(), Outcome::CatalogMoved, no]
         );
         let refused = of_growing.try_recv().unwrap().unwrap_err();
-        assert_eq!(refused.sqlstate, "53100");
+        assert_eq!(refused.sqlstate, SqlState::DISK_FULL);
         assert_eq!(of_own.try_recv().unwrap().unwrap(), committed(6));
     }
 
@@ -615,7 +613,7 @@ mod tests {
         let (reply, mut answer) = oneshot::channel();
         let reply = Reply::Many(vec![true, false, true], reply);
         assert!(!reply.send(1, &mut [Outcome::CatalogMoved].into_iter()));
-        let unknown = SqlError::unknown_outcome().sqlstate;
+        let unknown = unknown_outcome().sqlstate;
         assert_eq!(answer.try_recv().unwrap().unwrap_err().sqlstate, unknown);
     }
 

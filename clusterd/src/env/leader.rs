@@ -6,7 +6,7 @@
 //! (H13). So an election delays a statement but does not fail it.
 
 use super::{Env, leader_full};
-use crate::error::{Result, SqlError};
+use crate::error::unknown_outcome_after;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -14,7 +14,8 @@ use host::Instant;
 use mesh::{CallError, Delivery, Message};
 use protocol::{Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
 use raft::{ProposeError, ReadError};
-use repr::{NodeId, Timestamp};
+use repr::error::Result;
+use repr::{NodeId, SqlError, SqlState, Timestamp};
 use state::{Command, Outcome};
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -89,7 +90,7 @@ impl Env {
     /// The error of a read that found no leader.
     fn unread(&self, reason: &str) -> SqlError {
         self.abandoned.store(true, Ordering::Relaxed);
-        no_leader(reason).hint(
+        no_leader(reason).with_hint(
             "Try again, or SET default_transaction_isolation = 'serializable' to read what this node has.",
         )
     }
@@ -286,7 +287,7 @@ impl Env {
             let failed = match self.try_propose(bytes.clone()).await {
                 // An earlier attempt may have committed the command, even if this one was refused.
                 Ok(Err(error)) if perhaps_done => {
-                    return Err(SqlError::unknown_outcome_after(&error.message));
+                    return Err(unknown_outcome_after(&error.message));
                 }
                 Ok(answer) => return self.found(answer),
                 Err(failed) => failed,
@@ -295,9 +296,9 @@ impl Env {
             if !self.pause_until(deadline, asked).await {
                 self.abandoned.store(true, Ordering::Relaxed);
                 return Err(match perhaps_done {
-                    true => SqlError::unknown_outcome_after(&failed.reason),
+                    true => unknown_outcome_after(&failed.reason),
                     false => no_leader(&failed.reason)
-                        .hint("Try again; reads in serializable mode still work."),
+                        .with_hint("Try again; reads in serializable mode still work."),
                 });
             }
         }
@@ -447,10 +448,14 @@ impl Env {
 }
 
 fn no_leader(reason: &str) -> SqlError {
-    SqlError::new("57P03", "the environment has no reachable leader").detail(reason.to_owned())
+    SqlError::new(
+        SqlState::CANNOT_CONNECT_NOW,
+        "the environment has no reachable leader",
+    )
+    .with_detail(reason.to_owned())
 }
 
 fn too_large(bytes: u64, limit: u64) -> SqlError {
     let text = format!("a log entry of {bytes} bytes is larger than {limit} bytes");
-    SqlError::new("54000", text)
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
 }

@@ -10,6 +10,7 @@ use mesh::{Refusal, Request};
 use protocol::{Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
 use raft::{ProposeError, ReadError, Witness};
 use repr::NodeId;
+use repr::error::ErrorKind;
 use state::{Command, Txn};
 use std::pin::pin;
 use std::sync::Arc;
@@ -121,11 +122,11 @@ async fn answer_batch(committer: &Committer, txns: Vec<Txn>, bytes: usize) -> Pr
         Ok(Applied { index, outcomes }) => ProposeAnswer::Applied { index, outcomes },
         // Both are definite: nothing was proposed.
         Err(error) if error.kind().is_no_space() => ProposeAnswer::DiskFull,
-        Err(error) if error.kind() == error::Kind::Unreachable => {
+        Err(error) if error.kind() == ErrorKind::Unreachable => {
             ProposeAnswer::NotLeader { leader: None }
         }
         Err(error) => ProposeAnswer::Unknown {
-            reason: error.last_attempt().to_owned(),
+            reason: error::last_attempt(&error).to_owned(),
         },
     }
 }

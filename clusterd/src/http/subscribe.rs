@@ -7,10 +7,10 @@
 
 use super::serve::Asks;
 use super::{Ready, Site, error_body, refusal, session_start, values};
+use crate::adapter::pgwire::errors::count_error;
 use crate::adapter::run::output::Output;
 use crate::adapter::run::subscribe::Subscription;
 use crate::adapter::session::Session;
-use crate::error::{Result, SqlError};
 use axum::body::Body;
 use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
@@ -20,7 +20,8 @@ use bytes::Bytes;
 use planner::Parsed;
 use planner::ast::sql::{Expr, Value};
 use planner::ast::{AsOf, OptionValue, Statement, WithOption};
-use repr::{Datum, Row, Timestamp};
+use repr::error::Result;
+use repr::{Datum, Row, SqlError, SqlState, Timestamp};
 use serde::Deserialize;
 use serde_json::json;
 use std::convert::Infallible;
@@ -61,7 +62,10 @@ pub(super) async fn subscribe(
     }
     let places = [&site.subscriptions, &site.statements].map(|p| Arc::clone(p).try_acquire_owned());
     if places.iter().any(Result::is_err) {
-        return refusal(&SqlError::new("53300", "too many subscriptions over HTTP"));
+        return refusal(&SqlError::new(
+            SqlState::TOO_MANY_CONNECTIONS,
+            "too many subscriptions over HTTP",
+        ));
     }
     let opened = async {
         let mut start = session_start(&request);
@@ -105,7 +109,12 @@ fn last_event(request: &Request<()>) -> Result<Option<Timestamp>> {
         return Ok(None);
     };
     let time = id.to_str().ok().and_then(|id| id.parse().ok());
-    let invalid = || SqlError::new("22023", "Last-Event-ID is not the id of a progress event");
+    let invalid = || {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "Last-Event-ID is not the id of a progress event",
+        )
+    };
     time.map(Some).ok_or_else(invalid)
 }
 
@@ -126,7 +135,8 @@ impl Feed {
         let now = session.adapter.read_points.join().await?.ts;
         let after = after.filter(|after| *after <= now);
         let mut begun = begin(&mut session, text, after).await;
-        let is_compacted = after.is_some() && begun.as_ref().is_err_and(|error| error.forgotten);
+        let is_compacted =
+            after.is_some() && begun.as_ref().is_err_and(|error| error.is_compacted());
         if is_compacted {
             begun = begin(&mut session, text, None).await;
         }
@@ -153,7 +163,7 @@ impl Feed {
         let last = match ended {
             Ok(()) => event("end", &json!({})),
             Err(error) => {
-                error.count();
+                count_error(&error);
                 event("failure", &error_body(&error))
             }
         };
@@ -218,8 +228,11 @@ async fn begin(
     after: Option<Timestamp>,
 ) -> Result<(Subscription, Option<Row>)> {
     let refused = || {
-        SqlError::new("42601", "the query has to be one SUBSCRIBE statement")
-            .hint("Other statements go to POST /sql.")
+        SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "the query has to be one SUBSCRIBE statement",
+        )
+        .with_hint("Other statements go to POST /sql.")
     };
     let [mut parsed] = <[Parsed; 1]>::try_from(session.parse(text)?).map_err(|_| refused())?;
     let Statement::Subscribe(subscribe) = &mut parsed.statement else {

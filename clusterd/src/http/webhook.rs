@@ -8,7 +8,7 @@ use crate::adapter::Adapter;
 use crate::adapter::prepare::block_in_place_if;
 use crate::adapter::session::socket::{ClientSocket, Presence};
 use crate::env::WEBHOOK_SESSIONS_FROM;
-use crate::error::SqlError;
+use crate::error::unknown_outcome;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, Request, State};
@@ -18,9 +18,9 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use host::metrics::{IntCounterVec, counter_vec};
 use parking_lot::Mutex;
-use plan::{EvalError, ScalarExpr};
+use plan::ScalarExpr;
 use planner::statement::plan_webhook_check;
-use repr::{GlobalId, Row};
+use repr::{GlobalId, Row, SqlError, SqlState};
 use rows::Delivery;
 use state::catalog::webhook::Check;
 use state::catalog::{Catalog, Item, Origin};
@@ -67,39 +67,44 @@ impl Sender {
 }
 
 impl plan::Interrupt for Sender {
-    fn check(&self) -> Result<(), EvalError> {
+    fn check(&self) -> Result<(), SqlError> {
         // Only long work asks, so another thread may take over the other tasks of this one.
         match host::turn::block_in_place(|| self.0.map(ClientSocket::presence)) {
             None | Some(Presence::Present) => Ok(()),
-            Some(Presence::Terminated | Presence::Gone) => {
-                Err(EvalError::new("57014", "the sender has left"))
-            }
+            Some(Presence::Terminated | Presence::Gone) => Err(SqlError::new(
+                SqlState::QUERY_CANCELED,
+                "the sender has left",
+            )),
         }
     }
 }
 
 /// Why a request adds no rows.
-struct Refusal(StatusCode, Box<SqlError>);
+struct Refusal(StatusCode, SqlError);
 
 impl Refusal {
-    fn new(status: StatusCode, sqlstate: &'static str, message: impl Into<String>) -> Refusal {
-        Refusal(status, Box::new(SqlError::new(sqlstate, message.into())))
+    fn new(status: StatusCode, sqlstate: SqlState, message: impl Into<String>) -> Refusal {
+        Refusal(status, SqlError::new(sqlstate, message.into()))
     }
 
-    fn hint(self, hint: &str) -> Refusal {
-        Refusal(self.0, Box::new(self.1.hint(hint)))
+    fn with_hint(self, hint: &str) -> Refusal {
+        Refusal(self.0, self.1.with_hint(hint))
     }
 
     fn too_large(message: String) -> Refusal {
-        Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, "54000", message)
-            .hint("Send several smaller requests, or use COPY.")
+        Refusal::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            message,
+        )
+        .with_hint("Send several smaller requests, or use COPY.")
     }
 }
 
 /// Not the sender's fault: it should try again.
 impl From<SqlError> for Refusal {
     fn from(error: SqlError) -> Refusal {
-        Refusal(StatusCode::SERVICE_UNAVAILABLE, Box::new(error))
+        Refusal(StatusCode::SERVICE_UNAVAILABLE, error)
     }
 }
 
@@ -143,7 +148,11 @@ async fn try_deliver(
     let places =
         [&site.webhooks.requests, &site.statements].map(|p| Arc::clone(p).try_acquire_owned());
     if places.iter().any(Result::is_err) {
-        return Err(SqlError::new("53300", "too many requests are being answered already").into());
+        return Err(SqlError::new(
+            SqlState::TOO_MANY_CONNECTIONS,
+            "too many requests are being answered already",
+        )
+        .into());
     }
     let is_foreign = site.hosts.check(&request).is_err()
         || request
@@ -154,7 +163,7 @@ async fn try_deliver(
     let body = tokio::select! {
         biased;
         body = read_body(&head.headers, body) => body?,
-        () = adapter.host.clock.sleep(BODY_WITHIN) => return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "57014", "the body has not arrived in time")),
+        () = adapter.host.clock.sleep(BODY_WITHIN) => return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, SqlState::QUERY_CANCELED, "the body has not arrived in time")),
     };
     // The source or its secret may just have been changed on another node.
     let state = adapter.read_points.join().await?.state;
@@ -164,7 +173,7 @@ async fn try_deliver(
     else {
         return Err(Refusal::new(
             StatusCode::NOT_FOUND,
-            "42P01",
+            SqlState::UNDEFINED_TABLE,
             "there is no such webhook",
         ));
     };
@@ -184,7 +193,7 @@ async fn try_deliver(
         None if is_foreign => {
             return Err(Refusal::new(
                 StatusCode::FORBIDDEN,
-                "42501",
+                SqlState::INSUFFICIENT_PRIVILEGE,
                 "a webhook without CHECK takes no requests for other sites or host names",
             ));
         }
@@ -207,7 +216,7 @@ async fn try_deliver(
     drop(adapter.host.spawn.spawn("webhook", Box::pin(commit)));
     answer
         .await
-        .unwrap_or_else(|_| Err(SqlError::unknown_outcome().into()))
+        .unwrap_or_else(|_| Err(unknown_outcome().into()))
 }
 
 fn find<'a>(
@@ -225,10 +234,10 @@ async fn read_body(headers: &HeaderMap, body: Body) -> Result<Vec<u8>, Refusal> 
     {
         return Err(Refusal::new(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
-            "0A000",
+            SqlState::FEATURE_NOT_SUPPORTED,
             "compressed bodies are not supported",
         )
-        .hint("Send it without Content-Encoding."));
+        .with_hint("Send it without Content-Encoding."));
     }
     let too_large = || Refusal::too_large(format!("a body has at most {BODY_BYTES_MAX} bytes"));
     let announced = headers
@@ -240,7 +249,11 @@ async fn read_body(headers: &HeaderMap, body: Body) -> Result<Vec<u8>, Refusal> 
     let (mut pieces, mut bytes) = (body.into_data_stream(), vec![]);
     while let Some(piece) = pieces.next().await {
         let piece = piece.map_err(|_| {
-            Refusal::new(StatusCode::BAD_REQUEST, "08P01", "the body is incomplete")
+            Refusal::new(
+                StatusCode::BAD_REQUEST,
+                SqlState::PROTOCOL_VIOLATION,
+                "the body is incomplete",
+            )
         })?;
         if bytes.len() + piece.len() > BODY_BYTES_MAX {
             return Err(too_large());
@@ -318,7 +331,7 @@ impl Webhooks {
             Outcome::UniqueViolation { .. } => Ok(0),
             Outcome::NoSpace => Err(crate::env::leader_full().into()),
             Outcome::TooLarge { limit_bytes } => Err(SqlError::new(
-                "53100",
+                SqlState::DISK_FULL,
                 format!("all tables together hold at most {limit_bytes} bytes"),
             )
             .into()),

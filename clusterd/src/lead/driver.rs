@@ -1,15 +1,14 @@
 //! The driver of a controller while this node leads: passes events to it and carries out its
 //! actions.
 
-use super::Shared;
 use super::error::LeaderError;
 use super::group::ClusterGroup;
 use super::leadership::{Failures, Lead, Seen};
 use super::link::{Commands, Link, Target};
 use super::member::Tap;
-use super::orders;
 use super::queue::SubscribeQueue;
 use super::site::{Site, Wanted, cluster_dropped};
+use super::{Shared, orders};
 use crate::named;
 use controller::log::Entry;
 use controller::{Action, Config, Controller, Desired, Event, ExportFrontier, Hold, Hydration};
@@ -19,7 +18,7 @@ use parking_lot::Mutex;
 use plan::Dataflow;
 use protocol::{Epoch, PeekId, Response};
 use raft::GroupStatus;
-use repr::{ClusterId, GlobalId, ReplicaId, ShardId, Timestamp};
+use repr::{ClusterId, GlobalId, ReplicaId, ShardId, SqlError, Timestamp};
 use state::State;
 use state::command::Command;
 use std::collections::BTreeMap;
@@ -703,7 +702,7 @@ impl Driver {
         }
     }
 
-    fn failed(&mut self, id: GlobalId, replica: ReplicaId, error: plan::EvalError, last: bool) {
+    fn failed(&mut self, id: GlobalId, replica: ReplicaId, error: SqlError, last: bool) {
         let state = self.shared.env.storage().view();
         let (item, replica) = (
             named::item(state.catalog(), id),

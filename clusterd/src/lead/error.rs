@@ -1,8 +1,9 @@
 //! Why a request to a CLUSTER's leader was not successful.
 
-use crate::error::SqlError;
 use protocol::cluster::Failure;
-use repr::NodeId;
+use repr::error::Cause;
+use repr::error::Diagnostic;
+use repr::{NodeId, SqlError};
 
 /// Why the request was not executed.
 #[derive(Clone, Debug)]
@@ -27,12 +28,20 @@ impl From<SqlError> for LeaderError {
 
 /// Converts an error for transport to the statement's gateway, which adds position and context.
 pub(crate) fn to_failure(error: SqlError) -> Failure {
+    let compacted = error.is_compacted();
+    let Diagnostic {
+        sqlstate,
+        message,
+        detail,
+        hint,
+        ..
+    } = error.into_diagnostic();
     Failure {
-        sqlstate: error.sqlstate,
-        message: error.message,
-        detail: error.detail,
-        hint: error.hint,
-        forgotten: error.forgotten,
+        sqlstate,
+        message,
+        detail,
+        hint,
+        compacted,
     }
 }
 
@@ -42,12 +51,9 @@ pub(crate) fn from_failure(failure: Failure) -> SqlError {
         message,
         detail,
         hint,
-        forgotten,
+        compacted,
     } = failure;
-    SqlError {
-        detail,
-        hint,
-        forgotten,
-        ..SqlError::new(&sqlstate, message)
-    }
+    let mut error = SqlError::new(sqlstate, message);
+    error.cause = compacted.then_some(Cause::Compacted);
+    error.with_optional_detail(detail).with_optional_hint(hint)
 }

@@ -17,14 +17,14 @@ use super::remote_read::{RemoteAnswer, read_of, send_read};
 use super::site::Site;
 use super::subscription::SubscribeHandle;
 use super::{Clusters, PLACED_WITHIN, PeekRequest, Rows, TransientQuery};
-use crate::error::{Result, SqlError};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use host::BoxFuture;
 use plan::Dataflow;
 use protocol::Lane;
 use protocol::cluster::PeekCall;
-use repr::{ClusterId, NodeId};
+use repr::error::Result;
+use repr::{ClusterId, NodeId, SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -257,8 +257,9 @@ impl Site {
     pub(super) fn unreached(&self) -> SqlError {
         let name = &self.name;
         let unreached = format!("cluster \"{name}\" has no reachable leader");
-        SqlError::new("57P03", unreached)
-            .hint("Try again; SHOW CLUSTER REPLICAS and SHOW NODES list the nodes that it needs.")
+        SqlError::new(SqlState::CANNOT_CONNECT_NOW, unreached).with_hint(
+            "Try again; SHOW CLUSTER REPLICAS and SHOW NODES list the nodes that it needs.",
+        )
     }
 }
 

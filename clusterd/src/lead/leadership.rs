@@ -10,27 +10,26 @@ use super::link::Target;
 use super::queue::{Receiver, SubscribeQueue};
 use super::site::Site;
 use super::{PLACED_WITHIN, PeekRequest, Rows, Shared, TransientQuery};
-use crate::error::SqlError;
 use controller::{Controller, ExportFrontier, HoldTable, Hydration, Routes};
 use parking_lot::{Mutex, RwLock};
-use plan::{Dataflow, EvalError, Mfp};
+use plan::{Dataflow, Mfp};
 use protocol::Epoch;
 use protocol::cluster::{ClusterInfo, LedCluster, ReplicaInfo, ReplicaProgress};
-use repr::{ClusterId, GlobalId, NodeId, ReplicaId, Timestamp};
+use repr::{ClusterId, GlobalId, NodeId, ReplicaId, SqlError, SqlState, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tokio::sync::{oneshot, watch};
 
 /// SQLSTATE for reading something that is temporarily unavailable.
-const NOT_RUNNING: &str = "57P03";
+const NOT_RUNNING: SqlState = SqlState::CANNOT_CONNECT_NOW;
 /// Maximum number of columns of a row, far more than any plan has.
 const ARITY_MAX: usize = 1 << 16;
 /// Ids of temporary dataflows start here; ids of the catalog never get that high.
 const TRANSIENT_BASE: u64 = 1 << 63;
 
 /// The errors of the catalog's dataflows that failed on all replicas.
-pub(super) type Failures = Arc<Mutex<BTreeMap<GlobalId, EvalError>>>;
+pub(super) type Failures = Arc<Mutex<BTreeMap<GlobalId, SqlError>>>;
 
 /// Progress of the controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -81,7 +80,7 @@ impl Drop for Transient {
 
 fn not_ready() -> SqlError {
     SqlError::new(NOT_RUNNING, "the cluster has no ready replica")
-        .hint("SHOW CLUSTER REPLICAS lists its replicas and their nodes.")
+        .with_hint("SHOW CLUSTER REPLICAS lists its replicas and their nodes.")
 }
 
 impl Lead {
@@ -171,7 +170,7 @@ impl Lead {
         } = query;
         if *arity > ARITY_MAX {
             return Err(LeaderError::Sql(SqlError::new(
-                "54000",
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
                 "the rows are too wide",
             )));
         }

@@ -2,10 +2,10 @@
 
 use super::site::Site;
 use super::{PeekRequest, Rows};
-use crate::error::Result;
 use crate::replica::Hosted;
 use compute::ReplicaHandle;
 use protocol::{Epoch, Peek, PeekId, PeekResponse, PeekTarget, Refusal};
+use repr::error::Result;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 

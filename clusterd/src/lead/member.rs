@@ -2,8 +2,7 @@
 //! leader.
 
 use super::Shared;
-use super::driver;
-use super::driver::LeadEvents;
+use super::driver::{self, LeadEvents};
 use super::group::{self, ClusterGroup, Incarnation};
 use super::site::{Site, WantedGroup};
 use crate::named;

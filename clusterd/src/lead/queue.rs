@@ -2,10 +2,10 @@
 //! stream to its gateway.
 
 use super::error::{LeaderError, LeaderResult};
-use crate::error::SqlError;
 use host::metrics::{IntGauge, gauge};
 use parking_lot::Mutex;
 use protocol::SubscribeBatch;
+use repr::{SqlError, SqlState};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -106,15 +106,18 @@ fn changes_nothing(batch: &SubscribeBatch) -> bool {
 fn too_slow(at_first: bool, bytes_max: usize) -> SqlError {
     match at_first {
         true => SqlError::new(
-            "53400",
+            SqlState::CONFIGURATION_LIMIT_EXCEEDED,
             format!("the subscription begins with more than {bytes_max} bytes of rows"),
         )
-        .hint("Add a filter, or subscribe WITH (SNAPSHOT = false)."),
-        false => SqlError::new("53400", "the subscription's client is too slow")
-            .detail(format!(
-                "More than {bytes_max} bytes of changes were waiting for it."
-            ))
-            .hint("Subscribe again AS OF the last progress, or fetch faster."),
+        .with_hint("Add a filter, or subscribe WITH (SNAPSHOT = false)."),
+        false => SqlError::new(
+            SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+            "the subscription's client is too slow",
+        )
+        .with_detail(format!(
+            "More than {bytes_max} bytes of changes were waiting for it."
+        ))
+        .with_hint("Subscribe again AS OF the last progress, or fetch faster."),
     }
 }
 
@@ -251,7 +254,7 @@ mod tests {
         }
         let slow = next();
         assert!(
-            matches!(&slow, Err(LeaderError::Sql(error)) if error.sqlstate == "53400"),
+            matches!(&slow, Err(LeaderError::Sql(error)) if error.sqlstate == SqlState::CONFIGURATION_LIMIT_EXCEEDED),
             "{slow:?}"
         );
     }

@@ -4,15 +4,14 @@
 use super::error::{LeaderError, LeaderResult, from_failure};
 use super::wire::MessageReceiver;
 use super::{PeekRequest, Rows, Shared};
-use crate::error::SqlError;
 use bytes::Bytes;
 use mesh::{CallError, Message, Refusal as Refused};
 use parking_lot::Mutex;
-use plan::{EvalError, Mfp};
+use plan::Mfp;
 use protocol::cluster::{self, CALL_BYTES_MAX, PeekAnswer, PeekCall, Read, RowsCall};
 use protocol::{Kind, Lane, PeekResponse, PeekRows, Refusal};
-use repr::NodeId;
 use repr::codec::CodecError;
+use repr::{NodeId, SqlError, SqlState};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -106,14 +105,18 @@ pub(crate) async fn send_read(shared: &Shared, node: NodeId, call: &PeekCall) ->
     match answer {
         Ok(bytes) => decode_answer(shared, node, &bytes).await,
         Err(CallError::TooLong { bytes, limit, .. }) => RemoteAnswer::Failed(SqlError::new(
-            "54000",
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
             format!("a query of {bytes} bytes exceeds the limit of {limit} bytes between nodes"),
         )),
         Err(CallError::Refused {
             refusal: Refused::Malformed(reason),
             ..
         }) => RemoteAnswer::Failed(
-            SqlError::new("54001", "the query is too complex for another node").detail(reason),
+            SqlError::new(
+                SqlState::STATEMENT_TOO_COMPLEX,
+                "the query is too complex for another node",
+            )
+            .with_detail(reason),
         ),
         Err(error) => {
             tracing::debug!(%error, %node, "a node did not answer a read");
@@ -183,11 +186,7 @@ impl RemoteAnswer {
     pub fn into_replica_response(self) -> PeekResponse {
         match self {
             RemoteAnswer::Rows(rows) => PeekResponse::Rows(PeekRows { rows }),
-            RemoteAnswer::Failed(error) => PeekResponse::Error(EvalError {
-                detail: error.detail,
-                hint: error.hint,
-                ..EvalError::new(&error.sqlstate, error.message)
-            }),
+            RemoteAnswer::Failed(error) => PeekResponse::Error(error),
             RemoteAnswer::Refused(refusal) => PeekResponse::Refused(refusal),
             RemoteAnswer::NotLeader(_) | RemoteAnswer::NoAnswer => {
                 PeekResponse::Refused(Refusal::Stopping)

@@ -7,7 +7,6 @@ use super::local_replica::{peek_for_replica, peek_without_hold};
 use super::site::Site;
 use super::wire::{MessageReceiver, MessageSender};
 use super::{Clusters, PeekRequest, Rows, TransientQuery};
-use crate::error::SqlError;
 use crate::replica::feed::{FEED_BYTES_MAX, Feed};
 use crate::replica::session::NotAttached;
 use bytes::Bytes;
@@ -19,7 +18,7 @@ use protocol::cluster::{
 };
 use protocol::{Command, Kind, Lane, Numbered, PeekResponse, PeekRows, Refusal, Response};
 use repr::codec::CodecError;
-use repr::{ClusterId, NodeId};
+use repr::{ClusterId, NodeId, SqlError};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -6,13 +6,12 @@ use super::group::{self, ClusterGroup, Incarnation};
 use super::leadership::Lead;
 use super::member::{self, Member};
 use super::remote_read::MfpCache;
-use crate::error::SqlError;
 use crate::named;
 use crate::replica::{Hosted, Size};
 use parking_lot::{Mutex, RwLock};
 use protocol::cluster::ClusterInfo;
 use protocol::runners::Orders;
-use repr::{ClusterId, NodeId, ReplicaId, Timestamp};
+use repr::{ClusterId, NodeId, ReplicaId, SqlError, SqlState, Timestamp};
 use state::State;
 use state::catalog::Cluster;
 use std::collections::{BTreeMap, BTreeSet};
@@ -155,8 +154,11 @@ impl fmt::Display for Site {
 
 /// The error for statements that are running when their CLUSTER is dropped.
 pub(super) fn cluster_dropped(name: &SiteName) -> SqlError {
-    SqlError::new("42704", format!("cluster \"{name}\" was dropped"))
-        .hint("SHOW CLUSTERS lists the clusters; SET cluster = name chooses one.")
+    SqlError::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("cluster \"{name}\" was dropped"),
+    )
+    .with_hint("SHOW CLUSTERS lists the clusters; SET cluster = name chooses one.")
 }
 
 impl Site {

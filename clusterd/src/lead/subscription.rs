@@ -7,7 +7,6 @@ use super::leadership::Transient;
 use super::queue::Receiver;
 use super::site::Site;
 use super::wire::MessageReceiver;
-use crate::error::{Result, SqlError};
 use controller::Resume;
 use host::TaskHandle;
 use mesh::Message;
@@ -15,7 +14,8 @@ use plan::Dataflow;
 use plan::lir::ExportKind;
 use protocol::cluster::{self, SubscribeCall, SubscribeMessage};
 use protocol::{Kind, Lane, SubscribeBatch};
-use repr::{NodeId, Timestamp};
+use repr::error::Result;
+use repr::{NodeId, SqlError, SqlState, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -160,9 +160,10 @@ impl SubscribeHandle {
         let shared = &self.site.shared;
         let stream = shared.transport.open(node, message, OPEN_WITHIN).await;
         let stream = stream.map_err(|error| match error {
-            mesh::CallError::TooLong { .. } => {
-                LeaderError::Sql(SqlError::new("54000", error.to_string()))
-            }
+            mesh::CallError::TooLong { .. } => LeaderError::Sql(SqlError::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                error.to_string(),
+            )),
             _ => LeaderError::NoAnswer,
         })?;
         let mut messages = MessageReceiver::new(stream.receiver);

@@ -16,7 +16,7 @@ use host::{BoxFuture, Clock, Host};
 use mesh::{DetourTransport, Fault, FaultTransport, Faults, Scope, SimNet, Transport};
 use protocol::Lane;
 use raft::{ENV_GROUP, Election, GroupClass, GroupConfig, Member, RaftGroup, Wal, WalConfig};
-use repr::{ClusterId, Datum, NodeId, Row};
+use repr::{ClusterId, Datum, NodeId, Row, SqlState};
 use state::command::{Command, Gateway};
 use state::state::DEFAULT_CLUSTER;
 use state::{NodeOp, Outcome, Placement};
@@ -805,7 +805,11 @@ async fn a_relaxed_query_without_a_leader_is_computed_on_the_node_itself() {
     let Err(refused) = session.run_script(endless).await else {
         panic!("it is answered")
     };
-    assert_eq!(refused.sqlstate, "53400", "{refused:?}");
+    assert_eq!(
+        refused.sqlstate,
+        SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+        "{refused:?}"
+    );
     assert!(refused.hint.is_some(), "{refused:?}");
     // The statement time-out also applies while the leader is searched for.
     let short = "set statement_timeout = '100ms'";
@@ -813,7 +817,7 @@ async fn a_relaxed_query_without_a_leader_is_computed_on_the_node_itself() {
     let Err(ended) = session.run_script(join).await else {
         panic!("it is answered")
     };
-    assert_eq!(ended.sqlstate, "57014", "{ended:?}");
+    assert_eq!(ended.sqlstate, SqlState::QUERY_CANCELED, "{ended:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

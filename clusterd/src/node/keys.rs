@@ -9,7 +9,6 @@
 //! earlier leader has stopped.
 
 use crate::env::Env;
-use crate::error::SqlError;
 use crate::tls::{TlsError, issue};
 use bootstrap::{Certificates, DataDir, KeyRing, MemberJoinHandler, OpenError};
 use bytes::Bytes;
@@ -20,7 +19,7 @@ use mesh::seal::{SecretsKey, Unreadable};
 use mesh::{AdmittedKeys, Message, QuicTransport, Refusal, Request, StartError, Transport};
 use parking_lot::Mutex;
 use protocol::{Kind, Lane, SecretsKeys, SecretsKeysCall};
-use repr::Level;
+use repr::{Level, SqlError};
 use state::command::Command;
 use state::keys::{KeyOp, NodeKeys, Sealed, SealedAuthority};
 use state::{Authority, Node, NodeStatus, State};

@@ -4,9 +4,8 @@
 //! own limit; if it is exceeded, only that subscription fails, and only on this replica.
 
 use parking_lot::Mutex;
-use plan::EvalError;
 use protocol::{Epoch, Response, SubscribeBatch};
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -112,9 +111,9 @@ impl Batches {
     }
 }
 
-fn too_slow(bytes_max: usize) -> EvalError {
-    let mut error = EvalError::new(
-        "53400",
+fn too_slow(bytes_max: usize) -> SqlError {
+    let mut error = SqlError::new(
+        SqlState::CONFIGURATION_LIMIT_EXCEEDED,
         "the changes of a subscription are not read fast enough",
     );
     error.detail = Some(format!(
@@ -147,7 +146,10 @@ mod tests {
         assert_eq!(feed.push(epoch, other, batch(0, 6000)), None);
         match feed.push(epoch, slow, batch(1, 6000)) {
             Some(Response::DataflowFailed { id, error, .. }) => {
-                assert_eq!((id, &*error.sqlstate), (slow, "53400"));
+                assert_eq!(
+                    (id, error.sqlstate),
+                    (slow, SqlState::CONFIGURATION_LIMIT_EXCEEDED)
+                );
             }
             told => panic!("{told:?}"),
         }

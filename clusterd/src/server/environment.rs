@@ -3,7 +3,6 @@
 use super::{certificate, election};
 use crate::config::Config;
 use crate::env::{Env, Machine, merge};
-use crate::error::Kind;
 use crate::fatal::fatal_hook;
 use crate::node::keys::Keeper;
 use crate::node::level;
@@ -17,6 +16,7 @@ use mesh::{CallError, Transport};
 use protocol::Lane;
 use raft::{ENV_GROUP, GroupClass, GroupConfig, RaftGroup, Wal, WalConfig};
 use repr::NodeId;
+use repr::error::ErrorKind;
 use state::command::{Command, Gateway};
 use state::state::FIRST_NODE;
 use state::{Node, NodeOp, NodeStatus, Outcome, State};
@@ -300,7 +300,10 @@ impl Introduction<'_> {
                 Ok(outcomes) => return Ok(outcomes),
                 Err(error) => error,
             };
-            let passing = matches!(error.kind(), Kind::Unreachable | Kind::UnknownOutcome);
+            let passing = matches!(
+                error.kind(),
+                ErrorKind::Unreachable | ErrorKind::UnknownOutcome
+            );
             if !passing {
                 let detail = error.detail.clone().unwrap_or_default();
                 return Err(anyhow!("{error}: {detail}"));

@@ -1,7 +1,7 @@
 //! Connections to AWS.
 
 use super::Options;
-use crate::error::Result;
+use repr::error::Result;
 
 #[cfg(feature = "objects")]
 pub(crate) fn login(options: Options<'_>) -> Result<objects::s3::Login> {
@@ -24,17 +24,4 @@ pub(super) async fn try_login(options: Options<'_>) -> Result<()> {
 #[cfg(not(feature = "objects"))]
 pub(super) async fn try_login(_: Options<'_>) -> Result<()> {
     Err(super::not_built("S3"))
-}
-
-#[cfg(feature = "objects")]
-impl From<objects::Error> for crate::error::SqlError {
-    fn from(error: objects::Error) -> Self {
-        match error {
-            objects::Error::Address(error) => super::refused(*error),
-            error => Self {
-                hint: error.hint(),
-                ..Self::new(error.sqlstate(), error.to_string())
-            },
-        }
-    }
 }

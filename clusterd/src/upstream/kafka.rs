@@ -1,10 +1,10 @@
 //! Kafka's brokers, schema registries, and the sources and sinks that use them.
 
 use super::{Options, Outside};
-use crate::error::{Result, SqlError};
 use connect::TlsMode;
 use kafka::{Brokers, Feed, Registry, Sasl, Source, Table};
-use repr::GlobalId;
+use repr::error::Result;
+use repr::{GlobalId, SqlError, SqlState};
 use state::catalog::Sink;
 use state::catalog::source::{KafkaSource, TableOrigin};
 use std::collections::BTreeMap;
@@ -107,12 +107,9 @@ pub(crate) fn sink(
 /// A format that does not fit its schema or its envelope.
 pub(crate) fn unfit(error: &formats::Error) -> SqlError {
     let sqlstate = if error.is_unsupported() {
-        "0A000"
+        SqlState::FEATURE_NOT_SUPPORTED
     } else {
-        "22023"
+        SqlState::INVALID_PARAMETER_VALUE
     };
-    SqlError {
-        hint: error.hint(),
-        ..SqlError::new(sqlstate, error.to_string())
-    }
+    SqlError::new(sqlstate, error.to_string()).with_optional_hint(error.hint())
 }

@@ -1,9 +1,9 @@
 //! Sources that follow PostgreSQL.
 
 use super::{Options, Outside, key_of};
-use crate::error::{Result, SqlError};
 use connect::postgres::{Column, Limits, Revision, Source, Table, Upstream};
-use repr::{GlobalId, Level};
+use repr::error::Result;
+use repr::{GlobalId, Level, SqlError};
 use state::State;
 use state::catalog::source::{
     PostgresColumn, PostgresRevision, PostgresSource, PostgresTable, TableOrigin,

@@ -3,6 +3,7 @@
 //!
 //! Bodies of calls and messages on streams are encoded by [`encode`] and have [`CALL_BYTES_MAX`] or [`STREAM_MESSAGE_BYTES_MAX`] bytes at most.
 
+use repr::SqlState;
 use std::sync::Arc;
 
 use plan::lir::Dataflow;
@@ -120,12 +121,12 @@ pub struct RowsCall {
 /// An error as the user will see it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    pub sqlstate: String,
+    pub sqlstate: SqlState,
     pub message: String,
     pub detail: Option<String>,
     pub hint: Option<String>,
     /// The timestamp is before the retained history. Retry with another read point.
-    pub forgotten: bool,
+    pub compacted: bool,
 }
 
 /// Opens a stream of [`Kind::SUBSCRIBE`](crate::Kind::SUBSCRIBE) from a gateway to a CLUSTER's leader. [`SubscribeMessage`]s come back until either side ends it.

@@ -1,8 +1,8 @@
 //! Commands of a CLUSTER's leader to its replicas, and their responses.
 
+use plan::Mfp;
 use plan::lir::Dataflow;
-use plan::{EvalError, Mfp};
-use repr::{Diff, GlobalId, Row, Timestamp};
+use repr::{Diff, GlobalId, Row, SqlError, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -97,7 +97,7 @@ pub struct PeekRows {
 pub enum PeekResponse {
     Rows(PeekRows),
     /// A definite SQL error: the collection holds an error at this time, or evaluation raised one.
-    Error(EvalError),
+    Error(SqlError),
     /// Not answered here; another replica or a later time may.
     Refused(Refusal),
 }
@@ -135,7 +135,7 @@ pub enum Response {
     DataflowFailed {
         epoch: Epoch,
         id: GlobalId,
-        error: EvalError,
+        error: SqlError,
     },
     Subscribe {
         epoch: Epoch,
@@ -158,7 +158,7 @@ pub struct SubscribeBatch {
     pub lower: Timestamp,
     /// `None`: the collection will not change any more.
     pub upper: Option<Timestamp>,
-    pub updates: Result<Vec<(Timestamp, Row, Diff)>, EvalError>,
+    pub updates: Result<Vec<(Timestamp, Row, Diff)>, SqlError>,
 }
 
 impl SubscribeBatch {

@@ -16,9 +16,9 @@ mod allocator;
 pub use allocator::CountingAllocator;
 
 use crate::effort::{Interrupt, interruptible};
-use crate::error::EvalError;
 use crate::memory::{PIECE, Share};
 use crate::stack;
+use repr::SqlError;
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ struct Budget {
     /// What the thread had allocated when the work began.
     allocated: isize,
     share: Option<Share>,
-    exceeded: Option<EvalError>,
+    exceeded: Option<SqlError>,
 }
 
 /// The payload with which a checkpoint unwinds.
@@ -57,7 +57,7 @@ struct Exceeded;
 pub fn within<T>(
     interrupt: Arc<dyn Interrupt>,
     work: impl FnOnce() -> T,
-) -> Result<(T, Option<Share>), EvalError> {
+) -> Result<(T, Option<Share>), SqlError> {
     stack::check()?;
     let outer = BUDGET.replace(Some(Budget {
         interrupt: Arc::clone(&interrupt),
@@ -115,7 +115,7 @@ fn check_or_unwind(more: usize) {
 }
 
 /// Checks all limits, with room for `more` bytes. `None` outside of [`within`].
-pub(crate) fn check(more: usize) -> Option<Result<(), EvalError>> {
+pub(crate) fn check(more: usize) -> Option<Result<(), SqlError>> {
     BUDGET.with_borrow_mut(|budget| {
         let budget = budget.as_mut()?;
         if budget.exceeded.is_none() {
@@ -141,7 +141,7 @@ impl NextCheck {
 }
 
 impl Budget {
-    fn hold(&mut self, more: usize) -> Result<(), EvalError> {
+    fn hold(&mut self, more: usize) -> Result<(), SqlError> {
         let Some(pool) = self.interrupt.pool() else {
             return Ok(());
         };
@@ -158,6 +158,7 @@ impl Budget {
 mod tests {
     use super::*;
     use crate::memory::Pool;
+    use repr::SqlState;
     use std::hint::black_box;
 
     #[global_allocator]
@@ -169,9 +170,9 @@ mod tests {
     }
 
     impl Interrupt for Statement {
-        fn check(&self) -> Result<(), EvalError> {
+        fn check(&self) -> Result<(), SqlError> {
             match self.is_cancelled {
-                true => Err(EvalError::new("57014", "cancelled")),
+                true => Err(SqlError::new(SqlState::QUERY_CANCELED, "cancelled")),
                 false => Ok(()),
             }
         }
@@ -186,7 +187,7 @@ mod tests {
         Arc::new(Statement { pool, is_cancelled })
     }
 
-    fn sqlstate(is_cancelled: bool, work: impl FnOnce()) -> String {
+    fn sqlstate(is_cancelled: bool, work: impl FnOnce()) -> SqlState {
         let done = within(statement(is_cancelled), work);
         done.expect_err("a limit").sqlstate
     }
@@ -197,7 +198,7 @@ mod tests {
 
     #[test]
     fn work_ends_at_each_limit() {
-        assert_eq!(sqlstate(true, spin), "57014");
+        assert_eq!(sqlstate(true, spin), SqlState::QUERY_CANCELED);
         let mut kept = vec![];
         let grow = || {
             for _ in 0..100 {
@@ -205,7 +206,7 @@ mod tests {
                 checkpoint();
             }
         };
-        assert_eq!(sqlstate(false, grow), "53200");
+        assert_eq!(sqlstate(false, grow), SqlState::OUT_OF_MEMORY);
         assert!(kept.len() <= 12, "{}", kept.len());
         fn recurse(depth: u64) {
             checkpoint();
@@ -216,12 +217,18 @@ mod tests {
         }
         let thread = std::thread::Builder::new().stack_size(32 << 20);
         let deep = thread.spawn(|| sqlstate(false, || recurse(u64::MAX)));
-        assert_eq!(deep.expect("a thread").join().expect("no panic"), "54001");
+        assert_eq!(
+            deep.expect("a thread").join().expect("no panic"),
+            SqlState::STATEMENT_TOO_COMPLEX
+        );
     }
 
     #[test]
     fn catching_the_unwinding_does_not_help() {
-        assert_eq!(sqlstate(true, || drop(catch_unwind(spin))), "57014");
+        assert_eq!(
+            sqlstate(true, || drop(catch_unwind(spin))),
+            SqlState::QUERY_CANCELED
+        );
         // There is no budget any more.
         spin();
     }

@@ -6,9 +6,8 @@
 //!
 //! The same goes for memory: large values are reported (`hold_row`), and count towards the statement's pool.
 
-use crate::error::EvalError;
 use crate::memory::{PIECE, Pool, Share, limit_exceeded};
-use repr::FormatError;
+use repr::{SqlError, SqlState};
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -17,7 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 pub trait Interrupt: Send + Sync {
     /// # Errors
     /// Why it is to end.
-    fn check(&self) -> Result<(), EvalError>;
+    fn check(&self) -> Result<(), SqlError>;
 
     /// The memory that it may use.
     fn pool(&self) -> Option<&Arc<Pool>> {
@@ -37,11 +36,7 @@ pub fn limit_rows(bytes_max: usize) {
             true => effort(steps),
             false => unlimited_effort(steps),
         };
-        done.and_then(|()| hold_row(bytes)).map_err(|error| {
-            let mut known = ["53200", "54000", "54001", "57P01"].into_iter();
-            let sqlstate = known.find(|known| *known == error.sqlstate);
-            FormatError::new(sqlstate.unwrap_or("57014"), error.message)
-        })
+        done.and_then(|()| hold_row(bytes))
     });
 }
 
@@ -91,7 +86,7 @@ pub(crate) fn begin() {
 /// # Errors
 /// The evaluation is to end.
 #[inline]
-pub(crate) fn effort(steps: usize) -> Result<(), EvalError> {
+pub(crate) fn effort(steps: usize) -> Result<(), SqlError> {
     let before = STEPS.get();
     let now = before.saturating_add(steps as u64);
     STEPS.set(now);
@@ -106,7 +101,7 @@ pub(crate) fn effort(steps: usize) -> Result<(), EvalError> {
 /// # Errors
 /// The evaluation is to end.
 #[inline]
-pub(crate) fn unlimited_effort(steps: usize) -> Result<(), EvalError> {
+pub(crate) fn unlimited_effort(steps: usize) -> Result<(), SqlError> {
     match (steps as u64) < STEPS_PER_CHECK {
         true => Ok(()),
         false => wanted(),
@@ -117,7 +112,7 @@ pub(crate) fn unlimited_effort(steps: usize) -> Result<(), EvalError> {
 ///
 /// # Errors
 /// It is to end.
-pub(crate) fn wanted() -> Result<(), EvalError> {
+pub(crate) fn wanted() -> Result<(), SqlError> {
     INTERRUPT.with_borrow(|interrupt| interrupt.as_ref().map_or(Ok(()), |i| i.check()))
 }
 
@@ -126,7 +121,7 @@ pub(crate) fn wanted() -> Result<(), EvalError> {
 /// # Errors
 /// 53200.
 #[inline]
-pub(crate) fn hold_row(bytes: usize) -> Result<(), EvalError> {
+pub(crate) fn hold_row(bytes: usize) -> Result<(), SqlError> {
     match bytes < PIECE {
         true => Ok(()),
         false => hold_large_row(bytes),
@@ -134,7 +129,7 @@ pub(crate) fn hold_row(bytes: usize) -> Result<(), EvalError> {
 }
 
 #[cold]
-fn hold_large_row(bytes: usize) -> Result<(), EvalError> {
+fn hold_large_row(bytes: usize) -> Result<(), SqlError> {
     // An error must not become a constant of a plan: there may be room when the plan runs.
     if let Some(checked) = crate::budget::check(bytes) {
         checked?;
@@ -154,15 +149,14 @@ fn hold_large_row(bytes: usize) -> Result<(), EvalError> {
 }
 
 #[cold]
-fn look(steps: u64) -> Result<(), EvalError> {
+fn look(steps: u64) -> Result<(), SqlError> {
     INTERRUPT.with_borrow(|interrupt| match interrupt {
         Some(interrupt) => interrupt.check(),
-        None if steps > STEPS_MAX => Err(EvalError {
-            hint: Some(
-                "Compute it with a statement of its own, or from shorter values.".to_owned(),
-            ),
-            ..EvalError::new("54000", "a row of a dataflow takes too long to compute")
-        }),
+        None if steps > STEPS_MAX => Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            "a row of a dataflow takes too long to compute",
+        )
+        .with_hint("Compute it with a statement of its own, or from shorter values.")),
         None => Ok(()),
     })
 }
@@ -176,15 +170,15 @@ mod tests {
     struct After(AtomicUsize);
 
     impl Interrupt for After {
-        fn check(&self) -> Result<(), EvalError> {
+        fn check(&self) -> Result<(), SqlError> {
             match self.0.fetch_sub(1, Ordering::Relaxed) {
-                0 => Err(EvalError::new("57014", "enough")),
+                0 => Err(SqlError::new(SqlState::QUERY_CANCELED, "enough")),
                 _ => Ok(()),
             }
         }
     }
 
-    fn work() -> Result<(), EvalError> {
+    fn work() -> Result<(), SqlError> {
         (0..).try_for_each(|_| effort(1 << 18))
     }
 
@@ -193,16 +187,19 @@ mod tests {
         begin();
         let asked = Arc::new(After(AtomicUsize::new(2)));
         let ended = interruptible(asked, work).expect_err("interrupted");
-        assert_eq!(ended.sqlstate, "57014");
+        assert_eq!(ended.sqlstate, SqlState::QUERY_CANCELED);
         assert!(STEPS.get() < 5 * STEPS_PER_CHECK);
         // Nobody is asked any more.
-        assert_eq!(work().expect_err("too much").sqlstate, "54000");
+        assert_eq!(
+            work().expect_err("too much").sqlstate,
+            SqlState::PROGRAM_LIMIT_EXCEEDED
+        );
         begin();
         assert_eq!(effort(1), Ok(()));
     }
 
     /// Calls a function of numerics; how many steps it has reported.
-    fn steps_of(func: &str, args: &[&str], ty: SqlType) -> Result<u64, EvalError> {
+    fn steps_of(func: &str, args: &[&str], ty: SqlType) -> Result<u64, SqlError> {
         let arena = RowArena::new();
         let literal = |text: &&str| {
             let number = Decimal::parse(text).expect("a number");
@@ -261,7 +258,7 @@ mod tests {
                 let value = call.eval(&EvalCtx::default(), &[], &arena);
                 value.map(|_| ())
             });
-            assert_eq!(ended.expect_err(func).sqlstate, "57014");
+            assert_eq!(ended.expect_err(func).sqlstate, SqlState::QUERY_CANCELED);
         }
     }
 
@@ -275,7 +272,7 @@ mod tests {
         for (func, args, ty) in cases {
             let now = Arc::new(After(AtomicUsize::new(0)));
             let ended = interruptible(now, || steps_of(func, args, ty));
-            assert_eq!(ended.expect_err(func).sqlstate, "57014");
+            assert_eq!(ended.expect_err(func).sqlstate, SqlState::QUERY_CANCELED);
         }
     }
 }

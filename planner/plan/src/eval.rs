@@ -12,7 +12,6 @@ mod recursive;
 mod rows;
 mod window;
 
-use crate::error::EvalError;
 use crate::guard::guarded;
 use crate::memory::{Held, Ledger, Pool, limit_exceeded};
 use crate::mfp::{Mfp, MfpPlan, MfpScratch};
@@ -20,7 +19,7 @@ use crate::mir::{Id, Mir};
 use crate::scalar::ScalarExpr;
 use crate::scalar::eval::{EvalCtx, keep_least};
 use crate::table_func::TableFunc;
-use repr::{Diff, GlobalId, Row, RowArena, RowPacker, Timestamp};
+use repr::{Diff, GlobalId, Row, RowArena, RowPacker, SqlError, SqlState, Timestamp};
 use rows::Rows;
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -34,7 +33,7 @@ pub trait Collections {
     ///
     /// # Errors
     /// Whatever makes the collection unreadable; it becomes the query's error.
-    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, EvalError>;
+    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError>;
 }
 
 /// What an interpretation may cost, and when it has to stop.
@@ -47,7 +46,7 @@ pub struct Limits<'a> {
     /// What all queries together may hold.
     pub pool: Option<&'a Arc<Pool>>,
     /// Asked every few thousand rows; an error ends the interpretation.
-    pub check: &'a dyn Fn() -> Result<(), EvalError>,
+    pub check: &'a dyn Fn() -> Result<(), SqlError>,
 }
 
 impl Limits<'_> {
@@ -74,7 +73,7 @@ pub struct Env<'a> {
 ///
 /// # Errors
 /// The least error of any operator; a limit; what [`Limits::check`] says.
-pub fn eval(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, EvalError> {
+pub fn eval(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
     let mut rows = guarded(|| interpret(plan, env))?;
     consolidate(&mut rows)?;
     Ok(rows)
@@ -84,7 +83,7 @@ pub fn eval(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, EvalError> {
 ///
 /// # Errors
 /// As for [`eval`].
-pub fn eval_in_order(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, EvalError> {
+pub fn eval_in_order(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
     let mut rows = guarded(|| interpret(plan, env))?;
     if rows.iter().any(|(_, diff)| *diff <= 0) {
         consolidate(&mut rows)?;
@@ -92,7 +91,7 @@ pub fn eval_in_order(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, Eval
     Ok(rows)
 }
 
-fn interpret(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, EvalError> {
+fn interpret(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
     let mut interpreter = Interpreter {
         env,
         locals: HashMap::new(),
@@ -120,7 +119,7 @@ struct Interpreter<'a> {
 
 impl Interpreter<'_> {
     /// The rows of a plan. `Err` is for what ends the interpretation; errors that are data are in the result.
-    fn eval(&mut self, plan: &Mir) -> Result<Rows, EvalError> {
+    fn eval(&mut self, plan: &Mir) -> Result<Rows, SqlError> {
         crate::stack::check()?;
         match plan {
             Mir::Constant { rows, .. } => Ok(match rows {
@@ -191,7 +190,7 @@ impl Interpreter<'_> {
         }
     }
 
-    fn get(&mut self, id: Id) -> Result<Rows, EvalError> {
+    fn get(&mut self, id: Id) -> Result<Rows, SqlError> {
         match id {
             Id::Global(id) => {
                 let rows = self.env.collections.rows(id)?;
@@ -204,15 +203,15 @@ impl Interpreter<'_> {
             }
             Id::Local(id) => match self.locals.get(&id) {
                 Some(rows) => Ok(rows.clone()),
-                None => Err(EvalError::new(
-                    "XX000",
+                None => Err(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
                     format!("plan reads the unbound local collection {id}"),
                 )),
             },
         }
     }
 
-    fn bind(&mut self, id: u64, value: &Mir, body: &Mir) -> Result<Rows, EvalError> {
+    fn bind(&mut self, id: u64, value: &Mir, body: &Mir) -> Result<Rows, SqlError> {
         let mut used = false;
         body.visit(&mut |m| {
             used |= matches!(m, Mir::Get { id: Id::Local(local), .. } if *local == id)
@@ -231,7 +230,7 @@ impl Interpreter<'_> {
         result
     }
 
-    fn mfp(&mut self, input: Rows, mut mfp: Mfp) -> Result<Rows, EvalError> {
+    fn mfp(&mut self, input: Rows, mut mfp: Mfp) -> Result<Rows, SqlError> {
         if let Some(time) = self.env.time {
             mfp.fix_time(time);
         }
@@ -261,14 +260,14 @@ impl Interpreter<'_> {
         input: Rows,
         func: &TableFunc,
         args: &[ScalarExpr],
-    ) -> Result<Rows, EvalError> {
+    ) -> Result<Rows, SqlError> {
         let input = input.without_cancelled();
         let mut output = self.output(input.error.clone());
         let mut packer = RowPacker::new();
         for (row, diff) in input.rows.iter() {
             let arena = RowArena::new();
             let columns = row.unpack();
-            let values: Result<Vec<_>, EvalError> = args
+            let values: Result<Vec<_>, SqlError> = args
                 .iter()
                 .map(|e| e.eval(self.env.ctx, &columns, &arena))
                 .collect();
@@ -286,14 +285,14 @@ impl Interpreter<'_> {
                 let row = packer.finish_row();
                 match times.checked_mul(*diff) {
                     Some(diff) => output.push(row, diff)?,
-                    None => output.fail(EvalError::too_many_rows()),
+                    None => output.fail(SqlError::too_many_rows()),
                 }
             }
         }
         Ok(output.finish())
     }
 
-    fn union(&mut self, inputs: &[Mir]) -> Result<Rows, EvalError> {
+    fn union(&mut self, inputs: &[Mir]) -> Result<Rows, SqlError> {
         let mut output = self.output(None);
         for input in inputs {
             let input = self.eval(input)?;
@@ -311,7 +310,7 @@ impl Interpreter<'_> {
     }
 
     /// Collects an operator's rows within the limits.
-    fn output(&self, error: Option<EvalError>) -> Output {
+    fn output(&self, error: Option<SqlError>) -> Output {
         Output {
             rows: vec![],
             held: self.held(),
@@ -327,11 +326,11 @@ impl Interpreter<'_> {
 
     /// Counts a step of work; now and then asks whether to stop.
     #[inline]
-    fn tick(&mut self) -> Result<(), EvalError> {
+    fn tick(&mut self) -> Result<(), SqlError> {
         self.check(1)
     }
 
-    fn check(&mut self, rows: usize) -> Result<(), EvalError> {
+    fn check(&mut self, rows: usize) -> Result<(), SqlError> {
         let rows = u32::try_from(rows).unwrap_or(u32::MAX);
         self.rows_until_check = match self.rows_until_check.checked_sub(rows) {
             Some(left) => left,
@@ -348,12 +347,12 @@ impl Interpreter<'_> {
 struct Output {
     rows: Vec<(Row, Diff)>,
     held: Held,
-    error: Option<EvalError>,
+    error: Option<SqlError>,
     rows_max: usize,
 }
 
 impl Output {
-    fn push(&mut self, row: Row, diff: Diff) -> Result<(), EvalError> {
+    fn push(&mut self, row: Row, diff: Diff) -> Result<(), SqlError> {
         self.held.add_row(&row)?;
         self.rows.push((row, diff));
         if self.rows.len() > self.rows_max {
@@ -366,7 +365,7 @@ impl Output {
     }
 
     /// Records an error that is data.
-    fn fail(&mut self, error: EvalError) {
+    fn fail(&mut self, error: SqlError) {
         keep_least(&mut self.error, error);
     }
 

@@ -1,8 +1,7 @@
 //! What remains to be done with the rows of a peek before they are a query's answer.
 
-use crate::error::EvalError;
 use crate::mir::ColumnOrder;
-use repr::{Datum, Diff, Row, RowPacker};
+use repr::{Datum, Diff, Row, RowPacker, SqlError, SqlState};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 
@@ -57,7 +56,7 @@ impl Finishing {
     ///
     /// # Errors
     /// If a row has a negative multiplicity, which no query may show.
-    pub fn finish(&self, rows: Vec<(Row, Diff)>) -> Result<FinishedRows, EvalError> {
+    pub fn finish(&self, rows: Vec<(Row, Diff)>) -> Result<FinishedRows, SqlError> {
         self.cut(rows, false)
     }
 
@@ -65,15 +64,15 @@ impl Finishing {
     ///
     /// # Errors
     /// The same.
-    pub fn finish_in_order(&self, rows: Vec<(Row, Diff)>) -> Result<FinishedRows, EvalError> {
+    pub fn finish_in_order(&self, rows: Vec<(Row, Diff)>) -> Result<FinishedRows, SqlError> {
         self.cut(rows, true)
     }
 
-    fn cut(&self, mut rows: Vec<(Row, Diff)>, is_ordered: bool) -> Result<FinishedRows, EvalError> {
+    fn cut(&self, mut rows: Vec<(Row, Diff)>, is_ordered: bool) -> Result<FinishedRows, SqlError> {
         rows.retain(|(_, diff)| *diff != 0);
         if rows.iter().any(|(_, diff)| *diff < 0) {
-            return Err(EvalError::new(
-                "XX000",
+            return Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
                 "a row of the result has a negative multiplicity",
             ));
         }
@@ -100,7 +99,7 @@ impl Finishing {
     }
 
     /// A projection may repeat a large value.
-    fn check_size(&self, row: &Row) -> Result<(), EvalError> {
+    fn check_size(&self, row: &Row) -> Result<(), SqlError> {
         if row.byte_len().saturating_mul(self.project.len()) < crate::memory::PIECE {
             return Ok(());
         }

@@ -6,7 +6,7 @@
 //! Nothing here costs a function call anything: the name of the function is noted while the stack unwinds.
 
 use crate::effort;
-use crate::error::EvalError;
+use repr::{SqlError, SqlState};
 use std::any::Any;
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -22,7 +22,7 @@ thread_local! {
 ///
 /// Whatever `evaluate` changes must stay sound if it stops half-way: scratch space that is cleared before its next use does.
 #[inline]
-pub fn guarded<R>(evaluate: impl FnOnce() -> Result<R, EvalError>) -> Result<R, EvalError> {
+pub fn guarded<R>(evaluate: impl FnOnce() -> Result<R, SqlError>) -> Result<R, SqlError> {
     let outer = GUARDED.replace(true);
     if !outer {
         effort::begin();
@@ -41,7 +41,7 @@ pub fn is_guarded() -> bool {
 }
 
 #[cold]
-fn panicked(payload: &(dyn Any + Send)) -> EvalError {
+fn panicked(payload: &(dyn Any + Send)) -> SqlError {
     let what = match LEFT_BY_PANIC.take() {
         Some(function) => format!("internal error in function {function}"),
         None => "internal error in the evaluation of an expression".to_owned(),
@@ -50,10 +50,7 @@ fn panicked(payload: &(dyn Any + Send)) -> EvalError {
         .downcast_ref::<&str>()
         .map(|s| (*s).to_owned())
         .or_else(|| payload.downcast_ref::<String>().cloned());
-    EvalError {
-        detail: said,
-        ..EvalError::new("XX000", what)
-    }
+    SqlError::new(SqlState::INTERNAL_ERROR, what).with_optional_detail(said)
 }
 
 /// Calls `f` on behalf of a function; if it panics, the function is named in the error.
@@ -87,17 +84,17 @@ mod tests {
             guarded(|| {
                 blaming("outer", || {
                     blaming("fine", || 1);
-                    blaming("inner", || -> Result<(), EvalError> { panic!("at {}", 7) })
+                    blaming("inner", || -> Result<(), SqlError> { panic!("at {}", 7) })
                 })
             })
         };
         for _ in 0..2 {
             let error = twice().expect_err("it panicked");
-            assert_eq!(error.sqlstate, "XX000");
+            assert_eq!(error.sqlstate, SqlState::INTERNAL_ERROR);
             assert_eq!(error.message, "internal error in function inner");
             assert_eq!(error.detail.as_deref(), Some("at 7"));
         }
-        let unnamed = guarded(|| -> Result<(), EvalError> { panic!("plain") });
+        let unnamed = guarded(|| -> Result<(), SqlError> { panic!("plain") });
         assert_eq!(
             unnamed.expect_err("it panicked").message,
             "internal error in the evaluation of an expression"
@@ -109,7 +106,7 @@ mod tests {
     fn a_thread_is_guarded_until_the_outermost_evaluation_ends() {
         assert!(!is_guarded());
         let outer = guarded(|| {
-            let inner = guarded(|| -> Result<(), EvalError> { panic!("caught") });
+            let inner = guarded(|| -> Result<(), SqlError> { panic!("caught") });
             assert!(inner.is_err());
             Ok(is_guarded())
         });

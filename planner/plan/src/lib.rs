@@ -13,7 +13,6 @@
 pub mod agg;
 pub mod budget;
 pub mod effort;
-pub mod error;
 pub mod eval;
 pub mod explain;
 pub mod finishing;
@@ -30,7 +29,6 @@ pub mod window;
 
 pub use agg::{AggregateExpr, AggregateFunc};
 pub use effort::{Interrupt, interruptible};
-pub use error::EvalError;
 pub use finishing::Finishing;
 pub use guard::{guarded, is_guarded};
 pub use lir::Dataflow;

@@ -4,13 +4,12 @@
 //! arranged implicitly. [`Dataflow`] is the unit that travels in the catalog, encoded with [`FORMAT_VERSION`].
 
 use crate::agg::AggregateExpr;
-use crate::error::EvalError;
 use crate::mfp::Mfp;
 use crate::mir::{ColumnOrder, Id};
 use crate::scalar::ScalarExpr;
 use crate::table_func::TableFunc;
 use crate::window::WindowExpr;
-use repr::{ColumnType, Diff, GlobalId, Row, ShardId, Timestamp};
+use repr::{ColumnType, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -52,13 +51,15 @@ impl Dataflow {
     ///
     /// # Errors
     /// 54001 if the plan nests so deeply, or is so large, that it could not be read again.
-    pub fn to_bytes(&self) -> Result<Vec<u8>, EvalError> {
+    pub fn to_bytes(&self) -> Result<Vec<u8>, SqlError> {
         let bytes = repr::codec::encode(FORMAT_VERSION, self);
         match Dataflow::from_bytes(&bytes) {
             Ok(_) => Ok(bytes),
             Err(error) => {
-                let mut refused =
-                    EvalError::new("54001", "the plan of the statement is too complex");
+                let mut refused = SqlError::new(
+                    SqlState::STATEMENT_TOO_COMPLEX,
+                    "the plan of the statement is too complex",
+                );
                 refused.detail = Some(error.to_string());
                 refused.hint = Some("Split the statement.".to_owned());
                 Err(refused)
@@ -155,7 +156,7 @@ impl KeyValPermutation {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Node {
     Constant {
-        rows: Result<Vec<(Row, Diff)>, EvalError>,
+        rows: Result<Vec<(Row, Diff)>, SqlError>,
     },
     /// The collection bound to `id`, or the import of a source (after its mfp).
     Get {

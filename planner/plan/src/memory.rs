@@ -1,7 +1,6 @@
 //! What queries hold, counted against their limits.
 
-use crate::error::EvalError;
-use repr::{Diff, Row};
+use repr::{Diff, Row, SqlError, SqlState};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -58,18 +57,14 @@ impl Pool {
     ///
     /// # Errors
     /// 53200: others hold the rest.
-    pub fn hold(
-        self: &Arc<Self>,
-        share: &mut Option<Share>,
-        bytes: usize,
-    ) -> Result<(), EvalError> {
+    pub fn hold(self: &Arc<Self>, share: &mut Option<Share>, bytes: usize) -> Result<(), SqlError> {
         match bytes < PIECE {
             true => Ok(()),
             false => share.get_or_insert_with(|| Share::new(self)).reach(bytes),
         }
     }
 
-    fn take(&self, bytes: usize) -> Result<(), EvalError> {
+    fn take(&self, bytes: usize) -> Result<(), SqlError> {
         let before = self.held.fetch_add(bytes, Ordering::Relaxed);
         let max = self.bytes_max.load(Ordering::Relaxed);
         let whose = match self.part_of {
@@ -111,7 +106,7 @@ impl Share {
         }
     }
 
-    fn reach(&mut self, bytes: usize) -> Result<(), EvalError> {
+    fn reach(&mut self, bytes: usize) -> Result<(), SqlError> {
         let more = bytes.saturating_sub(self.bytes) / PIECE * PIECE;
         if more > 0 {
             self.of.take(more)?;
@@ -156,7 +151,7 @@ impl Account {
 
     /// # Errors
     /// 53200: the pool has no room.
-    pub fn charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, EvalError> {
+    pub fn charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, SqlError> {
         let (sum, share) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         share.reach((*sum + bytes).saturating_sub(UNCHARGED_MAX))?;
         *sum += bytes;
@@ -204,7 +199,7 @@ impl Ledger {
         }
     }
 
-    fn count(&self, bytes: usize) -> Result<(), EvalError> {
+    fn count(&self, bytes: usize) -> Result<(), SqlError> {
         let Counted {
             held,
             step_max,
@@ -239,7 +234,7 @@ impl Held {
     /// # Errors
     /// 53200: this is more than a step may hold, or all of them, or all queries.
     #[inline]
-    pub fn add(&mut self, bytes: usize) -> Result<(), EvalError> {
+    pub fn add(&mut self, bytes: usize) -> Result<(), SqlError> {
         self.bytes += bytes;
         match self.bytes - self.counted < UNCOUNTED_MAX && self.bytes <= self.of.0.step_max {
             true => Ok(()),
@@ -248,7 +243,7 @@ impl Held {
     }
 
     #[cold]
-    fn count(&mut self) -> Result<(), EvalError> {
+    fn count(&mut self) -> Result<(), SqlError> {
         let max = self.of.0.step_max;
         if self.bytes > max {
             return Err(limit_exceeded(format!(
@@ -269,7 +264,7 @@ impl Held {
         }
     }
 
-    pub fn add_row(&mut self, row: &Row) -> Result<(), EvalError> {
+    pub fn add_row(&mut self, row: &Row) -> Result<(), SqlError> {
         self.add(size_of::<(Row, Diff)>() + row.heap_bytes())
     }
 }
@@ -281,11 +276,8 @@ impl Drop for Held {
 }
 
 /// 53200, and why.
-pub(crate) fn limit_exceeded(detail: String) -> EvalError {
-    EvalError {
-        detail: Some(detail),
-        ..EvalError::new("53200", "out of memory")
-    }
+pub(crate) fn limit_exceeded(detail: String) -> SqlError {
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(detail)
 }
 
 #[cfg(test)]
@@ -299,7 +291,7 @@ mod tests {
         assert!(one.reach(6 * PIECE).is_ok());
         assert!(other.reach(4 * PIECE).is_ok());
         let refused = other.reach(5 * PIECE).expect_err("nothing is left");
-        assert_eq!(refused.sqlstate, "53200");
+        assert_eq!(refused.sqlstate, SqlState::OUT_OF_MEMORY);
         assert!(one.reach(7 * PIECE - 1).is_ok(), "little is not counted");
         one.shrink(2 * PIECE + 1);
         assert!(other.reach(8 * PIECE).is_ok());

@@ -10,11 +10,11 @@ mod temporal;
 
 pub use run::{MfpPlan, MfpScratch, Values};
 
-use crate::error::EvalError;
 use crate::guard::guarded;
 use crate::scalar::ScalarExpr;
 use crate::scalar::eval::{EvalCtx, keep_least};
-use repr::{Datum, Row, RowArena, Timestamp};
+use repr::SqlState;
+use repr::{Datum, Row, RowArena, SqlError, Timestamp};
 use serde::{Deserialize, Serialize};
 
 /// Appends `expressions` to the input columns, drops rows for which a predicate is not true, keeps the `projection` columns.
@@ -70,7 +70,7 @@ impl Mfp {
     ///
     /// # Errors
     /// If no predicate drops the row: the least error of the predicates, else the least of the projected columns.
-    pub fn eval(&self, ctx: &EvalCtx, input: &[Datum<'_>]) -> Result<Option<Row>, EvalError> {
+    pub fn eval(&self, ctx: &EvalCtx, input: &[Datum<'_>]) -> Result<Option<Row>, SqlError> {
         let plain = Mfp {
             temporal: vec![],
             ..self.clone()
@@ -83,18 +83,18 @@ impl Mfp {
         &self,
         ctx: &EvalCtx,
         input: &[Datum<'_>],
-    ) -> Result<Option<(Row, Interval)>, EvalError> {
+    ) -> Result<Option<(Row, Interval)>, SqlError> {
         assert_eq!(
             input.len(),
             self.input_arity,
             "input row has the arity of the block"
         );
         let arena = RowArena::new();
-        let mut columns: Vec<Result<Datum<'_>, EvalError>> = input.iter().map(|d| Ok(*d)).collect();
+        let mut columns: Vec<Result<Datum<'_>, SqlError>> = input.iter().map(|d| Ok(*d)).collect();
         for expression in &self.expressions {
             let value = guarded(|| expression.eval_in(ctx, columns.as_slice(), &arena));
             match value {
-                Err(error) if error.is_out_of_memory() => return Err(error),
+                Err(error) if error.sqlstate == SqlState::OUT_OF_MEMORY => return Err(error),
                 value => columns.push(value),
             }
         }
@@ -103,7 +103,7 @@ impl Mfp {
             match guarded(|| predicate.eval_in(ctx, columns.as_slice(), &arena)) {
                 Ok(value) if value.is_true() => {}
                 Ok(_) => return Ok(None),
-                Err(error) if error.is_out_of_memory() => return Err(error),
+                Err(error) if error.sqlstate == SqlState::OUT_OF_MEMORY => return Err(error),
                 Err(error) => keep_least(&mut least_error, error),
             }
         }

@@ -7,11 +7,10 @@ mod keys;
 mod typing;
 
 use crate::agg::AggregateExpr;
-use crate::error::EvalError;
 use crate::scalar::ScalarExpr;
 use crate::table_func::TableFunc;
 use crate::window::WindowExpr;
-use repr::{ColumnType, Diff, GlobalId, Row};
+use repr::{ColumnType, Diff, GlobalId, Row, SqlError};
 use serde::{Deserialize, Serialize};
 
 /// Name of a relation inside a plan.
@@ -35,7 +34,7 @@ pub struct ColumnOrder {
 pub enum Mir {
     /// Literal rows, or an error in place of the collection.
     Constant {
-        rows: Result<Vec<(Row, Diff)>, EvalError>,
+        rows: Result<Vec<(Row, Diff)>, SqlError>,
         types: Vec<ColumnType>,
     },
     Get {

@@ -24,7 +24,6 @@ mod side;
 mod top;
 mod window;
 
-use crate::error::EvalError;
 use crate::memory::{Ledger, Pool};
 use crate::mfp::{Mfp, MfpPlan};
 use crate::mir::{Id, Mir};
@@ -32,7 +31,7 @@ use crate::scalar::ScalarExpr;
 use crate::scalar::eval::EvalCtx;
 use hashbrown::HashMap;
 use pipeline::{Gathered, Pipeline, Runner, Source, Step};
-use repr::{Diff, GlobalId, Row, RowArena, RowRef, Timestamp};
+use repr::{Diff, GlobalId, Row, RowArena, RowRef, SqlError, SqlState, Timestamp};
 use std::ops::{Bound, Range};
 use std::sync::Arc;
 
@@ -44,7 +43,7 @@ pub enum Next {
 }
 
 /// Whoever takes rows: each with the number of its copies.
-pub type See<'a> = &'a mut dyn FnMut(RowRef<'_>, Diff) -> Result<Next, EvalError>;
+pub type See<'a> = &'a mut dyn FnMut(RowRef<'_>, Diff) -> Result<Next, SqlError>;
 
 /// The relations that a query reads. Its threads may wait for them.
 pub trait Relations {
@@ -52,19 +51,19 @@ pub trait Relations {
     ///
     /// # Errors
     /// Whatever makes the relation unreadable; it becomes the query's error, here as below.
-    fn size(&self, id: GlobalId) -> Result<u64, EvalError>;
+    fn size(&self, id: GlobalId) -> Result<u64, SqlError>;
 
     /// Shows all rows, in the same order each time. No row is shown twice.
     ///
     /// # Errors
     /// Also those of `see`, here as below.
-    fn scan(&self, id: GlobalId, see: See<'_>) -> Result<Next, EvalError>;
+    fn scan(&self, id: GlobalId, see: See<'_>) -> Result<Next, SqlError>;
 
     /// The same rows in any order, to be read by several threads; `None`: one after another only.
     ///
     /// # Errors
     /// As above.
-    fn parts<'a>(&'a self, _id: GlobalId) -> Result<Option<Box<dyn Parts + 'a>>, EvalError> {
+    fn parts<'a>(&'a self, _id: GlobalId) -> Result<Option<Box<dyn Parts + 'a>>, SqlError> {
         Ok(None)
     }
 
@@ -72,7 +71,7 @@ pub trait Relations {
     ///
     /// # Errors
     /// As above.
-    fn sample(&self, id: GlobalId, rows: usize, see: See<'_>) -> Result<(), EvalError> {
+    fn sample(&self, id: GlobalId, rows: usize, see: See<'_>) -> Result<(), SqlError> {
         let mut left = rows;
         self.scan(id, &mut |row, diff| {
             see(row, diff)?;
@@ -95,9 +94,9 @@ pub trait Relations {
         &'a self,
         id: GlobalId,
         index: &Index,
-    ) -> Result<Box<dyn OpenIndex + 'a>, EvalError> {
+    ) -> Result<Box<dyn OpenIndex + 'a>, SqlError> {
         let message = format!("{id} has no index {index:?}");
-        Err(EvalError::new("XX000", message))
+        Err(SqlError::new(SqlState::INTERNAL_ERROR, message))
     }
 }
 
@@ -110,7 +109,7 @@ pub trait Parts: Sync {
     ///
     /// # Errors
     /// As for [`Relations`].
-    fn scan(&self, numbers: Range<usize>, see: See<'_>) -> Result<Next, EvalError>;
+    fn scan(&self, numbers: Range<usize>, see: See<'_>) -> Result<Next, SqlError>;
 }
 
 /// Threads that may help with a query.
@@ -159,19 +158,19 @@ pub trait OpenIndex: Sync {
     ///
     /// # Errors
     /// As for [`Relations`], here as below.
-    fn find(&self, key: RowRef<'_>, see: See<'_>) -> Result<Next, EvalError>;
+    fn find(&self, key: RowRef<'_>, see: See<'_>) -> Result<Next, SqlError>;
 
     /// How many rows there are, at most.
     ///
     /// # Errors
     /// As above.
-    fn count(&self, between: &Between) -> Result<u64, EvalError>;
+    fn count(&self, between: &Between) -> Result<u64, SqlError>;
 
     /// Shows them in order, or backwards.
     ///
     /// # Errors
     /// As above.
-    fn scan(&self, between: &Between, backwards: bool, see: See<'_>) -> Result<Next, EvalError>;
+    fn scan(&self, between: &Between, backwards: bool, see: See<'_>) -> Result<Next, SqlError>;
 }
 
 /// What a query may cost, and when it has to stop.
@@ -182,7 +181,7 @@ pub struct Limits<'a> {
     /// What all queries together may hold.
     pub pool: Option<&'a Arc<Pool>>,
     /// Asked now and then; an error ends the query.
-    pub check: &'a (dyn Fn() -> Result<(), EvalError> + Sync),
+    pub check: &'a (dyn Fn() -> Result<(), SqlError> + Sync),
 }
 
 impl Limits<'_> {
@@ -209,7 +208,7 @@ pub struct Env<'a> {
 ///
 /// # Errors
 /// One of evaluation; a limit; what [`Limits::check`] says.
-pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, EvalError> {
+pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
     crate::guarded(|| {
         let mut query = Query::new(env, wanted.is_some());
         let mut left = wanted.unwrap_or(u64::MAX);
@@ -235,7 +234,7 @@ pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, D
 ///
 /// # Errors
 /// As for [`run`]; those of `see`.
-pub fn show(plan: &Mir, settled: bool, env: &Env<'_>, see: See<'_>) -> Result<(), EvalError> {
+pub fn show(plan: &Mir, settled: bool, env: &Env<'_>, see: See<'_>) -> Result<(), SqlError> {
     crate::guarded(|| {
         let mut query = Query::new(env, false);
         let mut pipeline = query.build(plan)?;
@@ -272,7 +271,7 @@ impl<'q> Query<'q> {
     }
 
     /// Makes the pipeline of a plan. What it needs gathered is gathered here.
-    fn build(&mut self, plan: &Mir) -> Result<Pipeline<'q>, EvalError> {
+    fn build(&mut self, plan: &Mir) -> Result<Pipeline<'q>, SqlError> {
         crate::stack::check()?;
         (self.env.limits.check)()?;
         match plan {
@@ -364,7 +363,7 @@ impl<'q> Query<'q> {
     }
 
     /// The pipeline of a plan whose rows go through a block.
-    fn build_block(&mut self, base: &Mir, mfp: Mfp) -> Result<Pipeline<'q>, EvalError> {
+    fn build_block(&mut self, base: &Mir, mfp: Mfp) -> Result<Pipeline<'q>, SqlError> {
         if let Mir::Join {
             inputs,
             equivalences,
@@ -427,20 +426,20 @@ impl<'q> Query<'q> {
         });
     }
 
-    fn get(&mut self, id: Id) -> Result<Pipeline<'q>, EvalError> {
+    fn get(&mut self, id: Id) -> Result<Pipeline<'q>, SqlError> {
         match id {
             Id::Global(id) => Ok(Pipeline::new(Source::Relation(id))),
             Id::Local(id) => match self.locals.get(&id) {
                 Some(rows) => Ok(Pipeline::of_shared(Arc::clone(rows))),
-                None => Err(EvalError::new(
-                    "XX000",
+                None => Err(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
                     format!("plan reads the unbound local collection {id}"),
                 )),
             },
         }
     }
 
-    fn bind(&mut self, id: u64, value: &Mir, body: &Mir) -> Result<Pipeline<'q>, EvalError> {
+    fn bind(&mut self, id: u64, value: &Mir, body: &Mir) -> Result<Pipeline<'q>, SqlError> {
         let mut used = false;
         body.visit(&mut |node| {
             used |= matches!(node, Mir::Get { id: Id::Local(local), .. } if *local == id);
@@ -461,7 +460,7 @@ impl<'q> Query<'q> {
         body
     }
 
-    fn union(&mut self, inputs: &[Mir]) -> Result<Pipeline<'q>, EvalError> {
+    fn union(&mut self, inputs: &[Mir]) -> Result<Pipeline<'q>, SqlError> {
         let (unmatched, others) = anti::unmatched(inputs);
         let unmatched = unmatched.into_iter().map(|of| self.anti_join(of));
         let mut built = unmatched.collect::<Result<Vec<_>, _>>()?;
@@ -477,7 +476,7 @@ impl<'q> Query<'q> {
     }
 
     /// The same rows, none of which comes and goes.
-    fn settled(&mut self, input: Pipeline<'q>) -> Result<Pipeline<'q>, EvalError> {
+    fn settled(&mut self, input: Pipeline<'q>) -> Result<Pipeline<'q>, SqlError> {
         match input.is_signed {
             true => Ok(Pipeline::of_rows(self.consolidated(&input)?)),
             false => Ok(input),

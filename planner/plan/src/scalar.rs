@@ -12,8 +12,7 @@ pub mod pretty;
 pub mod sequence_calls;
 
 use crate::budget::checkpoint;
-use crate::error::EvalError;
-use repr::{ColumnType, Datum, Row, SqlType, Timestamp};
+use repr::{ColumnType, Datum, Row, SqlError, SqlType, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use eval::EvalCtx;
@@ -25,7 +24,7 @@ pub enum ScalarExpr {
     /// The column at this position of the input row.
     Column(usize),
     /// A constant, or an error raised whenever it is evaluated.
-    Literal(Result<Row, EvalError>, ColumnType),
+    Literal(Result<Row, SqlError>, ColumnType),
     /// The `$n` parameter (0-based) of a prepared statement, replaced by a literal before execution ([`ScalarExpr::bind`]).
     Param(usize, SqlType),
     /// A value fixed once per statement (for example `now()`), or bounded by the dataflow's time (`mz_now()`).

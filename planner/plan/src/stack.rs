@@ -3,7 +3,7 @@
 //! A thread remembers the shallowest place at which it has asked. The distance from there is what
 //! the recursion has used so far.
 
-use crate::error::EvalError;
+use repr::{SqlError, SqlState};
 use std::cell::Cell;
 
 /// Half of the stack of a node's threads (`host::STACK_BYTES`). The other half is for recursion that
@@ -20,7 +20,7 @@ thread_local! {
 /// # Errors
 /// 54001 if it must not go deeper.
 #[inline]
-pub fn check() -> Result<(), EvalError> {
+pub fn check() -> Result<(), SqlError> {
     match is_low() {
         false => Ok(()),
         true => Err(too_deep()),
@@ -37,9 +37,10 @@ pub(crate) fn is_low() -> bool {
 }
 
 #[cold]
-fn too_deep() -> EvalError {
-    EvalError {
-        hint: Some("Split the statement, or nest it less deeply.".to_owned()),
-        ..EvalError::new("54001", "stack depth limit exceeded")
-    }
+fn too_deep() -> SqlError {
+    SqlError::new(
+        SqlState::STATEMENT_TOO_COMPLEX,
+        "stack depth limit exceeded",
+    )
+    .with_hint("Split the statement, or nest it less deeply.")
 }

@@ -3,11 +3,11 @@
 mod acl;
 mod in_step;
 
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::{JsonRows, Rules};
 use repr::{
-    Datum, Decimal, Diff, Interval, PgTimestamp, Row, RowArena, SqlType, TimeError, TimeZone,
+    Datum, Decimal, Diff, Interval, PgTimestamp, Row, RowArena, SqlError, SqlState, SqlType,
+    TimeError, TimeZone,
 };
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
@@ -160,7 +160,7 @@ impl TableFunc {
     ///
     /// # Errors
     /// A step of zero, or a timestamp beyond the range of the type.
-    pub fn eval(&self, ctx: &EvalCtx, args: &[Datum<'_>]) -> Result<TableRows, EvalError> {
+    pub fn eval(&self, ctx: &EvalCtx, args: &[Datum<'_>]) -> Result<TableRows, SqlError> {
         if self.is_strict() && args.iter().any(|d| d.is_null()) {
             return Ok(Box::new(std::iter::empty()));
         }
@@ -189,7 +189,10 @@ impl TableFunc {
                 let zone = match args.get(3) {
                     None => *ctx.zone(),
                     Some(word) => TimeZone::decode(word.unwrap_str()).ok_or_else(|| {
-                        EvalError::new("22023", format!("time zone {word:?} not recognized"))
+                        SqlError::new(
+                            SqlState::INVALID_PARAMETER_VALUE,
+                            format!("time zone {word:?} not recognized"),
+                        )
                     })?,
                 };
                 let series = moments(start, stop, step, move |t| {
@@ -274,12 +277,15 @@ impl TableFunc {
     }
 }
 
-fn zero_step() -> EvalError {
-    EvalError::new("22023", "step size cannot equal zero")
+fn zero_step() -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        "step size cannot equal zero",
+    )
 }
 
 /// From `args[0]` to `args[1]` by `args[2]` (1 if left out).
-fn integers(args: &[Datum<'_>]) -> Result<impl Iterator<Item = i64> + use<>, EvalError> {
+fn integers(args: &[Datum<'_>]) -> Result<impl Iterator<Item = i64> + use<>, SqlError> {
     let int = |d: Datum<'_>| match d {
         Datum::Int32(n) => i64::from(n),
         other => other.unwrap_int64(),
@@ -294,7 +300,7 @@ fn integers(args: &[Datum<'_>]) -> Result<impl Iterator<Item = i64> + use<>, Eva
 }
 
 /// From `args[0]` to `args[1]` by `args[2]`.
-fn numbers(args: &[Datum<'_>]) -> Result<impl Iterator<Item = Decimal> + use<>, EvalError> {
+fn numbers(args: &[Datum<'_>]) -> Result<impl Iterator<Item = Decimal> + use<>, SqlError> {
     let [start, stop, step] = [0, 1, 2].map(|i| args[i].to_decimal());
     for (what, value) in [
         ("start value", &start),
@@ -306,7 +312,10 @@ fn numbers(args: &[Datum<'_>]) -> Result<impl Iterator<Item = Decimal> + use<>, 
             (_, true) => "infinity",
             (false, false) => continue,
         };
-        return Err(EvalError::new("22023", format!("{what} cannot be {kind}")));
+        return Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("{what} cannot be {kind}"),
+        ));
     }
     if step.is_zero() {
         return Err(zero_step());
@@ -323,7 +332,7 @@ fn moments(
     stop: PgTimestamp,
     step: Interval,
     next: impl Fn(PgTimestamp) -> Result<PgTimestamp, TimeError> + 'static,
-) -> Result<impl Iterator<Item = PgTimestamp> + 'static, EvalError> {
+) -> Result<impl Iterator<Item = PgTimestamp> + 'static, SqlError> {
     let forward = match step.cmp(&Interval::ZERO) {
         Ordering::Equal => return Err(zero_step()),
         Ordering::Greater => true,

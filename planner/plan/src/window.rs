@@ -15,9 +15,8 @@ pub use frame::{comparable, offset};
 pub use run::{Evaluation, Partition, Spec};
 
 use crate::agg::AggregateFunc;
-use crate::error::EvalError;
 use crate::mir::ColumnOrder;
-use repr::{ColumnType, Datum, Row, RowRef, SqlType};
+use repr::{ColumnType, Datum, Row, RowRef, SqlError, SqlState, SqlType};
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 
@@ -117,9 +116,9 @@ pub(crate) const ORDERED_FLOATS_MAX: usize = 1000;
 pub const PARTITION_ROWS_MAX: usize = 1 << 26;
 
 /// 54000: there are more.
-pub fn partition_too_large() -> EvalError {
-    EvalError::new(
-        "54000",
+pub fn partition_too_large() -> SqlError {
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
         format!("a partition of a window has more than {PARTITION_ROWS_MAX} rows"),
     )
 }
@@ -312,10 +311,13 @@ pub fn partition_order(partition_key: &[usize]) -> Vec<ColumnOrder> {
 ///
 /// # Errors
 /// 22014 if there is no bucket.
-pub(crate) fn bucket(place: usize, total: usize, buckets: i32) -> Result<i32, EvalError> {
+pub(crate) fn bucket(place: usize, total: usize, buckets: i32) -> Result<i32, SqlError> {
     let Some(buckets) = usize::try_from(buckets).ok().filter(|n| *n > 0) else {
         let message = "argument of ntile must be greater than zero";
-        return Err(EvalError::new("22014", message));
+        return Err(SqlError::new(
+            SqlState::INVALID_ARGUMENT_FOR_NTILE_FUNCTION,
+            message,
+        ));
     };
     let (size, larger) = (total / buckets, total % buckets);
     let in_larger = larger * (size + 1);
@@ -331,11 +333,11 @@ pub(crate) fn bucket(place: usize, total: usize, buckets: i32) -> Result<i32, Ev
 ///
 /// # Errors
 /// 22016 if there is no such row in any frame.
-pub(crate) fn nth(argument: i32) -> Result<usize, EvalError> {
+pub(crate) fn nth(argument: i32) -> Result<usize, SqlError> {
     match usize::try_from(argument) {
         Ok(n) if n > 0 => Ok(n - 1),
-        Ok(_) | Err(_) => Err(EvalError::new(
-            "22016",
+        Ok(_) | Err(_) => Err(SqlError::new(
+            SqlState::INVALID_ARGUMENT_FOR_NTH_VALUE_FUNCTION,
             "argument of nth_value must be greater than zero",
         )),
     }
@@ -363,6 +365,9 @@ mod tests {
                 );
             }
         }
-        assert_eq!(bucket(0, 1, 0).unwrap_err().sqlstate, "22014");
+        assert_eq!(
+            bucket(0, 1, 0).unwrap_err().sqlstate,
+            SqlState::INVALID_ARGUMENT_FOR_NTILE_FUNCTION
+        );
     }
 }

@@ -7,6 +7,7 @@
 
 mod guard;
 
+use crate::SqlState;
 use std::ops::RangeInclusive;
 
 use serde::Serialize;
@@ -49,8 +50,8 @@ pub enum CodecError {
 
 impl CodecError {
     /// The five-character SQLSTATE: data corrupted.
-    pub fn sqlstate(&self) -> &'static str {
-        "XX001"
+    pub fn sqlstate(&self) -> SqlState {
+        SqlState::DATA_CORRUPTED
     }
 }
 

@@ -3,13 +3,12 @@
 //! The eight bytes of `1e131000` take milliseconds to read and 54 KB to keep, and an array or a JSON
 //! text may have any number of them. Only the caller knows whether that is still wanted.
 
+use crate::SqlError;
 use std::sync::OnceLock;
-
-use crate::error::FormatError;
 
 /// Receives steps of about a nanosecond, and the bytes that the values read so far take. Its error
 /// ends the conversion.
-pub type Observer = fn(steps: usize, bytes: usize) -> Result<(), FormatError>;
+pub type Observer = fn(steps: usize, bytes: usize) -> Result<(), SqlError>;
 
 static OBSERVER: OnceLock<Observer> = OnceLock::new();
 
@@ -18,6 +17,6 @@ pub fn observe(observer: Observer) {
     OBSERVER.get_or_init(|| observer);
 }
 
-pub(crate) fn report(steps: usize, bytes: usize) -> Result<(), FormatError> {
+pub(crate) fn report(steps: usize, bytes: usize) -> Result<(), SqlError> {
     OBSERVER.get().map_or(Ok(()), |report| report(steps, bytes))
 }

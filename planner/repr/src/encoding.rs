@@ -5,10 +5,10 @@
 
 mod table;
 
-use std::borrow::Cow;
-use std::fmt;
-use std::sync::OnceLock;
-
+use crate::format::text_of;
+use crate::{SqlError, SqlState};
+use Controls::{Latin1, OfTable};
+use Form::{Byte, Bytes, HighBytes, Own, Unknown, Utf8};
 use encoding_rs::{
     BIG5, DecoderResult, EUC_JP, EUC_KR, EncoderResult, GB18030, GBK, IBM866, ISO_8859_2,
     ISO_8859_3, ISO_8859_4, ISO_8859_5, ISO_8859_6, ISO_8859_7, ISO_8859_8, ISO_8859_10,
@@ -16,13 +16,10 @@ use encoding_rs::{
     WINDOWS_1250, WINDOWS_1251, WINDOWS_1252, WINDOWS_1253, WINDOWS_1254, WINDOWS_1255,
     WINDOWS_1256, WINDOWS_1257, WINDOWS_1258,
 };
-
-use Controls::{Latin1, OfTable};
-use Form::{Byte, Bytes, HighBytes, Own, Unknown, Utf8};
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::OnceLock;
 use table::{Fault, Table};
-
-use crate::error::FormatError;
-use crate::format::text_of;
 
 /// A character set.
 #[derive(Clone, Copy)]
@@ -172,7 +169,7 @@ impl Encoding {
     ///
     /// # Errors
     /// 22021 or 22P05, as for [`Reader::read`]; 22021 for a zero byte.
-    pub fn read(self, bytes: &[u8]) -> Result<Cow<'_, str>, FormatError> {
+    pub fn read(self, bytes: &[u8]) -> Result<Cow<'_, str>, SqlError> {
         if self.is_utf8() {
             return text_of(bytes).map(Cow::Borrowed);
         }
@@ -185,7 +182,7 @@ impl Encoding {
     ///
     /// # Errors
     /// 22P05 if it has no such character.
-    pub fn write(self, text: &str) -> Result<Cow<'_, [u8]>, FormatError> {
+    pub fn write(self, text: &str) -> Result<Cow<'_, [u8]>, SqlError> {
         if self.is_utf8() || text.is_ascii() {
             return Ok(Cow::Borrowed(text.as_bytes()));
         }
@@ -255,7 +252,7 @@ impl Set {
         table: &'static encoding_rs::Encoding,
         text: &str,
         bytes: &mut Vec<u8>,
-    ) -> Result<(), FormatError> {
+    ) -> Result<(), SqlError> {
         let mut encoder = table.new_encoder();
         let mut rest = text;
         loop {
@@ -271,25 +268,25 @@ impl Set {
         }
     }
 
-    fn invalid(&self, sequence: &[u8]) -> FormatError {
+    fn invalid(&self, sequence: &[u8]) -> SqlError {
         let (name, sequence) = (self.name, hex(sequence));
         let message = format!("invalid byte sequence for encoding \"{name}\": {sequence}");
-        FormatError::new("22021", message)
+        SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
     }
 
     /// The error for a valid sequence that stands for nothing.
-    fn unmapped(&self, sequence: &[u8]) -> FormatError {
+    fn unmapped(&self, sequence: &[u8]) -> SqlError {
         let (name, sequence) = (self.name, hex(sequence));
         let message = format!(
             "character with byte sequence {sequence} in encoding \"{name}\" has no equivalent in encoding \"UTF8\""
         );
-        FormatError::new("22P05", message)
+        SqlError::new(SqlState::UNTRANSLATABLE_CHARACTER, message)
     }
 
-    fn has_not(&self, c: char) -> FormatError {
+    fn has_not(&self, c: char) -> SqlError {
         let sequence = hex(c.encode_utf8(&mut [0; 4]).as_bytes());
-        FormatError::new(
-            "22P05",
+        SqlError::new(
+            SqlState::UNTRANSLATABLE_CHARACTER,
             format!(
                 "character with byte sequence {sequence} in encoding \"UTF8\" has no equivalent in encoding \"{}\"",
                 self.name
@@ -317,7 +314,7 @@ impl Reader {
     ///
     /// # Errors
     /// 22021, or 22P05 for a byte that stands for nothing.
-    pub fn read(&mut self, bytes: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub fn read(&mut self, bytes: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), SqlError> {
         if let Some(decoder) = &mut self.decoder {
             let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
             let mut text = String::with_capacity(room.unwrap_or(usize::MAX / 2));
@@ -360,7 +357,7 @@ impl Reader {
         bytes: &[u8],
         last: bool,
         out: &mut Vec<u8>,
-    ) -> Result<(), FormatError> {
+    ) -> Result<(), SqlError> {
         let mut joined = std::mem::take(&mut self.begun);
         let mut rest = match joined.is_empty() {
             true => bytes,
@@ -420,7 +417,7 @@ mod tests {
         Encoding::by_name(name).unwrap().unwrap()
     }
 
-    fn read(name: &str, pieces: &[&[u8]]) -> Result<String, FormatError> {
+    fn read(name: &str, pieces: &[&[u8]]) -> Result<String, SqlError> {
         let (mut reader, mut out) = (named(name).reader(), vec![]);
         for (i, piece) in pieces.iter().enumerate() {
             reader.read(piece, i + 1 == pieces.len(), &mut out)?;
@@ -454,28 +451,56 @@ mod tests {
 
     #[test]
     fn what_a_set_does_not_have_is_an_error() {
-        let state = |result: Result<_, FormatError>| result.unwrap_err().sqlstate();
+        let state = |result: Result<_, SqlError>| result.unwrap_err().sqlstate;
         for (name, text) in [
             ("win1250", "中"),
             ("euc_kr", "똠"),
             ("euc_cn", "€"),
             ("latin1", "€"),
         ] {
-            assert_eq!(state(named(name).write(text).map(drop)), "22P05", "{name}");
+            assert_eq!(
+                state(named(name).write(text).map(drop)),
+                SqlState::UNTRANSLATABLE_CHARACTER,
+                "{name}"
+            );
         }
-        assert_eq!(state(read("win1250", &[b"\x81"]).map(drop)), "22P05");
-        assert_eq!(state(read("gb18030", &[b"a\xff"]).map(drop)), "22021");
-        assert_eq!(state(read("gbk", &[b"a\xd6"]).map(drop)), "22021");
+        assert_eq!(
+            state(read("win1250", &[b"\x81"]).map(drop)),
+            SqlState::UNTRANSLATABLE_CHARACTER
+        );
+        assert_eq!(
+            state(read("gb18030", &[b"a\xff"]).map(drop)),
+            SqlState::CHARACTER_NOT_IN_REPERTOIRE
+        );
+        assert_eq!(
+            state(read("gbk", &[b"a\xd6"]).map(drop)),
+            SqlState::CHARACTER_NOT_IN_REPERTOIRE
+        );
         assert!(Encoding::by_name("latin11").is_none() && Encoding::by_name("").is_none());
         for (name, bytes, expected) in [
-            ("johab", &b"\x88\x61"[..], "22021"),
-            ("johab", b"\x8f\xa1\xa1", "22P05"),
-            ("euc_tw", b"a\x8e\xa1", "22021"),
-            ("shift_jis_2004", b"\xfc\xfc", "22P05"),
+            (
+                "johab",
+                &b"\x88\x61"[..],
+                SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+            ),
+            ("johab", b"\x8f\xa1\xa1", SqlState::UNTRANSLATABLE_CHARACTER),
+            (
+                "euc_tw",
+                b"a\x8e\xa1",
+                SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+            ),
+            (
+                "shift_jis_2004",
+                b"\xfc\xfc",
+                SqlState::UNTRANSLATABLE_CHARACTER,
+            ),
         ] {
             assert_eq!(state(read(name, &[bytes]).map(drop)), expected, "{name}");
         }
-        assert_eq!(state(named("euc_tw").write("é").map(drop)), "22P05");
+        assert_eq!(
+            state(named("euc_tw").write("é").map(drop)),
+            SqlState::UNTRANSLATABLE_CHARACTER
+        );
         let without = Encoding::by_name("mule-internal").unwrap();
         assert_eq!(without, Err("MULE_INTERNAL"));
     }

@@ -1,103 +1,254 @@
-//! What can go wrong while values are converted.
+//! Errors and notices as a SQL client sees them (PostgreSQL 15, section 55.8).
+//!
+//! Every layer, from the conversion of a value to the commit, returns the same [`SqlError`], so no
+//! field is lost on the way up. Code decides by its [`SqlState`], [`ErrorKind`] or [`Cause`], never
+//! by its message.
+//!
+//! Errors of evaluation are also data: a dataflow carries them beside its rows, and a plan holds
+//! them as constants. [`StoredError`] is their form there.
 
+mod common;
+mod corrupt;
+mod kind;
+mod notice;
+mod sqlstate;
+mod stored;
+
+pub use corrupt::ReprError;
+pub use kind::ErrorKind;
+pub use notice::Notice;
+pub use sqlstate::SqlState;
+pub use stored::StoredError;
+
+use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::{Deref, DerefMut};
 
-use thiserror::Error;
+/// The result of a step of a statement.
+pub type Result<T, E = SqlError> = std::result::Result<T, E>;
 
-/// What separates a DETAIL from the CONTEXT behind it. Errors of evaluation are kept and sent in a form that has no field of its own for it.
-pub const CONTEXT: &str = "\nCONTEXT:  ";
+/// A [`Diagnostic`] behind a pointer, so that it does not enlarge the result of every expression.
+#[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(from = "StoredError", into = "StoredError")]
+pub struct SqlError(Box<Diagnostic>);
 
-/// A value could not be converted from or to text or binary, in Postgres's words.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{message}")]
-pub struct FormatError {
-    sqlstate: &'static str,
-    message: String,
-    detail: Option<String>,
-    hint: Option<String>,
+/// The contents of an ErrorResponse.
+///
+/// The order of the fields is the order of errors: of several, evaluation reports the least.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Diagnostic {
+    /// The code.
+    pub sqlstate: SqlState,
+    /// The primary message, in PostgreSQL's words.
+    pub message: String,
+    /// DETAIL.
+    pub detail: Option<String>,
+    /// CONTEXT, for example the line of a COPY.
+    pub context: Option<String>,
+    /// HINT.
+    pub hint: Option<String>,
+    /// Where in the statement's text, in characters, the first being 1.
+    pub position: Option<usize>,
+    /// The violated constraint, with its table.
+    pub violated: Option<Violated>,
+    /// The PostgreSQL function that raises this error. Drivers recognize some errors by it.
+    pub routine: Option<&'static str>,
+    /// The connection is closed after this error.
+    pub fatal: bool,
+    /// Not sent to the client.
+    pub cause: Option<Cause>,
 }
 
-impl FormatError {
-    /// An error with its five-character SQLSTATE and primary message.
-    pub fn new(sqlstate: &'static str, message: impl Into<String>) -> FormatError {
-        FormatError {
+/// Tells errors apart that have the same SQLSTATE, for callers that handle one of them.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub enum Cause {
+    /// The time to read is earlier than the history that is kept.
+    Compacted,
+    /// The statement ends too early.
+    EndOfInput,
+    /// The catalog has no relation of this name.
+    NoRelation(String),
+    /// A column is qualified by a name that is not in FROM.
+    NoFromItem,
+    /// Two items of FROM have this name.
+    DuplicateFromItem(String),
+    /// No function of this name takes these arguments, or several do.
+    NoUniqueFunction(String),
+    /// An argument of an aggregate calls a window function.
+    WindowInAggregate,
+}
+
+/// The names that an error about a constraint gives.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub struct Violated {
+    /// The schema of the table or domain.
+    pub schema: String,
+    /// The table whose constraint it is.
+    pub table: Option<String>,
+    /// The domain whose constraint it is.
+    pub datatype: Option<String>,
+    /// The column that must not be NULL.
+    pub column: Option<String>,
+    /// The name of the constraint.
+    pub constraint: Option<String>,
+}
+
+impl SqlError {
+    /// An error with its code and primary message.
+    pub fn new(sqlstate: SqlState, message: impl Into<String>) -> SqlError {
+        SqlError::of_text(sqlstate, message.into())
+    }
+
+    /// Not generic and not inlined: thousands of places make errors, and none of them often.
+    #[cold]
+    #[inline(never)]
+    fn of_text(sqlstate: SqlState, message: String) -> SqlError {
+        SqlError(Box::new(Diagnostic {
             sqlstate,
-            message: message.into(),
+            message,
             detail: None,
+            context: None,
             hint: None,
+            position: None,
+            violated: None,
+            routine: None,
+            fatal: false,
+            cause: None,
+        }))
+    }
+
+    /// An error after which the connection is closed.
+    pub fn fatal(sqlstate: SqlState, message: impl Into<String>) -> SqlError {
+        SqlError::new(sqlstate, message).into_fatal()
+    }
+
+    /// The same error, after which the connection is closed.
+    #[must_use]
+    pub fn into_fatal(mut self) -> SqlError {
+        self.fatal = true;
+        self
+    }
+
+    /// Only the code and the primary message.
+    #[must_use]
+    pub fn into_brief(self) -> SqlError {
+        SqlError::new(self.0.sqlstate, self.0.message)
+    }
+
+    /// The fields, to move them elsewhere.
+    pub fn into_diagnostic(self) -> Diagnostic {
+        *self.0
+    }
+
+    /// Adds the position; 0 means unknown. The first position given stays.
+    #[must_use]
+    pub fn at(mut self, position: usize) -> SqlError {
+        if self.position.is_none() && position > 0 {
+            self.position = Some(position);
         }
-    }
-
-    /// The same error with a DETAIL line.
-    pub fn with_detail(mut self, detail: impl Into<String>) -> FormatError {
-        self.detail = Some(detail.into());
         self
     }
 
-    /// The same error with a CONTEXT line, which goes behind the DETAIL: see [`CONTEXT`].
-    pub fn with_context(mut self, context: impl fmt::Display) -> FormatError {
-        let detail = self.detail.unwrap_or_default();
-        self.detail = Some(format!("{detail}{CONTEXT}{context}"));
+    /// For an error in another text than the client's statement.
+    #[must_use]
+    pub fn without_position(mut self) -> SqlError {
+        self.position = None;
         self
     }
 
-    /// The same error with a HINT line.
-    pub fn with_hint(mut self, hint: impl Into<String>) -> FormatError {
-        self.hint = Some(hint.into());
+    /// Replaces the code.
+    #[must_use]
+    pub fn with_sqlstate(mut self, sqlstate: SqlState) -> SqlError {
+        self.sqlstate = sqlstate;
         self
     }
 
-    /// The five-character SQLSTATE.
-    pub fn sqlstate(&self) -> &'static str {
-        self.sqlstate
+    /// Replaces the primary message.
+    #[must_use]
+    pub fn with_message(mut self, message: impl Into<String>) -> SqlError {
+        self.message = message.into();
+        self
     }
 
-    /// The primary message.
-    pub fn message(&self) -> &str {
-        &self.message
+    /// Sets DETAIL.
+    #[must_use]
+    pub fn with_detail(self, detail: impl Into<String>) -> SqlError {
+        self.with_optional_detail(Some(detail.into()))
     }
 
-    /// The DETAIL line, if any.
-    pub fn detail(&self) -> Option<&str> {
-        self.detail.as_deref()
+    /// Sets or removes DETAIL.
+    #[must_use]
+    pub fn with_optional_detail(mut self, detail: Option<String>) -> SqlError {
+        self.detail = detail;
+        self
     }
 
-    /// The HINT line, if any.
-    pub fn hint(&self) -> Option<&str> {
-        self.hint.as_deref()
+    /// Sets HINT.
+    #[must_use]
+    pub fn with_hint(self, hint: impl Into<String>) -> SqlError {
+        self.with_optional_hint(Some(hint.into()))
+    }
+
+    /// Sets or removes HINT.
+    #[must_use]
+    pub fn with_optional_hint(mut self, hint: Option<String>) -> SqlError {
+        self.hint = hint;
+        self
+    }
+
+    /// Sets CONTEXT.
+    #[must_use]
+    pub fn with_context(mut self, context: impl fmt::Display) -> SqlError {
+        self.context = Some(context.to_string());
+        self
+    }
+
+    /// Names the violated constraint.
+    #[must_use]
+    pub fn with_violated(mut self, violated: Violated) -> SqlError {
+        self.violated = Some(violated);
+        self
+    }
+
+    /// Sets [`Diagnostic::routine`].
+    #[must_use]
+    pub fn with_routine(mut self, routine: &'static str) -> SqlError {
+        self.routine = Some(routine);
+        self
+    }
+
+    /// Sets [`Diagnostic::cause`].
+    #[must_use]
+    pub fn with_cause(mut self, cause: Cause) -> SqlError {
+        self.cause = Some(cause);
+        self
     }
 }
 
-/// Bytes that should hold packed datums do not.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum ReprError {
-    /// The bytes end inside a datum.
-    #[error("row bytes end inside the datum at offset {offset}")]
-    Truncated {
-        /// Where the datum starts.
-        offset: usize,
-    },
-    /// No datum has this tag.
-    #[error("row bytes have the unknown tag {tag:#04x} at offset {offset}")]
-    UnknownTag {
-        /// The tag byte.
-        tag: u8,
-        /// Where it is.
-        offset: usize,
-    },
-    /// The datum is not in its one canonical form, or its content is invalid.
-    #[error("row bytes hold a malformed datum at offset {offset}: {reason}")]
-    Malformed {
-        /// Where the datum starts.
-        offset: usize,
-        /// What is wrong with it.
-        reason: &'static str,
-    },
-}
+impl Deref for SqlError {
+    type Target = Diagnostic;
 
-impl ReprError {
-    /// The five-character SQLSTATE: data corrupted.
-    pub fn sqlstate(&self) -> &'static str {
-        "XX001"
+    fn deref(&self) -> &Diagnostic {
+        &self.0
     }
 }
+
+impl DerefMut for SqlError {
+    fn deref_mut(&mut self) -> &mut Diagnostic {
+        &mut self.0
+    }
+}
+
+impl fmt::Display for SqlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl fmt::Debug for SqlError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl std::error::Error for SqlError {}

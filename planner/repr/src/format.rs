@@ -19,15 +19,13 @@ mod record;
 mod settings;
 mod string;
 
-use std::fmt;
-
 use crate::arena::RowArena;
 use crate::datum::Datum;
-use crate::error::FormatError;
 use crate::inet::Inet;
-use crate::json;
 use crate::time::{Date, Interval, PgTimestamp, Time, TimeZone};
 use crate::types::{IntervalTypmod, SqlType};
+use crate::{SqlError, SqlState, json};
+use std::fmt;
 
 pub use binary::{parse_binary, write_binary};
 pub use datetime_in::parse_zone;
@@ -128,12 +126,11 @@ pub enum Rules {
 
 /// The readers of dates, times and intervals.
 pub(crate) struct TimeForms {
-    pub(crate) date: fn(&str, &FormatCtx) -> Result<Date, FormatError>,
-    pub(crate) time: fn(&str, &FormatCtx) -> Result<Time, FormatError>,
-    pub(crate) timestamp: fn(&str, &FormatCtx) -> Result<PgTimestamp, FormatError>,
-    pub(crate) timestamptz: fn(&str, &FormatCtx) -> Result<PgTimestamp, FormatError>,
-    pub(crate) interval:
-        fn(&str, Option<IntervalTypmod>, &FormatCtx) -> Result<Interval, FormatError>,
+    pub(crate) date: fn(&str, &FormatCtx) -> Result<Date, SqlError>,
+    pub(crate) time: fn(&str, &FormatCtx) -> Result<Time, SqlError>,
+    pub(crate) timestamp: fn(&str, &FormatCtx) -> Result<PgTimestamp, SqlError>,
+    pub(crate) timestamptz: fn(&str, &FormatCtx) -> Result<PgTimestamp, SqlError>,
+    pub(crate) interval: fn(&str, Option<IntervalTypmod>, &FormatCtx) -> Result<Interval, SqlError>,
 }
 
 static TIME_FORMS: TimeForms = TimeForms {
@@ -154,7 +151,7 @@ pub fn read_datum<'a>(
     text: &'a str,
     ctx: &FormatCtx,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     Ok(match parse_datum(ty, text, ctx, arena)? {
         Datum::MzTimestamp(number) => Datum::MzTimestamp(crate::timestamp_of_number(number)),
         other => other,
@@ -171,7 +168,7 @@ pub fn parse_datum<'a>(
     text: &'a str,
     ctx: &FormatCtx,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     parse_datum_by(Rules::Current, ty, text, ctx, arena)
 }
 
@@ -185,7 +182,7 @@ pub fn parse_datum_by<'a>(
     text: &'a str,
     ctx: &FormatCtx,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     let times = match rules {
         Rules::Current => &TIME_FORMS,
         Rules::Level0 => &crate::level_0::TIME_FORMS,
@@ -258,12 +255,12 @@ pub fn parse_datum_by<'a>(
         SqlType::Enum(ty) => ty.parse(text, arena),
         SqlType::Composite(ty) => record::parse(rules, &ty.types, text, ctx, arena),
         SqlType::Void => Ok(Datum::String("")),
-        SqlType::Record(_) => Err(FormatError::new(
-            "0A000",
+        SqlType::Record(_) => Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             "input of anonymous composite types is not implemented",
         )),
-        SqlType::AnyArray | SqlType::AnyElement | SqlType::Any => Err(FormatError::new(
-            "0A000",
+        SqlType::AnyArray | SqlType::AnyElement | SqlType::Any => Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             format!("cannot accept a value of type {}", ty.base_name()),
         )),
     }
@@ -273,7 +270,7 @@ fn round_to(ts: PgTimestamp, digits: Option<u8>) -> PgTimestamp {
     digits.map_or(ts, |digits| ts.round_to_digits(digits))
 }
 
-fn parse_reg(text: &str, ty: &SqlType) -> Result<u32, FormatError> {
+fn parse_reg(text: &str, ty: &SqlType) -> Result<u32, SqlError> {
     match text {
         "-" => Ok(0),
         text => number::parse_oid(text, &ty.base_name()),
@@ -341,8 +338,8 @@ pub fn to_text(ty: &SqlType, datum: Datum<'_>, ctx: &FormatCtx) -> String {
 }
 
 /// `invalid input syntax for type ...`, for values that no parser understands.
-pub(crate) fn invalid_syntax(sqlstate: &'static str, ty: &str, text: &str) -> FormatError {
-    FormatError::new(
+pub(crate) fn invalid_syntax(sqlstate: SqlState, ty: &str, text: &str) -> SqlError {
+    SqlError::new(
         sqlstate,
         format!("invalid input syntax for type {ty}: \"{text}\""),
     )

@@ -2,9 +2,8 @@
 
 mod text;
 
+use crate::{SqlError, SqlState};
 use std::cmp::Ordering;
-
-use crate::error::FormatError;
 
 /// The families in PostgreSQL's binary form.
 const FAMILY_V4: u8 = 2;
@@ -133,10 +132,10 @@ impl Inet {
     }
 
     /// Reads the binary form. The type that is wanted counts, not the flag in the bytes.
-    pub(crate) fn from_binary(bytes: &[u8], is_cidr: bool) -> Result<Inet, FormatError> {
+    pub(crate) fn from_binary(bytes: &[u8], is_cidr: bool) -> Result<Inet, SqlError> {
         let invalid = |what: &str| {
             let message = format!("invalid {what} in external \"{}\" value", name(is_cidr));
-            FormatError::new("22P03", message)
+            SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message)
         };
         let [family, prefix_bits, _, length, address @ ..] = bytes else {
             return Err(invalid("length"));
@@ -153,7 +152,11 @@ impl Inet {
         let value = value.ok_or_else(|| invalid("bits"))?;
         match is_cidr {
             true => value.as_cidr().ok_or_else(|| {
-                FormatError::new("22P03", "invalid external \"cidr\" value").with_detail(HAS_HOST)
+                SqlError::new(
+                    SqlState::INVALID_BINARY_REPRESENTATION,
+                    "invalid external \"cidr\" value",
+                )
+                .with_detail(HAS_HOST)
             }),
             false => Ok(value),
         }

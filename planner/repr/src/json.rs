@@ -15,6 +15,9 @@ mod validate;
 mod value;
 mod writer;
 
+use crate::arena::RowArena;
+use crate::datum::Datum;
+use crate::{SqlError, SqlState};
 pub use events::{Event, Events};
 use exponents::ExponentBudget;
 pub use exponents::limit_exponents;
@@ -24,10 +27,6 @@ pub use value::{JsonValue, JsonbArray, JsonbObject, JsonbRef};
 pub use writer::JsonbWriter;
 
 pub(crate) use validate::validate;
-
-use crate::arena::RowArena;
-use crate::datum::Datum;
-use crate::error::FormatError;
 
 /// How deep arrays and objects may nest: what reads them calls itself for each level.
 pub const JSON_DEPTH_MAX: usize = 2000;
@@ -39,16 +38,19 @@ const JSONB_BYTES_MAX: usize = 0x0fff_ffff;
 pub(crate) const BINARY_VERSION: u8 = 1;
 
 /// What nests too deeply.
-pub fn too_deep() -> FormatError {
-    FormatError::new("54001", "stack depth limit exceeded")
-        .with_hint(format!("JSON can be nested {JSON_DEPTH_MAX} levels deep."))
+pub fn too_deep() -> SqlError {
+    SqlError::new(
+        SqlState::STATEMENT_TOO_COMPLEX,
+        "stack depth limit exceeded",
+    )
+    .with_hint(format!("JSON can be nested {JSON_DEPTH_MAX} levels deep."))
 }
 
 /// Checks that a text is JSON. Escapes in strings are not looked at further than their form.
 ///
 /// # Errors
 /// 22P02, as PostgreSQL has it; 54001 if it nests too deeply.
-pub fn check_text(text: &str) -> Result<&str, FormatError> {
+pub fn check_text(text: &str) -> Result<&str, SqlError> {
     let mut events = Events::plain(text);
     while events.next()?.is_some() {}
     Ok(text)
@@ -58,7 +60,7 @@ pub fn check_text(text: &str) -> Result<&str, FormatError> {
 ///
 /// # Errors
 /// As [`check_text`]; 22P05 for `\u0000`; 22003 for a number that is no numeric; 54000 if the value is too large.
-pub fn parse_jsonb<'a>(text: &str, arena: &'a RowArena) -> Result<Datum<'a>, FormatError> {
+pub fn parse_jsonb<'a>(text: &str, arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
     let mut exponents = ExponentBudget::new();
     let mut events = Events::new(text);
     let mut writer = JsonbWriter::new();

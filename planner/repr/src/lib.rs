@@ -49,7 +49,7 @@ pub use array::{ArrayDim, ArrayRef, RecordRef};
 pub use datum::{Datum, Uuid};
 pub use encoding::Encoding;
 pub use enumeration::{EnumKey, EnumRef, EnumValue};
-pub use error::{FormatError, ReprError};
+pub use error::{Notice, ReprError, SqlError, SqlState};
 pub use format::FormatCtx;
 pub use ids::{ClusterId, DatabaseId, GlobalId, NodeId, ReplicaId, RoleId, SchemaId, ShardId};
 pub use inet::Inet;

@@ -4,6 +4,7 @@
 //! The scale is part of the value (`1.0` and `1.00` print differently) but not of its SQL equality.
 //! A [`Decimal`] is any numeric that Postgres has; what needs more than 38 digits is only that.
 
+use crate::SqlState;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
@@ -77,17 +78,19 @@ pub enum NumericError {
 
 impl NumericError {
     /// The five-character SQLSTATE.
-    pub fn sqlstate(&self) -> &'static str {
+    pub fn sqlstate(&self) -> SqlState {
         match self {
             NumericError::Overflow
             | NumericError::OutOfRange(_)
-            | NumericError::FieldOverflow { .. } => "22003",
-            NumericError::DivisionByZero => "22012",
-            NumericError::LogOfZero | NumericError::LogOfNegative => "2201E",
+            | NumericError::FieldOverflow { .. } => SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            NumericError::DivisionByZero => SqlState::DIVISION_BY_ZERO,
+            NumericError::LogOfZero | NumericError::LogOfNegative => {
+                SqlState::INVALID_ARGUMENT_FOR_LOGARITHM
+            }
             NumericError::SqrtOfNegative
             | NumericError::ComplexPower
-            | NumericError::ZeroToNegativePower => "2201F",
-            NumericError::NotFinite { .. } => "0A000",
+            | NumericError::ZeroToNegativePower => SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
+            NumericError::NotFinite { .. } => SqlState::FEATURE_NOT_SUPPORTED,
         }
     }
 

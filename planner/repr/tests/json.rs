@@ -3,9 +3,9 @@
 use proptest::prelude::*;
 use repr::format::{FormatCtx, parse_binary, parse_datum, to_text, write_binary};
 use repr::json::{JSON_DEPTH_MAX, JsonValue};
-use repr::{Datum, FormatError, JsonbRef, Row, RowArena, SqlType};
+use repr::{Datum, JsonbRef, Row, RowArena, SqlError, SqlState, SqlType};
 
-fn parse<'a>(text: &str, arena: &'a RowArena) -> Result<JsonbRef<'a>, FormatError> {
+fn parse<'a>(text: &str, arena: &'a RowArena) -> Result<JsonbRef<'a>, SqlError> {
     let text = arena.push_str(text);
     let datum = parse_datum(&SqlType::Jsonb, text, &FormatCtx::default(), arena)?;
     Ok(datum.unwrap_jsonb())
@@ -138,18 +138,19 @@ fn errors_are_those_of_postgres() {
     ] {
         let error = parse(text, &RowArena::new()).unwrap_err();
         let line = 1 + usize::from(text.starts_with("[1,\n"));
-        let expected = format!("{detail}\nCONTEXT:  JSON data, line {line}: {context}");
-        assert_eq!(error.detail(), Some(expected.as_str()), "{text}");
+        assert_eq!(error.detail.as_deref(), Some(detail), "{text}");
+        let expected = format!("JSON data, line {line}: {context}");
+        assert_eq!(error.context, Some(expected), "{text}");
         let state = if text.contains("u0000") {
-            "22P05"
+            SqlState::UNTRANSLATABLE_CHARACTER
         } else {
-            "22P02"
+            SqlState::INVALID_TEXT_REPRESENTATION
         };
-        assert_eq!(error.sqlstate(), state);
+        assert_eq!(error.sqlstate, state);
     }
     assert_eq!(
-        parse("1e200000", &RowArena::new()).unwrap_err().sqlstate(),
-        "22003"
+        parse("1e200000", &RowArena::new()).unwrap_err().sqlstate,
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE
     );
 }
 
@@ -167,7 +168,7 @@ fn nesting_has_a_limit() {
         for ty in [SqlType::Json, SqlType::Jsonb] {
             for text in [deep(JSON_DEPTH_MAX + 1), "{\"a\":".repeat(10_000)] {
                 let error = parse_datum(&ty, &text, &FormatCtx::default(), &arena);
-                assert_eq!(error.unwrap_err().sqlstate(), "54001");
+                assert_eq!(error.unwrap_err().sqlstate, SqlState::STATEMENT_TOO_COMPLEX);
             }
         }
     };

@@ -8,8 +8,8 @@ use repr::format::{
 };
 use repr::numeric::{NumericBinaryError, Precision};
 use repr::{
-    Date, Datum, Decimal, FormatError, Interval, Numeric, NumericError, NumericTypmod, PgTimestamp,
-    RowArena, SqlType, Time, TimeZone,
+    Date, Datum, Decimal, Interval, Numeric, NumericError, NumericTypmod, PgTimestamp, RowArena,
+    SqlError, SqlType, Time, TimeZone,
 };
 
 /// Collects differences, so that one run shows them all.
@@ -51,11 +51,11 @@ fn cases(
     })
 }
 
-fn show_error(error: FormatError) -> String {
-    format!("!{} {}", error.sqlstate(), error.message())
+fn show_error(error: SqlError) -> String {
+    format!("!{} {}", error.sqlstate, error.message)
 }
 
-fn show<T: ToString, E: Into<FormatError>>(result: Result<T, E>) -> String {
+fn show<T: ToString, E: Into<SqlError>>(result: Result<T, E>) -> String {
     match result {
         Ok(value) => value.to_string(),
         Err(error) => show_error(error.into()),
@@ -420,15 +420,15 @@ impl Times {
         self.parse(&SqlType::Interval, text, |d| d.unwrap_interval())
     }
 
-    fn show<'a, E: Into<FormatError>>(&self, ty: SqlType, datum: Result<Datum<'a>, E>) -> String {
+    fn show<'a, E: Into<SqlError>>(&self, ty: SqlType, datum: Result<Datum<'a>, E>) -> String {
         show(datum.map(|datum| to_text(&ty, datum, &self.ctx)))
     }
 
-    fn show_stamp<E: Into<FormatError>>(&self, ts: Result<PgTimestamp, E>) -> String {
+    fn show_stamp<E: Into<SqlError>>(&self, ts: Result<PgTimestamp, E>) -> String {
         self.show(SqlType::Timestamp(None), ts.map(Datum::Timestamp))
     }
 
-    fn show_tz<E: Into<FormatError>>(&self, ts: Result<PgTimestamp, E>) -> String {
+    fn show_tz<E: Into<SqlError>>(&self, ts: Result<PgTimestamp, E>) -> String {
         self.show(SqlType::TimestampTz(None), ts.map(Datum::TimestampTz))
     }
 

@@ -1,10 +1,9 @@
 //! What the optimizer asks about the objects that a plan reads.
 
-use crate::PlanError;
 use crate::plans::level::scalar_at_level;
 use crate::statement::{key_parts, predicate_of};
 use plan::{Mir, ScalarExpr};
-use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId};
+use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError};
 use state::Catalog;
 use state::catalog::{Column, ItemKind, KeyConstraint};
 use std::cell::RefCell;
@@ -51,7 +50,7 @@ impl StoredKey {
 pub trait OptimizerCatalog {
     /// The query that defines a view or a materialized view, over other catalog objects; `None` for anything else. The columns of a plain view may
     /// be followed by its sort keys.
-    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, PlanError>>;
+    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>>;
 
     /// How many columns of its own a plain view has; `None` for anything else.
     fn view_arity(&self, _id: GlobalId) -> Option<usize> {
@@ -86,26 +85,22 @@ pub trait OptimizerCatalog {
     fn level(&self) -> Level;
 
     /// Whether whoever wants the plan still waits for it: asked now and then while it is made. An error ends the work and is its outcome.
-    fn check(&self) -> Result<(), PlanError> {
+    fn check(&self) -> Result<(), SqlError> {
         Ok(())
     }
 }
 
 /// Says whether a plan is still waited for.
-pub type Check<'a> = &'a dyn Fn() -> Result<(), PlanError>;
+pub type Check<'a> = &'a dyn Fn() -> Result<(), SqlError>;
 
 /// Gives meaning to the SQL that the catalog keeps: planning of names and expressions is not the optimizer's.
 pub trait Definitions {
     /// The planned query of a view or a materialized view.
-    fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, PlanError>;
+    fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError>;
 
     /// A key expression of an index over the columns of `on`.
-    fn index_key(
-        &self,
-        catalog: &Catalog,
-        on: GlobalId,
-        sql: &str,
-    ) -> Result<ScalarExpr, PlanError>;
+    fn index_key(&self, catalog: &Catalog, on: GlobalId, sql: &str)
+    -> Result<ScalarExpr, SqlError>;
 }
 
 /// [`OptimizerCatalog`] over the replicated catalog.
@@ -122,7 +117,7 @@ pub struct CatalogOracle<'a> {
     pub with_outdated: bool,
     pub check: Check<'a>,
     /// The queries that were planned so far: one statement may read a view many times.
-    queries: RefCell<BTreeMap<GlobalId, Result<Arc<Mir>, PlanError>>>,
+    queries: RefCell<BTreeMap<GlobalId, Result<Arc<Mir>, SqlError>>>,
 }
 
 impl<'a> CatalogOracle<'a> {
@@ -158,7 +153,7 @@ impl<'a> CatalogOracle<'a> {
         let plan = |sql: &str| {
             let mut expr = self.definitions.index_key(self.catalog, id, sql)?;
             scalar_at_level(&mut expr, self.catalog.level)?;
-            Ok::<_, PlanError>(expr)
+            Ok::<_, SqlError>(expr)
         };
         let planned = || {
             let parts = key_parts(rules, item, key).into_iter();
@@ -167,7 +162,7 @@ impl<'a> CatalogOracle<'a> {
                 false => plan(&part.sql),
             });
             let predicate = predicate_of(rules, key.id).map(plan).transpose()?;
-            Ok::<_, PlanError>(StoredKey {
+            Ok::<_, SqlError>(StoredKey {
                 parts: parts.collect::<Result<_, _>>()?,
                 conditions: predicate.map(ScalarExpr::into_conjuncts),
             })
@@ -193,7 +188,7 @@ impl<'a> CatalogOracle<'a> {
             });
         }
         for (item, index) in self.catalog.indexes_on(id) {
-            let key: Result<Vec<_>, PlanError> = index
+            let key: Result<Vec<_>, SqlError> = index
                 .keys
                 .iter()
                 .map(|key| match key.column {
@@ -237,7 +232,7 @@ fn column_types(columns: &[Column]) -> Vec<ColumnType> {
 }
 
 impl OptimizerCatalog for CatalogOracle<'_> {
-    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, PlanError>> {
+    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
         let sql = match self.kind(id)? {
             ItemKind::View(view) => &view.query_sql,
             ItemKind::MaterializedView(view) => &view.query_sql,
@@ -344,7 +339,7 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         self.catalog.level
     }
 
-    fn check(&self) -> Result<(), PlanError> {
+    fn check(&self) -> Result<(), SqlError> {
         (self.check)()
     }
 }
@@ -357,7 +352,7 @@ pub(crate) struct CreatedBefore<'a> {
 }
 
 impl OptimizerCatalog for CreatedBefore<'_> {
-    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, PlanError>> {
+    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
         self.catalog.definition(id)
     }
 
@@ -400,7 +395,7 @@ impl OptimizerCatalog for CreatedBefore<'_> {
         self.catalog.level()
     }
 
-    fn check(&self) -> Result<(), PlanError> {
+    fn check(&self) -> Result<(), SqlError> {
         self.catalog.check()
     }
 }

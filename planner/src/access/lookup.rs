@@ -1,10 +1,10 @@
 //! Keys of index lookups: expressions over literals and parameters.
 
 use crate::access::Params;
+use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
-use plan::{EvalError, ScalarExpr};
 use repr::numeric::fit_typmod;
-use repr::{Datum, Row, RowArena, SqlType};
+use repr::{Datum, Row, RowArena, SqlError, SqlState, SqlType};
 
 /// More keys than this in one statement, and a scan is used.
 pub const KEYS_MAX: usize = 10_000;
@@ -46,7 +46,7 @@ impl LookupKeys {
     ///
     /// # Errors
     /// If an expression fails, or if there are too many keys.
-    pub fn bind(&self, params: Params<'_>, ctx: &EvalCtx) -> Result<Vec<Row>, EvalError> {
+    pub fn bind(&self, params: Params<'_>, ctx: &EvalCtx) -> Result<Vec<Row>, SqlError> {
         let arena = RowArena::new();
         let mut keys = match self {
             LookupKeys::Product { columns, types } => product(columns, types, params, ctx, &arena)?,
@@ -136,7 +136,7 @@ fn value<'a>(
     params: Params<'a>,
     ctx: &EvalCtx,
     arena: &'a RowArena,
-) -> Result<Option<Datum<'a>>, EvalError> {
+) -> Result<Option<Datum<'a>>, SqlError> {
     let datum = match &key.expr {
         ScalarExpr::Param(n, _) => Ok(param(params, *n)?),
         ScalarExpr::Literal(Ok(row), _) => Ok(row.iter().next().unwrap_or(Datum::Null)),
@@ -150,11 +150,11 @@ fn value<'a>(
     }
 }
 
-fn param<'a>(params: Params<'a>, n: usize) -> Result<Datum<'a>, EvalError> {
+fn param<'a>(params: Params<'a>, n: usize) -> Result<Datum<'a>, SqlError> {
     match params.get(n) {
         Some((row, _)) => Ok(row.iter().next().unwrap_or(Datum::Null)),
-        None => Err(EvalError::new(
-            "08P01",
+        None => Err(SqlError::new(
+            SqlState::PROTOCOL_VIOLATION,
             format!("there is no parameter ${}", n + 1),
         )),
     }
@@ -165,7 +165,7 @@ fn evaluate<'a>(
     params: Params<'a>,
     ctx: &EvalCtx,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let mut bound = expr.clone();
     bound.bind(params);
     let temporary = RowArena::new();
@@ -179,7 +179,7 @@ fn product(
     params: Params<'_>,
     ctx: &EvalCtx,
     arena: &RowArena,
-) -> Result<Vec<Row>, EvalError> {
+) -> Result<Vec<Row>, SqlError> {
     if let Some(row) = single(columns, types, params, ctx, arena)? {
         return Ok(row.into_iter().collect());
     }
@@ -211,8 +211,8 @@ fn product(
         .iter()
         .try_fold(1usize, |n, values| n.checked_mul(values.len()));
     if total.is_none_or(|n| n > KEYS_MAX * 100) {
-        return Err(EvalError::new(
-            "54000",
+        return Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
             "too many combinations of key values",
         ));
     }
@@ -237,7 +237,7 @@ fn single(
     params: Params<'_>,
     ctx: &EvalCtx,
     arena: &RowArena,
-) -> Result<Option<Option<Row>>, EvalError> {
+) -> Result<Option<Option<Row>>, SqlError> {
     let mut packer = repr::RowPacker::new();
     for (column, ty) in columns.iter().zip(types) {
         let KeyColumn::OneOf(exprs) = column else {
@@ -260,7 +260,7 @@ fn tuple_key(
     params: Params<'_>,
     ctx: &EvalCtx,
     arena: &RowArena,
-) -> Result<Option<Row>, EvalError> {
+) -> Result<Option<Row>, SqlError> {
     let mut packer = repr::RowPacker::new();
     for (expr, ty) in tuple.iter().zip(types) {
         match value(expr, ty, params, ctx, arena)? {

@@ -3,6 +3,7 @@
 //! Expressions are queries for them. All queries see the variables of the blocks around them, except those whose text EXECUTE makes.
 
 use crate::parse::Parsed;
+use repr::SqlState;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Block {
@@ -62,19 +63,16 @@ pub struct Handler {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Condition {
     /// One that ends with `000` stands for its whole class.
-    Sqlstate(String),
+    Sqlstate(SqlState),
     /// Every error but a cancelled statement.
     Others,
 }
 
 impl Condition {
-    pub fn catches(&self, sqlstate: &str) -> bool {
+    pub fn catches(&self, sqlstate: SqlState) -> bool {
         match self {
-            Condition::Sqlstate(code) => match code.strip_suffix("000") {
-                Some(class) => sqlstate.starts_with(class),
-                None => sqlstate == code,
-            },
-            Condition::Others => sqlstate != "57014",
+            Condition::Sqlstate(code) => *code == sqlstate || *code == sqlstate.class(),
+            Condition::Others => sqlstate != SqlState::QUERY_CANCELED,
         }
     }
 }
@@ -165,7 +163,7 @@ pub struct Raise {
     /// Queries for them.
     pub values: Vec<Parsed>,
     /// The condition that is named, with its SQLSTATE.
-    pub condition: Option<(String, String)>,
+    pub condition: Option<(String, SqlState)>,
     /// USING.
     pub options: Vec<(RaiseOption, Parsed)>,
 }

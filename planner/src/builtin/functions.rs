@@ -9,15 +9,13 @@ use super::{
     BuiltinCtx, acl, by_id, lookup, operator, proc, row_type, schema_oid, sql_text, user_type,
 };
 use crate::ast::sql;
-use crate::error::PlanError;
 use crate::names::{PathEntry, quote, search_entries};
 use crate::session::{MZ_CATALOG, NoSettings, PG_CATALOG, PG_TEMP, SessionView, Settings};
 use crate::statement::rights::check_lookup;
 use crate::statement::sequence::text::{full_name, owner_column};
-use plan::EvalError;
 use plan::scalar::EvalCtx;
 use plan::scalar::catalog_fns::{CatalogFns, FunctionPart, PrivilegeOf, RegKind, Visible};
-use repr::{Datum, EnumType, GlobalId, RoleId, SchemaId, SqlType};
+use repr::{Datum, EnumType, GlobalId, RoleId, SchemaId, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::{ItemKind, Schema};
 use std::collections::BTreeMap;
@@ -186,7 +184,7 @@ impl CatalogFunctions {
         !(self.hides_own && schema == MZ_CATALOG) && self.visible_relation(name) == Some(id)
     }
 
-    fn relation(&self, text: &str) -> Result<u32, EvalError> {
+    fn relation(&self, text: &str) -> Result<u32, SqlError> {
         let parts = split_name(text)?;
         let found = match parts.as_slice() {
             [name] => self.visible_relation(name),
@@ -196,41 +194,40 @@ impl CatalogFunctions {
             }
             [_, _, _] => {
                 let message = format!("cross-database references are not implemented: \"{text}\"");
-                return Err(EvalError::new("0A000", message));
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             _ => {
                 let message = format!("improper relation name (too many dotted names): {text}");
-                return Err(EvalError::new("42601", message));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
         };
         found.ok_or_else(|| {
-            EvalError::new(
-                "42P01",
+            SqlError::new(
+                SqlState::UNDEFINED_TABLE,
                 format!("relation \"{}\" does not exist", parts.join(".")),
             )
         })
     }
 
-    fn qualified_relation(&self, schema: &str, name: &str) -> Result<Option<u32>, EvalError> {
+    fn qualified_relation(&self, schema: &str, name: &str) -> Result<Option<u32>, SqlError> {
         let schema = match &self.temporary {
             Some(own) if schema == PG_TEMP => own.as_str(),
             Some(_) | None => schema,
         };
         if !self.ctx().namespaces().iter().any(|(_, n, _)| *n == schema) {
-            return Err(EvalError::new(
-                "3F000",
+            return Err(SqlError::new(
+                SqlState::INVALID_SCHEMA_NAME,
                 format!("schema \"{schema}\" does not exist"),
             ));
         }
         if let Some(schema) = self.ctx().schemas().find(|known| known.name == schema) {
-            check_lookup(&self.catalog, &self.user, schema)
-                .map_err(|error| EvalError::new(error.sqlstate, error.message))?;
+            check_lookup(&self.catalog, &self.user, schema).map_err(|error| error.into_brief())?;
         }
         Ok(self.named(schema, name))
     }
 
     /// The OID of the type that a text names, one of a user included.
-    fn type_named(&self, text: &str) -> Result<u32, PlanError> {
+    fn type_named(&self, text: &str) -> Result<u32, SqlError> {
         let data_type = type_syntax(text)?;
         let eval = EvalCtx::default();
         let session = SessionView {
@@ -248,10 +245,7 @@ impl CatalogFunctions {
             settings: &NoSettings,
         };
         let declared = session.declared_type(&data_type);
-        let declared = declared.map_err(|error| PlanError {
-            position: None,
-            ..error
-        })?;
+        let declared = declared.map_err(|error| error.without_position())?;
         Ok(user_type::oid_of(&declared))
     }
 
@@ -295,7 +289,7 @@ impl CatalogFns for CatalogFunctions {
         role: Option<Datum<'_>>,
         object: Datum<'_>,
         wanted: &str,
-    ) -> Result<Option<bool>, EvalError> {
+    ) -> Result<Option<bool>, SqlError> {
         privilege::held(self, of, role, object, wanted)
     }
 
@@ -303,9 +297,9 @@ impl CatalogFns for CatalogFunctions {
         acl::default_items(&self.catalog, kind, owner)
     }
 
-    fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, EvalError> {
-        let missing = |sqlstate: &str, what: &str| {
-            EvalError::new(sqlstate, format!("{what} \"{name}\" does not exist"))
+    fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, SqlError> {
+        let missing = |sqlstate: SqlState, what: &str| {
+            SqlError::new(sqlstate, format!("{what} \"{name}\" does not exist"))
         };
         match kind {
             RegKind::Class => self.relation(name),
@@ -315,26 +309,26 @@ impl CatalogFns for CatalogFunctions {
                     let relation = self.object(self.relation(name).ok()?)?;
                     row_type::of(&relation)
                 };
-                pseudo.or_else(of_rows).ok_or_else(|| to_eval(error))
+                pseudo.or_else(of_rows).ok_or_else(|| error.into_brief())
             }),
             RegKind::Proc => function_named(name),
             RegKind::Procedure => function_with_arguments(name),
             RegKind::Namespace => self
                 .namespace(&single(name)?)
-                .ok_or_else(|| missing("3F000", "schema")),
+                .ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, "schema")),
             RegKind::Role => self
                 .role(&single(name)?)
-                .ok_or_else(|| missing("42704", "role")),
-            RegKind::Oper | RegKind::Operator => Err(EvalError::new(
-                "42883",
+                .ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "role")),
+            RegKind::Oper | RegKind::Operator => Err(SqlError::new(
+                SqlState::UNDEFINED_FUNCTION,
                 format!("operator does not exist: {name}"),
             )),
             RegKind::Collation => {
                 let wanted = unqualified(name)?;
                 let found = COLLATIONS.iter().find(|(_, n)| **n == wanted);
                 found.map(|(id, _)| *id).ok_or_else(|| {
-                    EvalError::new(
-                        "42704",
+                    SqlError::new(
+                        SqlState::UNDEFINED_OBJECT,
                         format!("collation \"{wanted}\" for encoding \"UTF8\" does not exist"),
                     )
                 })
@@ -488,14 +482,14 @@ impl CatalogFns for CatalogFunctions {
         self.settings.as_ref()?.get(name)
     }
 
-    fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>, EvalError> {
+    fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>, SqlError> {
         let id = GlobalId(u64::from(self.relation(table)?));
         let item = self.catalog.item(id);
         let columns = item.and_then(|item| item.columns()).unwrap_or_default();
         let Some(place) = columns.iter().position(|c| c.name == column) else {
             let table = item.map_or(table, |item| &item.name);
             let message = format!("column \"{column}\" of relation \"{table}\" does not exist");
-            return Err(EvalError::new("42703", message));
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
         };
         let Some(ItemKind::Table(table)) = item.map(|item| &item.kind) else {
             return Ok(None);
@@ -506,26 +500,22 @@ impl CatalogFns for CatalogFunctions {
         Ok(of_column.map(|(item, ..)| full_name(&self.catalog, item)))
     }
 
-    fn set(&self, name: &str, value: &str, local: bool) -> Result<(), EvalError> {
+    fn set(&self, name: &str, value: &str, local: bool) -> Result<(), SqlError> {
         let settings = self.settings.as_ref();
         if settings.map_or(Ok(false), |settings| settings.set_later(name, value, local))? {
             return Ok(());
         }
         let message = "settings cannot be changed where there is no session";
-        Err(EvalError::new("0A000", message))
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 }
 
-fn to_eval(error: PlanError) -> EvalError {
-    EvalError::new(error.sqlstate, error.message)
-}
-
-fn invalid_name() -> EvalError {
-    EvalError::new("42602", "invalid name syntax")
+fn invalid_name() -> SqlError {
+    SqlError::new(SqlState::INVALID_NAME, "invalid name syntax")
 }
 
 /// The identifiers of a dotted name, folded unless quoted.
-pub(crate) fn split_name(text: &str) -> Result<Vec<String>, EvalError> {
+pub(crate) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
     let mut parts = vec![];
     let mut rest = text.trim();
     loop {
@@ -556,7 +546,7 @@ pub(crate) fn split_name(text: &str) -> Result<Vec<String>, EvalError> {
 }
 
 /// The identifier up to its closing quote, and what follows.
-fn quoted_identifier(text: &str) -> Result<(String, &str), EvalError> {
+fn quoted_identifier(text: &str) -> Result<(String, &str), SqlError> {
     let mut name = String::new();
     let mut rest = text;
     loop {
@@ -573,7 +563,7 @@ fn quoted_identifier(text: &str) -> Result<(String, &str), EvalError> {
 }
 
 /// A name that has no schema.
-fn single(text: &str) -> Result<String, EvalError> {
+fn single(text: &str) -> Result<String, SqlError> {
     match <[String; 1]>::try_from(split_name(text)?) {
         Ok([name]) => Ok(name),
         Err(_) => Err(invalid_name()),
@@ -581,13 +571,13 @@ fn single(text: &str) -> Result<String, EvalError> {
 }
 
 /// The name of something of pg_catalog, which may be qualified.
-fn unqualified(text: &str) -> Result<String, EvalError> {
+fn unqualified(text: &str) -> Result<String, SqlError> {
     let mut parts = split_name(text)?;
     match parts.as_slice() {
         [_] => Ok(parts.remove(0)),
         [schema, _] if schema == PG_CATALOG => Ok(parts.remove(1)),
-        [schema, _] => Err(EvalError::new(
-            "3F000",
+        [schema, _] => Err(SqlError::new(
+            SqlState::INVALID_SCHEMA_NAME,
             format!("schema \"{schema}\" does not exist"),
         )),
         _ => Err(invalid_name()),
@@ -595,51 +585,56 @@ fn unqualified(text: &str) -> Result<String, EvalError> {
 }
 
 /// The built-in type that a text names.
-fn type_named(text: &str) -> Result<SqlType, PlanError> {
+fn type_named(text: &str) -> Result<SqlType, SqlError> {
     let found = crate::types::resolve_type(&type_syntax(text)?);
-    let found = found.map_err(|error| PlanError {
-        position: None,
-        ..error
-    })?;
+    let found = found.map_err(|error| error.without_position())?;
     Ok(found.without_typmod())
 }
 
 /// A type as SQL's grammar has it: `timestamp(3) with time zone`, `int4[]`.
-fn type_syntax(text: &str) -> Result<sql::DataType, PlanError> {
+fn type_syntax(text: &str) -> Result<sql::DataType, SqlError> {
     // The only place where the grammar has nothing but a type is behind `::`.
     match crate::parse::parse_expr(&format!("NULL::{text}")) {
         Ok(sql::Expr::Cast {
             expr, data_type, ..
         }) if matches!(*expr, sql::Expr::Value(_)) => Ok(data_type),
-        Ok(_) | Err(_) => Err(PlanError::type_not_found(text)),
+        Ok(_) | Err(_) => Err(SqlError::type_not_found(text)),
     }
 }
 
-fn function_named(text: &str) -> Result<u32, EvalError> {
+fn function_named(text: &str) -> Result<u32, SqlError> {
     let name = unqualified(text)?;
     let mut found = proc::by_name(&name);
     match (found.next(), found.next()) {
         (Some(function), None) => Ok(function.oid),
-        (None, _) => Err(EvalError::new(
-            "42883",
+        (None, _) => Err(SqlError::new(
+            SqlState::UNDEFINED_FUNCTION,
             format!("function \"{text}\" does not exist"),
         )),
-        (Some(_), Some(_)) => Err(EvalError::new(
-            "42725",
+        (Some(_), Some(_)) => Err(SqlError::new(
+            SqlState::AMBIGUOUS_FUNCTION,
             format!("more than one function named \"{text}\""),
         )),
     }
 }
 
 /// `lower(text)`.
-fn function_with_arguments(text: &str) -> Result<u32, EvalError> {
-    let missing = || EvalError::new("42883", format!("function \"{text}\" does not exist"));
+fn function_with_arguments(text: &str) -> Result<u32, SqlError> {
+    let missing = || {
+        SqlError::new(
+            SqlState::UNDEFINED_FUNCTION,
+            format!("function \"{text}\" does not exist"),
+        )
+    };
     let Some((name, args)) = text
         .trim()
         .strip_suffix(')')
         .and_then(|t| t.split_once('('))
     else {
-        return Err(EvalError::new("22P02", "expected a left parenthesis"));
+        return Err(SqlError::new(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            "expected a left parenthesis",
+        ));
     };
     let name = unqualified(name)?;
     // The functions that read and write values of types are listed without arguments, which only the system can pass.
@@ -653,7 +648,7 @@ fn function_with_arguments(text: &str) -> Result<u32, EvalError> {
     let types: Vec<SqlType> = types
         .map(type_named)
         .collect::<Result<_, _>>()
-        .map_err(to_eval)?;
+        .map_err(SqlError::into_brief)?;
     let mut candidates = proc::by_name(&name);
     candidates
         .find(|f| f.args == types)
@@ -667,7 +662,7 @@ mod tests {
 
     #[test]
     fn dotted_names_split_at_dots_outside_of_quotes() {
-        let split = |text| split_name(text).map_err(|e| e.message);
+        let split = |text| split_name(text).map_err(|e| e.message.clone());
         assert_eq!(
             split("A . \"B.\"\"c\""),
             Ok(vec!["a".to_owned(), "B.\"c".to_owned()])

@@ -1,12 +1,12 @@
 //! Aggregate functions.
 
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{HirAggregate, HirScalar};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
 use plan::AggregateFunc;
 use plan::agg::Spread;
-use repr::SqlType;
+use repr::{SqlError, SqlType};
 
 /// A call of an aggregate with its arguments typed.
 pub struct AggregateCall {
@@ -65,7 +65,7 @@ pub fn plan_aggregate(
     coercer: &Coercer<'_>,
     call: AggregateCall,
     scale: &dyn Fn(&HirScalar) -> Option<u16>,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     let AggregateCall {
         name,
         mut args,
@@ -168,7 +168,7 @@ pub fn plan_aggregate(
         }
         "array_agg" => {
             if filter.is_some() {
-                return Err(PlanError::unsupported("FILTER on array_agg").at(position));
+                return Err(unsupported_feature("FILTER on array_agg").at(position));
             }
             if arg.is_unknown() && !coercer.stored {
                 return Err(super::ambiguous(&name, &types, position));
@@ -235,7 +235,7 @@ fn spread_of(
     arg: Typed,
     measure: Spread,
     scale: &dyn Fn(&HirScalar) -> Option<u16>,
-) -> Result<Option<(AggregateFunc, HirScalar, SqlType)>, PlanError> {
+) -> Result<Option<(AggregateFunc, HirScalar, SqlType)>, SqlError> {
     let (func, argument, ty) = match &arg.ty {
         SqlType::Int16 | SqlType::Int32 | SqlType::Int64 => {
             let scale = Some(0);
@@ -271,7 +271,7 @@ fn average(
     func: AggregateFunc,
     expr: HirScalar,
     ty: SqlType,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     let count = aggregate(AggregateFunc::Count, expr.clone(), SqlType::Int64);
     let (func, expr, ty) = match func {
         AggregateFunc::SumFloat32 => {
@@ -302,7 +302,7 @@ fn string_agg(
     filter: Option<HirScalar>,
     distinct: bool,
     position: usize,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     let (Some(separator), Some(value)) = (args.pop(), args.pop()) else {
         return Err(super::no_function("string_agg", &[], position));
     };

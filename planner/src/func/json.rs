@@ -2,21 +2,21 @@
 //! that as one more argument, the *shape* ([`plan::scalar::func`]'s `json/build.rs` says what is in it).
 
 use super::{Candidate, exact};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
 use crate::types::fields::FieldNames;
 use plan::scalar::catalog_fns::has_names;
 use repr::json::JsonbWriter;
-use repr::{FormatError, RowArena, SqlType};
+use repr::{RowArena, SqlError, SqlState, SqlType};
 
 /// A call of one of these functions, with its arguments as they were written; none for all others.
 pub(super) fn build(
     coercer: &Coercer<'_>,
     candidate: &Candidate<'_>,
     args: &[Typed],
-) -> Result<Option<Typed>, PlanError> {
+) -> Result<Option<Typed>, SqlError> {
     let (func, ret) = (candidate.signature.func, candidate.ret.clone());
     let binary = ret == SqlType::Jsonb;
     let mut built = vec![];
@@ -24,7 +24,7 @@ pub(super) fn build(
         "to_json" | "to_jsonb" | "to_json_pretty" => {
             if args[0].is_unknown() {
                 let message = "could not determine polymorphic type because input has type unknown";
-                return Err(PlanError::new("42804", message));
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
             }
             let (value, shape) = with_shape(coercer, args[0].clone())?;
             built.push(value.expr);
@@ -42,9 +42,11 @@ pub(super) fn build(
         "json_build_object" | "jsonb_build_object" => {
             if !args.len().is_multiple_of(2) {
                 let message = "argument list must have even number of elements";
-                return Err(PlanError::new("22023", message).with_hint(format!(
-                    "The arguments of {func}() must consist of alternating keys and values."
-                )));
+                return Err(
+                    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint(format!(
+                        "The arguments of {func}() must consist of alternating keys and values."
+                    )),
+                );
             }
             for pair in args.chunks_exact(2) {
                 built.push(key(coercer, pair[0].clone())?);
@@ -57,7 +59,7 @@ pub(super) fn build(
 }
 
 /// The value as `json` or `jsonb`; SQL NULL stays NULL.
-pub fn to_json(coercer: &Coercer<'_>, value: Typed, binary: bool) -> Result<HirScalar, PlanError> {
+pub fn to_json(coercer: &Coercer<'_>, value: Typed, binary: bool) -> Result<HirScalar, SqlError> {
     let (func, ty) = match binary {
         true => ("to_jsonb", SqlType::Jsonb),
         false => ("to_json", SqlType::Json),
@@ -70,7 +72,7 @@ pub fn to_json(coercer: &Coercer<'_>, value: Typed, binary: bool) -> Result<HirS
 }
 
 /// The value as the key of an object.
-pub fn key(coercer: &Coercer<'_>, value: Typed) -> Result<HirScalar, PlanError> {
+pub fn key(coercer: &Coercer<'_>, value: Typed) -> Result<HirScalar, SqlError> {
     if value.ty == SqlType::Text || value.is_unknown() {
         return Ok(coercer.concrete(value)?.expr);
     }
@@ -79,7 +81,7 @@ pub fn key(coercer: &Coercer<'_>, value: Typed) -> Result<HirScalar, PlanError> 
 }
 
 /// A value that can become JSON, and its shape.
-pub fn with_shape(coercer: &Coercer<'_>, value: Typed) -> Result<(Typed, HirScalar), PlanError> {
+pub fn with_shape(coercer: &Coercer<'_>, value: Typed) -> Result<(Typed, HirScalar), SqlError> {
     let Typed {
         mut expr,
         mut ty,
@@ -98,23 +100,19 @@ pub fn with_shape(coercer: &Coercer<'_>, value: Typed) -> Result<(Typed, HirScal
     let arena = RowArena::new();
     let mut writer = JsonbWriter::new();
     put_shape(&ty, &names, &mut writer).map_err(|e| e.at(position))?;
-    let shape = writer.finish(&arena).map_err(of_format)?;
+    let shape = writer.finish(&arena)?;
     let shape = HirScalar::literal(shape, SqlType::Jsonb);
     Ok((Typed::new(expr, ty), shape))
 }
 
-fn of_format(error: FormatError) -> PlanError {
-    PlanError::from_eval(error.into())
-}
-
-fn put_shape(ty: &SqlType, names: &FieldNames, writer: &mut JsonbWriter) -> Result<(), PlanError> {
+fn put_shape(ty: &SqlType, names: &FieldNames, writer: &mut JsonbWriter) -> Result<(), SqlError> {
     match ty {
         SqlType::Json => writer.bool(true),
         SqlType::Array(element) => put_shape(element, names, writer)?,
         SqlType::Record(types) if has_names(ty) => {
             let named = types.iter().find(|ty| has_names(ty)).unwrap_or(ty);
             return Err(
-                PlanError::unsupported(format!("a record with a {named} as JSON"))
+                unsupported_feature(format!("a record with a {named} as JSON"))
                     .with_hint("Cast the column to text."),
             );
         }
@@ -122,19 +120,19 @@ fn put_shape(ty: &SqlType, names: &FieldNames, writer: &mut JsonbWriter) -> Resu
             let types = ty.fields().unwrap_or_default();
             let fields = names.fields();
             if fields.len() != types.len() {
-                return Err(PlanError::unsupported(
+                return Err(unsupported_feature(
                     "a record whose column names are not known as JSON",
                 )
                 .with_hint("Use the name of a table or subquery as the value."));
             }
-            writer.begin_array().map_err(of_format)?;
+            writer.begin_array()?;
             for (field, ty) in fields.iter().zip(types) {
-                writer.begin_array().map_err(of_format)?;
-                writer.string(&field.name).map_err(of_format)?;
+                writer.begin_array()?;
+                writer.string(&field.name)?;
                 put_shape(ty, &field.names, writer)?;
-                writer.end().map_err(of_format)?;
+                writer.end()?;
             }
-            writer.end().map_err(of_format)?;
+            writer.end()?;
         }
         _ => writer.null(),
     }

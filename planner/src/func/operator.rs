@@ -1,14 +1,14 @@
 //! Operators.
 
 use super::{Choice, Index, Signature, build, exact, parse_table, select};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext, is_oid_like, is_string};
 use crate::types::coerce::{Coercer, Typed};
 use crate::types::common_type;
 use crate::types::equality::{check_equality, is_comparable};
 use plan::Func;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 use std::sync::OnceLock;
 
 /// Operators that are neither comparisons nor arithmetic on numbers. `name(left, right)`, or `name(right)` for prefix operators.
@@ -197,7 +197,7 @@ pub fn binary(
     left: Typed,
     right: Typed,
     position: usize,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     let is_textual = |ty: &SqlType| match ty.fields() {
         Some(fields) => fields.iter().all(is_string),
         None => is_string(ty),
@@ -226,7 +226,7 @@ pub fn unary(
     op: &str,
     right: Typed,
     position: usize,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     if matches!(op, "+" | "-") && !right.is_unknown() && is_number(&right.ty) {
         let ty = right.ty.without_typmod();
         if op == "+" {
@@ -264,13 +264,13 @@ pub fn unary(
         Choice::One(candidate) => build(coercer, candidate, vec![right]),
         Choice::None => {
             let message = format!("operator does not exist: {op} {}", right.ty.base_name());
-            Err(PlanError::new("42883", message)
+            Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
                 .at(position)
                 .with_hint(NO_PREFIX_OPERATOR))
         }
         Choice::Ambiguous => {
             let message = format!("operator is not unique: {op} {}", right.ty.base_name());
-            Err(PlanError::new("42725", message)
+            Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
                 .at(position)
                 .with_hint(AMBIGUOUS))
         }
@@ -282,13 +282,13 @@ const NO_PREFIX_OPERATOR: &str = "No operator matches the given name and argumen
 const AMBIGUOUS: &str =
     "Could not choose a best candidate operator. You might need to add explicit type casts.";
 
-fn no_operator(op: &str, left: &SqlType, right: &SqlType, position: usize) -> PlanError {
+fn no_operator(op: &str, left: &SqlType, right: &SqlType, position: usize) -> SqlError {
     let message = format!(
         "operator does not exist: {} {op} {}",
         left.base_name(),
         right.base_name()
     );
-    PlanError::new("42883", message)
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
         .at(position)
         .with_hint(NO_OPERATOR)
 }
@@ -313,7 +313,7 @@ fn comparison(
     left: Typed,
     right: Typed,
     position: usize,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     if !coercer.stored {
         check_rows(&left, &right, position)?;
     }
@@ -351,7 +351,7 @@ fn comparison(
 }
 
 /// Two rows that are written out must have as many fields, and some.
-fn check_rows(left: &Typed, right: &Typed, position: usize) -> Result<(), PlanError> {
+fn check_rows(left: &Typed, right: &Typed, position: usize) -> Result<(), SqlError> {
     let fields = |side: &Typed| match (&side.ty, &side.expr) {
         (SqlType::Record(fields), HirScalar::Call { func, .. }) if func.is("make_record") => {
             Some(fields.len())
@@ -359,10 +359,14 @@ fn check_rows(left: &Typed, right: &Typed, position: usize) -> Result<(), PlanEr
         (_, _) => None,
     };
     let problem = match (fields(left), fields(right)) {
-        (Some(0), Some(0)) => PlanError::new("0A000", "cannot compare rows of zero length"),
-        (Some(l), Some(r)) if l != r => {
-            PlanError::new("42601", "unequal number of entries in row expressions")
-        }
+        (Some(0), Some(0)) => SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot compare rows of zero length",
+        ),
+        (Some(l), Some(r)) if l != r => SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "unequal number of entries in row expressions",
+        ),
         (_, _) => return Ok(()),
     };
     Err(problem.at(position))
@@ -394,7 +398,7 @@ fn narrow(side: Typed, other: &Typed) -> Typed {
 }
 
 /// An operand of a comparison. Strings and OIDs of different names compare as they are.
-fn operand(coercer: &Coercer<'_>, side: Typed, ty: &SqlType) -> Result<HirScalar, PlanError> {
+fn operand(coercer: &Coercer<'_>, side: Typed, ty: &SqlType) -> Result<HirScalar, SqlError> {
     let as_they_are = |t: &SqlType| {
         matches!(t, SqlType::Text | SqlType::Varchar(_) | SqlType::Name)
             && !matches!(ty, SqlType::Char(_))
@@ -464,7 +468,7 @@ fn arithmetic(
     left: Typed,
     right: Typed,
     position: usize,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     let ty = match (&left.ty, &right.ty) {
         (l, r) if is_number(l) && is_number(r) => arithmetic_type(l, r),
         (SqlType::Unknown, t) | (t, SqlType::Unknown) if is_number(t) => t.without_typmod(),
@@ -523,7 +527,7 @@ fn concatenation(
     left: Typed,
     right: Typed,
     position: usize,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     let array = |t: &SqlType| matches!(t, SqlType::Array(_));
     let (l, r) = (array(&left.ty), array(&right.ty));
     if l || r {
@@ -538,7 +542,7 @@ fn concatenation(
         let types = [left.ty.clone(), right.ty.clone()];
         return super::call(coercer, func, vec![left, right], position).map_err(|e| {
             match e.sqlstate {
-                "42883" => no_operator("||", &types[0], &types[1], position),
+                SqlState::UNDEFINED_FUNCTION => no_operator("||", &types[0], &types[1], position),
                 _ => e.at(position),
             }
         });
@@ -570,7 +574,7 @@ fn general(
     left: Typed,
     right: Typed,
     position: usize,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     let types = [left.ty.clone(), right.ty.clone()];
     let mut signatures = with_commuted(op);
     // In release 0.1.0 `'{a}' && '{b}'` is an overlap of arrays, which it has to stay.
@@ -608,7 +612,7 @@ fn general(
                 types[0].base_name(),
                 types[1].base_name()
             );
-            Err(PlanError::new("42725", message)
+            Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
                 .at(position)
                 .with_hint(AMBIGUOUS))
         }
@@ -619,7 +623,7 @@ fn build_operator(
     coercer: &Coercer<'_>,
     candidate: super::Candidate<'_>,
     args: Vec<Typed>,
-) -> Result<Typed, PlanError> {
+) -> Result<Typed, SqlError> {
     let Some(func) = candidate.signature.func.strip_prefix("commuted:") else {
         // LIKE and regular expressions on character(n) see the padding.
         let keep_padding = candidate.signature.args.first() == Some(&SqlType::Char(None));
@@ -641,8 +645,8 @@ fn build_operator(
     for (arg, ty) in args.into_iter().zip(&types) {
         coerced.push(coercer.coerce(arg, ty, CastContext::Implicit)?);
     }
-    let func = Func::by_name(func)
-        .ok_or_else(|| PlanError::unsupported(format!("the function {func}")))?;
+    let func =
+        Func::by_name(func).ok_or_else(|| unsupported_feature(format!("the function {func}")))?;
     Ok(Typed::new(
         HirScalar::Call {
             func,

@@ -1,13 +1,13 @@
 //! No function, operator or cast panics, whatever values its arguments have.
 
 use super::{Signature, functions, operator};
+use crate::hir::HirScalar;
 use crate::statement::ParamTypes;
 use crate::types::cast::{CastContext, cast_context};
 use crate::types::coerce::{Coercer, Typed};
-use crate::{PlanError, hir::HirScalar};
 use plan::scalar::EvalCtx;
 use repr::format::{FormatCtx, parse_datum};
-use repr::{Datum, RowArena, SqlType};
+use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 use std::cell::RefCell;
 
 /// The most calls of one overload.
@@ -287,11 +287,11 @@ fn combinations(lists: &[Vec<Typed>]) -> impl Iterator<Item = Vec<Typed>> {
 
 fn check(
     what: &dyn Fn() -> String,
-    outcome: Result<HirScalar, PlanError>,
+    outcome: Result<HirScalar, SqlError>,
     failures: &mut Vec<String>,
 ) {
     if let Err(error) = outcome
-        && error.sqlstate == "XX000"
+        && error.sqlstate == SqlState::INTERNAL_ERROR
     {
         failures.push(format!(
             "{}: {} ({:?})",

@@ -1,12 +1,11 @@
 //! Window functions that are no aggregates.
 
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use crate::types::cast::CastContext;
 use crate::types::coerce::{CoerceError, Coercer, Typed};
 use crate::types::common_type;
 use plan::WindowFunc;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 
 fn of_name(name: &str) -> Option<WindowFunc> {
     Some(match name {
@@ -35,7 +34,7 @@ pub fn plan_window_function(
     name: &str,
     args: Vec<Typed>,
     position: usize,
-) -> Result<(WindowFunc, Vec<HirScalar>, SqlType), PlanError> {
+) -> Result<(WindowFunc, Vec<HirScalar>, SqlType), SqlError> {
     let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
     let missing = || super::no_function(name, &types, position);
     let func = of_name(name).ok_or_else(missing)?;
@@ -84,7 +83,7 @@ pub fn plan_window_function(
         }
         None if value.is_unknown() => {
             let message = "could not determine polymorphic type because input has type unknown";
-            return Err(PlanError::new("42804", message));
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
         None => value.ty.clone(),
     };

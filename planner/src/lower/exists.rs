@@ -3,10 +3,9 @@
 use super::{
     Lower, Lowered, Outer, bind, canonical, dependent_join, get_local, join, negate, project, union,
 };
-use crate::error::PlanError;
 use crate::hir::{Hir, HirScalar};
 use plan::{Mir, ScalarExpr};
-use repr::{ColumnType, Datum, SqlType};
+use repr::{ColumnType, Datum, SqlError, SqlType};
 
 /// The relation whose rows the predicate asks for, and whether it is negated.
 #[allow(clippy::result_large_err)]
@@ -99,7 +98,7 @@ impl Lower {
         relation: Hir,
         negated: bool,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         match equated(relation) {
             Ok(equated) => self.semijoin_equated(input, equated, negated, outer),
             Err(relation) => self.semijoin_general(input, relation, negated, outer),
@@ -112,7 +111,7 @@ impl Lower {
         equated: Equated,
         negated: bool,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let arity = input.types.len();
         let mut base = self.relation(equated.base, &Outer::unit())?;
         let (mut tested, mut keys) = (vec![], vec![]);
@@ -146,7 +145,7 @@ impl Lower {
         relation: Hir,
         negated: bool,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let arity = input.types.len();
         let correlation = self.correlate(&relation, &mut input, outer, None);
         let n = correlation.columns.len();

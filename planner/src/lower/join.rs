@@ -6,10 +6,9 @@ use super::{
     Lower, Lowered, Outer, bind, canonical, dependent_join, get_local, identity, join, map, negate,
     project, same_key, union,
 };
-use crate::error::PlanError;
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
 use plan::{Mir, ScalarExpr};
-use repr::ColumnType;
+use repr::{ColumnType, SqlError, SqlState};
 
 impl Lower {
     pub(super) fn join(
@@ -20,7 +19,7 @@ impl Lower {
         kind: JoinKind,
         lateral: bool,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         on.iter_mut().for_each(fold_nulls);
         if lateral {
             return self.lateral_join(left, right, on, kind, outer);
@@ -37,7 +36,7 @@ impl Lower {
         on: Vec<HirScalar>,
         kind: JoinKind,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let shared = match right.is_correlated() || matches!(kind, JoinKind::Right | JoinKind::Full)
         {
             // The right side is computed for each key too.
@@ -73,7 +72,7 @@ impl Lower {
         on: Vec<HirScalar>,
         shared: usize,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let crossed = cross(left, right, shared);
         self.filter(crossed, on, outer)
     }
@@ -86,7 +85,7 @@ impl Lower {
         kind: JoinKind,
         shared: usize,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let arity = outer.arity();
         let (left_id, right_id) = (self.fresh(), self.fresh());
         let (left_types, right_types) = (left.types.clone(), right.types.clone());
@@ -248,7 +247,7 @@ impl Lower {
         on: Vec<HirScalar>,
         kind: JoinKind,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let reads_left = right.outer_columns().iter().any(|c| c.level == 1);
         let mut left = self.relation(left, outer)?;
         if !reads_left {
@@ -260,8 +259,8 @@ impl Lower {
             return self.join_right(left, right, on, kind, outer);
         }
         if matches!(kind, JoinKind::Right | JoinKind::Full) {
-            return Err(PlanError::new(
-                "42P10",
+            return Err(SqlError::new(
+                SqlState::INVALID_COLUMN_REFERENCE,
                 "the combining JOIN type must be INNER or LEFT for a LATERAL reference",
             ));
         }

@@ -4,12 +4,11 @@
 //! for the limit only: an OFFSET that is not a constant is the difference between the rows up to the last one wanted and those before the first.
 
 use super::{Lower, Lowered, Outer, bind, by_equality, get_local, negate, union};
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use plan::mir::ColumnOrder;
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Func, Mir, ScalarExpr};
-use repr::{Datum, SqlType};
+use plan::{Func, Mir, ScalarExpr};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// The rows of each group that are wanted.
 pub(super) struct Wanted {
@@ -26,7 +25,7 @@ impl Lower {
         mut input: Lowered,
         wanted: Wanted,
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let (arity, width) = (outer.arity(), input.types.len());
         let mut count = |scalar: Option<HirScalar>| {
             let count = scalar.map(|scalar| self.scalar(scalar, &mut input, outer));
@@ -114,8 +113,8 @@ fn choose(cond: ScalarExpr, then: ScalarExpr, els: ScalarExpr) -> ScalarExpr {
 }
 
 /// The count, or an error if it is negative.
-fn checked(count: ScalarExpr, sqlstate: &str, clause: &str) -> ScalarExpr {
-    let error = EvalError::new(sqlstate, format!("{clause} must not be negative"));
+fn checked(count: ScalarExpr, sqlstate: SqlState, clause: &str) -> ScalarExpr {
+    let error = SqlError::new(sqlstate, format!("{clause} must not be negative"));
     let fail = ScalarExpr::Literal(Err(error), SqlType::Int64.nullable(true));
     let negative = call("lt", count.clone(), int8(0), SqlType::Bool);
     choose(negative, fail, count)
@@ -123,12 +122,16 @@ fn checked(count: ScalarExpr, sqlstate: &str, clause: &str) -> ScalarExpr {
 
 fn checked_offset(offset: ScalarExpr) -> ScalarExpr {
     let or_none = call("coalesce", offset, int8(0), SqlType::Int64);
-    checked(or_none, "2201X", "OFFSET")
+    checked(
+        or_none,
+        SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+        "OFFSET",
+    )
 }
 
 /// How many rows there are up to the last one wanted; NULL, no limit, if that is more than can be counted.
 fn sum(limit: ScalarExpr, offset: ScalarExpr) -> ScalarExpr {
-    let limit = checked(limit, "2201W", "LIMIT");
+    let limit = checked(limit, SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT");
     let room = call("int8mi", int8(i64::MAX), offset.clone(), SqlType::Int64);
     let too_many = call("gt", limit.clone(), room, SqlType::Bool);
     let total = call("int8pl", limit, offset, SqlType::Int64);

@@ -6,10 +6,9 @@ use super::{
     Lower, Lowered, Outer, bind, canonical, for_each_key, get_local, has_interval, join, project,
     same_key,
 };
-use crate::error::PlanError;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use plan::{Mir, ScalarExpr};
-use repr::ColumnType;
+use repr::{ColumnType, SqlError, SqlState};
 use std::collections::BTreeMap;
 
 /// A recursion as the HIR has it.
@@ -63,7 +62,7 @@ impl Lower {
         terms: Terms,
         params: &[HirScalar],
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let own = terms.types.clone();
         if params.is_empty() {
             let Lowered { mir, .. } = self.terms(terms, params, &Outer::unit())?;
@@ -117,7 +116,7 @@ impl Lower {
         terms: Terms,
         params: &[HirScalar],
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let Terms {
             id,
             base,
@@ -158,10 +157,10 @@ impl Lower {
         id: u64,
         params: &[HirScalar],
         outer: &Outer,
-    ) -> Result<Lowered, PlanError> {
+    ) -> Result<Lowered, SqlError> {
         let Some(working) = self.working.get(&id) else {
-            return Err(PlanError::new(
-                "XX000",
+            return Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
                 "a recursive query is read outside of its step",
             ));
         };

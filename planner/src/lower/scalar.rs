@@ -8,12 +8,11 @@ use super::{
     Lower, Lowered, Outer, bind, dependent_join, get_local, join, map, negate, project, same_key,
     union,
 };
-use crate::error::PlanError;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::transform::join_fusion::filtered;
 use plan::scalar::Unmaterializable;
-use plan::{AggregateExpr, AggregateFunc, EvalError, Func, Mir, ScalarExpr};
-use repr::{Datum, SqlType};
+use plan::{AggregateExpr, AggregateFunc, Func, Mir, ScalarExpr};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 impl Lower {
     /// Lowers a scalar over `input`, whose first columns are the outer keys. Columns for subqueries are appended to `input`.
@@ -22,7 +21,7 @@ impl Lower {
         mut scalar: HirScalar,
         input: &mut Lowered,
         outer: &Outer,
-    ) -> Result<ScalarExpr, PlanError> {
+    ) -> Result<ScalarExpr, SqlError> {
         fold_nulls(&mut scalar);
         self.folded_scalar(scalar, input, outer, &mut SubqueryGuard::default())
     }
@@ -33,7 +32,7 @@ impl Lower {
         input: &mut Lowered,
         outer: &Outer,
         guard: &mut SubqueryGuard,
-    ) -> Result<ScalarExpr, PlanError> {
+    ) -> Result<ScalarExpr, SqlError> {
         match scalar {
             HirScalar::Column(c) => Ok(value(c, outer)),
             HirScalar::Literal(value, ty) => Ok(ScalarExpr::Literal(value, ty)),
@@ -85,20 +84,20 @@ impl Lower {
             }
             HirScalar::Exists(relation) => self.exists(*relation, input, outer, guard),
             HirScalar::Subquery(relation, ty) => self.subquery(*relation, ty, input, outer, guard),
-            HirScalar::Aggregate(_) => Err(PlanError::new(
-                "42803",
+            HirScalar::Aggregate(_) => Err(SqlError::new(
+                SqlState::GROUPING_ERROR,
                 "aggregate functions are not allowed here",
             )),
-            HirScalar::TableFunc { .. } => Err(PlanError::new(
-                "0A000",
+            HirScalar::TableFunc { .. } => Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
                 "set-returning functions are not allowed here",
             )),
-            HirScalar::Grouping(_) => Err(PlanError::new(
-                "42803",
+            HirScalar::Grouping(_) => Err(SqlError::new(
+                SqlState::GROUPING_ERROR,
                 "grouping operations are not allowed here",
             )),
-            HirScalar::Window(_) => Err(PlanError::new(
-                "42P20",
+            HirScalar::Window(_) => Err(SqlError::new(
+                SqlState::WINDOWING_ERROR,
                 "window functions are not allowed here",
             )),
         }
@@ -111,7 +110,7 @@ impl Lower {
         input: &mut Lowered,
         outer: &Outer,
         guard: &SubqueryGuard,
-    ) -> Result<ScalarExpr, PlanError> {
+    ) -> Result<ScalarExpr, SqlError> {
         let correlation = self.correlate(&relation, input, outer, guard.of(&relation));
         let sub = self.relation(relation, &correlation.outer)?;
         let n = correlation.columns.len();
@@ -140,7 +139,7 @@ impl Lower {
         input: &mut Lowered,
         outer: &Outer,
         guard: &SubqueryGuard,
-    ) -> Result<ScalarExpr, PlanError> {
+    ) -> Result<ScalarExpr, SqlError> {
         let single = relation.at_most_one_row();
         let complete = matches!(&relation, Hir::Reduce { global: true, .. })
             || matches!(&relation, Hir::Project { input, .. } if always_one_row(input));
@@ -176,7 +175,7 @@ impl Lower {
             return Ok(ScalarExpr::Column(column));
         }
         let message = "more than one row returned by a subquery used as an expression";
-        let error = Err(EvalError::new("21000", message));
+        let error = Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message));
         Ok(ScalarExpr::If {
             cond: Box::new(ScalarExpr::Column(column + 1)),
             then: Box::new(ScalarExpr::Literal(error, ty.nullable(true))),

@@ -1,24 +1,23 @@
 //! Functions of sequences in relations.
 
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use plan::scalar::Unmaterializable;
 use plan::scalar::sequence_calls::misplaced;
 use plan::{Func, ScalarExpr};
-use repr::Datum;
+use repr::{Datum, SqlError};
 
 /// `currval` and `lastval` are values of the session: the statements that would change them in between are refused before. All other calls were taken out of what is lowered,
 /// or cannot be evaluated in the right order.
-pub(super) fn session_number(func: Func, args: &[HirScalar]) -> Result<ScalarExpr, PlanError> {
+pub(super) fn session_number(func: Func, args: &[HirScalar]) -> Result<ScalarExpr, SqlError> {
     let sequence = match (func.name(), args.first().map(HirScalar::as_literal)) {
         ("lastval", _) => None,
         ("currval_oid", Some(Some(Datum::Oid(oid)))) => Some(oid),
         ("advisory_lock_int8" | "advisory_lock_int4", Some(Some(Datum::String(name)))) => {
-            return Err(PlanError::from_eval(misplaced(name)));
+            return Err(misplaced(name));
         }
         (name, _) => {
             let name = name.trim_end_matches("_oid").trim_end_matches('3');
-            return Err(PlanError::from_eval(misplaced(name)));
+            return Err(misplaced(name));
         }
     };
     let number = Unmaterializable::SequenceNumber { sequence };

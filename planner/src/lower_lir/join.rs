@@ -1,6 +1,5 @@
 //! Lowers joins: the order is given, here it is decided what each stage checks, computes and keeps.
 
-use crate::PlanError;
 use crate::lower_lir::{Lowering, Time, canonical, canonical_as, finished, to_mfp};
 use crate::plans::block::Block;
 use crate::plans::expr;
@@ -9,7 +8,7 @@ use crate::transform::inline_views::too_many_joined;
 use plan::lir::{DeltaPath, JoinPlan, JoinStage, Node};
 use plan::mir::JoinImplementation;
 use plan::{Mfp, Mir, ScalarExpr};
-use repr::{ColumnType, SqlType};
+use repr::{ColumnType, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Inputs and the key that each is looked up by, over the input's columns.
@@ -22,7 +21,7 @@ impl Lowering<'_> {
         inputs: Vec<Mir>,
         equivalences: Vec<Vec<ScalarExpr>>,
         implementation: JoinImplementation,
-    ) -> Result<Node, PlanError> {
+    ) -> Result<Node, SqlError> {
         let shape = Shape::new(&inputs, equivalences);
         let plan = match implementation {
             JoinImplementation::Unimplemented | JoinImplementation::Dependent { .. } => {
@@ -148,10 +147,13 @@ impl Shape {
         &self,
         source: usize,
         paths: &[Vec<(usize, Vec<ScalarExpr>)>],
-    ) -> Result<Vec<ScalarExpr>, PlanError> {
+    ) -> Result<Vec<ScalarExpr>, SqlError> {
         let step = paths.iter().flatten().find(|(input, _)| *input == source);
         let (_, key) = step.ok_or_else(|| {
-            PlanError::new("XX000", "an input of a delta join has no arrangement")
+            SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                "an input of a delta join has no arrangement",
+            )
         })?;
         Ok(self.lookup_key(source, key))
     }
@@ -164,7 +166,7 @@ impl Shape {
         block: &Block,
         arranged: bool,
         time: Time,
-    ) -> Result<(Mfp, Vec<JoinStage>), PlanError> {
+    ) -> Result<(Mfp, Vec<JoinStage>), SqlError> {
         let (block, pending) = split_block(block);
         let mut progress = Progress {
             set: 0,
@@ -205,7 +207,7 @@ impl Shape {
         progress: &mut Progress,
         input: usize,
         key: &[ScalarExpr],
-    ) -> Result<Arrival, PlanError> {
+    ) -> Result<Arrival, SqlError> {
         let before = progress.set;
         let after = before | (1 << input);
         let mut arrival = Arrival {
@@ -219,8 +221,8 @@ impl Shape {
             let found =
                 class.and_then(|class| Some((class, progress.representatives[class].clone()?)));
             let Some((class, stream)) = found else {
-                return Err(PlanError::new(
-                    "XX000",
+                return Err(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
                     "a join key is not equated with anything joined before",
                 ));
             };
@@ -309,7 +311,7 @@ impl Shape {
         &self,
         path: &Path,
         arrivals: Vec<Arrival>,
-    ) -> Result<(Mfp, Vec<JoinStage>), PlanError> {
+    ) -> Result<(Mfp, Vec<JoinStage>), SqlError> {
         let last = path.order.len() - 1;
         let none = BTreeSet::new();
         let mut initial = Mfp::identity(self.arities[path.order[0]]);
@@ -368,7 +370,7 @@ impl Path {
         predicates: Vec<ScalarExpr>,
         keep: Option<&Vec<usize>>,
         arriving: &BTreeSet<usize>,
-    ) -> Result<Mfp, PlanError> {
+    ) -> Result<Mfp, SqlError> {
         let none = BTreeSet::new();
         let predicates = predicates
             .iter()
@@ -398,14 +400,19 @@ impl Path {
         c: usize,
         layout: &[usize],
         direct: &BTreeSet<usize>,
-    ) -> Result<usize, PlanError> {
+    ) -> Result<usize, SqlError> {
         let resolved = if direct.contains(&c) {
             c
         } else {
             self.alias.get(&c).copied().unwrap_or(c)
         };
         let found = layout.iter().position(|l| *l == resolved);
-        found.ok_or_else(|| PlanError::new("XX000", format!("column {c} of a join is not kept")))
+        found.ok_or_else(|| {
+            SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                format!("column {c} of a join is not kept"),
+            )
+        })
     }
 
     fn places(
@@ -413,7 +420,7 @@ impl Path {
         columns: BTreeSet<usize>,
         layout: &[usize],
         direct: &BTreeSet<usize>,
-    ) -> Result<BTreeMap<usize, usize>, PlanError> {
+    ) -> Result<BTreeMap<usize, usize>, SqlError> {
         columns
             .into_iter()
             .map(|c| Ok((c, self.place(c, layout, direct)?)))
@@ -426,7 +433,7 @@ impl Path {
         e: &ScalarExpr,
         layout: &[usize],
         direct: &BTreeSet<usize>,
-    ) -> Result<ScalarExpr, PlanError> {
+    ) -> Result<ScalarExpr, SqlError> {
         let places = self.places(e.support(), layout, direct)?;
         let mut e = e.clone();
         e.permute(&|c| places[&c]);

@@ -5,8 +5,8 @@ use crate::transform::random::Relations;
 use plan::lir::{DeltaPath, JoinPlan, JoinStage, Node, ReducePlan, TopKPlan};
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Mfp, Mir, ScalarExpr};
-use repr::{ColumnType, Diff, Row, RowArena, SqlType};
+use plan::{Mfp, Mir, ScalarExpr};
+use repr::{ColumnType, Diff, Row, RowArena, SqlError, SqlType};
 use std::collections::BTreeMap;
 
 pub type Rows = Vec<(Row, Diff)>;
@@ -28,7 +28,7 @@ pub fn consolidated(rows: Rows) -> Rows {
 }
 
 impl Reference<'_> {
-    pub fn eval(&mut self, node: &Node) -> Result<Rows, EvalError> {
+    pub fn eval(&mut self, node: &Node) -> Result<Rows, SqlError> {
         Ok(match node {
             Node::Constant { rows } => rows.clone()?,
             Node::Get { id: Id::Local(id) } => self.locals[id].clone(),
@@ -121,7 +121,7 @@ impl Reference<'_> {
         })
     }
 
-    fn join(&mut self, inputs: &[Node], plan: &JoinPlan) -> Result<Rows, EvalError> {
+    fn join(&mut self, inputs: &[Node], plan: &JoinPlan) -> Result<Rows, SqlError> {
         let contents: Vec<Rows> = inputs
             .iter()
             .map(|input| self.eval(input))
@@ -165,7 +165,7 @@ impl Reference<'_> {
         }
     }
 
-    fn reduce(&self, rows: Rows, plan: &ReducePlan) -> Result<Rows, EvalError> {
+    fn reduce(&self, rows: Rows, plan: &ReducePlan) -> Result<Rows, SqlError> {
         let reduce = Mir::Reduce {
             input: Box::new(untyped(rows, plan.input_arity)),
             group_key: plan.group_key.clone(),
@@ -174,7 +174,7 @@ impl Reference<'_> {
         through(&plan.mfp, self.relations.eval(&reduce)?)
     }
 
-    fn top_k(&self, rows: Rows, plan: &TopKPlan) -> Result<Rows, EvalError> {
+    fn top_k(&self, rows: Rows, plan: &TopKPlan) -> Result<Rows, SqlError> {
         let TopKPlan {
             arity,
             group_key,
@@ -202,7 +202,7 @@ fn untyped(rows: Rows, arity: usize) -> Mir {
     }
 }
 
-fn through(mfp: &Mfp, rows: Rows) -> Result<Rows, EvalError> {
+fn through(mfp: &Mfp, rows: Rows) -> Result<Rows, SqlError> {
     let mut out = vec![];
     for (row, diff) in rows {
         if let Some(row) = mfp.eval(&EvalCtx::default(), &row.unpack())? {
@@ -212,7 +212,7 @@ fn through(mfp: &Mfp, rows: Rows) -> Result<Rows, EvalError> {
     Ok(out)
 }
 
-fn key_of(row: &Row, key: &[ScalarExpr]) -> Result<Row, EvalError> {
+fn key_of(row: &Row, key: &[ScalarExpr]) -> Result<Row, SqlError> {
     let arena = RowArena::new();
     let columns = row.unpack();
     let datums: Vec<_> = key
@@ -228,7 +228,7 @@ fn stages_of(
     start: usize,
     initial: &Mfp,
     stages: &[JoinStage],
-) -> Result<Rows, EvalError> {
+) -> Result<Rows, SqlError> {
     let mut stream = through(initial, contents[start].clone())?;
     for stage in stages {
         let mut next = vec![];

@@ -8,7 +8,7 @@ use crate::transform::random::{Dice, Relations};
 use crate::transform::tests::for_random_plans;
 use plan::ScalarExpr;
 use plan::explain::{NoNames, explain_mir, explain_node};
-use repr::{ColumnType, GlobalId, ShardId};
+use repr::{ColumnType, GlobalId, ShardId, SqlError};
 use std::collections::BTreeMap;
 
 struct TestImports<'a> {
@@ -65,8 +65,7 @@ fn check(
                 .map(|(_, key)| key)
                 .collect()
         };
-        let physical =
-            join_implementation(logical, &keys, &|| Ok::<(), crate::PlanError>(())).unwrap();
+        let physical = join_implementation(logical, &keys, &|| Ok::<(), SqlError>(())).unwrap();
         let text = format!("{name}, seed {seed}:\n{}", explain_mir(&physical, &NoNames));
         let lowered =
             lower(physical, &imports, Time::Moving).unwrap_or_else(|e| panic!("{e} {text}"));

@@ -8,8 +8,8 @@ use crate::lower_lir::{children_mut, late_lookup};
 use crate::optimize::select::{SelectExec, SelectPath, TableAccess};
 use plan::lir::{Dataflow, JoinPlan, Node};
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Finishing, Mfp, Mir, ScalarExpr};
-use repr::{ClusterId, Diff, FormatCtx, GlobalId, Row, ShardId, Timestamp};
+use plan::{Finishing, Mfp, Mir, ScalarExpr};
+use repr::{ClusterId, Diff, FormatCtx, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use std::sync::Arc;
 
 /// A query ready to run: no parameters are left. What the session itself evaluates goes by its settings as they are then; what a CLUSTER
@@ -23,7 +23,7 @@ pub struct BoundSelect {
 #[derive(Clone, Debug, PartialEq)]
 pub enum BoundPath {
     Constant {
-        rows: Result<Vec<(Row, Diff)>, EvalError>,
+        rows: Result<Vec<(Row, Diff)>, SqlError>,
     },
     Interpret {
         mir: Arc<Mir>,
@@ -65,14 +65,14 @@ impl SelectExec {
     ///
     /// # Errors
     /// If an expression that gives a key fails, as evaluating the predicate would have, or if parameters are missing (08P01).
-    pub fn bind(&self, params: Params<'_>, ctx: &EvalCtx) -> Result<BoundSelect, EvalError> {
+    pub fn bind(&self, params: Params<'_>, ctx: &EvalCtx) -> Result<BoundSelect, SqlError> {
         if params.len() < self.param_count {
             let message = format!(
                 "{} parameters are given, but {} are required",
                 params.len(),
                 self.param_count
             );
-            return Err(EvalError::new("08P01", message));
+            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
         let path = match &self.path {
             SelectPath::Constant { rows } => BoundPath::Constant { rows: rows.clone() },
@@ -235,7 +235,7 @@ fn bind_dataflow(
     lookups: &[LookupKeys],
     params: Params<'_>,
     ctx: &EvalCtx,
-) -> Result<Arc<Dataflow>, EvalError> {
+) -> Result<Arc<Dataflow>, SqlError> {
     let mut bound = Dataflow::clone(dataflow);
     dataflow_exprs_mut(&mut bound, &mut |e| {
         e.bind(params);

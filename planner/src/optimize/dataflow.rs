@@ -1,6 +1,5 @@
 //! Dataflows: what is exported, and the plan that computes it.
 
-use crate::PlanError;
 use crate::access::catalog::{CreatedBefore, OptimizerCatalog};
 use crate::access::lookup::LookupKeys;
 use crate::error::without_panic;
@@ -12,7 +11,7 @@ use crate::transform::pipeline::optimize_while;
 use plan::lir::{Dataflow, Export, ExportKind, Node, nests_within_limit};
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
-use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId};
+use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 
 /// What a dataflow is built for.
@@ -72,7 +71,7 @@ pub fn optimize_dataflow(
     export: &ExportSpec,
     catalog: &dyn OptimizerCatalog,
     cluster: ClusterId,
-) -> Result<DataflowExec, PlanError> {
+) -> Result<DataflowExec, SqlError> {
     without_panic(|| plan_dataflow(name, mir, export, catalog, cluster))
 }
 
@@ -82,7 +81,7 @@ fn plan_dataflow(
     export: &ExportSpec,
     catalog: &dyn OptimizerCatalog,
     cluster: ClusterId,
-) -> Result<DataflowExec, PlanError> {
+) -> Result<DataflowExec, SqlError> {
     let before = CreatedBefore {
         catalog,
         id: export.id(),
@@ -103,7 +102,7 @@ fn plan_dataflow(
             "cannot maintain a query over the system relation \"{}\"",
             catalog.name(id)
         );
-        return Err(PlanError::new("0A000", message));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let mut exec = build(name.to_owned(), mir, export, catalog, cluster)?;
     exec.depends_on.extend(inlined);
@@ -137,7 +136,7 @@ pub(crate) fn build(
     export: &ExportSpec,
     catalog: &dyn OptimizerCatalog,
     cluster: ClusterId,
-) -> Result<DataflowExec, PlanError> {
+) -> Result<DataflowExec, SqlError> {
     let imports = ClusterImports { catalog, cluster };
     let unique_keys = mir.keys();
     let types = mir.types();
@@ -164,7 +163,7 @@ pub(crate) fn build(
         until: None,
     };
     if !nests_within_limit(&dataflow) {
-        return Err(PlanError::too_complex());
+        return Err(SqlError::too_complex());
     }
     let shards = reads.iter().flat_map(|id| catalog.shards(*id)).collect();
     Ok(DataflowExec {
@@ -178,7 +177,7 @@ pub(crate) fn build(
     })
 }
 
-fn implement_joins(mir: Mir, imports: &ClusterImports<'_>) -> Result<Mir, PlanError> {
+fn implement_joins(mir: Mir, imports: &ClusterImports<'_>) -> Result<Mir, SqlError> {
     let keys = |id| {
         imports
             .arrangements(id)
@@ -194,7 +193,7 @@ pub(crate) fn implemented(
     mir: Mir,
     catalog: &dyn OptimizerCatalog,
     cluster: ClusterId,
-) -> Result<Mir, PlanError> {
+) -> Result<Mir, SqlError> {
     implement_joins(mir, &ClusterImports { catalog, cluster })
 }
 
@@ -209,7 +208,7 @@ impl ExportSpec {
     }
 
     /// The same in terms of what every node understands.
-    fn at_level(&self, level: Level) -> Result<ExportSpec, PlanError> {
+    fn at_level(&self, level: Level) -> Result<ExportSpec, SqlError> {
         let mut export = self.clone();
         if let ExportSpec::Index { key, .. } = &mut export {
             for expr in key {

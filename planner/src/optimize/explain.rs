@@ -1,6 +1,5 @@
 //! What EXPLAIN prints of optimized queries.
 
-use crate::PlanError;
 use crate::access::catalog::OptimizerCatalog;
 use crate::access::lookup::{KeyColumn, LookupKeys};
 use crate::optimize::dataflow::implemented;
@@ -11,7 +10,7 @@ use plan::explain::{Names, explain_dataflow, explain_mir, explain_node, explain_
 use plan::lir::Node;
 use plan::mir::Id;
 use plan::{Finishing, Mfp, Mir, ScalarExpr};
-use repr::{ClusterId, GlobalId};
+use repr::{ClusterId, GlobalId, SqlError};
 
 /// The logical plan after all rewrites, with the implementation of its joins.
 ///
@@ -23,7 +22,7 @@ pub fn explain_optimized(
     catalog: &dyn OptimizerCatalog,
     cluster: ClusterId,
     names: &dyn Names,
-) -> Result<String, PlanError> {
+) -> Result<String, SqlError> {
     let (mir, _) = inline_views(mir, catalog, Keep::Everything { cluster })?;
     let mir = optimize_while(mir, || catalog.check())?;
     let mir = implemented(mir, catalog, cluster)?;

@@ -1,7 +1,7 @@
 //! Scripts of plans: `scripts/*` say what a query becomes over tables, views and indexes that they define.
 
-use crate::PlanError;
 use crate::access::catalog::OptimizerCatalog;
+use crate::error::unsupported_feature;
 use crate::lower::lower;
 use crate::optimize::{
     CatalogOracle, Definitions, Execution, ExportSpec, SelectOptions, explain_optimized,
@@ -17,7 +17,8 @@ use plan::explain::{Names, explain_dataflow, explain_mir};
 use plan::scalar::EvalCtx;
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{
-    ClusterId, ColumnType, DatabaseId, GlobalId, Level, RoleId, SchemaId, ShardId, SqlType,
+    ClusterId, ColumnType, DatabaseId, GlobalId, Level, RoleId, SchemaId, ShardId, SqlError,
+    SqlType,
 };
 use state::Catalog;
 use state::catalog::replan::Replans;
@@ -60,7 +61,7 @@ fn session<'a>(
 }
 
 /// The plan of a query, its finishing and the names of its columns.
-fn plan_query(catalog: &Catalog, sql: &str) -> Result<(Mir, Finishing, Vec<String>), PlanError> {
+fn plan_query(catalog: &Catalog, sql: &str) -> Result<(Mir, Finishing, Vec<String>), SqlError> {
     let (path, eval) = (vec!["public".to_owned()], EvalCtx::default());
     let session = session(catalog, &path, &eval);
     let planner = QueryPlanner::new(&session, ParamTypes::default());
@@ -73,7 +74,7 @@ fn plan_query(catalog: &Catalog, sql: &str) -> Result<(Mir, Finishing, Vec<Strin
         .map(|c| c.name.clone())
         .take(planned.arity)
         .collect();
-    let literal = |limit: Option<crate::hir::HirScalar>| -> Result<Option<u64>, PlanError> {
+    let literal = |limit: Option<crate::hir::HirScalar>| -> Result<Option<u64>, SqlError> {
         let Some(limit) = limit else { return Ok(None) };
         let value = crate::lower::lower_scalar(limit, &[])?;
         Ok(value.as_literal().map(|d| d.unwrap_int64() as u64))
@@ -88,7 +89,7 @@ fn plan_query(catalog: &Catalog, sql: &str) -> Result<(Mir, Finishing, Vec<Strin
 }
 
 /// A query with nothing left to finish: what a view's definition is.
-fn plan_definition(catalog: &Catalog, sql: &str) -> Result<(Mir, Vec<String>), PlanError> {
+fn plan_definition(catalog: &Catalog, sql: &str) -> Result<(Mir, Vec<String>), SqlError> {
     let (mir, finishing, names) = plan_query(catalog, sql)?;
     let Finishing {
         order_by,
@@ -118,12 +119,12 @@ fn plan_definition(catalog: &Catalog, sql: &str) -> Result<(Mir, Vec<String>), P
 }
 
 impl Definitions for Sql {
-    fn query(&self, catalog: &Catalog, _: GlobalId, sql: &str) -> Result<Arc<Mir>, PlanError> {
+    fn query(&self, catalog: &Catalog, _: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError> {
         Ok(Arc::new(plan_definition(catalog, sql)?.0))
     }
 
-    fn index_key(&self, _: &Catalog, _: GlobalId, sql: &str) -> Result<ScalarExpr, PlanError> {
-        Err(PlanError::unsupported(format!("the index key {sql}")))
+    fn index_key(&self, _: &Catalog, _: GlobalId, sql: &str) -> Result<ScalarExpr, SqlError> {
+        Err(unsupported_feature(format!("the index key {sql}")))
     }
 }
 

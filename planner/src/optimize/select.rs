@@ -1,6 +1,5 @@
 //! How a one-shot query is executed.
 
-use crate::PlanError;
 use crate::access::catalog::{Arrangement, OptimizerCatalog, StoredRelation};
 use crate::access::extract::{KeyForm, lookup_keys};
 use crate::access::lookup::LookupKeys;
@@ -14,9 +13,9 @@ use crate::transform::inline_views::{Keep, expanded_size, inline_views};
 use crate::transform::pipeline::optimize_while;
 use plan::lir::{Dataflow, nests_within_limit};
 use plan::mir::{ColumnOrder, Id};
-use plan::{EvalError, Finishing, Mfp, Mir, ScalarExpr};
+use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use repr::codec::encode;
-use repr::{ClusterId, ColumnType, Diff, GlobalId, Row, ShardId};
+use repr::{ClusterId, ColumnType, Diff, GlobalId, Row, ShardId, SqlError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -81,7 +80,7 @@ pub struct SelectExec {
 pub enum SelectPath {
     /// The answer is known.
     Constant {
-        rows: Result<Vec<(Row, Diff)>, EvalError>,
+        rows: Result<Vec<(Row, Diff)>, SqlError>,
     },
     /// Optimized plan over system relations and tables, or over nothing but parameters, for `plan::eval`.
     Interpret { mir: Arc<Mir> },
@@ -130,7 +129,7 @@ pub fn optimize_select(
     finishing: Finishing,
     catalog: &dyn OptimizerCatalog,
     options: &SelectOptions,
-) -> Result<SelectExec, PlanError> {
+) -> Result<SelectExec, SqlError> {
     without_panic(|| choose(mir, finishing, catalog, options))
 }
 
@@ -139,7 +138,7 @@ fn choose(
     finishing: Finishing,
     catalog: &dyn OptimizerCatalog,
     options: &SelectOptions,
-) -> Result<SelectExec, PlanError> {
+) -> Result<SelectExec, SqlError> {
     let first = options.keep();
     let param_count = param_count(&mir);
     let mut chooser = Chooser {
@@ -153,7 +152,7 @@ fn choose(
     if let Some(exec) = chooser.without_dataflow(logical.clone())? {
         return match &exec.path {
             SelectPath::Peek { mfp, .. } if !nests_within_limit(&**mfp) => {
-                Err(PlanError::too_complex())
+                Err(SqlError::too_complex())
             }
             SelectPath::Constant { .. }
             | SelectPath::Interpret { .. }
@@ -264,7 +263,7 @@ struct Chooser<'a> {
 }
 
 impl Chooser<'_> {
-    fn logical(&mut self, mir: Mir, keep: Keep) -> Result<Mir, PlanError> {
+    fn logical(&mut self, mir: Mir, keep: Keep) -> Result<Mir, SqlError> {
         let (mir, inlined) = inline_views(mir, self.catalog, keep)?;
         self.made_from.extend(inlined);
         // The answer also depends on a table that is not read because its constraints tell the answer.
@@ -290,7 +289,7 @@ impl Chooser<'_> {
     }
 
     /// Everything that needs no operators.
-    fn without_dataflow(&mut self, mir: Mir) -> Result<Option<SelectExec>, PlanError> {
+    fn without_dataflow(&mut self, mir: Mir) -> Result<Option<SelectExec>, SqlError> {
         if let Mir::Constant { rows, .. } = mir {
             return Ok(Some(
                 self.exec(SelectPath::Constant { rows }, BTreeSet::new()),
@@ -504,7 +503,7 @@ impl Chooser<'_> {
         ))
     }
 
-    fn interpret(&mut self, mir: Mir) -> Result<SelectExec, PlanError> {
+    fn interpret(&mut self, mir: Mir) -> Result<SelectExec, SqlError> {
         let reads = mir.depends_on();
         // Without an order any rows will do: whoever reads them stops early.
         let mir = match self.finishing.order_by.is_empty() {
@@ -517,7 +516,7 @@ impl Chooser<'_> {
     /// The plan without the rows that the answer leaves out. What is computed for each row, and not ordered by, is computed for the others only.
     ///
     /// Rows that the order does not tell apart come in the order of what they are made from, here and in the answer: else pages would repeat some and leave out others.
-    fn first_rows(&mut self, mir: Mir) -> Result<Mir, PlanError> {
+    fn first_rows(&mut self, mir: Mir) -> Result<Mir, SqlError> {
         let rows_max = self.options.rows_max.clone();
         let Some(mut rows_max) = rows_max.filter(|_| makes_rows(&mir)) else {
             return Ok(mir);
@@ -566,7 +565,7 @@ impl Chooser<'_> {
         Ok(Mir::Project { input, outputs })
     }
 
-    fn dataflow(&mut self, mir: Mir) -> Result<SelectExec, PlanError> {
+    fn dataflow(&mut self, mir: Mir) -> Result<SelectExec, SqlError> {
         let reads = mir.depends_on();
         let mir = self.first_rows(mir)?;
         let (export, cluster) = (self.options.transient, self.options.cluster);

@@ -1,13 +1,11 @@
 //! Random queries by every path, with parameters, against the interpreter.
 
-use crate::PlanError;
 use crate::access::extract::KeyForm;
 use crate::lower_lir::Lowered;
 use crate::lower_lir::reference::{Reference, Rows, consolidated};
-use crate::optimize::SelectPath;
 use crate::optimize::{
     Arrangement, BoundAccess, BoundPath, BoundSelect, Execution, OptimizerCatalog, SelectOptions,
-    StoredKey, StoredRelation, optimize_select,
+    SelectPath, StoredKey, StoredRelation, optimize_select,
 };
 use crate::transform::random::{Dice, Relation, Relations, random_plan};
 use plan::explain::{NoNames, explain_mir};
@@ -17,7 +15,7 @@ use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use repr::time::USECS_PER_HOUR;
 use repr::{
     ClusterId, ColumnType, Date, Datum, FormatCtx, GlobalId, Level, PgTimestamp, Row, RowArena,
-    ShardId, SqlType, TimeZone,
+    ShardId, SqlError, SqlType, TimeZone,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -36,7 +34,7 @@ struct TestCatalog {
 }
 
 impl OptimizerCatalog for TestCatalog {
-    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, PlanError>> {
+    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
         self.definitions.get(&id).map(|mir| Ok(Arc::clone(mir)))
     }
 

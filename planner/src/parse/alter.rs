@@ -6,7 +6,7 @@ use crate::ast::{
     Alter, AlterAction, Change, ClusterChange, ConstraintNotes, ObjectKind, Rename, Replan,
     Statement, position,
 };
-use crate::error::PlanError;
+use repr::{SqlError, SqlState};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
 use state::catalog::Identity;
@@ -343,7 +343,10 @@ impl Front<'_> {
             if is_set && self.peek_words(&["GENERATED"]) {
                 let again = identity.replace(self.generated()?).is_some();
                 if again {
-                    return Err(PlanError::new("42601", "conflicting or redundant options"));
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "conflicting or redundant options",
+                    ));
                 }
                 continue;
             }

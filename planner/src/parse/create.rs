@@ -4,9 +4,9 @@ use super::{Front, Parse};
 use crate::ast::{
     CreateCluster, CreateIndex, CreateSchema, CreateView, NoOp, Statement, WithOption, sql,
 };
-use crate::error::PlanError;
 use crate::extension::is_built_in;
 use crate::names::quote;
+use repr::{SqlError, SqlState};
 use sqlparser::ast::{Expr, Ident, OrderBySort};
 use sqlparser::tokenizer::Token;
 
@@ -207,8 +207,8 @@ impl Front<'_> {
             query_start = 1;
         }
         if query.as_of.is_some() {
-            return Err(PlanError::new(
-                "0A000",
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
                 "AS OF is not allowed in the definition of a view",
             ));
         }
@@ -400,7 +400,7 @@ fn refused_option(options: &[WithOption], materialized: bool) -> Parse<Option<St
         };
         if materialized || hint.is_empty() {
             let message = format!("unrecognized parameter \"{name}\"");
-            return Err(PlanError::new("22023", message));
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         if option.as_bool() != Some(false) {
             return Ok(Some(Statement::Unsupported {

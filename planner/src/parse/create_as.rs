@@ -2,7 +2,8 @@
 
 use super::{Front, Parse};
 use crate::ast::{CreateTableAs, QueryStatement, Statement, TableSource, sql};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
+use repr::SqlError;
 use sqlparser::ast::{Expr, ObjectName, Query, SetExpr};
 use sqlparser::tokenizer::Token;
 
@@ -113,12 +114,12 @@ impl Front<'_> {
             return Ok(Statement::Query(statement));
         };
         let [target] = into.targets.as_slice() else {
-            return Err(PlanError::syntax(Some(",")));
+            return Err(SqlError::syntax(Some(",")));
         };
         let name = match target {
             Expr::Identifier(name) => vec![name.clone()],
             Expr::CompoundIdentifier(names) => names.clone(),
-            other => return Err(PlanError::syntax(Some(&other.to_string()))),
+            other => return Err(SqlError::syntax(Some(&other.to_string()))),
         };
         Ok(Statement::CreateTableAs(Box::new(CreateTableAs {
             name: ObjectName::from(name),
@@ -136,7 +137,7 @@ impl Front<'_> {
 fn without_as_of(statement: QueryStatement) -> Parse<Box<Query>> {
     match statement.as_of {
         None => Ok(statement.query),
-        Some(_) => Err(PlanError::unsupported("AS OF in CREATE TABLE AS")),
+        Some(_) => Err(unsupported_feature("AS OF in CREATE TABLE AS")),
     }
 }
 

@@ -5,7 +5,7 @@
 //! that of its chains plus that of the deepest level inside.
 
 use super::lex::{is_significant, keyword};
-use crate::error::PlanError;
+use repr::SqlError;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -141,7 +141,7 @@ impl BracketDepth {
 }
 
 /// Refuses statements whose trees would be too deep to walk.
-pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<(), PlanError> {
+pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
     let (mut level, mut outer) = (BracketDepth::default(), Vec::<BracketDepth>::new());
     let mut tokens = tokens.iter().filter(is_significant).peekable();
     loop {
@@ -164,7 +164,7 @@ pub(super) fn check(tokens: &[TokenWithSpan]) -> Result<(), PlanError> {
             }
         }
         if level.item.is_too_long() || level.depth() + outer.len() > DEPTH_MAX {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         }
     }
 }

@@ -7,11 +7,10 @@ mod loops;
 mod raise;
 mod scan;
 
-pub use raise::sqlstate_of;
-
 use super::{Front, Parse, Parsed, lex, parse_statements};
 use crate::ast::{Block, BlockStatement, Command, Destination, Handler, Statement, Target};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
+use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 const LANGUAGE: &str = "plpgsql";
@@ -38,7 +37,7 @@ impl Front<'_> {
             LANGUAGE => Ok(()),
             other => {
                 let message = format!("language \"{other}\" does not exist");
-                Err(PlanError::new("42704", message))
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
             }
         }
     }
@@ -47,7 +46,7 @@ impl Front<'_> {
 /// Places in the block mean nothing in the statement that contains it.
 fn block(text: &str) -> Parse<Block> {
     if text.trim_start().starts_with('#') {
-        let error = PlanError::unsupported("#variable_conflict");
+        let error = unsupported_feature("#variable_conflict");
         return Err(error.with_hint("Write the table before the name of a column."));
     }
     let parsed = lex::tokenize(text).and_then(|(source, tokens)| {
@@ -69,10 +68,7 @@ fn block(text: &str) -> Parse<Block> {
             None => Ok(block),
         }
     });
-    parsed.map_err(|error| PlanError {
-        position: None,
-        ..error
-    })
+    parsed.map_err(|error| error.without_position())
 }
 
 struct Body<'t> {
@@ -124,7 +120,7 @@ impl Body<'_> {
     /// Statements up to one of these words, which is not read.
     fn statements(&mut self, ends: &[&str]) -> Parse<Vec<BlockStatement>> {
         if self.depth == BLOCK_DEPTH_MAX {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         }
         self.depth += 1;
         let mut statements = vec![];
@@ -186,7 +182,7 @@ impl Body<'_> {
             return self.diagnostics();
         }
         if let Some(word) = NOT_HERE.iter().find(|word| self.is(self.at, word)) {
-            return Err(PlanError::unsupported(format!("{word} in DO")));
+            return Err(unsupported_feature(format!("{word} in DO")));
         }
         if let Some(target) = self.assigned()? {
             let value = self.value(&[])?;
@@ -209,7 +205,10 @@ impl Body<'_> {
             }
             let found = self.into()?;
             if into.replace((found, begin, self.at)).is_some() {
-                return Err(PlanError::new("42601", "INTO specified more than once"));
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "INTO specified more than once",
+                ));
             }
         }
         let text = match &into {
@@ -224,7 +223,7 @@ impl Body<'_> {
         let into = into.map(|(into, ..)| into);
         if into.is_none() && matches!(statement.statement, Statement::Query(_)) {
             let message = "query has no destination for result data";
-            return Err(PlanError::new("42601", message).with_hint(
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_hint(
                 "If you want to discard the results of a SELECT, use PERFORM instead.",
             ));
         }
@@ -254,7 +253,7 @@ impl Body<'_> {
         };
         if self.ends(&Token::LBracket) {
             return Err(
-                PlanError::unsupported("assignment to an element of a variable")
+                unsupported_feature("assignment to an element of a variable")
                     .with_hint("Assign the whole array."),
             );
         }
@@ -265,7 +264,7 @@ impl Body<'_> {
     fn assigned(&mut self) -> Parse<Option<Target>> {
         let begin = self.at;
         let target = match self.target() {
-            Err(error) if error.is_unsupported() => return Err(error),
+            Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => return Err(error),
             target => target.ok(),
         };
         if target.is_some() && (self.take(&Token::Assignment) || self.take(&Token::Eq)) {
@@ -298,13 +297,13 @@ impl Body<'_> {
     fn diagnostics(&mut self) -> Parse<BlockStatement> {
         self.accept("CURRENT");
         if self.accept("STACKED") {
-            return Err(PlanError::unsupported("GET STACKED DIAGNOSTICS")
+            return Err(unsupported_feature("GET STACKED DIAGNOSTICS")
                 .with_hint("A handler can use SQLERRM and SQLSTATE."));
         }
         self.expect("DIAGNOSTICS")?;
         let target = self.assigned()?.ok_or_else(|| self.unexpected())?;
         if !self.accept("ROW_COUNT") {
-            return Err(PlanError::unsupported(
+            return Err(unsupported_feature(
                 "GET DIAGNOSTICS of anything but ROW_COUNT",
             ));
         }
@@ -342,6 +341,6 @@ fn one(text: &str) -> Parse<Parsed> {
     let mut parsed = parse_statements(text)?;
     match (parsed.len(), parsed.pop()) {
         (1, Some(only)) => Ok(only),
-        _ => Err(PlanError::syntax(Some(";"))),
+        _ => Err(SqlError::syntax(Some(";"))),
     }
 }

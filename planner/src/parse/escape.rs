@@ -1,8 +1,8 @@
 //! Strings behind E as PostgreSQL reads them (15, 4.1.2.2). The library's tokenizer knows no bytes (`E'\xc3\xa4'`) and no surrogate pairs: where
 //! it gives a string up, it is read here.
 
-use crate::error::PlanError;
 use repr::format::text_of;
+use repr::{SqlError, SqlState};
 
 /// A string that was read.
 #[derive(Debug, PartialEq)]
@@ -13,7 +13,7 @@ pub(super) struct Escaped {
 }
 
 /// Reads the string that `text` begins with; `None` if it is no string of this kind, or has no end. `at` is its position, from 1.
-pub(super) fn escaped_string(text: &str, at: usize) -> Result<Option<Escaped>, PlanError> {
+pub(super) fn escaped_string(text: &str, at: usize) -> Result<Option<Escaped>, SqlError> {
     if !text.starts_with("E'") && !text.starts_with("e'") {
         return Ok(None);
     }
@@ -73,7 +73,8 @@ pub(super) fn escaped_string(text: &str, at: usize) -> Result<Option<Escaped>, P
         };
     }
     // The bytes are text only once all are there.
-    let value = text_of(&value).map_err(|e| PlanError::new("22021", e.to_string()))?;
+    let value = text_of(&value)
+        .map_err(|e| SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, e.to_string()))?;
     Ok(Some(Escaped {
         value: value.to_owned(),
         bytes: read + 1,
@@ -114,13 +115,13 @@ fn read_escaped(text: &str, c: char, value: &mut Vec<u8>) -> usize {
     length
 }
 
-fn invalid(what: &str, near: &str) -> PlanError {
+fn invalid(what: &str, near: &str) -> SqlError {
     let message = format!("invalid Unicode {what} at or near \"{near}\"");
-    PlanError::new("42601", message)
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
-fn invalid_escape() -> PlanError {
-    PlanError::new("22025", "invalid Unicode escape")
+fn invalid_escape() -> SqlError {
+    SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, "invalid Unicode escape")
         .with_hint("Unicode escapes must be \\uXXXX or \\UXXXXXXXX.")
 }
 
@@ -128,13 +129,13 @@ fn invalid_escape() -> PlanError {
 mod tests {
     use super::*;
 
-    fn value(text: &str) -> Result<Option<String>, (&'static str, Option<usize>, String)> {
+    fn value(text: &str) -> Result<Option<String>, (SqlState, Option<usize>, String)> {
         match escaped_string(text, 8) {
             Ok(read) => Ok(read.map(|read| {
                 assert_eq!(read.bytes, text.trim_end().len(), "{text}");
                 read.value
             })),
-            Err(e) => Err((e.sqlstate, e.position, e.message)),
+            Err(e) => Err((e.sqlstate, e.position, e.to_string())),
         }
     }
 
@@ -152,13 +153,19 @@ mod tests {
     fn what_is_no_text_is_refused_as_in_postgres() {
         let bytes = |hex: &str| {
             let message = format!("invalid byte sequence for encoding \"UTF8\": {hex}");
-            Err(("22021", None, message))
+            Err((SqlState::CHARACTER_NOT_IN_REPERTOIRE, None, message))
         };
         assert_eq!(value(r"E'\xff'"), bytes("0xff"));
         assert_eq!(value(r"E'ab\xc3\x28'"), bytes("0xc3 0x28"));
         assert_eq!(value(r"E'\xe2\x82'"), bytes("0xe2 0x82"));
         assert_eq!(value(r"E'a\400'"), bytes("0x00"));
-        let syntax = |at, what: &str| Err(("42601", Some(at), format!("invalid Unicode {what}")));
+        let syntax = |at, what: &str| {
+            Err((
+                SqlState::SYNTAX_ERROR,
+                Some(at),
+                format!("invalid Unicode {what}"),
+            ))
+        };
         assert_eq!(
             value(r"E'a\u0000'"),
             syntax(11, "escape value at or near \"\\u0000\"")
@@ -169,7 +176,11 @@ mod tests {
         );
         assert_eq!(
             value(r"E'a\uzz'"),
-            Err(("22025", Some(11), "invalid Unicode escape".to_owned()))
+            Err((
+                SqlState::INVALID_ESCAPE_SEQUENCE,
+                Some(11),
+                "invalid Unicode escape".to_owned()
+            ))
         );
     }
 }

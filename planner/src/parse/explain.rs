@@ -3,6 +3,7 @@
 use super::{Front, Parse};
 use crate::ast::{Explain, ExplainFormat, ExplainStage, ExplainTarget, Statement};
 use crate::similar::did_you_mean;
+use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
 const OPTIONS: [&str; 9] = [
@@ -53,7 +54,7 @@ impl Front<'_> {
                 name => {
                     let message = format!("unrecognized EXPLAIN option \"{name}\"");
                     return Err(did_you_mean(
-                        crate::PlanError::new("42601", message),
+                        SqlError::new(SqlState::SYNTAX_ERROR, message),
                         name,
                         OPTIONS,
                     ));
@@ -67,8 +68,8 @@ impl Front<'_> {
         match word {
             Some("TEXT") => Ok(ExplainFormat::Text),
             Some("JSON") => Ok(ExplainFormat::Json),
-            _ => Err(crate::PlanError::new(
-                "22023",
+            _ => Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
                 format!(
                     "unrecognized value for EXPLAIN option \"format\": \"{}\"",
                     word.unwrap_or_default().to_lowercase()

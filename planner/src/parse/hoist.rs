@@ -3,12 +3,13 @@
 //! `DELETE FROM jobs WHERE id = (SELECT id FROM jobs ... FOR UPDATE SKIP LOCKED)` locks its row before it deletes it. So such a subquery becomes a WITH query, which runs once,
 //! before the statement. PostgreSQL runs it once, too, because it cannot depend on the rows of the statement.
 
-use super::{Parse, PlanError};
+use super::Parse;
 use crate::ast::sql::{
     self, Cte, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem,
     SetExpr, Statement, TableFactor, TableWithJoins, UpdateTableFromKind,
 };
 use crate::ast::{self, With};
+use repr::SqlError;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 
 /// How the names of such WITH queries begin. No text has a name like this.
@@ -64,7 +65,7 @@ fn take(statement: &mut Statement, which: Apart, count: usize) -> Parse<Vec<Cte>
 }
 
 /// A statement as one whose WITH queries do what locks something; `None` if there is nothing of the kind.
-pub(crate) fn apart(statement: &ast::Statement, which: Apart) -> Result<Option<With>, PlanError> {
+pub(crate) fn apart(statement: &ast::Statement, which: Apart) -> Result<Option<With>, SqlError> {
     let mut statement = statement.clone();
     let mut ctes = vec![];
     let mut clause = match &mut statement {
@@ -164,7 +165,7 @@ fn calls(query: &Query) -> bool {
 }
 
 /// A query with this body alone.
-pub(crate) fn query_of(body: &SetExpr) -> Result<Query, PlanError> {
+pub(crate) fn query_of(body: &SetExpr) -> Result<Query, SqlError> {
     let mut query = match body {
         SetExpr::Query(query) => return Ok((**query).clone()),
         _ => super::parse_query("select 1")?,

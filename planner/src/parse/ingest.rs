@@ -5,7 +5,8 @@ use crate::ast::{
     ColumnWishes, CreateSource, IngestStatement, NewConnector, SourceFrom, Statement,
     TableFromSource, UpstreamTables,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
+use repr::{SqlError, SqlState};
 use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -55,7 +56,7 @@ const TUNNEL_HINT: &str = "Run a tunnel beside each node, and give its HOST and 
 const ICEBERG_HINT: &str = "Sinks write INTO KAFKA. COPY ... TO writes Parquet files.";
 
 /// 0A000 in place of a syntax error, if the statement asks for one of these features.
-pub(super) fn not_supported(statement: &[TokenWithSpan], error: PlanError) -> PlanError {
+pub(super) fn not_supported(statement: &[TokenWithSpan], error: SqlError) -> SqlError {
     let tokens = statement.iter().map(|token| &token.token);
     let tokens = tokens.filter(|token| !matches!(token, Token::Whitespace(_)));
     let word = |token: &Token| match token {
@@ -67,8 +68,8 @@ pub(super) fn not_supported(statement: &[TokenWithSpan], error: PlanError) -> Pl
         words.first().is_some_and(|word| word == first)
             && words.windows(wanted.len()).any(|found| found == *wanted)
     });
-    match found.filter(|_| error.sqlstate == "42601") {
-        Some((_, _, what, hint)) => PlanError::unsupported(what).with_hint(*hint),
+    match found.filter(|_| error.sqlstate == SqlState::SYNTAX_ERROR) {
+        Some((_, _, what, hint)) => unsupported_feature(what).with_hint(*hint),
         None => error,
     }
 }
@@ -115,7 +116,7 @@ impl Front<'_> {
             }
         };
         if self.message_clauses()?.is_some() {
-            return Err(PlanError::unsupported("FORMAT for this source")
+            return Err(unsupported_feature("FORMAT for this source")
                 .with_hint("Only sources FROM KAFKA have formats."));
         }
         Ok(Statement::Ingest(Box::new(IngestStatement::Source {

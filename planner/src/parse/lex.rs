@@ -1,6 +1,6 @@
 //! Tokens and their places in the text.
 
-use crate::error::PlanError;
+use repr::{SqlError, SqlState};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer, Whitespace};
 use std::ops::Range;
@@ -13,7 +13,7 @@ pub(super) struct Source<'s> {
 }
 
 /// The tokens of a text, spans rewritten so that the column counts characters from the start of the text.
-pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), PlanError> {
+pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), SqlError> {
     let (is_ascii, lines) = (sql.is_ascii(), sql.matches('\n').count());
     let offsets = lines + if is_ascii { 0 } else { sql.len() };
     // Vectors double as they grow.
@@ -497,20 +497,20 @@ impl<'s> Source<'s> {
         self.bytes_of(token.span.start.column, token.span.end.column)
     }
 
-    pub(super) fn syntax_error(&self, token: &TokenWithSpan) -> PlanError {
+    pub(super) fn syntax_error(&self, token: &TokenWithSpan) -> SqlError {
         if token.token == Token::EOF || token.span.start.line == 0 {
             return self.end_of_input();
         }
         let text = &self.text[self.byte_range(token)];
-        PlanError::syntax(Some(text)).at(token.span.start.column as usize)
+        SqlError::syntax(Some(text)).at(token.span.start.column as usize)
     }
 
     /// A number with letters directly behind it, which the library reads as two tokens, or as bits.
-    fn junk_after_number(&self, tokens: &[TokenWithSpan]) -> Option<PlanError> {
+    fn junk_after_number(&self, tokens: &[TokenWithSpan]) -> Option<SqlError> {
         let junk = |start: &TokenWithSpan, end: &TokenWithSpan| {
             let text = &self.text[self.byte_range(start).start..self.byte_range(end).end];
             let message = format!("trailing junk after numeric literal at or near \"{text}\"");
-            PlanError::new("42601", message).at(start.span.start.column as usize)
+            SqlError::new(SqlState::SYNTAX_ERROR, message).at(start.span.start.column as usize)
         };
         tokens
             .windows(2)
@@ -525,7 +525,7 @@ impl<'s> Source<'s> {
     }
 
     /// Refuses names and parameters that the library takes. Stored definitions are not checked: they may have such a name.
-    pub(super) fn check_names(&self, tokens: &[TokenWithSpan]) -> Result<(), PlanError> {
+    pub(super) fn check_names(&self, tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
         for token in tokens {
             let what = match &token.token {
                 Token::Word(word) if word.value.is_empty() && word.quote_style == Some('"') => {
@@ -541,7 +541,10 @@ impl<'s> Source<'s> {
                 _ => continue,
             };
             let near = &self.text[self.byte_range(token)];
-            let error = PlanError::new("42601", format!("{what} at or near \"{near}\""));
+            let error = SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("{what} at or near \"{near}\""),
+            );
             return Err(error.at(token.span.start.column as usize));
         }
         Ok(())
@@ -602,33 +605,33 @@ impl<'s> Source<'s> {
         }
     }
 
-    pub(super) fn end_of_input(&self) -> PlanError {
-        PlanError::syntax(None).at(self.text.chars().count() + 1)
+    pub(super) fn end_of_input(&self) -> SqlError {
+        SqlError::syntax(None).at(self.text.chars().count() + 1)
     }
 
-    fn lexical_error(&self, message: &str, location: Location) -> PlanError {
+    fn lexical_error(&self, message: &str, location: Location) -> SqlError {
         let position = location.column as usize;
         let rest = &self.text[self.bytes_of(location.column, u64::MAX)];
         let error = if message.contains("nterminated") && message.contains("comment") {
-            PlanError::new(
-                "42601",
+            SqlError::new(
+                SqlState::SYNTAX_ERROR,
                 format!("unterminated /* comment at or near \"{rest}\""),
             )
         } else if message.contains("identifier") || rest.starts_with('"') {
-            PlanError::new(
-                "42601",
+            SqlError::new(
+                SqlState::SYNTAX_ERROR,
                 format!("unterminated quoted identifier at or near \"{rest}\""),
             )
         } else if message.contains("nterminated") {
-            PlanError::new(
-                "42601",
+            SqlError::new(
+                SqlState::SYNTAX_ERROR,
                 format!("unterminated quoted string at or near \"{rest}\""),
             )
         } else {
             let near: String = rest.chars().take(1).collect();
             match near.as_str() {
-                "" => PlanError::syntax(None),
-                near => PlanError::syntax(Some(near)),
+                "" => SqlError::syntax(None),
+                near => SqlError::syntax(Some(near)),
             }
         };
         error.at(position)

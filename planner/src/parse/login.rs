@@ -2,8 +2,7 @@
 
 use super::{Front, Parse};
 use crate::ast::{LoginStatement, RoleStatement, Statement, position};
-use crate::error::PlanError;
-use repr::Network;
+use repr::{Network, SqlError, SqlState};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
 use state::catalog::logins::{ClientOrigin, Method};
@@ -91,8 +90,8 @@ impl Front<'_> {
             "true" | "on" | "1" => true,
             "false" | "off" | "0" => false,
             _ => {
-                return Err(PlanError::new(
-                    "42601",
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
                     "allow_connections requires a Boolean value",
                 ));
             }
@@ -127,7 +126,9 @@ impl Front<'_> {
         }
         let at = position(self.parser.peek_token_ref().span);
         let network = self.string()?.parse::<Network>();
-        let network = network.map_err(|error| PlanError::new("22P02", error.to_string()).at(at))?;
+        let network = network.map_err(|error| {
+            SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, error.to_string()).at(at)
+        })?;
         Ok(ClientOrigin::Network(network))
     }
 }

@@ -2,8 +2,7 @@
 
 use super::{Front, Parse, fold};
 use crate::ast::{FormatClause, MessageClauses};
-use crate::error::PlanError;
-use repr::{Datum, FormatCtx, RowArena, SqlType};
+use repr::{Datum, FormatCtx, RowArena, SqlError, SqlState, SqlType};
 use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::Token;
 use state::catalog::topic::{Envelope, Format, Included};
@@ -20,8 +19,8 @@ impl Front<'_> {
             self.expect("VALUE")?;
         } else if !self.accept(&["VALUE"]) && !self.peek_words(&["FORMAT"]) {
             return match self.word(0).as_deref() {
-                Some(word @ ("INCLUDE" | "ENVELOPE" | "ERRORS")) => Err(PlanError::new(
-                    "42601",
+                Some(word @ ("INCLUDE" | "ENVELOPE" | "ERRORS")) => Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
                     format!("{word} needs a FORMAT before it"),
                 )
                 .with_hint("Only the tables of Kafka sources have these clauses.")),
@@ -133,7 +132,7 @@ impl Front<'_> {
             let count = count.as_str().and_then(|count| count.parse().ok());
             let Some(count @ 1..=CSV_COLUMNS_MAX) = count else {
                 let message = format!("CSV needs from 1 to {CSV_COLUMNS_MAX} columns");
-                return Err(PlanError::new("22023", message)
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
                     .with_hint("Write CSV WITH 3 COLUMNS, or CSV WITH COLUMNS (a, b, c)."));
             };
             self.expect("COLUMNS")?;
@@ -147,8 +146,8 @@ impl Front<'_> {
             [delimiter] if !b"\"\r\n".contains(&delimiter) => {
                 Ok(Format::Csv { columns, delimiter })
             }
-            _ => Err(PlanError::new(
-                "22023",
+            _ => Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
                 "the delimiter must be one ASCII character, and no quote or line break",
             )),
         }
@@ -193,10 +192,12 @@ fn bytes_of(text: &str) -> Parse<Vec<u8>> {
     let arena = RowArena::new();
     match repr::format::parse_datum(&SqlType::Bytea, text, &FormatCtx::default(), &arena) {
         Ok(Datum::Bytes(bytes)) => Ok(bytes.to_vec()),
-        Ok(_) | Err(_) => Err(
-            PlanError::new("22023", "the schema is not a value of type bytea").with_hint(
-                "Give the output of protoc --include_imports --descriptor_set_out as '\\x0a...'.",
-            ),
-        ),
+        Ok(_) | Err(_) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "the schema is not a value of type bytea",
+        )
+        .with_hint(
+            "Give the output of protoc --include_imports --descriptor_set_out as '\\x0a...'.",
+        )),
     }
 }

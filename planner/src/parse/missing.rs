@@ -1,7 +1,8 @@
 //! Syntax of PostgreSQL that is not supported and that the parser does not read: its syntax error becomes 0A000.
 
 use super::records::{is_no_alias, is_rows_from};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
+use repr::{SqlError, SqlState};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -37,8 +38,8 @@ const MISSING: &[(&str, &str, &str)] = &[
 ];
 
 /// The error of a statement that could not be parsed.
-pub(super) fn not_supported(statement: &[TokenWithSpan], error: PlanError) -> PlanError {
-    if error.sqlstate != "42601" {
+pub(super) fn not_supported(statement: &[TokenWithSpan], error: SqlError) -> SqlError {
+    if error.sqlstate != SqlState::SYNTAX_ERROR {
         return error;
     }
     let tokens = statement.iter().filter(super::lex::is_significant);
@@ -50,17 +51,17 @@ pub(super) fn not_supported(statement: &[TokenWithSpan], error: PlanError) -> Pl
             && words.windows(wanted.len()).any(fits)
     });
     match found {
-        Some((.., what)) => PlanError::unsupported(what),
+        Some((.., what)) => unsupported_feature(what),
         None if has_element_target(&words) => {
-            PlanError::unsupported("INSERT into an element of a column")
+            unsupported_feature("INSERT into an element of a column")
                 .with_hint("Give the whole column a value.")
         }
         None if statement.windows(2).any(is_image_operator) => {
-            PlanError::unsupported("a comparison of the stored forms of rows")
+            unsupported_feature("a comparison of the stored forms of rows")
                 .with_hint("Use the plain operator, or compare the rows as text.")
         }
         None if has_mark(statement, is_rows_from) && has_mark(statement, is_no_alias) => {
-            PlanError::unsupported("a column definition list inside ROWS FROM")
+            unsupported_feature("a column definition list inside ROWS FROM")
                 .with_hint("Call the function as a FROM item of its own.")
         }
         None => error,

@@ -1,7 +1,7 @@
 //! "Did you mean" for the words that say which statement it is.
 
-use crate::error::PlanError;
 use crate::similar::closest_of_many;
+use repr::SqlError;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 const VERBS: &str = "SELECT INSERT UPDATE DELETE MERGE VALUES WITH CREATE ALTER DROP TRUNCATE COPY SUBSCRIBE EXPLAIN SHOW SET RESET BEGIN START COMMIT ROLLBACK SAVEPOINT RELEASE DECLARE FETCH CLOSE PREPARE EXECUTE DEALLOCATE DISCARD LISTEN UNLISTEN NOTIFY COMMENT LOCK GRANT REVOKE REFRESH ANALYZE VACUUM BACKUP";
@@ -11,10 +11,10 @@ const KINDS: &str = "TABLE VIEW MATERIALIZED INDEX UNIQUE TEMPORARY SEQUENCE SCH
 
 /// A syntax error at `token`, with a hint if that resembles a keyword that may follow the tokens `before` it.
 pub(super) fn with_hint(
-    error: PlanError,
+    error: SqlError,
     before: &[&TokenWithSpan],
     token: &TokenWithSpan,
-) -> PlanError {
+) -> SqlError {
     let keywords = match before {
         [] => VERBS,
         [verb] if matches!(word(verb).as_deref(), Some("CREATE" | "ALTER" | "DROP")) => KINDS,

@@ -4,7 +4,7 @@
 
 use super::{Front, Parse, is_word};
 use crate::ast::{ObjectKind, Retain, Statement};
-use crate::error::PlanError;
+use repr::{SqlError, SqlState};
 use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 use std::ops::Range;
@@ -23,7 +23,10 @@ impl Front<'_> {
             token.token = Token::Whitespace(Whitespace::Space);
         }
         if find_option(&self.tokens, start).is_some() {
-            return Err(PlanError::new("42601", "conflicting or redundant options"));
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "conflicting or redundant options",
+            ));
         }
         self.restart_at(start);
         Ok(match self.create()? {

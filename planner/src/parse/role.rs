@@ -2,7 +2,7 @@
 
 use super::{Front, Parse};
 use crate::ast::{ObjectKind, Password, Rename, RoleOption, RoleSetting, RoleStatement, Statement};
-use crate::error::PlanError;
+use repr::{SqlError, SqlState};
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::tokenizer::Token;
 
@@ -93,7 +93,10 @@ impl Front<'_> {
             let option = self.role_option()?;
             let kind = std::mem::discriminant(&option);
             if options.iter().any(|o| std::mem::discriminant(o) == kind) {
-                return Err(PlanError::new("42601", "conflicting or redundant options"));
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "conflicting or redundant options",
+                ));
             }
             options.push(option);
         }

@@ -2,10 +2,11 @@
 
 use super::{Front, Parse};
 use crate::ast::{SetValue, SetVariable, SnapshotId, Statement, TransactionMode, TransactionScope};
-use crate::error::PlanError;
 use repr::format::parse_datum;
 use repr::time::USECS_PER_SEC;
-use repr::{FormatCtx, IntervalFields, IntervalTypmod, RowArena, SqlType, TimeZone};
+use repr::{
+    FormatCtx, IntervalFields, IntervalTypmod, RowArena, SqlError, SqlState, SqlType, TimeZone,
+};
 use sqlparser::tokenizer::{Span, Token};
 
 impl Front<'_> {
@@ -21,7 +22,7 @@ impl Front<'_> {
             let id = self.string()?;
             let snapshot = SnapshotId::parse(&id).ok_or_else(|| {
                 let message = format!("invalid snapshot identifier: \"{id}\"");
-                PlanError::new("22023", message)
+                SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
             })?;
             return Ok(Statement::SetTransaction {
                 modes: vec![TransactionMode::Snapshot(snapshot)],
@@ -140,16 +141,14 @@ impl Front<'_> {
         };
         let arena = RowArena::new();
         let ty = SqlType::IntervalOf(typmod);
-        let offset = parse_datum(&ty, &text, &FormatCtx::default(), &arena)
-            .map_err(|e| PlanError::from_eval(e.into()))?
-            .unwrap_interval();
+        let offset = parse_datum(&ty, &text, &FormatCtx::default(), &arena)?.unwrap_interval();
         let zone = i32::try_from(offset.micros / USECS_PER_SEC)
             .ok()
             .filter(|_| offset.months == 0 && offset.days == 0)
             .and_then(TimeZone::from_offset_secs);
         zone.map(|zone| zone.to_string()).ok_or_else(|| {
             let message = format!("invalid interval value for time zone: \"{text}\"");
-            PlanError::new("22023", message)
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
         })
     }
 

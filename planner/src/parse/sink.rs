@@ -2,7 +2,8 @@
 
 use super::{Front, Parse};
 use crate::ast::{CreateSink, Statement};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
+use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 use state::catalog::topic::Envelope;
 
@@ -29,12 +30,12 @@ impl Front<'_> {
         } else if self.accept(&["AVRO"]) {
             Some(self.registry()?)
         } else {
-            return Err(PlanError::unsupported("this FORMAT for a sink")
+            return Err(unsupported_feature("this FORMAT for a sink")
                 .with_hint("Sinks write JSON and AVRO."));
         };
         let Some(envelope @ (Envelope::Upsert | Envelope::Debezium)) = self.envelope()? else {
-            return Err(PlanError::new(
-                "42601",
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
                 "a sink needs ENVELOPE UPSERT or ENVELOPE DEBEZIUM",
             ));
         };

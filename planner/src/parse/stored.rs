@@ -1,20 +1,20 @@
 //! The text of expressions that the catalog stores, changed by its tokens.
 
 use super::{fold, lex};
-use crate::error::PlanError;
+use repr::SqlError;
 use sqlparser::ast::Ident;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
 /// Whether an expression has a subquery in it. Planning may have replaced it by its value.
-pub(crate) fn has_subquery(sql: &str) -> Result<bool, PlanError> {
+pub(crate) fn has_subquery(sql: &str) -> Result<bool, SqlError> {
     let (_, tokens) = lex::tokenize(sql)?;
     Ok(tokens.iter().any(|t| super::is_keyword(t, Keyword::SELECT)))
 }
 
 /// An expression over the columns of a table without the table's name: `t.a` becomes `a`. So it keeps its meaning when the table is
 /// renamed.
-pub(crate) fn without_table(sql: &str, table: &str) -> Result<String, PlanError> {
+pub(crate) fn without_table(sql: &str, table: &str) -> Result<String, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
     let tokens: Vec<&TokenWithSpan> = tokens
         .iter()

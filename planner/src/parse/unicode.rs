@@ -4,11 +4,11 @@
 
 use super::is_word;
 use super::lex::is_significant;
-use crate::error::PlanError;
+use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Word};
 
 /// The tokens with plain strings and identifiers in the place of these.
-pub(super) fn decoded(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, PlanError> {
+pub(super) fn decoded(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     if !tokens.windows(3).any(|next| quoted(next).is_some()) {
         return Ok(tokens);
     }
@@ -54,7 +54,7 @@ fn quoted(tokens: &[TokenWithSpan]) -> Option<&str> {
 }
 
 /// The escape character, and the number of tokens that say so.
-fn escape_clause(tokens: &[TokenWithSpan]) -> Result<(char, usize), PlanError> {
+fn escape_clause(tokens: &[TokenWithSpan]) -> Result<(char, usize), SqlError> {
     let mut next = tokens.iter().zip(1..).filter(|(t, _)| is_significant(t));
     if !next.next().is_some_and(|(t, _)| is_word(t, "uescape")) {
         return Ok(('\\', 0));
@@ -75,7 +75,7 @@ fn escape_clause(tokens: &[TokenWithSpan]) -> Result<(char, usize), PlanError> {
 }
 
 /// `escape` is a character of ASCII.
-fn decode(text: &str, escape: char) -> Result<String, PlanError> {
+fn decode(text: &str, escape: char) -> Result<String, SqlError> {
     // UTF-16, because two escapes may be the halves of one character.
     let mut units: Vec<u16> = vec![];
     let mut rest = text;
@@ -104,6 +104,6 @@ fn decode(text: &str, escape: char) -> Result<String, PlanError> {
     String::from_utf16(&units).map_err(|_| invalid("invalid Unicode surrogate pair"))
 }
 
-fn invalid(message: &str) -> PlanError {
-    PlanError::new("42601", message)
+fn invalid(message: &str) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
 }

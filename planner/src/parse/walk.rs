@@ -1,11 +1,10 @@
 //! SEARCH and CYCLE behind a recursive WITH query, in words that the library knows: `FROM name`, where the name, in backticks, holds the clauses.
 
-use super::fold;
-use super::is_word;
 use super::lex::{is_significant, keyword};
 use super::records::{QUOTE, word};
+use super::{fold, is_word};
 use crate::ast::position;
-use crate::error::PlanError;
+use repr::SqlError;
 use sqlparser::ast::Ident;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -33,10 +32,10 @@ pub struct Cycle {
 const PART: char = '\u{1}';
 
 /// The clauses that a name holds.
-pub fn clauses(name: &Ident) -> Result<(Option<Search>, Option<Cycle>), PlanError> {
+pub fn clauses(name: &Ident) -> Result<(Option<Search>, Option<Cycle>), SqlError> {
     if name.quote_style != Some(QUOTE) {
         // Somebody wrote FROM behind the WITH query.
-        return Err(PlanError::syntax(Some(&name.value)).at(position(name.span)));
+        return Err(SqlError::syntax(Some(&name.value)).at(position(name.span)));
     }
     let mut parts = name.value.split(PART).map(str::to_owned);
     let (mut search, mut cycle) = (None, None);
@@ -70,7 +69,7 @@ fn columns(parts: &mut dyn Iterator<Item = String>) -> Vec<String> {
 }
 
 /// Replaces the clauses.
-pub(super) fn plain_walks(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, PlanError> {
+pub(super) fn plain_walks(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let begins = |t: &TokenWithSpan| is_word(t, "search") || is_word(t, "cycle");
     if !tokens.iter().any(begins) {
         return Ok(tokens);

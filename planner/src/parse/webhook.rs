@@ -2,7 +2,7 @@
 
 use super::{Front, Parse, fold};
 use crate::ast::{CheckValue, CheckVariable, WebhookClauses};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::Name;
 use sqlparser::tokenizer::{Span, Token};
 use state::catalog::webhook::{BodyFormat, HeaderFilter};
@@ -99,7 +99,7 @@ impl Front<'_> {
         let name = self.given_name()?.unwrap_or(name);
         let is_bytes = self.accept(&["BYTES"]);
         if is_bytes && value == CheckValue::Headers {
-            return Err(PlanError::unsupported("HEADERS BYTES")
+            return Err(unsupported_feature("HEADERS BYTES")
                 .with_hint("Write convert_to(headers->'name', 'UTF8')."));
         }
         Ok(CheckVariable {

@@ -2,16 +2,15 @@
 //!
 //! The planner always uses the newest functions. While nodes of an older release are members, a plan names those of theirs: replicas agree then, whatever they run.
 
-use crate::PlanError;
 use crate::plans::visit_scalars_mut;
 use plan::{Func, Mir, ScalarExpr};
-use repr::{Level, NumericError, Row, SqlType};
+use repr::{Level, NumericError, Row, SqlError, SqlState, SqlType};
 
 /// Replaces the functions of the plan by those of the level.
 ///
 /// # Errors
 /// 0A000 if there is none for one of them.
-pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), PlanError> {
+pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), SqlError> {
     if level >= Level::NEWEST {
         return Ok(());
     }
@@ -67,7 +66,7 @@ pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), PlanError> {
 ///
 /// # Errors
 /// 0A000.
-pub fn check_type(ty: &SqlType, level: Level) -> Result<(), PlanError> {
+pub fn check_type(ty: &SqlType, level: Level) -> Result<(), SqlError> {
     match ty.level() <= level {
         true => Ok(()),
         false => Err(not_yet(&format!("type {ty}"))),
@@ -80,10 +79,10 @@ const VERSIONS: &str = "SHOW NODES lists the version that each node runs.";
 ///
 /// # Errors
 /// As [`at_level`].
-pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), PlanError> {
+pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), SqlError> {
     if level < Level(2) && !scalar.copy_operands() {
         let detail = "Until all nodes run this release, operands that are used twice are copied.";
-        return Err(PlanError::too_complex().with_detail(detail));
+        return Err(SqlError::too_complex().with_detail(detail));
     }
     let mut missing = None;
     let mut types = Ok(());
@@ -132,9 +131,9 @@ pub fn scalar_at_level(scalar: &mut ScalarExpr, level: Level) -> Result<(), Plan
     }
 }
 
-fn not_yet(what: &str) -> PlanError {
+fn not_yet(what: &str) -> SqlError {
     let message = format!("{what} cannot be used until all nodes run this release");
-    PlanError::new("0A000", message).with_hint(VERSIONS)
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(VERSIONS)
 }
 
 /// What the first release had in place of a function that is no correction of another one: it took the code of a `"char"` for its text, there were no types of users, and names of relations were not looked up.

@@ -3,11 +3,10 @@
 use super::{Ctx, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{AccessExpr, Expr, Spanned, Subscript};
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{CoerceError, Typed};
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// What stands in one pair of brackets.
 pub(super) enum Part {
@@ -21,7 +20,7 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &Ctx<'_>,
         subscript: &Subscript,
-    ) -> Result<Part, PlanError> {
+    ) -> Result<Part, SqlError> {
         let bound = |bound: Option<&Expr>, otherwise: i32| match bound {
             None => Ok(integer(otherwise)),
             Some(expr) => self.integer_subscript(ctx, expr),
@@ -39,20 +38,22 @@ impl QueryPlanner<'_> {
             Subscript::Slice {
                 stride: Some(stride),
                 ..
-            } => Err(PlanError::syntax(Some(":")).at(position(stride.span()))),
+            } => Err(SqlError::syntax(Some(":")).at(position(stride.span()))),
         }
     }
 
-    fn integer_subscript(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<HirScalar, PlanError> {
+    fn integer_subscript(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<HirScalar, SqlError> {
         let index = self.expr(ctx, expr)?;
         let at = index.position;
         let index = self
             .coercer()
             .try_coerce(index, &SqlType::Int32, CastContext::Assignment);
         index.map_err(|e| match e {
-            CoerceError::NoCast { .. } => {
-                PlanError::new("42804", "array subscript must have type integer").at(at)
-            }
+            CoerceError::NoCast { .. } => SqlError::new(
+                SqlState::DATATYPE_MISMATCH,
+                "array subscript must have type integer",
+            )
+            .at(at),
             CoerceError::Other(error) => error,
         })
     }
@@ -65,7 +66,7 @@ impl QueryPlanner<'_> {
         name: &str,
         steps: &[AccessExpr],
         new: Typed,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let mut parts = vec![];
         for step in steps {
             let AccessExpr::Subscript(subscript) = step else {
@@ -73,7 +74,7 @@ impl QueryPlanner<'_> {
                     "cannot assign to a field of column \"{name}\" because its type {} is not a composite type",
                     column.ty.base_name()
                 );
-                return Err(PlanError::new("42804", message).at(column.position));
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(column.position));
             };
             parts.push(self.array_part(ctx, subscript)?);
         }
@@ -93,7 +94,7 @@ impl QueryPlanner<'_> {
 }
 
 /// A value of the wrong type for a part of an array or of a jsonb value.
-pub(super) fn wrong_part(error: CoerceError, name: &str, ty: &SqlType) -> PlanError {
+pub(super) fn wrong_part(error: CoerceError, name: &str, ty: &SqlType) -> SqlError {
     let ty = ty.base_name();
     error.of_assignment(|from| {
         format!(
@@ -121,7 +122,7 @@ fn arguments(parts: Vec<Part>) -> Vec<HirScalar> {
 }
 
 /// An element or a slice of an array, or the whole value if there are no subscripts.
-pub(super) fn subscripted(value: Typed, parts: Vec<Part>) -> Result<Typed, PlanError> {
+pub(super) fn subscripted(value: Typed, parts: Vec<Part>) -> Result<Typed, SqlError> {
     let slices = parts.iter().any(|part| matches!(part, Part::Slice(..)));
     if parts.is_empty() {
         return Ok(value);
@@ -138,7 +139,7 @@ pub(super) fn subscripted(value: Typed, parts: Vec<Part>) -> Result<Typed, PlanE
             "cannot subscript type {} because it does not support subscripting",
             value.ty.base_name()
         );
-        return Err(PlanError::new("42804", message).at(value.position));
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(value.position));
     };
     args.extend(arguments(parts));
     let (func, ty) = match slices {

@@ -5,11 +5,11 @@
 
 use super::{Ctx, QueryPlanner};
 use crate::ast::sql::{BinaryOperator, CastKind, DataType, Expr};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// Numbers need 64.
 const BITS_MAX: u64 = 4096;
@@ -21,7 +21,7 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         expr: &Expr,
         to: &SqlType,
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         let func = match to {
             SqlType::Int32 => "bits_to_int4",
             SqlType::Int64 => "bits_to_int8",
@@ -34,7 +34,7 @@ impl QueryPlanner<'_> {
         Ok(Some(Typed::new(number, to.clone())))
     }
 
-    fn bits(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Option<HirScalar>, PlanError> {
+    fn bits(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Option<HirScalar>, SqlError> {
         match expr {
             Expr::Nested(inner) => self.bits(ctx, inner),
             Expr::Cast {
@@ -46,11 +46,11 @@ impl QueryPlanner<'_> {
                 let length = length.unwrap_or(1);
                 if length == 0 {
                     let message = "length for type bit must be at least 1";
-                    return Err(PlanError::new("22023", message));
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
                 }
                 let Some(length) = i32::try_from(length).ok().filter(|_| length <= BITS_MAX) else {
                     let what = format!("a bit string of more than {BITS_MAX} bits");
-                    return Err(PlanError::unsupported(what));
+                    return Err(unsupported_feature(what));
                 };
                 let text = match self.bits(ctx, expr)? {
                     Some(bits) => bits,
@@ -61,7 +61,7 @@ impl QueryPlanner<'_> {
                             SqlType::Text | SqlType::Varchar(_)
                         ) {
                             let what = format!("a cast from {} to bit", typed.ty.pg_name());
-                            return Err(PlanError::unsupported(what));
+                            return Err(unsupported_feature(what));
                         }
                         self.coercer()
                             .coerce(typed, &SqlType::Text, CastContext::Explicit)?

@@ -1,7 +1,7 @@
 //! Functions that the planner itself knows: of the session, the catalog, and with rules of their own for their arguments.
 
 use super::{Ctx, QueryPlanner};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::similar::did_you_mean_setting;
@@ -10,7 +10,7 @@ use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::equality::check_comparison;
 use plan::scalar::{SECOND_DRAW, Unmaterializable};
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 impl QueryPlanner<'_> {
     /// A number for one call in the text, of one of the two that are drawn for a statement.
@@ -27,10 +27,10 @@ impl QueryPlanner<'_> {
         mut args: Vec<Typed>,
         array: Typed,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         if !array.is_unknown() && array.ty.element().is_none() {
             let message = "VARIADIC argument must be an array";
-            return Err(PlanError::new("42804", message).at(array.position));
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(array.position));
         }
         // The elements in the text in which they are shown: see `text_form`.
         let array = match array.ty.element() {
@@ -51,7 +51,7 @@ impl QueryPlanner<'_> {
                 "array_to_text"
             }
             ("concat_ws", 1) => "array_to_text",
-            _ => return Err(PlanError::unsupported("VARIADIC after other values").at(at)),
+            _ => return Err(unsupported_feature("VARIADIC after other values").at(at)),
         };
         let first = args.remove(0);
         let first = self
@@ -65,7 +65,7 @@ impl QueryPlanner<'_> {
     }
 
     /// Functions that are called without parentheses: `current_date`.
-    pub(super) fn bare_function(&self, name: &str, at: usize) -> Result<Option<Typed>, PlanError> {
+    pub(super) fn bare_function(&self, name: &str, at: usize) -> Result<Option<Typed>, SqlError> {
         let session = |value: Unmaterializable| {
             let ty = value.typ().ty;
             Typed::new(HirScalar::Unmaterializable(value), ty).at(at)
@@ -75,7 +75,7 @@ impl QueryPlanner<'_> {
             "current_date" => self.now_as(&SqlType::Date)?.at(at),
             "localtimestamp" => self.now_as(&SqlType::Timestamp(None))?.at(at),
             "localtime" => self.now_as(&SqlType::Time)?.at(at),
-            "current_time" => return Err(PlanError::unsupported("type time with time zone").at(at)),
+            "current_time" => return Err(unsupported_feature("type time with time zone").at(at)),
             "current_user" | "current_role" | "user" => session(Unmaterializable::CurrentUser),
             "session_user" => session(Unmaterializable::SessionUser),
             "current_catalog" => session(Unmaterializable::CurrentDatabase),
@@ -84,7 +84,7 @@ impl QueryPlanner<'_> {
         }))
     }
 
-    fn now_as(&self, ty: &SqlType) -> Result<Typed, PlanError> {
+    fn now_as(&self, ty: &SqlType) -> Result<Typed, SqlError> {
         let now = HirScalar::Unmaterializable(Unmaterializable::Now);
         let now = Typed::new(now, SqlType::TimestampTz(None));
         let expr = self.coercer().coerce(now, ty, CastContext::Explicit)?;
@@ -98,7 +98,7 @@ impl QueryPlanner<'_> {
         name: &str,
         mut args: Vec<Typed>,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         if let Some(value) = self.session_function(ctx, name, &args, at)? {
             return Ok(value);
         }
@@ -117,7 +117,7 @@ impl QueryPlanner<'_> {
         match name {
             // Part of PostgreSQL's grammar.
             "coalesce" | "greatest" | "least" if args.is_empty() => {
-                Err(PlanError::syntax(Some(")")).at(at + name.len() + "(".len()))
+                Err(SqlError::syntax(Some(")")).at(at + name.len() + "(".len()))
             }
             "coalesce" => {
                 let parts = args.iter().map(|a| &a.expr);
@@ -135,7 +135,7 @@ impl QueryPlanner<'_> {
             "nullif" if args.len() == 2 => self.nullif(args, at),
             "current_timestamp" | "localtimestamp" | "localtime" if args.len() == 1 => {
                 let Some(Datum::Int32(digits @ 0..)) = args[0].expr.as_literal() else {
-                    return Err(PlanError::syntax(None).at(args[0].position));
+                    return Err(SqlError::syntax(None).at(args[0].position));
                 };
                 let digits = crate::types::precision(Some(digits as u64))?;
                 let ty = match name {
@@ -211,17 +211,17 @@ impl QueryPlanner<'_> {
                 func::call(&self.coercer(), name, texts, at)
             }
             _ if name.starts_with("jsonb_path_") && name.ends_with("_tz") => {
-                Err(PlanError::unsupported(format!("the function {name}")).at(at))
+                Err(unsupported_feature(format!("the function {name}")).at(at))
             }
             "json_to_tsvector" | "jsonb_to_tsvector" => {
-                Err(PlanError::unsupported("text search in JSON").at(at))
+                Err(unsupported_feature("text search in JSON").at(at))
             }
             "to_tsvector" | "ts_headline"
                 if args
                     .iter()
                     .any(|arg| matches!(arg.ty, SqlType::Json | SqlType::Jsonb)) =>
             {
-                Err(PlanError::unsupported("text search in JSON").at(at))
+                Err(unsupported_feature("text search in JSON").at(at))
             }
             "timestamp" | "timestamptz" if args.len() == 2 => {
                 let (coercer, ty) = (self.coercer(), SqlType::Timestamp(None));
@@ -242,7 +242,7 @@ impl QueryPlanner<'_> {
     }
 
     /// The text in which a value is shown, which for some types is not that of a cast.
-    fn text_form(&self, arg: Typed) -> Result<HirScalar, PlanError> {
+    fn text_form(&self, arg: Typed) -> Result<HirScalar, SqlError> {
         match arg.ty {
             // With its padding.
             SqlType::Char(_) => cast::call("relabel", vec![arg.expr], SqlType::Text),
@@ -256,7 +256,7 @@ impl QueryPlanner<'_> {
         }
     }
 
-    fn cast_function(&self, name: &str, arg: Typed, at: usize) -> Result<Typed, PlanError> {
+    fn cast_function(&self, name: &str, arg: Typed, at: usize) -> Result<Typed, SqlError> {
         // `field(row)` is `(row).field`. Not in definitions, whose text would not follow a RENAME.
         if let Some(i) = arg
             .names
@@ -267,7 +267,7 @@ impl QueryPlanner<'_> {
             && !self.stored
         {
             if self.rewritten.is_some() {
-                let error = PlanError::unsupported("a field written as a function in a definition");
+                let error = unsupported_feature("a field written as a function in a definition");
                 return Err(error.with_hint("Write (row).field.").at(at));
             }
             return super::record::numbered(&arg, i);
@@ -293,13 +293,13 @@ impl QueryPlanner<'_> {
         func: &'static str,
         place: &str,
         args: Vec<Typed>,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let (args, ty) = self.coercer().unify(args, place)?;
         func::exact(func, args, ty)
     }
 
     /// `nullif(a, b)` compares as `=` does, and has the type that `a` is compared as.
-    fn nullif(&self, args: Vec<Typed>, at: usize) -> Result<Typed, PlanError> {
+    fn nullif(&self, args: Vec<Typed>, at: usize) -> Result<Typed, SqlError> {
         let [left, right]: [Typed; 2] = args.try_into().expect("the caller counted");
         let left = match nullif_type(&left.ty, &right.ty) {
             Some(ty) => {
@@ -330,7 +330,7 @@ impl QueryPlanner<'_> {
     }
 
     /// Whether it is the schema for temporary objects of another session.
-    fn is_other_temporary(&self, schema: Typed, at: usize) -> Result<Typed, PlanError> {
+    fn is_other_temporary(&self, schema: Typed, at: usize) -> Result<Typed, SqlError> {
         let coercer = self.coercer();
         let schema = coercer.coerce(schema, &SqlType::Oid, CastContext::Implicit)?;
         let schema = Typed::new(schema, SqlType::Oid);
@@ -361,7 +361,7 @@ impl QueryPlanner<'_> {
         name: &str,
         args: &[Typed],
         at: usize,
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         let session = |value: Unmaterializable| {
             let ty = value.typ().ty;
             Ok(Some(Typed::new(HirScalar::Unmaterializable(value), ty)))
@@ -406,7 +406,7 @@ impl QueryPlanner<'_> {
                     Some(Datum::Bool(include_implicit)) => {
                         session(Unmaterializable::CurrentSchemas { include_implicit })
                     }
-                    _ => Err(PlanError::unsupported(
+                    _ => Err(unsupported_feature(
                         "current_schemas of a value that is not constant",
                     )
                     .at(at)),
@@ -454,7 +454,7 @@ impl QueryPlanner<'_> {
     }
 
     /// The value of a setting; a name that is not a constant is looked up when the call is evaluated.
-    fn current_setting(&self, args: &[Typed], at: usize) -> Result<Option<Typed>, PlanError> {
+    fn current_setting(&self, args: &[Typed], at: usize) -> Result<Option<Typed>, SqlError> {
         let Some(name) = args[0].constant_text() else {
             return Ok(None);
         };
@@ -471,7 +471,7 @@ impl QueryPlanner<'_> {
         let lower = name.to_lowercase();
         if !missing_ok && settings.are_known() && settings.get(&lower).is_none() {
             let message = format!("unrecognized configuration parameter \"{name}\"");
-            let error = PlanError::new("42704", message).at(at);
+            let error = SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(at);
             return Err(match settings.similar(&lower) {
                 Some(similar) => error.with_hint(did_you_mean_setting(&similar)),
                 None => error,
@@ -483,17 +483,17 @@ impl QueryPlanner<'_> {
     }
 
     /// A function that acts may only be called once per statement, not once per row.
-    fn check_effect(&self, ctx: &Ctx<'_>, name: &str, at: usize) -> Result<(), PlanError> {
+    fn check_effect(&self, ctx: &Ctx<'_>, name: &str, at: usize) -> Result<(), SqlError> {
         let once = ctx.scope.columns.is_empty()
             && ctx.places().nth(1).is_none()
             && matches!(ctx.clause, "SELECT" | "FROM");
         match once {
             true => Ok(()),
-            false => Err(PlanError::unsupported(format!("{name} in a query over rows")).at(at)),
+            false => Err(unsupported_feature(format!("{name} in a query over rows")).at(at)),
         }
     }
 
-    fn set_config(&self, ctx: &Ctx<'_>, args: &[Typed], at: usize) -> Result<Typed, PlanError> {
+    fn set_config(&self, ctx: &Ctx<'_>, args: &[Typed], at: usize) -> Result<Typed, SqlError> {
         let local =
             self.coercer()
                 .coerce(args[2].clone(), &SqlType::Bool, CastContext::Implicit)?;
@@ -517,7 +517,7 @@ impl QueryPlanner<'_> {
     }
 
     /// Each row that is evaluated asks for a change.
-    fn set_config_of_rows(&self, args: &[Typed], local: HirScalar) -> Result<Typed, PlanError> {
+    fn set_config_of_rows(&self, args: &[Typed], local: HirScalar) -> Result<Typed, SqlError> {
         let mut all = vec![];
         for arg in &args[..2] {
             let text = self
@@ -529,7 +529,7 @@ impl QueryPlanner<'_> {
         func::exact("set_config_by_name", all, SqlType::Text)
     }
 
-    fn pg_sleep(&self, ctx: &Ctx<'_>, args: &[Typed], at: usize) -> Result<Typed, PlanError> {
+    fn pg_sleep(&self, ctx: &Ctx<'_>, args: &[Typed], at: usize) -> Result<Typed, SqlError> {
         self.check_effect(ctx, "pg_sleep", at)?;
         let seconds =
             self.coercer()

@@ -2,11 +2,10 @@
 
 use super::QueryPlanner;
 use super::operands::{Operands, binds_operands};
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use crate::statement::types::domain::{Condition, conditions, field_conditions};
 use crate::types::Declared;
-use repr::{GlobalId, SqlType};
+use repr::{GlobalId, SqlError, SqlType};
 
 impl QueryPlanner<'_> {
     /// A value of the domain's base type, or the error that it does not belong to the domain.
@@ -15,7 +14,7 @@ impl QueryPlanner<'_> {
         value: HirScalar,
         ty: &SqlType,
         domain: GlobalId,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         self.value_with(value, ty, &conditions(self.session.catalog, domain)?)
     }
 
@@ -24,7 +23,7 @@ impl QueryPlanner<'_> {
         &self,
         value: HirScalar,
         to: &Declared,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         match to.domain {
             Some(domain) => self.domain_value(value, &to.ty, domain),
             None => {
@@ -40,7 +39,7 @@ impl QueryPlanner<'_> {
         value: HirScalar,
         ty: &SqlType,
         conditions: &[Condition],
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         if conditions.is_empty() {
             return Ok(value);
         }

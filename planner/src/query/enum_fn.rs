@@ -1,12 +1,11 @@
 //! `enum_first`, `enum_last` and `enum_range`: they ask for a type, and their arguments only say which.
 
 use super::QueryPlanner;
-use crate::error::PlanError;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
-use repr::{Datum, EnumType, RowArena, SqlType};
+use repr::{Datum, EnumType, RowArena, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 
 impl QueryPlanner<'_> {
@@ -16,7 +15,7 @@ impl QueryPlanner<'_> {
         name: &str,
         args: &[Typed],
         at: usize,
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         let arguments = match name {
             "enum_first" | "enum_last" => 1..=1,
             "enum_range" => 1..=2,
@@ -33,7 +32,7 @@ impl QueryPlanner<'_> {
             Some(_) => return Err(missing()),
             None => {
                 let message = "could not determine polymorphic type because input has type unknown";
-                return Err(PlanError::new("42804", message).at(at));
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
             }
         };
         if known.any(|other| *other != SqlType::Enum(Arc::clone(ty))) {
@@ -57,7 +56,7 @@ impl QueryPlanner<'_> {
 }
 
 /// The first or the last label; NULL if there is none.
-fn end(ty: &Arc<EnumType>, is_first: bool) -> Result<Typed, PlanError> {
+fn end(ty: &Arc<EnumType>, is_first: bool) -> Result<Typed, SqlError> {
     let label = match is_first {
         true => ty.labels.first(),
         false => ty.labels.last(),

@@ -10,7 +10,7 @@ use crate::ast::sql::{
     AccessExpr, Array, BinaryOperator, CaseWhen, CastKind, DataType, Expr, FunctionArg,
     FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Spanned, UnaryOperator,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::{ColumnRef, HirScalar};
 use crate::names::Name;
@@ -20,15 +20,16 @@ use crate::statement::known_collation;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::fields::FieldNames;
-use repr::SqlType;
+use repr::error::Cause;
+use repr::{SqlError, SqlState, SqlType};
 use sqlparser::tokenizer::Span;
 
 impl QueryPlanner<'_> {
-    pub(super) fn expr(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, PlanError> {
+    pub(super) fn expr(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
         self.nested(|| self.expr_unguarded(ctx, expr))
     }
 
-    fn expr_unguarded(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, PlanError> {
+    fn expr_unguarded(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
         match expr {
             Expr::Nested(inner) => self.expr(ctx, inner),
             Expr::Value(value) => self.value(value),
@@ -74,7 +75,7 @@ impl QueryPlanner<'_> {
     }
 
     /// Several expressions.
-    pub(super) fn exprs(&self, ctx: &Ctx<'_>, exprs: &[Expr]) -> Result<Vec<Typed>, PlanError> {
+    pub(super) fn exprs(&self, ctx: &Ctx<'_>, exprs: &[Expr]) -> Result<Vec<Typed>, SqlError> {
         exprs.iter().map(|e| self.expr(ctx, e)).collect()
     }
 
@@ -83,19 +84,19 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         expr: &Expr,
         place: &str,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let typed = self.expr(ctx, expr)?;
         self.coercer()
             .boolean(typed, place)
             .map_err(|e| e.at(position(expr.span())))
     }
 
-    fn identifier(&self, ctx: &Ctx<'_>, ident: &Ident) -> Result<Typed, PlanError> {
+    fn identifier(&self, ctx: &Ctx<'_>, ident: &Ident) -> Result<Typed, SqlError> {
         let at = position(ident.span);
         let name = fold(ident);
         if ident.quote_style.is_none() && name == "default" {
             let message = "DEFAULT is not allowed in this context";
-            return Err(PlanError::new("42601", message).at(at));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
         let mut found: Option<(Place<'_>, usize)> = None;
         for place in ctx.places() {
@@ -138,7 +139,11 @@ impl QueryPlanner<'_> {
             return Ok(value);
         }
         super::system_column::refuse_in_definition(ctx, &name).map_err(|e| e.at(at))?;
-        let error = PlanError::new("42703", format!("column \"{name}\" does not exist")).at(at);
+        let error = SqlError::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{name}\" does not exist"),
+        )
+        .at(at);
         Err(match ctx.scope.suggestion(&name) {
             Some(column) => error.with_hint(format!(
                 "Perhaps you meant to reference the column \"{column}\"."
@@ -161,7 +166,7 @@ impl QueryPlanner<'_> {
         level: usize,
         columns: &[usize],
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let fields: Vec<Typed> = columns
             .iter()
             .map(|c| self.column(ctx, level, *c, at))
@@ -187,7 +192,7 @@ impl QueryPlanner<'_> {
     }
 
     /// The row of a FROM item, written as `name.*`.
-    pub(super) fn row_of(&self, ctx: &Ctx<'_>, name: &ObjectName) -> Result<Typed, PlanError> {
+    pub(super) fn row_of(&self, ctx: &Ctx<'_>, name: &ObjectName) -> Result<Typed, SqlError> {
         let (place, columns, at) = self.columns_of(ctx, name)?;
         self.whole_row(place.ctx, place.level, &columns, at)
     }
@@ -197,7 +202,7 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &Ctx<'_>,
         name: &ObjectName,
-    ) -> Result<Vec<Typed>, PlanError> {
+    ) -> Result<Vec<Typed>, SqlError> {
         let (place, columns, at) = self.columns_of(ctx, name)?;
         let columns = columns.into_iter();
         Ok(columns
@@ -210,7 +215,7 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &'c Ctx<'c>,
         written: &ObjectName,
-    ) -> Result<(Place<'c>, Vec<usize>, usize), PlanError> {
+    ) -> Result<(Place<'c>, Vec<usize>, usize), SqlError> {
         let (place, columns, at) = self.find_columns(ctx, written)?;
         let scope = place.ctx.scope;
         match written.0.as_slice() {
@@ -225,7 +230,7 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &'c Ctx<'c>,
         written: &ObjectName,
-    ) -> Result<(Place<'c>, Vec<usize>, usize), PlanError> {
+    ) -> Result<(Place<'c>, Vec<usize>, usize), SqlError> {
         let name = Name::new(written)?;
         for place in ctx.places() {
             let scope = place.ctx.scope;
@@ -235,10 +240,12 @@ impl QueryPlanner<'_> {
             }
         }
         let message = format!("missing FROM-clause entry for table \"{}\"", name.name);
-        Err(PlanError::new("42P01", message).at(name.position))
+        Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
+            .with_cause(Cause::NoFromItem)
+            .at(name.position))
     }
 
-    fn compound(&self, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Typed, PlanError> {
+    fn compound(&self, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Typed, SqlError> {
         let at = parts.first().map_or(0, |i| position(i.span));
         let names: Vec<String> = parts.iter().map(fold).collect();
         let (schema, relation, name) = match names.as_slice() {
@@ -252,7 +259,7 @@ impl QueryPlanner<'_> {
                     "improper qualified name (too many dotted names): {}",
                     names.join(".")
                 );
-                return Err(PlanError::new("42601", message).at(at));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
             }
         };
         for place in ctx.places() {
@@ -279,11 +286,13 @@ impl QueryPlanner<'_> {
             return Ok(value.at(at));
         }
         let message = format!("missing FROM-clause entry for table \"{relation}\"");
-        Err(PlanError::new("42P01", message).at(at))
+        Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
+            .with_cause(Cause::NoFromItem)
+            .at(at))
     }
 
     /// A left-deep chain of operators, without recursion into its left sides.
-    fn binary_chain(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, PlanError> {
+    fn binary_chain(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
         let mut spine = vec![];
         let mut first = expr;
         while let Expr::BinaryOp { left, op, right } = first {
@@ -310,7 +319,7 @@ impl QueryPlanner<'_> {
             };
             result = Some(self.binary_step(ctx, left_typed, left, op, right)?);
         }
-        result.ok_or_else(PlanError::too_complex)
+        result.ok_or_else(SqlError::too_complex)
     }
 
     fn binary_step(
@@ -320,11 +329,11 @@ impl QueryPlanner<'_> {
         left_syntax: &Expr,
         op: &BinaryOperator,
         right: &Expr,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         match op {
             BinaryOperator::And => self.connective("and", left, right, ctx),
             BinaryOperator::Or => self.connective("or", left, right, ctx),
-            BinaryOperator::Xor => Err(PlanError::unsupported("XOR")),
+            BinaryOperator::Xor => Err(unsupported_feature("XOR")),
             _ => {
                 let symbol = operator_symbol(op)?;
                 let right_typed = self.expr(ctx, right)?;
@@ -334,7 +343,7 @@ impl QueryPlanner<'_> {
                     && comparison_symbol(op).is_some()
                 {
                     let message = "unequal number of entries in row expressions";
-                    return Err(PlanError::new("42601", message).at(at()));
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at()));
                 }
                 func::binary(&self.coercer(), &symbol, left, right_typed, 0).map_err(|e| e.at(at()))
             }
@@ -347,7 +356,7 @@ impl QueryPlanner<'_> {
         left: Typed,
         right: &Expr,
         ctx: &Ctx<'_>,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let place = if name == "and" { "AND" } else { "OR" };
         let at = left.position;
         let left = self.coercer().boolean(left, place)?;
@@ -361,7 +370,7 @@ impl QueryPlanner<'_> {
         Ok(Typed::bool(HirScalar::call(name, args, SqlType::Bool)).at(at))
     }
 
-    fn unary(&self, ctx: &Ctx<'_>, op: UnaryOperator, expr: &Expr) -> Result<Typed, PlanError> {
+    fn unary(&self, ctx: &Ctx<'_>, op: UnaryOperator, expr: &Expr) -> Result<Typed, SqlError> {
         let symbol = match op {
             UnaryOperator::Not => {
                 let inner = self.boolean(ctx, expr, "NOT")?;
@@ -379,14 +388,14 @@ impl QueryPlanner<'_> {
             UnaryOperator::PGSquareRoot => "|/",
             UnaryOperator::PGCubeRoot => "||/",
             UnaryOperator::PGAbs => "@",
-            other => return Err(PlanError::unsupported(format!("the operator {other}"))),
+            other => return Err(unsupported_feature(format!("the operator {other}"))),
         };
         let typed = self.expr(ctx, expr)?;
         let at = typed.position.saturating_sub(symbol.len());
         func::unary(&self.coercer(), symbol, typed, at)
     }
 
-    fn cast(&self, ctx: &Ctx<'_>, expr: &Expr, data_type: &DataType) -> Result<Typed, PlanError> {
+    fn cast(&self, ctx: &Ctx<'_>, expr: &Expr, data_type: &DataType) -> Result<Typed, SqlError> {
         let declared = self.cast_target(data_type)?;
         let to = declared.ty.clone();
         // An array constructor takes its element type from the cast.
@@ -411,7 +420,7 @@ impl QueryPlanner<'_> {
         operand: Option<&Expr>,
         conditions: &[CaseWhen],
         else_result: Option<&Expr>,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let operand = operand.map(|o| self.expr(ctx, o)).transpose()?;
         // An operand without a type is text in every comparison.
         let operand = operand.map(|o| self.coercer().concrete(o)).transpose()?;
@@ -459,7 +468,7 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         array: &Array,
         element: Option<&SqlType>,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let elements = array
             .elem
             .iter()
@@ -473,11 +482,11 @@ impl QueryPlanner<'_> {
             })
             .collect::<Result<Vec<_>, _>>()?;
         if elements.is_empty() && element.is_none() {
-            return Err(
-                PlanError::new("42P18", "cannot determine type of empty array").with_hint(
-                    "Explicitly cast to the desired type, for example ARRAY[]::integer[].",
-                ),
-            );
+            return Err(SqlError::new(
+                SqlState::INDETERMINATE_DATATYPE,
+                "cannot determine type of empty array",
+            )
+            .with_hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
         }
         let nested = elements
             .first()
@@ -512,7 +521,7 @@ impl QueryPlanner<'_> {
     }
 
     /// `ROW(...)` or `(a, b)`.
-    pub(super) fn row(&self, ctx: &Ctx<'_>, fields: &[Expr]) -> Result<Typed, PlanError> {
+    pub(super) fn row(&self, ctx: &Ctx<'_>, fields: &[Expr]) -> Result<Typed, SqlError> {
         let mut typed = vec![];
         for field in self.expanded(ctx, fields)? {
             typed.push(self.coercer().concrete(field)?);
@@ -526,7 +535,7 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         root: &Expr,
         chain: &[AccessExpr],
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         // `a.b[1]` comes as a chain of `.b` and `[1]` on `a`.
         let mut idents = match root {
             Expr::Identifier(ident) => vec![ident.clone()],
@@ -567,7 +576,9 @@ impl QueryPlanner<'_> {
                         "column notation .{field} applied to type {}, which is not a composite type",
                         value.ty.base_name()
                     );
-                    return Err(PlanError::new("42809", message).at(value.position));
+                    return Err(
+                        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position)
+                    );
                 }
             }
         }
@@ -579,15 +590,11 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         expr: &Expr,
         collation: &crate::ast::sql::ObjectName,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         // All of them compare by bytes here.
         match known_collation(collation) {
             Ok(_) => self.expr(ctx, expr),
-            Err(error) => Err(PlanError {
-                position: None,
-                ..error
-            }
-            .at(position_after(expr))),
+            Err(error) => Err(error.without_position().at(position_after(expr))),
         }
     }
 }
@@ -605,7 +612,7 @@ pub(super) fn not(expr: HirScalar) -> HirScalar {
 }
 
 /// `ROW(a, b)`: its fields are called f1, f2 and so on.
-pub(super) fn record(fields: Vec<Typed>) -> Result<Typed, PlanError> {
+pub(super) fn record(fields: Vec<Typed>) -> Result<Typed, SqlError> {
     let types: Vec<SqlType> = fields.iter().map(|f| f.ty.clone()).collect();
     let names = FieldNames::of_row(fields.iter().map(|f| f.names.clone()));
     let args = fields.into_iter().map(|f| f.expr).collect();
@@ -632,12 +639,12 @@ pub(super) fn comparison_symbol(op: &BinaryOperator) -> Option<&'static str> {
 }
 
 /// An operator's symbol. `OPERATOR(pg_catalog.~)` is the plain operator.
-pub(super) fn operator_symbol(op: &BinaryOperator) -> Result<String, PlanError> {
+pub(super) fn operator_symbol(op: &BinaryOperator) -> Result<String, SqlError> {
     let symbol = match op {
         BinaryOperator::PGCustomBinaryOperator(parts) => match parts.as_slice() {
             [operator] => operator,
             [schema, operator] if schema == "pg_catalog" => operator,
-            _ => return Err(PlanError::unsupported(format!("the operator {op}"))),
+            _ => return Err(unsupported_feature(format!("the operator {op}"))),
         },
         BinaryOperator::PGBitwiseXor => "#",
         BinaryOperator::PGExp | BinaryOperator::BitwiseXor => "^",

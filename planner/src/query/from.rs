@@ -5,14 +5,15 @@ use crate::ast::position;
 use crate::ast::sql::{
     Expr, Join, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
 use crate::names::{Name, Relation, quote};
 use crate::parse::fold;
 use crate::scope::{RelationName, Scope, ScopeColumn, TABLEOID, ascending};
 use crate::types::coerce::Typed;
 use crate::types::scale;
-use repr::{ColumnOrigin, Datum, GlobalId, RelationDesc, SqlType};
+use repr::error::Cause;
+use repr::{ColumnOrigin, Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use state::catalog::{ItemKind, is_dropped};
 use std::rc::Rc;
 
@@ -28,10 +29,10 @@ impl QueryPlanner<'_> {
         &self,
         from: &[TableWithJoins],
         env: Env<'_>,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         // Each item nests the tree one level deeper.
         if from.len() > crate::parse::CHAIN_MAX {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         }
         let mut result: Option<(Hir, Scope)> = None;
         for tree in from {
@@ -60,7 +61,7 @@ impl QueryPlanner<'_> {
         tree: &TableWithJoins,
         left: &Scope,
         env: Env<'_>,
-    ) -> Result<Item, PlanError> {
+    ) -> Result<Item, SqlError> {
         if tree.joins.is_empty() {
             return self.factor(&tree.relation, Some(left), env);
         }
@@ -89,7 +90,7 @@ impl QueryPlanner<'_> {
         &self,
         tree: &TableWithJoins,
         env: Env<'_>,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         self.nested(|| {
             let first = self.factor(&tree.relation, None, env)?;
             let (mut hir, mut scope) = (first.hir, first.scope);
@@ -106,7 +107,7 @@ impl QueryPlanner<'_> {
         left_scope: Scope,
         join: &Join,
         env: Env<'_>,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         let (kind, constraint) = match &join.join_operator {
             JoinOperator::Join(c) | JoinOperator::Inner(c) => (JoinKind::Inner, c),
             JoinOperator::CrossJoin(JoinConstraint::None) => {
@@ -115,11 +116,14 @@ impl QueryPlanner<'_> {
             JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinKind::Left, c),
             JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinKind::Right, c),
             JoinOperator::FullOuter(c) => (JoinKind::Full, c),
-            _ => return Err(PlanError::unsupported("this kind of JOIN")),
+            _ => return Err(unsupported_feature("this kind of JOIN")),
         };
         let is_cross = matches!(join.join_operator, JoinOperator::CrossJoin(_));
         if matches!(constraint, JoinConstraint::None) && !is_cross {
-            return Err(PlanError::new("42601", "JOIN needs ON, USING or NATURAL"));
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "JOIN needs ON, USING or NATURAL",
+            ));
         }
         let mut right = self.factor(&join.relation, Some(&left_scope), env)?;
         check_duplicates(&left_scope, &right.scope)?;
@@ -184,7 +188,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         both: &Scope,
         env: Env<'_>,
-    ) -> Result<Vec<HirScalar>, PlanError> {
+    ) -> Result<Vec<HirScalar>, SqlError> {
         let ctx = Ctx::new(both, env.without_items(), "JOIN/ON");
         let typed = self.expr(&ctx, expr)?;
         Ok(self.coercer().boolean(typed, "JOIN/ON")?.into_conjuncts())
@@ -195,7 +199,7 @@ impl QueryPlanner<'_> {
         names: &[(String, usize)],
         left: &Scope,
         right: &Scope,
-    ) -> Result<Vec<HirScalar>, PlanError> {
+    ) -> Result<Vec<HirScalar>, SqlError> {
         let mut on = vec![];
         for (name, at) in names {
             let (l, r) = (
@@ -231,7 +235,7 @@ impl QueryPlanner<'_> {
         left_arity: usize,
         names: &[(String, usize)],
         kind: JoinKind,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         let arity = scope.columns.len();
         let mut merged = vec![];
         let mut scalars = vec![];
@@ -302,7 +306,7 @@ impl QueryPlanner<'_> {
         factor: &TableFactor,
         left: Option<&Scope>,
         env: Env<'_>,
-    ) -> Result<Item, PlanError> {
+    ) -> Result<Item, SqlError> {
         // Rows that will be sorted by the left side's order keep their own within it.
         let outside = self.keeps_order.get();
         let is_sorted = left.is_some_and(|left| !left.order.is_empty());
@@ -317,7 +321,7 @@ impl QueryPlanner<'_> {
         factor: &TableFactor,
         left: Option<&Scope>,
         env: Env<'_>,
-    ) -> Result<Item, PlanError> {
+    ) -> Result<Item, SqlError> {
         match factor {
             TableFactor::Table {
                 name,
@@ -444,8 +448,8 @@ impl QueryPlanner<'_> {
             }
             TableFactor::Table {
                 sample: Some(_), ..
-            } => Err(PlanError::unsupported("TABLESAMPLE")),
-            _ => Err(PlanError::unsupported("this kind of FROM item")),
+            } => Err(unsupported_feature("TABLESAMPLE")),
+            _ => Err(unsupported_feature("this kind of FROM item")),
         }
     }
 
@@ -454,8 +458,8 @@ impl QueryPlanner<'_> {
         &self,
         left: Option<&Scope>,
         env: Env<'_>,
-        f: impl FnOnce(Env<'_>, bool) -> Result<Item, PlanError>,
-    ) -> Result<Item, PlanError> {
+        f: impl FnOnce(Env<'_>, bool) -> Result<Item, SqlError>,
+    ) -> Result<Item, SqlError> {
         match left {
             None => f(env.lateral(), false),
             Some(left) => f(Env::inside(&Ctx::new(left, env, "FROM")), true),
@@ -467,7 +471,7 @@ impl QueryPlanner<'_> {
         &self,
         name: &Name,
         env: Env<'_>,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         if name.schema.is_none()
             && let Some(found) = self.with_query(&name.name, name.position, env)?
         {
@@ -482,7 +486,7 @@ impl QueryPlanner<'_> {
             && item.sequence().is_some()
             && self.rewritten.is_some()
         {
-            return Err(PlanError::unsupported("a view that reads a sequence").at(name.position));
+            return Err(unsupported_feature("a view that reads a sequence").at(name.position));
         }
         self.note_read(relation.id());
         let schema = name
@@ -530,7 +534,7 @@ impl QueryPlanner<'_> {
 }
 
 /// Reads a relation of the catalog.
-pub fn relation_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope), PlanError> {
+pub fn relation_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope), SqlError> {
     if let Relation::Item(item) = relation
         && item.sequence().is_some()
     {
@@ -547,16 +551,16 @@ pub fn relation_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope
 
 /// Like [`relation_hir`], with dropped columns, which no name finds: for statements that write
 /// rows.
-pub fn stored_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope), PlanError> {
+pub fn stored_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope), SqlError> {
     if matches!(relation, Relation::Item(item) if item.sink().is_some()) {
         let message = format!("cannot open relation \"{}\"", relation.name());
-        return Err(PlanError::new("42809", message)
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
             .with_detail("It is a sink.")
             .with_hint("mz_internal.mz_sink_statuses shows what it does."));
     }
     let desc = relation.stored_desc().map_err(|_| {
-        PlanError::new(
-            "42809",
+        SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
             format!("cannot open relation \"{}\"", relation.name()),
         )
         .with_detail("This operation is not supported for indexes.")
@@ -634,21 +638,31 @@ pub fn desc_scope(desc: &RelationDesc, schema: Option<&str>, name: &str) -> Scop
 }
 
 /// Renames a FROM item and its first columns.
-pub(super) fn alias_scope(mut scope: Scope, alias: &TableAlias) -> Result<Scope, PlanError> {
+pub(super) fn alias_scope(scope: Scope, alias: &TableAlias) -> Result<Scope, SqlError> {
+    renamed(scope, alias, "table")
+}
+
+/// The scope under a WITH query's name.
+pub(super) fn cte_scope(scope: Scope, alias: &TableAlias) -> Result<Scope, SqlError> {
+    renamed(scope, alias, "WITH query")
+}
+
+fn renamed(mut scope: Scope, alias: &TableAlias, kind: &str) -> Result<Scope, SqlError> {
     super::select::refuse_string_alias(&alias.name, position(alias.name.span))?;
     let name = fold(&alias.name);
     let visible = scope.columns.iter().filter(|c| !c.hidden).count();
     if alias.columns.len() > visible {
         let message = format!(
-            "table \"{name}\" has {visible} columns available but {} columns specified",
+            "{kind} \"{name}\" has {visible} columns available but {} columns specified",
             alias.columns.len()
         );
-        return Err(PlanError::new("42P10", message).at(position(alias.name.span)));
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+            .at(position(alias.name.span)));
     }
     let relation = Rc::new(RelationName { schema: None, name });
     if let Some(typed) = alias.columns.iter().find(|c| c.data_type.is_some()) {
         let ty = typed.data_type.as_ref().map(ToString::to_string);
-        return Err(PlanError::syntax(ty.as_deref()).at(position(typed.name.span)));
+        return Err(SqlError::syntax(ty.as_deref()).at(position(typed.name.span)));
     }
     let mut names = alias.columns.iter();
     scope.witnesses.clear();
@@ -691,7 +705,7 @@ fn witnessed(hir: Hir, mut scope: Scope) -> (Hir, Scope) {
 }
 
 /// Two FROM items cannot have the same name, unless both are relations of different schemas named without an alias.
-pub(crate) fn check_duplicates(left: &Scope, right: &Scope) -> Result<(), PlanError> {
+pub(crate) fn check_duplicates(left: &Scope, right: &Scope) -> Result<(), SqlError> {
     let same = |a: &RelationName, b: &RelationName| {
         a.name == b.name && (a.schema == b.schema || a.schema.is_none() || b.schema.is_none())
     };
@@ -706,28 +720,29 @@ pub(crate) fn check_duplicates(left: &Scope, right: &Scope) -> Result<(), PlanEr
         .collect();
     relations.dedup_by(|a, b| Rc::ptr_eq(a, b));
     match relations.into_iter().find(taken) {
-        Some(relation) => Err(PlanError::new(
-            "42712",
+        Some(relation) => Err(SqlError::new(
+            SqlState::DUPLICATE_ALIAS,
             format!("table name \"{}\" specified more than once", relation.name),
-        )),
+        )
+        .with_cause(Cause::DuplicateFromItem(relation.name.clone()))),
         None => Ok(()),
     }
 }
 
-fn using_name(name: &ObjectName) -> Result<(String, usize), PlanError> {
+fn using_name(name: &ObjectName) -> Result<(String, usize), SqlError> {
     let name = Name::new(name)?;
     Ok((name.name, name.position))
 }
 
-fn using_column(scope: &Scope, name: &str, side: &str, at: usize) -> Result<usize, PlanError> {
+fn using_column(scope: &Scope, name: &str, side: &str, at: usize) -> Result<usize, SqlError> {
     let error = match scope.column(name) {
         Ok(Some(column)) => return Ok(column),
-        Ok(None) => PlanError::new(
-            "42703",
+        Ok(None) => SqlError::new(
+            SqlState::UNDEFINED_COLUMN,
             format!("column \"{name}\" specified in USING clause does not exist in {side} table"),
         ),
-        Err(_) => PlanError::new(
-            "42702",
+        Err(_) => SqlError::new(
+            SqlState::AMBIGUOUS_COLUMN,
             format!("common column name \"{name}\" appears more than once in {side} table"),
         ),
     };

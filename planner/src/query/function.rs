@@ -8,7 +8,7 @@ use crate::ast::sql::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
     FunctionArguments, ObjectName, ObjectNamePart, OrderByExpr, Spanned,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::extension;
 use crate::func::{self, AggregateCall};
 use crate::hir::{HirAggregate, HirScalar};
@@ -21,7 +21,8 @@ use crate::types::missing::unsupported_function;
 use crate::types::scale::fixed_scale;
 use plan::AggregateFunc;
 use plan::mir::ColumnOrder;
-use repr::{Datum, SqlType};
+use repr::error::Cause;
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// Functions whose arguments have names and defaults.
 const DEFAULTS: [(&str, &[&str]); 1] = [(
@@ -44,13 +45,13 @@ fn parameters(function: &str) -> Option<&'static [&'static str]> {
 pub(super) const ARGUMENT: &str = "an aggregate's argument";
 
 /// The name of a function of the system's schemas, and its place.
-pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), PlanError> {
+pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlError> {
     let mut parts = vec![];
     for part in &name.0 {
         match part {
             ObjectNamePart::Identifier(ident) => parts.push(ident),
             ObjectNamePart::Function(_) => {
-                return Err(PlanError::unsupported("this form of a function's name"));
+                return Err(unsupported_feature("this form of a function's name"));
             }
         }
     }
@@ -62,21 +63,21 @@ pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), PlanEr
         [_, name] if extension::has_function(&fold(name)) => Ok((fold(name), at)),
         [.., schema, name] => {
             let message = format!("function {}.{}() does not exist", fold(schema), fold(name));
-            let missing = || PlanError::new("42883", message);
+            let missing = || SqlError::new(SqlState::UNDEFINED_FUNCTION, message);
             Err(unsupported_function(&fold(name))
                 .unwrap_or_else(missing)
                 .at(at))
         }
-        [] => Err(PlanError::unsupported("a function without a name")),
+        [] => Err(unsupported_feature("a function without a name")),
     }
 }
 
 impl QueryPlanner<'_> {
-    pub(super) fn function(&self, ctx: &Ctx<'_>, function: &Function) -> Result<Typed, PlanError> {
+    pub(super) fn function(&self, ctx: &Ctx<'_>, function: &Function) -> Result<Typed, SqlError> {
         let (name, at) = function_name(&function.name)?;
         super::json::refuse_newer(&name).map_err(|e| e.at(at))?;
         if function.null_treatment.is_some() {
-            return Err(PlanError::unsupported("IGNORE NULLS and RESPECT NULLS").at(at));
+            return Err(unsupported_feature("IGNORE NULLS and RESPECT NULLS").at(at));
         }
         if let Some(over) = &function.over {
             return self.window_function(ctx, function, over, name, at);
@@ -99,7 +100,7 @@ impl QueryPlanner<'_> {
         if !function.within_group.is_empty() {
             if !self.stored && list.is_some_and(|l| !l.clauses.is_empty()) {
                 let message = "cannot use multiple ORDER BY clauses with WITHIN GROUP";
-                return Err(PlanError::new("42601", message).at(at));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
             }
             let call = within_group::Call {
                 name: &name,
@@ -114,7 +115,7 @@ impl QueryPlanner<'_> {
         if within_group::is_ordered_set(&name) {
             if args.len() == 1 + usize::from(name != "mode") {
                 let message = format!("WITHIN GROUP is required for ordered-set aggregate {name}");
-                return Err(PlanError::new("42809", message).at(at));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
             }
             let args = self.function_args(ctx, args)?;
             let types: Vec<SqlType> = args.into_iter().map(|a| a.ty).collect();
@@ -131,7 +132,7 @@ impl QueryPlanner<'_> {
             for clause in list.iter().flat_map(|l| &l.clauses) {
                 match clause {
                     FunctionArgumentClause::OrderBy(terms) => order_by = terms,
-                    _ => return Err(PlanError::unsupported("this clause of an aggregate").at(at)),
+                    _ => return Err(unsupported_feature("this clause of an aggregate").at(at)),
                 }
             }
             let filter = function.filter.as_deref();
@@ -139,7 +140,7 @@ impl QueryPlanner<'_> {
         }
         if func::is_window_function(&name) {
             let message = format!("window function {name} requires an OVER clause");
-            return Err(PlanError::new("42809", message).at(at));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
         }
         let star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
         let of_aggregates = match list {
@@ -155,7 +156,7 @@ impl QueryPlanner<'_> {
                 self.call_function(ctx, &name, args, at)?;
             }
             let message = format!("{what} specified, but {name} is not an aggregate function");
-            return Err(PlanError::new("42809", message).at(at));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
         }
         if super::table_function::is_table_function(&name) {
             self.last_table_function.set(at);
@@ -171,7 +172,7 @@ impl QueryPlanner<'_> {
             };
         }
         if super::rows_from::returns_relation(&name) {
-            let error = PlanError::unsupported(format!("{name}() outside of FROM"));
+            let error = unsupported_feature(format!("{name}() outside of FROM"));
             return Err(error.with_hint("Write SELECT ... FROM it.").at(at));
         }
         if list.is_none()
@@ -190,7 +191,7 @@ impl QueryPlanner<'_> {
         name: &str,
         args: &[FunctionArg],
         at: usize,
-    ) -> Result<Vec<Typed>, PlanError> {
+    ) -> Result<Vec<Typed>, SqlError> {
         if let Some((_, parameters)) = DEFAULTS.iter().find(|(function, _)| *function == name) {
             return self.args_with_defaults(ctx, name, parameters, args, at);
         }
@@ -235,10 +236,10 @@ impl QueryPlanner<'_> {
         parameters: &[&str],
         args: &[FunctionArg],
         at: usize,
-    ) -> Result<Vec<Typed>, PlanError> {
+    ) -> Result<Vec<Typed>, SqlError> {
         let refused = || {
             let message = format!("function {function} does not exist with these arguments");
-            PlanError::new("42883", message)
+            SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
                 .with_hint(format!("Its arguments are {}.", parameters.join(", ")))
                 .at(at)
         };
@@ -246,7 +247,7 @@ impl QueryPlanner<'_> {
         let is_named = |arg: &FunctionArg| !matches!(arg, FunctionArg::Unnamed(_));
         if !args.is_sorted_by_key(is_named) {
             let message = "positional argument cannot follow named argument";
-            return Err(PlanError::new("42601", message).at(at));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
         for (place, arg) in args.iter().enumerate() {
             let (place, value) = match arg {
@@ -286,7 +287,7 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &Ctx<'_>,
         args: &[FunctionArg],
-    ) -> Result<Vec<Typed>, PlanError> {
+    ) -> Result<Vec<Typed>, SqlError> {
         let mut typed = vec![];
         for arg in args {
             typed.push(match arg {
@@ -312,7 +313,7 @@ impl QueryPlanner<'_> {
         order_by: &[OrderByExpr],
         filter: Option<&Expr>,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         if !ctx.aggregates {
             if ctx.clause != ARGUMENT && ctx.env.outer.is_some() {
                 let inner = Ctx::new(ctx.scope, ctx.env, ARGUMENT);
@@ -323,7 +324,7 @@ impl QueryPlanner<'_> {
                 )?;
             }
             let message = format!("aggregate functions are not allowed in {}", ctx.clause);
-            return Err(PlanError::new("42803", message).at(at));
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
         }
         let inner = Ctx {
             aggregates: false,
@@ -334,10 +335,13 @@ impl QueryPlanner<'_> {
             seen: Default::default(),
             ..*ctx
         };
-        let nested = |e: PlanError| match e.sqlstate {
-            "42803" if e.message.contains("window") => e,
-            "42803" => PlanError::new("42803", "aggregate function calls cannot be nested")
-                .at(e.position.unwrap_or(at)),
+        let nested = |e: SqlError| match e.sqlstate {
+            SqlState::GROUPING_ERROR if e.cause == Some(Cause::WindowInAggregate) => e,
+            SqlState::GROUPING_ERROR => SqlError::new(
+                SqlState::GROUPING_ERROR,
+                "aggregate function calls cannot be nested",
+            )
+            .at(e.position.unwrap_or(at)),
             _ => e,
         };
         let star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
@@ -432,13 +436,14 @@ impl QueryPlanner<'_> {
         args: &[Typed],
         distinct: bool,
         order_by: &[OrderByExpr],
-    ) -> Result<Vec<(Typed, ColumnOrder)>, PlanError> {
+    ) -> Result<Vec<(Typed, ColumnOrder)>, SqlError> {
         let mut keys = vec![];
         for term in order_by {
             let key = self.expr(ctx, &term.expr)?;
             if distinct && !args.iter().any(|arg| arg.expr == key.expr) {
                 let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
-                return Err(PlanError::new("42P10", message).at(position(term.expr.span())));
+                return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+                    .at(position(term.expr.span())));
             }
             let order = super::order::column_order(term, 0)?;
             let key = self.coercer().concrete(key)?;
@@ -457,7 +462,7 @@ impl QueryPlanner<'_> {
         keys: Vec<(Typed, ColumnOrder)>,
         filter: Option<HirScalar>,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let is_string = name == "string_agg";
         if args.len() != if is_string { 2 } else { 1 } {
             let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
@@ -500,9 +505,9 @@ impl QueryPlanner<'_> {
     }
 }
 
-pub(super) fn count_without_star(at: usize) -> PlanError {
+pub(super) fn count_without_star(at: usize) -> SqlError {
     let message = "count(*) must be used to call a parameterless aggregate function";
-    PlanError::new("42809", message).at(at)
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at)
 }
 
 /// An aggregate that collects records of these fields, of the rows that pass the filter.
@@ -510,7 +515,7 @@ pub(super) fn collected(
     fields: Vec<Typed>,
     distinct: bool,
     filter: Option<HirScalar>,
-) -> Result<HirScalar, PlanError> {
+) -> Result<HirScalar, SqlError> {
     let record = super::expr::record(fields)?;
     let expr = match filter {
         None => record.expr,
@@ -549,14 +554,14 @@ pub(super) fn array_of(ty: &SqlType) -> SqlType {
     }
 }
 
-type Finish = Box<dyn FnOnce(HirScalar) -> Result<HirScalar, PlanError>>;
+type Finish = Box<dyn FnOnce(HirScalar) -> Result<HirScalar, SqlError>>;
 
 /// What to collect so that an array of values can be put in order afterwards: the expression, its type, and the last step.
 pub(super) fn ordered_array(
     value: Typed,
     keys: Vec<Typed>,
     order_by: &[ColumnOrder],
-) -> Result<(HirScalar, SqlType, Finish), PlanError> {
+) -> Result<(HirScalar, SqlType, Finish), SqlError> {
     // Values alone are collected in their own order.
     let natural = match (keys.as_slice(), order_by) {
         // Arrays are put together in the end.
@@ -596,17 +601,18 @@ fn variadic(args: &[FunctionArg]) -> Option<(&Expr, &[FunctionArg])> {
 }
 
 /// An argument without a name.
-fn plain_arg(arg: &FunctionArg) -> Result<&Expr, PlanError> {
+fn plain_arg(arg: &FunctionArg) -> Result<&Expr, SqlError> {
     match arg {
         FunctionArg::Unnamed(FunctionArgExpr::Expr(expr)) => Ok(expr),
-        FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => {
-            Err(PlanError::new("42601", "syntax error at or near \"*\""))
-        }
+        FunctionArg::Unnamed(FunctionArgExpr::Wildcard) => Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "syntax error at or near \"*\"",
+        )),
         FunctionArg::Unnamed(
             FunctionArgExpr::QualifiedWildcard(_) | FunctionArgExpr::WildcardWithOptions(_),
-        ) => Err(PlanError::unsupported("a row as an argument of a function")),
+        ) => Err(unsupported_feature("a row as an argument of a function")),
         FunctionArg::Named { .. } | FunctionArg::ExprNamed { .. } => {
-            Err(PlanError::unsupported("named arguments of functions").at(position(arg.span())))
+            Err(unsupported_feature("named arguments of functions").at(position(arg.span())))
         }
     }
 }
@@ -616,7 +622,7 @@ pub(super) fn refuse_outer_aggregate(
     args: &[Typed],
     filter: Option<&HirScalar>,
     at: usize,
-) -> Result<(), PlanError> {
+) -> Result<(), SqlError> {
     let (mut own, mut outer) = (false, false);
     for scalar in args.iter().map(|a| &a.expr).chain(filter) {
         scalar.visit_columns(&mut |c| match c.level {
@@ -627,8 +633,7 @@ pub(super) fn refuse_outer_aggregate(
     if own || !outer {
         return Ok(());
     }
-    let error =
-        PlanError::unsupported("an aggregate function over columns of an outer query alone");
+    let error = unsupported_feature("an aggregate function over columns of an outer query alone");
     Err(error
         .with_hint("It belongs to that outer query: compute it there, in a subquery in FROM.")
         .at(at))

@@ -4,13 +4,13 @@ use super::grouping_sets::{self, Sets};
 use super::{Ctx, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{Expr, GroupByExpr, Spanned};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, HirAggregate, HirScalar};
 use crate::parse::{fold, is_distinct_sets};
 use crate::scope::Scope;
 use crate::types::coerce::Typed;
 use crate::types::equality::check_equality;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The keys and aggregates of a query's Reduce, and the rewriting of expressions over its input to ones over its output.
@@ -43,15 +43,15 @@ impl QueryPlanner<'_> {
         group_by: &GroupByExpr,
         select_list: &[(Option<&Expr>, String)],
         typed: &[Typed],
-    ) -> Result<GroupKeys, PlanError> {
+    ) -> Result<GroupKeys, SqlError> {
         let exprs = match group_by {
             GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => exprs,
             GroupByExpr::Expressions(..) | GroupByExpr::All(_) => {
-                return Err(PlanError::unsupported("this form of GROUP BY"));
+                return Err(unsupported_feature("this form of GROUP BY"));
             }
         };
         let mut keys: Vec<(HirScalar, Option<usize>)> = vec![];
-        let mut add = |expr: &Expr| -> Result<usize, PlanError> {
+        let mut add = |expr: &Expr| -> Result<usize, SqlError> {
             let key = self.group_key(ctx, expr, select_list, typed)?;
             let known = keys.iter().position(|k| *k == key);
             Ok(known.unwrap_or_else(|| {
@@ -97,7 +97,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         select_list: &[(Option<&Expr>, String)],
         typed: &[Typed],
-    ) -> Result<(HirScalar, Option<usize>), PlanError> {
+    ) -> Result<(HirScalar, Option<usize>), SqlError> {
         let is_key = |e: &HirScalar| !e.has_aggregate() && !e.has_window();
         let named = match self.output_at(expr, typed.len(), "GROUP BY")? {
             // Older releases took `(1)` for a constant.
@@ -113,11 +113,11 @@ impl QueryPlanner<'_> {
         let key = self.coercer().concrete(key)?;
         if key.expr.has_aggregate() {
             let message = "aggregate functions are not allowed in GROUP BY";
-            return Err(PlanError::new("42803", message).at(position(expr.span())));
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position(expr.span())));
         }
         if key.expr.has_window() {
             let message = "window functions are not allowed in GROUP BY";
-            return Err(PlanError::new("42P20", message).at(position(expr.span())));
+            return Err(SqlError::new(SqlState::WINDOWING_ERROR, message).at(position(expr.span())));
         }
         check_equality(&key.ty, position(expr.span()))?;
         Ok((key.expr, output))
@@ -130,7 +130,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         select_list: &[(Option<&Expr>, String)],
         typed: &[Typed],
-    ) -> Result<Option<usize>, PlanError> {
+    ) -> Result<Option<usize>, SqlError> {
         let Expr::Identifier(ident) = expr else {
             return Ok(None);
         };
@@ -225,14 +225,14 @@ impl<'s> Grouping<'s> {
         Some(HirScalar::column(self.first() + key))
     }
 
-    fn mask(&self, args: &[HirScalar]) -> Result<HirScalar, PlanError> {
+    fn mask(&self, args: &[HirScalar]) -> Result<HirScalar, SqlError> {
         let mut keys = vec![];
         for arg in args {
             let Some(key) = self.keys.iter().position(|key| key == arg) else {
                 let message = "arguments to GROUPING must be grouping expressions of the associated query level";
                 let mut at = 0;
                 arg.visit_columns(&mut |c| at = self.seen.get(&c.index).copied().unwrap_or(at));
-                return Err(PlanError::new("42803", message).at(at));
+                return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
             };
             keys.push(key);
         }
@@ -243,7 +243,7 @@ impl<'s> Grouping<'s> {
     }
 
     /// The expression over the Reduce's output.
-    pub fn rewrite(&mut self, expr: HirScalar) -> Result<HirScalar, PlanError> {
+    pub fn rewrite(&mut self, expr: HirScalar) -> Result<HirScalar, SqlError> {
         // A constant has its value also in sets that lack an equal key.
         if self.sets.is_some() && expr.as_literal().is_some() {
             return Ok(expr);
@@ -278,7 +278,7 @@ impl<'s> Grouping<'s> {
 
     /// Rewrites a part of a subquery, `depth` levels inside. It may name grouped columns of this query. It also has the left side of IN, ANY or ALL,
     /// and with it grouped expressions and aggregates of this query: those of the subquery itself have become operators.
-    fn rewrite_nested(&mut self, expr: &mut HirScalar, depth: usize) -> Result<(), PlanError> {
+    fn rewrite_nested(&mut self, expr: &mut HirScalar, depth: usize) -> Result<(), SqlError> {
         let is_own = matches!(expr, HirScalar::Aggregate(_) | HirScalar::Grouping(_));
         let mut keys = self.keys.iter();
         let may_be_key =
@@ -299,7 +299,7 @@ impl<'s> Grouping<'s> {
         parts.try_for_each(|(part, deeper)| self.rewrite_nested(part, depth + deeper))
     }
 
-    fn ungrouped(&self, index: usize, nested: bool) -> PlanError {
+    fn ungrouped(&self, index: usize, nested: bool) -> SqlError {
         let column = &self.scope.columns[index];
         let name = match &column.relation {
             Some(relation) => format!("{}.{}", relation.name, column.name),
@@ -312,7 +312,7 @@ impl<'s> Grouping<'s> {
             ),
         };
         let at = self.seen.get(&index).copied().unwrap_or(0);
-        PlanError::new("42803", message).at(at)
+        SqlError::new(SqlState::GROUPING_ERROR, message).at(at)
     }
 }
 

@@ -8,12 +8,11 @@ use crate::ast::position;
 use crate::ast::sql::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Spanned,
 };
-use crate::error::PlanError;
 use crate::hir::{Hir, HirAggregate, HirScalar};
 use crate::parse::{fold, is_grouping_sets};
 use crate::types::cast;
 use crate::types::coerce::Typed;
-use repr::{ColumnType, Datum, RowPacker, SqlType};
+use repr::{ColumnType, Datum, RowPacker, SqlError, SqlState, SqlType};
 
 /// PostgreSQL's limits.
 const CUBE_MAX: usize = 12;
@@ -26,8 +25,8 @@ pub(super) type Sets = Vec<Vec<usize>>;
 /// What one item of GROUP BY groups by. `key` gives the number of an expression's key.
 pub(super) fn sets_of(
     item: &Expr,
-    key: &mut dyn FnMut(&Expr) -> Result<usize, PlanError>,
-) -> Result<Sets, PlanError> {
+    key: &mut dyn FnMut(&Expr) -> Result<usize, SqlError>,
+) -> Result<Sets, SqlError> {
     let Some((kind, elements)) = elements_of(item)? else {
         return Ok(vec![set_of(item, key)?]);
     };
@@ -55,7 +54,7 @@ enum Kind {
 }
 
 /// The elements of GROUPING SETS, ROLLUP or CUBE, which the parser gives as calls.
-fn elements_of(item: &Expr) -> Result<Option<(Kind, Vec<&Expr>)>, PlanError> {
+fn elements_of(item: &Expr) -> Result<Option<(Kind, Vec<&Expr>)>, SqlError> {
     let Expr::Function(function) = item else {
         return Ok(None);
     };
@@ -73,7 +72,7 @@ fn elements_of(item: &Expr) -> Result<Option<(Kind, Vec<&Expr>)>, PlanError> {
     let mut elements = vec![];
     for arg in &list.args {
         let FunctionArg::Unnamed(FunctionArgExpr::Expr(element)) = arg else {
-            return Err(PlanError::syntax(Some(&arg.to_string())));
+            return Err(SqlError::syntax(Some(&arg.to_string())));
         };
         elements.push(element);
     }
@@ -83,8 +82,8 @@ fn elements_of(item: &Expr) -> Result<Option<(Kind, Vec<&Expr>)>, PlanError> {
 /// The keys of an expression, or of `(a, (b, c))`.
 fn set_of(
     expr: &Expr,
-    key: &mut dyn FnMut(&Expr) -> Result<usize, PlanError>,
-) -> Result<Vec<usize>, PlanError> {
+    key: &mut dyn FnMut(&Expr) -> Result<usize, SqlError>,
+) -> Result<Vec<usize>, SqlError> {
     match super::expr::unnested(expr) {
         Expr::Tuple(fields) => {
             let sets = fields.iter().map(|field| set_of(field, key));
@@ -97,25 +96,25 @@ fn set_of(
     }
 }
 
-fn check_count(sets: usize) -> Result<(), PlanError> {
+fn check_count(sets: usize) -> Result<(), SqlError> {
     if sets <= SETS_MAX {
         return Ok(());
     }
     let message = format!("too many grouping sets present (maximum {SETS_MAX})");
-    Err(PlanError::new("54001", message))
+    Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message))
 }
 
 /// All elements, then one less each time, down to none.
-fn rollup(elements: &[Vec<usize>]) -> Result<Sets, PlanError> {
+fn rollup(elements: &[Vec<usize>]) -> Result<Sets, SqlError> {
     let lengths = (0..=elements.len()).rev();
     Ok(lengths.map(|n| elements[..n].concat()).collect())
 }
 
 /// Every choice of elements.
-fn cube(elements: &[Vec<usize>], item: &Expr) -> Result<Sets, PlanError> {
+fn cube(elements: &[Vec<usize>], item: &Expr) -> Result<Sets, SqlError> {
     if elements.len() > CUBE_MAX {
         let message = format!("CUBE is limited to {CUBE_MAX} elements");
-        return Err(PlanError::new("54011", message).at(position(item.span())));
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message).at(position(item.span())));
     }
     let choices = (0..1usize << elements.len()).rev();
     let chosen = |choice: usize| {
@@ -127,7 +126,7 @@ fn cube(elements: &[Vec<usize>], item: &Expr) -> Result<Sets, PlanError> {
 }
 
 /// The sets of several items: each of one with each of the others.
-pub(super) fn product(items: Vec<Sets>) -> Result<Sets, PlanError> {
+pub(super) fn product(items: Vec<Sets>) -> Result<Sets, SqlError> {
     let mut all: Sets = vec![vec![]];
     for sets in items {
         check_count(all.len().saturating_mul(sets.len()))?;
@@ -151,14 +150,14 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         args: &[FunctionArg],
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         if !ctx.aggregates {
             let message = format!("grouping operations are not allowed in {}", ctx.clause);
-            return Err(PlanError::new("42803", message).at(at));
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
         }
         if args.len() > GROUPING_ARGUMENTS_MAX {
             let message = "GROUPING must have fewer than 32 arguments";
-            return Err(PlanError::new("54023", message).at(at));
+            return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message).at(at));
         }
         let args = self.function_args(ctx, args)?;
         if !self.stored {
@@ -174,7 +173,7 @@ impl QueryPlanner<'_> {
 }
 
 /// The value of `GROUPING(args)` over the groups, whose first column is the number of the set; `args` are numbers of keys.
-pub(super) fn mask(args: &[usize], sets: &Sets) -> Result<HirScalar, PlanError> {
+pub(super) fn mask(args: &[usize], sets: &Sets) -> Result<HirScalar, SqlError> {
     let lacks = |keys: &Vec<usize>| {
         let bits = args.iter().map(|arg| i32::from(!keys.contains(arg)));
         Datum::Int32(bits.fold(0, |mask, bit| mask << 1 | bit))

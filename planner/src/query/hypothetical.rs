@@ -2,13 +2,12 @@
 
 use super::QueryPlanner;
 use super::function::{collected, order_code};
-use crate::error::PlanError;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use plan::mir::ColumnOrder;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlType};
 
 fn text(value: &str) -> HirScalar {
     HirScalar::literal(Datum::String(value), SqlType::Text)
@@ -23,7 +22,7 @@ impl QueryPlanner<'_> {
         keys: Vec<(Typed, ColumnOrder)>,
         filter: Option<HirScalar>,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         if row.len() != keys.len() {
             let types: Vec<SqlType> = row.iter().map(|value| value.ty.clone()).collect();
             let error = func::no_function(name, &types, at);

@@ -12,7 +12,6 @@ use crate::ast::sql::{
     Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Query, Select,
     SelectItem, SetExpr, TableFactor, WindowType,
 };
-use crate::error::PlanError;
 use crate::hir::{Hir, HirScalar, HirWindow};
 use crate::parse::fold;
 use crate::scope::{Scope, ScopeColumn, ascending};
@@ -20,7 +19,7 @@ use plan::mir::ColumnOrder;
 use plan::table_func::StepCall;
 use plan::window::{Bound, Exclude, FrameUnits};
 use plan::{AggregateFunc, TableFunc, WindowFunc};
-use repr::{Datum, Level, SqlType};
+use repr::{Datum, Level, SqlError, SqlType};
 
 /// Whether the result of an aggregate shows the order of its rows.
 pub(super) fn is_collector(aggregate: &str) -> bool {
@@ -179,7 +178,7 @@ impl QueryPlanner<'_> {
     }
 
     /// A query in FROM or WITH, with its order. Sort keys that are not among its columns follow them, without names.
-    pub(super) fn as_source(&self, mut planned: PlannedQuery) -> Result<(Hir, Scope), PlanError> {
+    pub(super) fn as_source(&self, mut planned: PlannedQuery) -> Result<(Hir, Scope), SqlError> {
         let (arity, mut order) = (planned.arity, planned.order_by.clone());
         let limit = planned.limit.as_ref().and_then(HirScalar::as_literal);
         if limit == Some(Datum::Int64(1)) || planned.hir.at_most_one_row() {

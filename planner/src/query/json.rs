@@ -9,7 +9,7 @@ use crate::ast::position;
 use crate::ast::sql::{
     AccessExpr, DataType, Expr, FunctionArg, FunctionArgExpr, Spanned, Subscript, Value,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::func::{self, json};
 use crate::hir::HirScalar;
 use crate::names::Name;
@@ -21,7 +21,7 @@ use crate::types::resolve_type;
 use plan::TableFunc;
 use plan::mir::ColumnOrder;
 use plan::scalar::func::{JsonRows, RecordColumn};
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// The aggregates that make one JSON value of many rows.
 pub(super) fn is_json_aggregate(name: &str) -> bool {
@@ -32,7 +32,7 @@ pub(super) fn is_json_aggregate(name: &str) -> bool {
 }
 
 /// Fails for the constructors and queries of SQL/JSON that PostgreSQL has from version 16 on.
-pub(super) fn refuse_newer(name: &str) -> Result<(), PlanError> {
+pub(super) fn refuse_newer(name: &str) -> Result<(), SqlError> {
     let instead = match name {
         "json_array" | "json_scalar" | "json_serialize" => "json_build_array and to_json",
         "json_arrayagg" | "json_objectagg" => "json_agg and json_object_agg",
@@ -41,7 +41,7 @@ pub(super) fn refuse_newer(name: &str) -> Result<(), PlanError> {
         }
         _ => return Ok(()),
     };
-    Err(PlanError::unsupported(format!("the function {name}")).with_hint(format!("Use {instead}.")))
+    Err(unsupported_feature(format!("the function {name}")).with_hint(format!("Use {instead}.")))
 }
 
 /// The names of the arguments of functions that are often called with names.
@@ -82,7 +82,7 @@ pub(super) fn default_of(parameter: &str) -> Option<Typed> {
 }
 
 /// Fails if a row is not what the definition after AS says.
-fn check_row(types: &[SqlType], defined: &[(String, SqlType)]) -> Result<(), PlanError> {
+fn check_row(types: &[SqlType], defined: &[(String, SqlType)]) -> Result<(), SqlError> {
     let detail = if types.len() != defined.len() {
         let attributes = if types.len() == 1 {
             "attribute"
@@ -107,7 +107,7 @@ fn check_row(types: &[SqlType], defined: &[(String, SqlType)]) -> Result<(), Pla
         )
     };
     let message = "function return row and query-specified return row do not match";
-    Err(PlanError::new("42804", message).with_detail(detail))
+    Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail))
 }
 
 pub(super) fn is_json_table_function(name: &str) -> bool {
@@ -134,7 +134,7 @@ impl QueryPlanner<'_> {
         name: &str,
         args: Vec<Typed>,
         at: usize,
-    ) -> Result<TableCall, PlanError> {
+    ) -> Result<TableCall, SqlError> {
         if name == "jsonb_path_query" {
             return self.path_query(name, args, at);
         }
@@ -159,7 +159,7 @@ impl QueryPlanner<'_> {
         })
     }
 
-    fn path_query(&self, name: &str, args: Vec<Typed>, at: usize) -> Result<TableCall, PlanError> {
+    fn path_query(&self, name: &str, args: Vec<Typed>, at: usize) -> Result<TableCall, SqlError> {
         let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
         let missing = || func::no_function(name, &types, at);
         let wanted = [
@@ -193,7 +193,7 @@ impl QueryPlanner<'_> {
         mut args: Vec<Typed>,
         json: &SqlType,
         at: usize,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
         let missing = || func::no_function(name, &types, at);
         let value = match (args.pop(), args.is_empty()) {
@@ -217,7 +217,7 @@ impl QueryPlanner<'_> {
         mut args: Vec<Typed>,
         defined: Vec<(String, SqlType)>,
         at: usize,
-    ) -> Result<TableCall, PlanError> {
+    ) -> Result<TableCall, SqlError> {
         let json = match name.starts_with("jsonb_") {
             true => SqlType::Jsonb,
             false => SqlType::Json,
@@ -236,7 +236,7 @@ impl QueryPlanner<'_> {
             match &row.ty {
                 ty @ SqlType::Record(_) if ty.has_domain() => {
                     let what = format!("{name} of a type with attributes of a domain");
-                    return Err(PlanError::unsupported(what).at(row.position).with_hint(
+                    return Err(unsupported_feature(what).at(row.position).with_hint(
                         "Name the columns, and cast them: json_to_record(value) AS t (a integer).",
                     ));
                 }
@@ -252,14 +252,14 @@ impl QueryPlanner<'_> {
                 ty if row.is_unknown() || ty.category() == 'P' => {
                     if columns.is_empty() {
                         let message = format!("could not determine row type for result of {name}");
-                        return Err(PlanError::new("0A000", message).at(at).with_hint(
+                        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at).with_hint(
                             "Provide a non-null record argument, or call the function in the FROM clause using a column definition list.",
                         ));
                     }
                 }
                 ty => {
                     let message = format!("first argument of {name} must be a row type");
-                    return Err(PlanError::new("42804", message)
+                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                         .at(row.position)
                         .with_detail(format!("Its type is {}.", ty.base_name())));
                 }
@@ -268,7 +268,7 @@ impl QueryPlanner<'_> {
         }
         if columns.is_empty() {
             let message = "a column definition list is required for functions returning \"record\"";
-            return Err(PlanError::new("42601", message).at(at));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
         let mut args = vec![self.json_argument(name, args, &json, at)?];
         if let Some(row) = base {
@@ -300,7 +300,7 @@ impl QueryPlanner<'_> {
         first: &[FunctionArg],
         array: &Expr,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let mut first = self.function_args(ctx, first)?;
         let array = self.expr(ctx, array)?;
         let ty = match name.starts_with("jsonb_") {
@@ -316,7 +316,9 @@ impl QueryPlanner<'_> {
             {
                 if !matches!(array.ty, SqlType::Array(_)) {
                     let message = "VARIADIC argument must be an array";
-                    return Err(PlanError::new("42804", message).at(array.position));
+                    return Err(
+                        SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(array.position)
+                    );
                 }
                 let (array, shape) = json::with_shape(&self.coercer(), array)?;
                 let args = vec![array.expr, shape];
@@ -326,7 +328,7 @@ impl QueryPlanner<'_> {
             "format" | "concat" | "concat_ws" => {
                 return self.text_variadic(name, first, array, at);
             }
-            _ => return Err(PlanError::unsupported("VARIADIC with this function").at(at)),
+            _ => return Err(unsupported_feature("VARIADIC with this function").at(at)),
         };
         match (first.pop(), first.is_empty()) {
             (Some(value), true) => {
@@ -334,7 +336,7 @@ impl QueryPlanner<'_> {
                 let value = Typed::new(value, ty);
                 func::binary(&self.coercer(), operator, value, array, at)
             }
-            (_, _) => Err(PlanError::unsupported("VARIADIC after other keys").at(at)),
+            (_, _) => Err(unsupported_feature("VARIADIC after other keys").at(at)),
         }
     }
 
@@ -343,7 +345,7 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &Ctx<'_>,
         args: &[FunctionArg],
-    ) -> Result<Vec<Typed>, PlanError> {
+    ) -> Result<Vec<Typed>, SqlError> {
         let mut typed = vec![];
         for arg in args {
             let row = match arg {
@@ -359,7 +361,7 @@ impl QueryPlanner<'_> {
     }
 
     /// `null::t` or `ROW(1, 'a')::t`, where a row type is wanted and `t` is a relation.
-    fn row_as(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Option<Typed>, PlanError> {
+    fn row_as(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Option<Typed>, SqlError> {
         let Expr::Cast {
             expr: inner,
             data_type: data_type @ DataType::Custom(name, modifiers),
@@ -377,11 +379,9 @@ impl QueryPlanner<'_> {
         };
         // Its text could come to mean another relation, or one with other columns.
         if self.rewritten.is_some() {
-            return Err(
-                PlanError::unsupported("a relation's row type in a definition")
-                    .at(name.position)
-                    .with_hint("Name the columns: json_to_record(value) AS t (a integer, b text)."),
-            );
+            return Err(unsupported_feature("a relation's row type in a definition")
+                .at(name.position)
+                .with_hint("Name the columns: json_to_record(value) AS t (a integer, b text)."));
         }
         let desc = relation.desc()?;
         let types: Vec<SqlType> = desc.types.iter().map(|ty| ty.ty.clone()).collect();
@@ -400,7 +400,7 @@ impl QueryPlanner<'_> {
         let row = self.expr(ctx, inner)?;
         if row.names.fields().len() != types.len() {
             let message = format!("cannot cast type {} to {}", row.ty.base_name(), name.name);
-            return Err(PlanError::new("42846", message).at(row.position));
+            return Err(SqlError::new(SqlState::CANNOT_COERCE, message).at(row.position));
         }
         let mut fields = vec![];
         for (index, ty) in types.iter().enumerate() {
@@ -421,11 +421,11 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         value: &Typed,
         rest: &[AccessExpr],
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         match (&value.ty, rest.first()) {
             (SqlType::Json, Some(AccessExpr::Subscript(_))) => {
                 let message = "cannot subscript type json because it does not support subscripting";
-                Err(PlanError::new("42804", message).at(value.position))
+                Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(value.position))
             }
             (SqlType::Jsonb, Some(_)) => self.jsonb_subscripts(ctx, value.clone(), rest).map(Some),
             (_, _) => Ok(None),
@@ -438,7 +438,7 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         value: Typed,
         steps: &[AccessExpr],
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let mut args = vec![value.expr];
         for step in steps {
             args.push(match step {
@@ -448,13 +448,13 @@ impl QueryPlanner<'_> {
                 }
                 AccessExpr::Subscript(Subscript::Slice { .. }) => {
                     let message = "jsonb subscript does not support slices";
-                    return Err(PlanError::new("42804", message).at(value.position));
+                    return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(value.position));
                 }
                 AccessExpr::Dot(field) => {
                     let message = format!(
                         "column notation .{field} applied to type jsonb, which is not a composite type"
                     );
-                    return Err(PlanError::new("42809", message).at(value.position));
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
                 }
             });
         }
@@ -470,7 +470,7 @@ impl QueryPlanner<'_> {
         steps: &[AccessExpr],
         new: &Expr,
         scope: &Scope,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let ctx = Ctx::new(scope, Env::root(), "UPDATE");
         let at = position(new.span());
         match &column.ty {
@@ -480,13 +480,13 @@ impl QueryPlanner<'_> {
                     "cannot subscript type {} because it does not support subscripting",
                     ty.base_name()
                 );
-                return Err(PlanError::new("42804", message));
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
             }
         }
         if matches!(new, Expr::Identifier(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case("default"))
         {
             let message = "cannot set an array element to DEFAULT";
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         let value = self.expr(&ctx, new)?;
         if column.ty != SqlType::Jsonb {
@@ -500,7 +500,7 @@ impl QueryPlanner<'_> {
         for step in steps {
             let AccessExpr::Subscript(Subscript::Index { index }) = step else {
                 let message = "jsonb subscript does not support slices";
-                return Err(PlanError::new("42804", message).at(at));
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
             };
             let index = self.expr(&ctx, index)?;
             expects_array.get_or_insert(matches!(index.ty, SqlType::Int16 | SqlType::Int32));
@@ -513,7 +513,7 @@ impl QueryPlanner<'_> {
     }
 
     /// A subscript of `jsonb` as text.
-    pub(crate) fn jsonb_subscript(&self, index: Typed) -> Result<HirScalar, PlanError> {
+    pub(crate) fn jsonb_subscript(&self, index: Typed) -> Result<HirScalar, SqlError> {
         let at = index.position;
         match &index.ty {
             SqlType::Int16 | SqlType::Int32 => {
@@ -526,7 +526,7 @@ impl QueryPlanner<'_> {
             }
             ty => {
                 let message = format!("subscript type {} is not supported", ty.base_name());
-                Err(PlanError::new("42804", message)
+                Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                     .at(at)
                     .with_hint("jsonb subscript must be coercible to either integer or text."))
             }
@@ -542,7 +542,7 @@ impl QueryPlanner<'_> {
         keys: Vec<(Typed, ColumnOrder)>,
         filter: Option<HirScalar>,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let is_object = name.ends_with("object_agg");
         let ty = match name.starts_with("jsonb") {
             true => SqlType::Jsonb,

@@ -3,15 +3,15 @@
 use super::{Ctx, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{DateTimeField, Expr, Interval, Value, ValueWithSpan};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use crate::types::{interval_type, precision};
-use repr::{Datum, Decimal, IntervalFields, RowArena, SqlType};
+use repr::{Datum, Decimal, IntervalFields, RowArena, SqlError, SqlState, SqlType};
 
 impl QueryPlanner<'_> {
-    pub(super) fn value(&self, value: &ValueWithSpan) -> Result<Typed, PlanError> {
+    pub(super) fn value(&self, value: &ValueWithSpan) -> Result<Typed, SqlError> {
         let at = position(value.span);
         let typed = match &value.value {
             Value::Number(digits, _) => number(digits, false)?,
@@ -23,18 +23,18 @@ impl QueryPlanner<'_> {
             Value::DollarQuotedString(s) => unknown_text(&s.value),
             Value::Placeholder(name) => self.parameter(name).map_err(|e| e.at(at))?,
             Value::HexStringLiteral(_) | Value::SingleQuotedByteStringLiteral(_) => {
-                return Err(PlanError::unsupported("type bit").at(at));
+                return Err(unsupported_feature("type bit").at(at));
             }
-            _ => return Err(PlanError::unsupported("this kind of constant").at(at)),
+            _ => return Err(unsupported_feature("this kind of constant").at(at)),
         };
         Ok(typed.at(at))
     }
 
-    fn parameter(&self, name: &str) -> Result<Typed, PlanError> {
+    fn parameter(&self, name: &str) -> Result<Typed, SqlError> {
         let number: Option<usize> = name.strip_prefix('$').and_then(|n| n.parse().ok());
         let Some(index) = number.and_then(|n| n.checked_sub(1)) else {
-            return Err(PlanError::new(
-                "42P02",
+            return Err(SqlError::new(
+                SqlState::UNDEFINED_PARAMETER,
                 format!("there is no parameter {name}"),
             ));
         };
@@ -45,19 +45,21 @@ impl QueryPlanner<'_> {
     }
 
     /// `interval '1' day`: a number alone takes the field as its unit.
-    pub(super) fn interval(&self, ctx: &Ctx<'_>, interval: &Interval) -> Result<Typed, PlanError> {
+    pub(super) fn interval(&self, ctx: &Ctx<'_>, interval: &Interval) -> Result<Typed, SqlError> {
         let value = self.expr(ctx, &interval.value)?;
         let at = value.position;
         let Some(text) = value.constant_text() else {
-            return Err(PlanError::new("42601", "an interval constant must be a string").at(at));
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "an interval constant must be a string",
+            )
+            .at(at));
         };
         let fields = match &interval.leading_field {
             None => None,
-            Some(first) => {
-                Some(fields(first, interval.last_field.as_ref()).ok_or_else(|| {
-                    PlanError::new("42601", "these fields make no interval").at(at)
-                })?)
-            }
+            Some(first) => Some(fields(first, interval.last_field.as_ref()).ok_or_else(|| {
+                SqlError::new(SqlState::SYNTAX_ERROR, "these fields make no interval").at(at)
+            })?),
         };
         let digits = match interval.leading_field {
             Some(DateTimeField::Second) => interval.leading_precision,
@@ -109,7 +111,7 @@ pub(super) fn unknown_null() -> Typed {
 }
 
 /// int4 if it fits, else int8, else numeric.
-pub(super) fn number(digits: &str, negative: bool) -> Result<Typed, PlanError> {
+pub(super) fn number(digits: &str, negative: bool) -> Result<Typed, SqlError> {
     let text = match negative {
         true => format!("-{digits}"),
         false => digits.to_owned(),
@@ -127,8 +129,12 @@ pub(super) fn number(digits: &str, negative: bool) -> Result<Typed, PlanError> {
         ));
     }
     let ty = SqlType::Numeric(None);
-    let numeric = Decimal::parse(&text)
-        .map_err(|_| PlanError::new("22003", "numeric constant is out of range"))?;
+    let numeric = Decimal::parse(&text).map_err(|_| {
+        SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "numeric constant is out of range",
+        )
+    })?;
     let arena = RowArena::new();
     let expr = HirScalar::literal(numeric.to_datum(&arena), ty.clone());
     Ok(Typed::new(expr, ty))

@@ -4,21 +4,20 @@
 //! [`crate::statement::sequence`]'s calls.
 
 use super::QueryPlanner;
-use crate::error::PlanError;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use plan::scalar::Unmaterializable;
 use plan::scalar::sequence_calls::LockFunction;
-use repr::{Datum, Level, SqlType};
+use repr::{Datum, Level, SqlError, SqlState, SqlType};
 
 /// Nodes of the first release cannot read what is said about locks and notifications.
-pub(crate) fn check_locks_are_known(level: Level, what: &str) -> Result<(), PlanError> {
+pub(crate) fn check_locks_are_known(level: Level, what: &str) -> Result<(), SqlError> {
     match level < Level(1) {
         true => {
             let message = format!("{what} cannot be used until all nodes run this release");
-            Err(PlanError::new("0A000", message)
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_hint("SHOW NODES lists the version that each node runs."))
         }
         false => Ok(()),
@@ -32,7 +31,7 @@ impl QueryPlanner<'_> {
         name: &str,
         args: &[Typed],
         at: usize,
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         if (name, args.len()) == ("pg_notification_queue_usage", 0) {
             let usage = self.session_text(name);
             let usage = self
@@ -89,12 +88,12 @@ impl QueryPlanner<'_> {
         Ok(Some(Typed::new(call, ty)))
     }
 
-    pub(super) fn check_locks_are_known(&self, what: &str) -> Result<(), PlanError> {
+    pub(super) fn check_locks_are_known(&self, what: &str) -> Result<(), SqlError> {
         check_locks_are_known(self.session.catalog.level, what)
     }
 
     /// The channels to which the session listens, as an array.
-    pub(super) fn listening_channels(&self) -> Result<Typed, PlanError> {
+    pub(super) fn listening_channels(&self) -> Result<Typed, SqlError> {
         let channels = self.session_text("pg_listening_channels");
         let ty = SqlType::Text.array_of();
         let channels = self

@@ -4,12 +4,13 @@ use super::select::is_grouped;
 use super::{Env, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{Distinct, Ident, ObjectNamePart, Query, Select, SetExpr, TableFactor};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::parse::{fold, written_lock};
 use crate::scope::{RelationName, Scope};
 use crate::statement::{LockWait, LockedKey, LockedRows, LockedTable};
 use crate::types::coerce::Typed;
+use repr::{SqlError, SqlState};
 use state::catalog::{Item, ItemKind, Table};
 use state::lock::LockMode;
 use std::collections::BTreeSet;
@@ -39,14 +40,14 @@ pub(super) struct Clause {
 }
 
 impl Clause {
-    fn is_not_allowed_with(&self, what: &str) -> PlanError {
+    fn is_not_allowed_with(&self, what: &str) -> SqlError {
         let message = format!("{} is not allowed with {what}", self.kind);
-        PlanError::new("0A000", message)
+        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
     }
 
-    fn cannot_be_applied_to(&self, what: &str) -> PlanError {
+    fn cannot_be_applied_to(&self, what: &str) -> SqlError {
         let message = format!("{} cannot be applied to {what}", self.kind);
-        PlanError::new("0A000", message)
+        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
     }
 }
 
@@ -64,7 +65,7 @@ impl QueryPlanner<'_> {
     }
 
     /// Reads the clauses of a query before its body is planned.
-    pub(super) fn note_locks(&self, query: &Query) -> Result<(), PlanError> {
+    pub(super) fn note_locks(&self, query: &Query) -> Result<(), SqlError> {
         let Some(first) = query.locks.first() else {
             return Ok(());
         };
@@ -72,13 +73,17 @@ impl QueryPlanner<'_> {
         let allowed = is_root && matches!(*self.locking.borrow(), Locking::Allowed);
         let kind = written_lock(first).map_or("FOR UPDATE", |written| written.kind);
         if !allowed {
-            return Err(PlanError::unsupported(format!("{kind} in this place"))
+            return Err(unsupported_feature(format!("{kind} in this place"))
                 .with_hint("Lock the rows in the main query, in a WITH query, or in the WHERE clause of UPDATE and DELETE."));
         }
         let mut clauses = vec![];
         for clause in &query.locks {
-            let written = written_lock(clause)
-                .ok_or_else(|| PlanError::new("XX000", "a locking clause without its kind"))?;
+            let written = written_lock(clause).ok_or_else(|| {
+                SqlError::new(
+                    SqlState::INTERNAL_ERROR,
+                    "a locking clause without its kind",
+                )
+            })?;
             let name = |ident: &&Ident| (fold(ident), position(ident.span));
             clauses.push(Clause {
                 kind: written.kind,
@@ -121,7 +126,7 @@ impl QueryPlanner<'_> {
         answer: &[Typed],
         is_aggregated: bool,
         env: Env<'_>,
-    ) -> Result<Vec<Typed>, PlanError> {
+    ) -> Result<Vec<Typed>, SqlError> {
         let Some(first) = clauses.first() else {
             return Ok(vec![]);
         };
@@ -223,7 +228,7 @@ impl QueryPlanner<'_> {
         clause: &Clause,
         relation: &Rc<RelationName>,
         scope: &Scope,
-    ) -> Result<Option<(&Arc<Item>, &Table)>, PlanError> {
+    ) -> Result<Option<(&Arc<Item>, &Table)>, SqlError> {
         let mut columns = scope.columns.iter();
         let column = columns.find(|c| c.relation.as_ref().is_some_and(|r| Rc::ptr_eq(r, relation)));
         if column.is_some_and(|column| column.is_function_result) {
@@ -239,7 +244,7 @@ impl QueryPlanner<'_> {
             let origin = column.and_then(|column| column.origin);
             return match origin.is_some_and(|origin| origin.relation.is_system()) {
                 true => Ok(None),
-                false => Err(PlanError::unsupported(format!(
+                false => Err(unsupported_feature(format!(
                     "{} of a view, a subquery or a WITH query",
                     clause.kind
                 ))
@@ -263,12 +268,12 @@ impl QueryPlanner<'_> {
             ItemKind::Index(_) => "index",
         };
         let message = format!("cannot lock rows in {what} \"{}\"", item.name);
-        Err(PlanError::new("42809", message))
+        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
     }
 }
 
 /// The FROM items that a clause means.
-fn meant(clause: &Clause, scope: &Scope) -> Result<Vec<Rc<RelationName>>, PlanError> {
+fn meant(clause: &Clause, scope: &Scope) -> Result<Vec<Rc<RelationName>>, SqlError> {
     let mut items: Vec<Rc<RelationName>> = vec![];
     for relation in scope.columns.iter().filter_map(|c| c.relation.as_ref()) {
         if !items.iter().any(|item| Rc::ptr_eq(item, relation)) {
@@ -285,7 +290,7 @@ fn meant(clause: &Clause, scope: &Scope) -> Result<Vec<Rc<RelationName>>, PlanEr
                 "relation \"{name}\" in {} clause not found in FROM clause",
                 clause.kind
             );
-            PlanError::new("42P01", message).at(*at)
+            SqlError::new(SqlState::UNDEFINED_TABLE, message).at(*at)
         })
     });
     named.collect()

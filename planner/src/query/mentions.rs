@@ -5,11 +5,10 @@ use super::from::alias_scope;
 use super::{NameUse, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{Expr, Ident, Spanned, TableAlias};
-use crate::error::PlanError;
 use crate::names::Name;
 use crate::parse::fold;
 use crate::scope::{RelationName, Scope, ScopeColumn};
-use repr::{GlobalId, Row, SqlType};
+use repr::{GlobalId, Row, SqlError, SqlType};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -184,11 +183,7 @@ impl QueryPlanner<'_> {
     }
 
     /// The scope of a join under its alias.
-    pub(super) fn aliased_join(
-        &self,
-        scope: Scope,
-        alias: &TableAlias,
-    ) -> Result<Scope, PlanError> {
+    pub(super) fn aliased_join(&self, scope: Scope, alias: &TableAlias) -> Result<Scope, SqlError> {
         let Some(mentions) = &self.mentions else {
             return alias_scope(scope, alias);
         };

@@ -7,7 +7,7 @@ use crate::ast::sql::{
     Expr, Ident, LimitClause, Offset, OrderByExpr, OrderByKind, Query, SetExpr, Spanned, Value,
     ValueWithSpan,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{Hir, HirScalar};
 use crate::scope::Scope;
 use crate::types::cast::CastContext;
@@ -15,17 +15,17 @@ use crate::types::coerce::Typed;
 use crate::types::equality::check_order;
 use plan::mir::ColumnOrder;
 use plan::window::Frame;
-use plan::{EvalError, WindowExpr, WindowFunc};
-use repr::{Datum, SqlType};
+use plan::{WindowExpr, WindowFunc};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// The terms of a query's ORDER BY.
-pub(super) fn order_exprs(query: &Query) -> Result<&[OrderByExpr], PlanError> {
+pub(super) fn order_exprs(query: &Query) -> Result<&[OrderByExpr], SqlError> {
     match &query.order_by {
         None => Ok(&[]),
         Some(order_by) => match &order_by.kind {
             OrderByKind::Expressions(exprs) if order_by.interpolate.is_none() => Ok(exprs),
             OrderByKind::Expressions(_) | OrderByKind::All(_) => {
-                Err(PlanError::unsupported("this form of ORDER BY"))
+                Err(unsupported_feature("this form of ORDER BY"))
             }
         },
     }
@@ -71,10 +71,10 @@ fn counts(query: &Query) -> Option<(Option<&Expr>, Option<&Offset>)> {
 }
 
 /// The direction of a term for a column.
-pub(super) fn column_order(term: &OrderByExpr, column: usize) -> Result<ColumnOrder, PlanError> {
+pub(super) fn column_order(term: &OrderByExpr, column: usize) -> Result<ColumnOrder, SqlError> {
     use crate::ast::sql::OrderBySort;
     if term.with_fill.is_some() {
-        return Err(PlanError::unsupported("WITH FILL"));
+        return Err(unsupported_feature("WITH FILL"));
     }
     let desc = match &term.options.sort {
         None | Some(OrderBySort::Asc) => false,
@@ -86,7 +86,7 @@ pub(super) fn column_order(term: &OrderByExpr, column: usize) -> Result<ColumnOr
                 let message = format!("operator {operator} is not a valid ordering operator");
                 let hint =
                     "Ordering operators must be \"<\" or \">\" members of btree operator families.";
-                return Err(PlanError::new("42809", message).with_hint(hint));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_hint(hint));
             }
         },
     };
@@ -99,7 +99,7 @@ pub(super) fn column_order(term: &OrderByExpr, column: usize) -> Result<ColumnOr
 }
 
 /// An ordinal: `ORDER BY 2`, `GROUP BY 1`.
-fn ordinal(expr: &Expr, arity: usize, clause: &str) -> Result<Option<usize>, PlanError> {
+fn ordinal(expr: &Expr, arity: usize, clause: &str) -> Result<Option<usize>, SqlError> {
     let Expr::Value(ValueWithSpan { value, span }) = expr else {
         return Ok(None);
     };
@@ -108,7 +108,7 @@ fn ordinal(expr: &Expr, arity: usize, clause: &str) -> Result<Option<usize>, Pla
             Ok(n) if n >= 1 && n <= arity => Ok(Some(n - 1)),
             Ok(n) => {
                 let message = format!("{clause} position {n} is not in select list");
-                Err(PlanError::new("42P10", message).at(position(*span)))
+                Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(position(*span)))
             }
             Err(_) => Err(non_integer(clause).at(position(*span))),
         },
@@ -117,8 +117,11 @@ fn ordinal(expr: &Expr, arity: usize, clause: &str) -> Result<Option<usize>, Pla
     }
 }
 
-fn non_integer(clause: &str) -> PlanError {
-    PlanError::new("42601", format!("non-integer constant in {clause}"))
+fn non_integer(clause: &str) -> SqlError {
+    SqlError::new(
+        SqlState::SYNTAX_ERROR,
+        format!("non-integer constant in {clause}"),
+    )
 }
 
 impl QueryPlanner<'_> {
@@ -128,7 +131,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         arity: usize,
         clause: &str,
-    ) -> Result<Option<usize>, PlanError> {
+    ) -> Result<Option<usize>, SqlError> {
         match ordinal(unnested(expr), arity, clause) {
             Err(_) if self.stored && matches!(expr, Expr::Nested(_)) => Ok(None),
             found => found,
@@ -145,7 +148,7 @@ impl QueryPlanner<'_> {
         items: &[(Option<&Expr>, String)],
         typed: &[Typed],
         clause: &str,
-    ) -> Result<Option<usize>, PlanError> {
+    ) -> Result<Option<usize>, SqlError> {
         let name = crate::parse::fold(ident);
         let mut found = (0..items.len()).filter(|i| items[*i].1 == name);
         let Some(first) = found.next() else {
@@ -155,7 +158,7 @@ impl QueryPlanner<'_> {
             return Ok(Some(first));
         }
         let message = format!("{clause} \"{name}\" is ambiguous");
-        Err(PlanError::new("42702", message).at(position(ident.span)))
+        Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message).at(position(ident.span)))
     }
 
     /// ORDER BY of a set operation or VALUES: only output columns can be named.
@@ -163,7 +166,7 @@ impl QueryPlanner<'_> {
         &self,
         terms: &[OrderByExpr],
         scope: &Scope,
-    ) -> Result<Vec<ColumnOrder>, PlanError> {
+    ) -> Result<Vec<ColumnOrder>, SqlError> {
         let mut order = vec![];
         for term in terms {
             let column = match self.output_at(&term.expr, scope.columns.len(), "ORDER BY")? {
@@ -177,7 +180,7 @@ impl QueryPlanner<'_> {
         Ok(order)
     }
 
-    fn output_column(&self, expr: &Expr, scope: &Scope) -> Result<usize, PlanError> {
+    fn output_column(&self, expr: &Expr, scope: &Scope) -> Result<usize, SqlError> {
         if let Expr::Identifier(ident) = unnested(expr) {
             let at = position(ident.span);
             let name = crate::parse::fold(ident);
@@ -185,14 +188,19 @@ impl QueryPlanner<'_> {
                 Some(column) => Ok(column),
                 None => {
                     let message = format!("column \"{name}\" does not exist");
-                    Err(PlanError::new("42703", message).at(at))
+                    Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(at))
                 }
             };
         }
-        Err(PlanError::new("0A000", "invalid UNION/INTERSECT/EXCEPT ORDER BY clause")
-            .at(position(expr.span()))
-            .with_detail("Only result column names can be used, not expressions or functions.")
-            .with_hint("Add the expression/function to every SELECT, or move the UNION into a FROM clause."))
+        Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "invalid UNION/INTERSECT/EXCEPT ORDER BY clause",
+        )
+        .at(position(expr.span()))
+        .with_detail("Only result column names can be used, not expressions or functions.")
+        .with_hint(
+            "Add the expression/function to every SELECT, or move the UNION into a FROM clause.",
+        ))
     }
 
     /// LIMIT and OFFSET as int8 expressions without columns.
@@ -200,7 +208,7 @@ impl QueryPlanner<'_> {
         &self,
         query: &Query,
         env: Env<'_>,
-    ) -> Result<(Option<HirScalar>, Option<HirScalar>), PlanError> {
+    ) -> Result<(Option<HirScalar>, Option<HirScalar>), SqlError> {
         let (mut limit, mut offset) = (None, None);
         match &query.limit_clause {
             None => {}
@@ -213,47 +221,65 @@ impl QueryPlanner<'_> {
                 offset = o.as_ref().map(|o| &o.value);
             }
             Some(LimitClause::LimitOffset { .. } | LimitClause::OffsetCommaLimit { .. }) => {
-                return Err(PlanError::new("42601", "LIMIT #,# syntax is not supported")
-                    .with_hint("Use separate LIMIT and OFFSET clauses."));
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "LIMIT #,# syntax is not supported",
+                )
+                .with_hint("Use separate LIMIT and OFFSET clauses."));
             }
         }
         let mut limit = limit
-            .map(|e| self.count(e, env, "LIMIT", "2201W"))
+            .map(|e| self.count(e, env, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE))
             .transpose()?;
         let offset = offset
-            .map(|e| self.count(e, env, "OFFSET", "2201X"))
+            .map(|e| {
+                self.count(
+                    e,
+                    env,
+                    "OFFSET",
+                    SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+                )
+            })
             .transpose()?;
         if let Some(fetch) = &query.fetch {
             if fetch.percent {
-                return Err(PlanError::new(
-                    "42601",
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
                     "syntax error at or near \"percent\"",
                 ));
             }
             if fetch.with_ties && query.order_by.is_none() {
                 let message = "WITH TIES cannot be specified without ORDER BY clause";
-                return Err(PlanError::new("42601", message));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
             let skips = |lock| crate::parse::written_lock(lock).is_some_and(|lock| lock.skips);
             if fetch.with_ties && !self.stored && query.locks.iter().any(skips) {
                 let message = "SKIP LOCKED and WITH TIES options cannot be used together";
-                return Err(PlanError::new("42601", message));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
             limit = match &fetch.quantity {
                 Some(quantity) if crate::parse::is_limit(quantity) => limit,
                 _ if limit.is_some() && !self.stored => {
-                    return Err(PlanError::new(
-                        "42601",
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
                         "multiple LIMIT clauses not allowed",
                     ));
                 }
-                Some(quantity) => Some(self.count(quantity, env, "FETCH FIRST", "2201W")?),
+                Some(quantity) => Some(self.count(
+                    quantity,
+                    env,
+                    "FETCH FIRST",
+                    SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+                )?),
                 None => Some(HirScalar::literal(Datum::Int64(1), SqlType::Int64)),
             };
             let is_null = |count: &HirScalar| count.as_literal() == Some(Datum::Null);
             if fetch.with_ties && !self.stored && limit.as_ref().is_some_and(is_null) {
                 let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
-                return Err(PlanError::new("2201W", message));
+                return Err(SqlError::new(
+                    SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+                    message,
+                ));
             }
         }
         // LIMIT NULL is no limit.
@@ -266,20 +292,18 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         env: Env<'_>,
         clause: &'static str,
-        sqlstate: &'static str,
-    ) -> Result<HirScalar, PlanError> {
+        sqlstate: SqlState,
+    ) -> Result<HirScalar, SqlError> {
         let scope = Scope::default();
         let ctx = Ctx::new(&scope, env, clause);
         let typed = self
             .expr(&ctx, expr)
             .map_err(|error| match error.sqlstate {
-                "42703" | "42P01" => PlanError {
-                    position: error.position,
-                    ..PlanError::new(
-                        "42P10",
-                        format!("argument of {clause} must not contain variables"),
-                    )
-                },
+                SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE => SqlError::new(
+                    SqlState::INVALID_COLUMN_REFERENCE,
+                    format!("argument of {clause} must not contain variables"),
+                )
+                .at(error.position.unwrap_or(0)),
                 _ => error,
             })?;
         let at = typed.position;
@@ -294,7 +318,7 @@ impl QueryPlanner<'_> {
                 } else {
                     "LIMIT"
                 };
-                Err(PlanError::new(sqlstate, format!("{name} must not be negative")).at(at))
+                Err(SqlError::new(sqlstate, format!("{name} must not be negative")).at(at))
             }
             _ => Ok(expr),
         }
@@ -317,7 +341,7 @@ pub(super) fn with_ties(
     let int8 = |n| HirScalar::literal(Datum::Int64(n), SqlType::Int64);
     let compare = |func, x, y| HirScalar::call(func, vec![x, y], SqlType::Bool);
     let checked = |count: HirScalar, sqlstate, clause| {
-        let error = EvalError::new(sqlstate, format!("{clause} must not be negative"));
+        let error = SqlError::new(sqlstate, format!("{clause} must not be negative"));
         HirScalar::If {
             cond: Box::new(compare("lt", count.clone(), int8(0))),
             then: Box::new(HirScalar::Literal(
@@ -328,11 +352,19 @@ pub(super) fn with_ties(
         }
     };
     let coalesce = |count, other| HirScalar::call("coalesce", vec![count, other], SqlType::Int64);
-    let limit = checked(coalesce(limit, int8(i64::MAX)), "2201W", "LIMIT");
+    let limit = checked(
+        coalesce(limit, int8(i64::MAX)),
+        SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+        "LIMIT",
+    );
     let mut rank = HirScalar::column(width);
     let mut predicates = vec![];
     if let Some(offset) = offset {
-        let offset = checked(coalesce(offset, int8(0)), "2201X", "OFFSET");
+        let offset = checked(
+            coalesce(offset, int8(0)),
+            SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+            "OFFSET",
+        );
         // Without any row wanted, the peers of the last one skipped are none.
         predicates.push(compare("gt", limit.clone(), int8(0)));
         let number = HirScalar::column(width + 1);

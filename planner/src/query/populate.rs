@@ -4,13 +4,12 @@
 
 use super::QueryPlanner;
 use super::json::is_record_function;
-use crate::error::PlanError;
 use crate::hir::{Hir, HirScalar};
 use crate::names::Relation;
 use crate::statement::types::domain::{Condition, field_conditions};
 use crate::types::cast;
 use crate::types::coerce::Typed;
-use repr::{CompositeType, SqlType};
+use repr::{CompositeType, SqlError, SqlType};
 use std::sync::Arc;
 
 /// What the rows of a call have to satisfy.
@@ -48,7 +47,7 @@ impl QueryPlanner<'_> {
         &self,
         function: &str,
         args: &[Typed],
-    ) -> Result<Option<DomainChecks>, PlanError> {
+    ) -> Result<Option<DomainChecks>, SqlError> {
         let ([row, source], true) = (args, is_record_function(function)) else {
             return Ok(None);
         };
@@ -68,7 +67,7 @@ impl QueryPlanner<'_> {
         &self,
         call: Typed,
         populated: &DomainChecks,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let checked = self.value_with(call.expr.clone(), &call.ty, &populated.conditions)?;
         let expr = HirScalar::If {
             cond: Box::new(is_null(populated.source.clone())),
@@ -83,7 +82,7 @@ impl QueryPlanner<'_> {
         &self,
         rows: Hir,
         populated: &DomainChecks,
-    ) -> Result<Hir, PlanError> {
+    ) -> Result<Hir, SqlError> {
         let fields = populated.row.fields().unwrap_or_default();
         let fields = (0..fields.len()).map(HirScalar::column).collect();
         let row = cast::call("make_record", fields, populated.row.clone())?;

@@ -4,7 +4,6 @@
 //! is called for each of its rows (PostgreSQL 15, 38.5.9).
 
 use super::{Ctx, PlannedQuery, QueryPlanner};
-use crate::error::PlanError;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::scope::Scope;
 use crate::types::coerce::Typed;
@@ -12,7 +11,7 @@ use crate::types::scale;
 use plan::TableFunc;
 use plan::scalar::func::JsonRows;
 use plan::table_func::StepCall;
-use repr::{ColumnType, SqlType};
+use repr::{ColumnType, SqlError, SqlState, SqlType};
 
 /// Where the functions may be moved to.
 const HINT: &str = "You might be able to move the set-returning function into a LATERAL FROM item.";
@@ -172,7 +171,7 @@ impl QueryPlanner<'_> {
         &self,
         columns: Vec<Vec<HirScalar>>,
         types: Vec<SqlType>,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         let nulls = types.iter().map(|ty| vec![HirScalar::null(ty.clone())]);
         let (_, scope) = self.rows_of(nulls.collect(), types, 1)?;
         let mut exprs: Vec<HirScalar> = columns.into_iter().flatten().collect();
@@ -188,18 +187,20 @@ impl QueryPlanner<'_> {
     }
 
     /// Why a set-returning function cannot stand in this clause.
-    pub(super) fn no_table_function(&self, ctx: &Ctx<'_>, at: usize) -> PlanError {
+    pub(super) fn no_table_function(&self, ctx: &Ctx<'_>, at: usize) -> SqlError {
         let message = match ctx.clause {
             "FROM" => "set-returning functions must appear at top level of FROM".to_owned(),
             "JOIN/ON" => "set-returning functions are not allowed in JOIN conditions".to_owned(),
             super::function::ARGUMENT => {
                 let message =
                     "aggregate function calls cannot contain set-returning function calls";
-                return PlanError::new("0A000", message).at(at).with_hint(HINT);
+                return SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .at(at)
+                    .with_hint(HINT);
             }
             clause => format!("set-returning functions are not allowed in {clause}"),
         };
-        PlanError::new("0A000", message).at(at)
+        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at)
     }
 
     /// Refuses set-returning functions in what is not evaluated for every row: the branches of a CASE, the arguments of COALESCE.
@@ -207,13 +208,15 @@ impl QueryPlanner<'_> {
         &self,
         mut exprs: impl Iterator<Item = &'e HirScalar>,
         place: &str,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         match exprs.any(HirScalar::has_table_func) {
             false => Ok(()),
             true => {
                 let message = format!("set-returning functions are not allowed in {place}");
                 let at = self.last_table_function.get();
-                Err(PlanError::new("0A000", message).at(at).with_hint(HINT))
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .at(at)
+                    .with_hint(HINT))
             }
         }
     }

@@ -4,26 +4,25 @@ use super::special::row_fields;
 use super::{Ctx, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{AccessExpr, Expr, Ident, Spanned};
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use crate::parse::{fold, is_all_fields};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// A field by its name. `root` is what the value is written as.
-pub(super) fn field(value: Typed, field: &Ident, root: &Expr) -> Result<Typed, PlanError> {
+pub(super) fn field(value: Typed, field: &Ident, root: &Expr) -> Result<Typed, SqlError> {
     let (name, at) = (fold(field), position(field.span));
     if is_all_fields(field) {
         let message = "row expansion via \"*\" is not supported here";
-        return Err(PlanError::new("0A000", message).at(at));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
     }
     let Some(types) = value.ty.fields() else {
         let message = format!(
             "column notation .{name} applied to type {}, which is not a composite type",
             value.ty.base_name()
         );
-        return Err(PlanError::new("42809", message).at(value.position));
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
     };
     let mut names = value.names.fields().iter();
     match names.position(|field| field.name == name) {
@@ -40,16 +39,16 @@ pub(super) fn field(value: Typed, field: &Ident, root: &Expr) -> Result<Typed, P
                 }
                 _ => format!("could not identify column \"{name}\" in record data type"),
             };
-            Err(PlanError::new("42703", message).at(value.position))
+            Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(value.position))
         }
     }
 }
 
 /// Field `i`, from 0 on, of a record that has it.
-pub fn numbered(value: &Typed, i: usize) -> Result<Typed, PlanError> {
+pub fn numbered(value: &Typed, i: usize) -> Result<Typed, SqlError> {
     let Some(types) = value.ty.fields() else {
-        return Err(PlanError::new(
-            "XX000",
+        return Err(SqlError::new(
+            SqlState::INTERNAL_ERROR,
             "a value that is no record has no fields",
         ));
     };
@@ -57,7 +56,7 @@ pub fn numbered(value: &Typed, i: usize) -> Result<Typed, PlanError> {
     let expr = match &value.expr {
         HirScalar::Call { func, args, .. } if func.is("make_record") => args[i].clone(),
         record => {
-            let index = i32::try_from(i).map_err(|_| PlanError::too_complex())?;
+            let index = i32::try_from(i).map_err(|_| SqlError::too_complex())?;
             let index = HirScalar::literal(Datum::Int32(index), SqlType::Int32);
             cast::call("record_get", vec![record.clone(), index], ty.clone())?
         }
@@ -97,7 +96,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         to: &SqlType,
         context: CastContext,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let written =
             row_fields(expr).filter(|fields| !fields.iter().any(|f| before_star(f).is_some()));
         let (SqlType::Composite(composite), Some(written)) = (to, written) else {
@@ -116,7 +115,7 @@ impl QueryPlanner<'_> {
     }
 
     /// The items of a row or of VALUES, where `t.*` and `(record).*` stand for several.
-    pub(super) fn expanded(&self, ctx: &Ctx<'_>, items: &[Expr]) -> Result<Vec<Typed>, PlanError> {
+    pub(super) fn expanded(&self, ctx: &Ctx<'_>, items: &[Expr]) -> Result<Vec<Typed>, SqlError> {
         let mut values = Vec::with_capacity(items.len());
         for item in items {
             match self.all_fields(ctx, item)? {
@@ -132,18 +131,18 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &Ctx<'_>,
         item: &Expr,
-    ) -> Result<Option<Vec<(String, Typed)>>, PlanError> {
+    ) -> Result<Option<Vec<(String, Typed)>>, SqlError> {
         let Some(record) = before_star(item) else {
             return Ok(None);
         };
         let value = self.expr(ctx, &record)?;
         let Some(types) = value.ty.fields() else {
             let message = format!("type {} is not composite", value.ty.base_name());
-            return Err(PlanError::new("42809", message).at(value.position));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
         };
         if !value.names.are_known() {
             let message = "record type has not been registered";
-            return Err(PlanError::new("42809", message).at(value.position));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
         }
         let fields = value.names.fields().iter().take(types.len()).enumerate();
         let fields = fields.map(|(i, field)| Ok((field.name.clone(), numbered(&value, i)?)));

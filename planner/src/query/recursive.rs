@@ -3,16 +3,15 @@
 //! The queries of a WITH RECURSIVE see each other. Each is planned when another one names it first, so that they are bound in the order in which they
 //! need each other. One that names itself is planned in two parts: the rows that it begins with, and the step that makes more of them.
 
-use super::from::alias_scope;
+use super::from::cte_scope;
 use super::recursion_order::{self, OrderDemand};
 use super::{Cte, CteRows, Env, PlannedQuery, QueryPlanner};
 use crate::ast::position;
-use crate::ast::sql::{self, Query, SetExpr, SetOperator, SetQuantifier, Spanned, TableAlias};
-use crate::error::PlanError;
+use crate::ast::sql::{self, Query, SetExpr, SetOperator, SetQuantifier, Spanned};
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::parse::fold;
 use crate::scope::Scope;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
@@ -54,23 +53,13 @@ enum State {
 
 /// The part of a query that is being planned, and what it means that it names itself.
 enum Part {
-    Refused(PlanError),
+    Refused(SqlError),
     /// The rows found last are relation `id`; where they were named.
     Step {
         id: u64,
         scope: Scope,
         named: Option<usize>,
     },
-}
-
-/// The scope under a WITH query's name.
-pub(super) fn named(scope: Scope, alias: &TableAlias) -> Result<Scope, PlanError> {
-    alias_scope(scope, alias).map_err(|mut e| {
-        if let Some(rest) = e.message.strip_prefix("table ") {
-            e.message = format!("WITH query {rest}");
-        }
-        e
-    })
 }
 
 /// Binds WITH queries around the query that reads them.
@@ -94,9 +83,9 @@ fn depth(env: Env<'_>) -> usize {
 }
 
 /// A reference to a WITH query that it may not make to itself.
-fn refused(name: &str, why: &str) -> PlanError {
-    PlanError::new(
-        "42P19",
+fn refused(name: &str, why: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_RECURSION,
         format!("recursive reference to query \"{name}\" {why}"),
     )
 }
@@ -105,11 +94,11 @@ fn refused(name: &str, why: &str) -> PlanError {
 pub(crate) fn terms<'q>(
     name: &str,
     query: &'q Query,
-) -> Result<(&'q SetExpr, &'q SetExpr, bool), PlanError> {
+) -> Result<(&'q SetExpr, &'q SetExpr, bool), SqlError> {
     let unsupported = |what: &str, at: Option<&sql::Expr>| {
         let message = format!("{what} in a recursive query is not implemented");
         let at = at.map_or(0, |e| position(e.span()));
-        Err(PlanError::new("0A000", message).at(at))
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at))
     };
     let SetExpr::SetOperation {
         op: SetOperator::Union,
@@ -121,7 +110,7 @@ pub(crate) fn terms<'q>(
         let message = format!(
             "recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term"
         );
-        return Err(PlanError::new("42P19", message));
+        return Err(SqlError::new(SqlState::INVALID_RECURSION, message));
     };
     if query.with.is_some() {
         return unsupported("WITH", None);
@@ -196,7 +185,7 @@ impl QueryPlanner<'_> {
         name: &str,
         at: usize,
         env: Env<'_>,
-    ) -> Result<Option<(Hir, Scope)>, PlanError> {
+    ) -> Result<Option<(Hir, Scope)>, SqlError> {
         let mut next = env.ctes;
         while let Some(cte) = next {
             match &cte.rows {
@@ -221,7 +210,7 @@ impl QueryPlanner<'_> {
         query: &Query,
         env: Env<'_>,
         in_order: bool,
-    ) -> Result<PlannedQuery, PlanError> {
+    ) -> Result<PlannedQuery, SqlError> {
         let walked: Vec<sql::Cte>;
         let mut ctes = ctes;
         if ctes.iter().any(|cte| cte.from.is_some()) {
@@ -235,7 +224,7 @@ impl QueryPlanner<'_> {
             if !names.insert(name.clone()) {
                 let message = format!("WITH query name \"{name}\" specified more than once");
                 let at = position(cte.alias.name.span);
-                return Err(PlanError::new("42712", message).at(at));
+                return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, message).at(at));
             }
         }
         let group = Group {
@@ -256,7 +245,7 @@ impl QueryPlanner<'_> {
             ..env
         };
         let CteRows::Group(group) = &cte.rows else {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         };
         for i in 0..ctes.len() {
             if matches!(group.states.borrow()[i], State::Waiting) {
@@ -275,7 +264,7 @@ impl QueryPlanner<'_> {
         i: usize,
         at: usize,
         env: Env<'_>,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         if matches!(group.states.borrow()[i], State::Waiting) {
             self.plan_member(cte, group, i)?;
         }
@@ -285,10 +274,10 @@ impl QueryPlanner<'_> {
         if planning.contains(&i) && planning.last() != Some(&i) {
             let message = "mutual recursion between WITH items is not implemented";
             let at = position(group.items[i].1.alias.name.span);
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         match &mut group.states.borrow_mut()[i] {
-            State::Waiting => Err(PlanError::too_complex()),
+            State::Waiting => Err(SqlError::too_complex()),
             State::Planned(planned) => Ok(planned.read(env)),
             State::Planning(Part::Refused(error)) => Err(error.clone().at(at)),
             State::Planning(Part::Step { id, scope, named }) => {
@@ -313,7 +302,7 @@ impl QueryPlanner<'_> {
         cte: &'e Cte<'e>,
         group: &Group<'e>,
         i: usize,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let (name, item) = &group.items[i];
         let env = Env {
             ctes: Some(cte),
@@ -327,7 +316,7 @@ impl QueryPlanner<'_> {
                 set(State::Planning(Part::Refused(refused(name, why))));
                 let base = self.set_expr(left, env)?;
                 let (hir, scope) = self.concrete_relation(base)?;
-                let base = (hir, named(scope, &item.alias)?);
+                let base = (hir, cte_scope(scope, &item.alias)?);
                 let id = self.fresh_cte();
                 let mut scope = base.1.clone();
                 for column in &mut scope.columns {
@@ -359,13 +348,13 @@ impl QueryPlanner<'_> {
                 }
             }
             terms => {
-                let error = terms.err().unwrap_or_else(PlanError::too_complex);
+                let error = terms.err().unwrap_or_else(SqlError::too_complex);
                 let error = error.at(position(item.alias.name.span));
                 set(State::Planning(Part::Refused(error)));
                 let planned = self.query(&item.query, env, false)?;
                 let planned = self.concrete_outputs(planned)?;
                 let (hir, scope) = self.as_source(planned)?;
-                (hir, named(scope, &item.alias)?)
+                (hir, cte_scope(scope, &item.alias)?)
             }
         };
         let (hir, scope) = relation;
@@ -377,7 +366,7 @@ impl QueryPlanner<'_> {
     }
 
     /// Columns of unknown type become text.
-    fn concrete_relation(&self, (hir, mut scope): (Hir, Scope)) -> Result<(Hir, Scope), PlanError> {
+    fn concrete_relation(&self, (hir, mut scope): (Hir, Scope)) -> Result<(Hir, Scope), SqlError> {
         let columns = scope.columns.iter().enumerate();
         let unknown = columns.filter(|(_, c)| c.ty.ty == SqlType::Unknown);
         let unknown: Vec<usize> = unknown.map(|(i, _)| i).collect();
@@ -399,7 +388,7 @@ impl QueryPlanner<'_> {
         step: (Hir, Scope),
         places: (&SetExpr, &SetExpr),
         distinct: bool,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         let before: Vec<SqlType> = base.1.columns.iter().map(|c| c.ty.ty.clone()).collect();
         let ((base, mut scope), (mut step, _)) = self.align(base, step, "UNION", places)?;
         for (i, (ty, column)) in before.iter().zip(&scope.columns).enumerate() {
@@ -412,7 +401,9 @@ impl QueryPlanner<'_> {
                 );
                 let at = super::set_operation::item_position(places.0, i);
                 let hint = "Cast the output of the non-recursive term to the correct type.";
-                return Err(PlanError::new("42804", message).at(at).with_hint(hint));
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                    .at(at)
+                    .with_hint(hint));
             }
         }
         if distinct {
@@ -484,7 +475,7 @@ fn is_in_expression(env: Env<'_>, query: Env<'_>) -> bool {
 }
 
 /// An outer join must not leave out rows that the next step may find.
-fn check_outer_joins(name: &str, step: &Hir, id: u64) -> Result<(), PlanError> {
+fn check_outer_joins(name: &str, step: &Hir, id: u64) -> Result<(), SqlError> {
     use crate::hir::JoinKind;
     fn reads(hir: &Hir, id: u64) -> bool {
         matches!(hir, Hir::Working { id: read, .. } if *read == id)

@@ -2,12 +2,11 @@
 
 use super::QueryPlanner;
 use super::function::collected;
-use crate::error::PlanError;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlType};
 
 impl QueryPlanner<'_> {
     pub(super) fn regression(
@@ -17,7 +16,7 @@ impl QueryPlanner<'_> {
         distinct: bool,
         filter: Option<HirScalar>,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
         let missing = || func::no_function(name, &types, at);
         if args.len() != 2 {

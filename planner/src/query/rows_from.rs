@@ -10,7 +10,7 @@ use crate::ast::sql::{
     TableAlias,
 };
 use crate::builtin::{self, keywords};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{Hir, HirScalar};
 use crate::names::Relation;
 use crate::parse::{fold, is_no_alias, is_rows_from};
@@ -20,7 +20,7 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use plan::TableFunc;
 use plan::table_func::StepCall;
-use repr::{Row, SqlType};
+use repr::{Row, SqlError, SqlState, SqlType};
 use std::rc::Rc;
 
 /// A call in FROM as it is written.
@@ -51,7 +51,7 @@ type Column = (Option<String>, SqlType);
 pub(super) fn written<'s>(
     name: &ObjectName,
     args: &'s [FunctionArg],
-) -> Result<Vec<Written<'s>>, PlanError> {
+) -> Result<Vec<Written<'s>>, SqlError> {
     if let [ObjectNamePart::Identifier(ident)] = name.0.as_slice()
         && is_rows_from(ident)
     {
@@ -72,14 +72,14 @@ pub(super) fn written<'s>(
 }
 
 /// A call inside ROWS FROM.
-fn inner_call(arg: &FunctionArg) -> Result<Vec<Written<'_>>, PlanError> {
+fn inner_call(arg: &FunctionArg) -> Result<Vec<Written<'_>>, SqlError> {
     let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Function(function))) = arg else {
-        return Err(PlanError::syntax(Some(&arg.to_string())).at(position(arg.span())));
+        return Err(SqlError::syntax(Some(&arg.to_string())).at(position(arg.span())));
     };
     match &function.args {
         FunctionArguments::List(list) => written(&function.name, &list.args),
         FunctionArguments::None | FunctionArguments::Subquery(_) => {
-            let error = PlanError::unsupported("this form of a call in ROWS FROM");
+            let error = unsupported_feature("this form of a call in ROWS FROM");
             Err(error.at(position(function.name.span())))
         }
     }
@@ -108,12 +108,12 @@ impl QueryPlanner<'_> {
         alias: Option<&TableAlias>,
         left: Option<&Scope>,
         env: Env<'_>,
-    ) -> Result<Item, PlanError> {
+    ) -> Result<Item, SqlError> {
         self.in_lateral(left, env, |env, lateral| {
             let scope = Scope::default();
             let ctx = Ctx::new(&scope, env, "FROM");
             let Some(first) = calls.first() else {
-                return Err(PlanError::syntax(Some(")")));
+                return Err(SqlError::syntax(Some(")")));
             };
             let mut defined = alias.map_or(Ok(None), |alias| self.definitions(alias))?;
             if defined.is_some() && (calls.len() > 1 || with_ordinality) {
@@ -123,7 +123,7 @@ impl QueryPlanner<'_> {
                         "ROWS FROM() with multiple functions cannot have a column definition list"
                     }
                 };
-                return Err(PlanError::new("42601", message).at(first.at));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(first.at));
             }
             let (mut rows, mut populated) = (vec![], None);
             for call in &calls {
@@ -134,7 +134,7 @@ impl QueryPlanner<'_> {
                 populated = self.populated(&call.name, &args)?;
                 if populated.is_some() && calls.len() > 1 {
                     let what = format!("{}() of rows with domains in ROWS FROM", call.name);
-                    return Err(PlanError::unsupported(what)
+                    return Err(unsupported_feature(what)
                         .with_hint("Call it in a FROM item of its own.")
                         .at(call.at));
                 }
@@ -195,7 +195,7 @@ impl QueryPlanner<'_> {
         })
     }
 
-    fn rows_of_call(&self, name: &str, mut args: Vec<Typed>, at: usize) -> Result<Rows, PlanError> {
+    fn rows_of_call(&self, name: &str, mut args: Vec<Typed>, at: usize) -> Result<Rows, SqlError> {
         if is_table_function(name) {
             return Ok(Rows::Set(self.table_call(name, args, at)?));
         }
@@ -235,27 +235,27 @@ impl QueryPlanner<'_> {
         rows: Rows,
         defined: Vec<(String, SqlType)>,
         at: usize,
-    ) -> Result<(Hir, Vec<Column>), PlanError> {
+    ) -> Result<(Hir, Vec<Column>), SqlError> {
         let (hir, mut columns) = relation(rows)?;
         let record = match (columns.len(), columns.pop()) {
             (1, Some((_, record @ SqlType::Record(_)))) => record,
             (1, _) => {
                 let message =
                     "a column definition list is only allowed for functions returning \"record\"";
-                return Err(PlanError::new("42601", message).at(at));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
             }
             _ => {
                 let message =
                     "a column definition list is redundant for a function with OUT parameters";
-                return Err(PlanError::new("42601", message).at(at));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
             }
         };
         let SqlType::Record(types) = &record else {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         };
         let mismatch = |detail: String| {
             let message = "function return row and query-specified return row do not match";
-            PlanError::new("42804", message).with_detail(detail)
+            SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail)
         };
         if types.len() != defined.len() {
             let plural = if types.len() == 1 { "" } else { "s" };
@@ -298,13 +298,13 @@ impl Rows {
 
 impl QueryPlanner<'_> {
     /// The columns that an alias defines with their types; none if it only gives names.
-    fn definitions(&self, alias: &TableAlias) -> Result<Option<Vec<(String, SqlType)>>, PlanError> {
+    fn definitions(&self, alias: &TableAlias) -> Result<Option<Vec<(String, SqlType)>>, SqlError> {
         if alias.columns.iter().all(|c| c.data_type.is_none()) {
             return Ok(None);
         }
         let define = |column: &crate::ast::sql::TableAliasColumnDef| match &column.data_type {
             Some(ty) => Ok((fold(&column.name), self.declared_type(ty)?.plain()?)),
-            None => Err(PlanError::syntax(Some(&column.name.value)).at(position(column.name.span))),
+            None => Err(SqlError::syntax(Some(&column.name.value)).at(position(column.name.span))),
         };
         let columns: Vec<(String, SqlType)> = (alias.columns.iter())
             .map(define)
@@ -313,7 +313,7 @@ impl QueryPlanner<'_> {
             if columns[..i].iter().any(|(other, _)| other == name) {
                 let message = format!("column name \"{name}\" specified more than once");
                 let at = position(alias.columns[i].name.span);
-                return Err(PlanError::new("42701", message).at(at));
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(at));
             }
         }
         Ok(Some(columns))
@@ -343,7 +343,7 @@ fn whole_values(rows: &[Rows]) -> Vec<bool> {
 fn by_field(
     (hir, columns): (Hir, Vec<Column>),
     whole: &[bool],
-) -> Result<(Hir, Vec<Column>), PlanError> {
+) -> Result<(Hir, Vec<Column>), SqlError> {
     let is_row =
         |i: usize, ty: &SqlType| whole.get(i) == Some(&true) && matches!(ty, SqlType::Composite(_));
     if !columns.iter().enumerate().any(|(i, (_, ty))| is_row(i, ty)) {
@@ -369,16 +369,16 @@ fn by_field(
 }
 
 /// One function by itself.
-fn alone(rows: Rows, at: usize) -> Result<(Hir, Vec<Column>), PlanError> {
+fn alone(rows: Rows, at: usize) -> Result<(Hir, Vec<Column>), SqlError> {
     let (hir, columns) = relation(rows)?;
     if let [(None, SqlType::Record(_))] = columns.as_slice() {
         let message = "a column definition list is required for functions returning \"record\"";
-        return Err(PlanError::new("42601", message).at(at));
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
     }
     Ok((hir, columns))
 }
 
-fn relation(rows: Rows) -> Result<(Hir, Vec<Column>), PlanError> {
+fn relation(rows: Rows) -> Result<(Hir, Vec<Column>), SqlError> {
     Ok(match rows {
         Rows::Set(call) => {
             let columns = columns_of(call.returns);
@@ -421,7 +421,7 @@ fn in_step(
     rows: Vec<Rows>,
     calls: &[Written<'_>],
     ordinality: bool,
-) -> Result<(Hir, Vec<Column>), PlanError> {
+) -> Result<(Hir, Vec<Column>), SqlError> {
     let (mut steps, mut args, mut columns) = (vec![], vec![], vec![]);
     let alone = rows.len() == 1;
     for (rows, written) in rows.into_iter().zip(calls) {
@@ -433,7 +433,7 @@ fn in_step(
             }
             Rows::Relation(..) => {
                 let what = format!("{}() with other functions or WITH ORDINALITY", written.name);
-                return Err(PlanError::unsupported(what)
+                return Err(unsupported_feature(what)
                     .with_hint("Read it in a subquery: the order of its rows has no meaning.")
                     .at(written.at));
             }
@@ -501,7 +501,7 @@ const KEYWORDS: &str = "pg_get_keywords";
 
 type NamedColumns = Vec<(String, SqlType)>;
 
-fn relation_function(name: &str) -> Result<Option<(Hir, NamedColumns)>, PlanError> {
+fn relation_function(name: &str) -> Result<Option<(Hir, NamedColumns)>, SqlError> {
     if name == KEYWORDS {
         let columns = keywords::COLUMNS.map(|(name, ty)| (name.to_owned(), ty));
         let types = columns.iter().map(|(_, ty)| ty.clone().nullable(true));

@@ -4,16 +4,16 @@ use super::group::Grouping;
 use super::grouping_sets::Grouped;
 use super::input_order::{expands_rows, observes_order};
 use super::order::column_order;
-use super::project_set::LateOutputs;
+use super::project_set::{self, LateOutputs};
 use super::subquery::column_type;
 use super::window::{Windows, expand_windows};
-use super::{Ctx, Env, PlannedQuery, QueryPlanner, project_set};
+use super::{Ctx, Env, PlannedQuery, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{
     BinaryOperator, Distinct, Expr, GroupByExpr, Ident, OrderByExpr, Select, SelectItem,
     SelectItemQualifiedWildcardKind, SetExpr, Spanned,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::parse::fold;
 use crate::scope::{Scope, ScopeColumn, ascending};
@@ -22,7 +22,7 @@ use crate::types::declared::written_name;
 use crate::types::equality::{check_equality, check_order};
 use crate::types::scale::fixed_scale;
 use plan::mir::ColumnOrder;
-use repr::{ColumnOrigin, ColumnType, Datum, SqlType};
+use repr::{ColumnOrigin, ColumnType, Datum, SqlError, SqlState, SqlType};
 
 /// A term of ORDER BY or DISTINCT ON: an output column or an expression over the query's rows.
 enum Term {
@@ -37,7 +37,7 @@ impl QueryPlanner<'_> {
         order_by: &[OrderByExpr],
         env: Env<'_>,
         in_order: bool,
-    ) -> Result<PlannedQuery, PlanError> {
+    ) -> Result<PlannedQuery, SqlError> {
         refuse_extensions(select)?;
         let locks = self.own_locks();
         let in_order = in_order && order_by.is_empty();
@@ -61,14 +61,14 @@ impl QueryPlanner<'_> {
             && !self.stored
             && matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_)))
         {
-            return Err(PlanError::syntax(Some("from")));
+            return Err(SqlError::syntax(Some("from")));
         }
         let is_star = |item: &&SelectItem| matches!(item, SelectItem::Wildcard(_));
         if let Some(star) = select.projection.iter().find(is_star)
             && select.from.is_empty()
         {
             let message = "SELECT * with no tables specified is not valid";
-            return Err(PlanError::new("42601", message).at(position(star.span())));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position(star.span())));
         }
         let (items, mut typed) = self.select_list(&ctx, &select.projection)?;
         let origins: Vec<Option<ColumnOrigin>> = typed
@@ -112,7 +112,8 @@ impl QueryPlanner<'_> {
             let message =
                 "aggregate functions are not allowed in a recursive query's recursive term";
             let at = typed.iter().find(|t| t.expr.has_aggregate());
-            return Err(PlanError::new("42P19", message).at(at.map_or(0, |t| t.position)));
+            return Err(SqlError::new(SqlState::INVALID_RECURSION, message)
+                .at(at.map_or(0, |t| t.position)));
         }
         // Groups have none.
         let mut natural = vec![];
@@ -282,7 +283,7 @@ impl QueryPlanner<'_> {
         (order_by, order_terms, distinct_on): (&[OrderByExpr], Vec<Term>, Vec<Term>),
         natural: Vec<ColumnOrder>,
         env: Env<'_>,
-    ) -> Result<PlannedQuery, PlanError> {
+    ) -> Result<PlannedQuery, SqlError> {
         if matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_)))
             || !order_by.is_empty()
         {
@@ -299,7 +300,7 @@ impl QueryPlanner<'_> {
         let columns_shown = columns_shown.filter(|e| matches!(e, HirScalar::Column(_)));
         let shown: Vec<HirScalar> = columns_shown.cloned().collect();
         let mut exprs: Vec<Typed> = typed;
-        let mut place = |term: Term| -> Result<usize, PlanError> {
+        let mut place = |term: Term| -> Result<usize, SqlError> {
             match term {
                 Term::Output(i) => Ok(i),
                 Term::Expr(t) => {
@@ -320,7 +321,8 @@ impl QueryPlanner<'_> {
             if column >= arity && is_distinct {
                 let message =
                     "for SELECT DISTINCT, ORDER BY expressions must appear in select list";
-                return Err(PlanError::new("42P10", message).at(position(syntax.expr.span())));
+                return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+                    .at(position(syntax.expr.span())));
             }
             order.push(column_order(syntax, column)?);
         }
@@ -427,7 +429,7 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &Ctx<'_>,
         items: &'s [SelectItem],
-    ) -> Result<(Vec<(Option<&'s Expr>, String)>, Vec<Typed>), PlanError> {
+    ) -> Result<(Vec<(Option<&'s Expr>, String)>, Vec<Typed>), SqlError> {
         let (mut names, mut typed) = (vec![], vec![]);
         for item in items {
             match item {
@@ -473,7 +475,7 @@ impl QueryPlanner<'_> {
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(_), _)
                 | SelectItem::ExprWithAliases { .. } => {
-                    return Err(PlanError::unsupported("this kind of select list item")
+                    return Err(unsupported_feature("this kind of select list item")
                         .at(position(item.span())));
                 }
             }
@@ -487,7 +489,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         (items, typed): (&[(Option<&Expr>, String)], &[Typed]),
         clause: &str,
-    ) -> Result<Term, PlanError> {
+    ) -> Result<Term, SqlError> {
         if let Some(column) = self.output_at(expr, items.len(), clause)? {
             return Ok(Term::Output(column));
         }
@@ -501,7 +503,7 @@ impl QueryPlanner<'_> {
     }
 }
 
-fn rewrite(grouping: &mut Grouping<'_>, expr: &mut HirScalar) -> Result<(), PlanError> {
+fn rewrite(grouping: &mut Grouping<'_>, expr: &mut HirScalar) -> Result<(), SqlError> {
     let taken = std::mem::replace(expr, HirScalar::bool(true));
     *expr = grouping.rewrite(taken)?;
     Ok(())
@@ -545,12 +547,12 @@ fn add_columns(
 }
 
 /// DISTINCT ON takes the first row of each group, so the order has to begin with the group's columns.
-fn check_distinct_on(on: &[usize], order: &[ColumnOrder]) -> Result<(), PlanError> {
+fn check_distinct_on(on: &[usize], order: &[ColumnOrder]) -> Result<(), SqlError> {
     let leading = &order[..order.len().min(on.len())];
     match leading.iter().all(|o| on.contains(&o.column)) {
         true => Ok(()),
-        false => Err(PlanError::new(
-            "42P10",
+        false => Err(SqlError::new(
+            SqlState::INVALID_COLUMN_REFERENCE,
             "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
         )),
     }
@@ -655,17 +657,17 @@ fn first_column_name(body: &SetExpr) -> Option<ColumnName> {
 }
 
 /// The library takes a string after an expression or a table for its name.
-pub(super) fn refuse_string_alias(alias: &Ident, at: usize) -> Result<(), PlanError> {
+pub(super) fn refuse_string_alias(alias: &Ident, at: usize) -> Result<(), SqlError> {
     match alias.quote_style {
-        Some('\'') => Err(PlanError::syntax(Some(&alias.to_string())).at(at)),
+        Some('\'') => Err(SqlError::syntax(Some(&alias.to_string())).at(at)),
         Some(_) | None => Ok(()),
     }
 }
 
-fn refuse_extensions(select: &Select) -> Result<(), PlanError> {
+fn refuse_extensions(select: &Select) -> Result<(), SqlError> {
     if select.into.is_some() {
-        return Err(PlanError::new(
-            "42601",
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
             "SELECT ... INTO is not allowed here",
         ));
     }
@@ -680,7 +682,7 @@ fn refuse_extensions(select: &Select) -> Result<(), PlanError> {
         || select.qualify.is_some()
         || select.value_table_mode.is_some();
     match extended {
-        true => Err(PlanError::unsupported("this clause of SELECT")),
+        true => Err(unsupported_feature("this clause of SELECT")),
         false => Ok(()),
     }
 }

@@ -5,7 +5,6 @@
 
 use super::{QueryPlanner, desc_scope};
 use crate::builtin::{self, split_name};
-use crate::error::PlanError;
 use crate::hir::{Hir, HirScalar};
 use crate::names::{Name, item_desc};
 use crate::scope::Scope;
@@ -13,7 +12,7 @@ use crate::session::MZ_INTERNAL;
 use crate::statement::sequence::calls::asks;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
-use repr::{Datum, GlobalId, SqlType};
+use repr::{Datum, GlobalId, SqlError, SqlState, SqlType};
 use state::catalog::Item;
 
 /// The calls of sequence functions that were planned.
@@ -63,7 +62,7 @@ impl QueryPlanner<'_> {
         &self,
         name: &str,
         args: &[Typed],
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         let func = match (name, args.len()) {
             ("nextval", 1) => "nextval_oid",
             ("currval", 1) => "currval_oid",
@@ -92,7 +91,7 @@ impl QueryPlanner<'_> {
     }
 
     /// A regclass, known now if it can be.
-    fn sequence_argument(&self, arg: Typed) -> Result<HirScalar, PlanError> {
+    fn sequence_argument(&self, arg: Typed) -> Result<HirScalar, SqlError> {
         let at = arg.position;
         let known = |id: GlobalId| HirScalar::literal(Datum::Oid(id.oid()), SqlType::RegClass);
         let number = arg.constant_text().and_then(|text| text.parse().ok());
@@ -117,22 +116,22 @@ impl QueryPlanner<'_> {
 }
 
 impl QueryPlanner<'_> {
-    fn check_is_sequence(&self, id: GlobalId) -> Result<(), PlanError> {
+    fn check_is_sequence(&self, id: GlobalId) -> Result<(), SqlError> {
         let other = match (self.session.catalog.item(id), builtin::by_id(id)) {
             (Some(item), _) if item.sequence().is_none() => &item.name,
             (None, Some(builtin)) => builtin.name,
             (_, _) => return Ok(()),
         };
-        Err(PlanError::new(
-            "42809",
+        Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
             format!("\"{other}\" is not a sequence"),
         ))
     }
 }
 
 /// A name in a text, as `regclass` reads it.
-fn sequence_name(text: &str, position: usize) -> Result<Name, PlanError> {
-    let mut parts = split_name(text).map_err(|e| PlanError::from_eval(e).at(position))?;
+fn sequence_name(text: &str, position: usize) -> Result<Name, SqlError> {
+    let mut parts = split_name(text).map_err(|e| e.at(position))?;
     let name = parts.pop().unwrap_or_default();
     let schema = parts.pop();
     let database = parts.pop();
@@ -146,15 +145,19 @@ fn sequence_name(text: &str, position: usize) -> Result<Name, PlanError> {
         }),
         false => {
             let message = format!("improper relation name (too many dotted names): {text}");
-            Err(PlanError::new("42601", message).at(position))
+            Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position))
         }
     }
 }
 
 /// A sequence as a relation: one row that tells how far it has come.
-pub(super) fn sequence_relation(item: &Item, schema: &str) -> Result<(Hir, Scope), PlanError> {
-    let values = builtin::lookup(MZ_INTERNAL, "mz_sequence_values")
-        .ok_or_else(|| PlanError::new("XX000", "the values of sequences are not defined"))?;
+pub(super) fn sequence_relation(item: &Item, schema: &str) -> Result<(Hir, Scope), SqlError> {
+    let values = builtin::lookup(MZ_INTERNAL, "mz_sequence_values").ok_or_else(|| {
+        SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            "the values of sequences are not defined",
+        )
+    })?;
     let id = HirScalar::literal(Datum::Oid(item.id.oid()), SqlType::Oid);
     let is_own = HirScalar::call("eq", vec![HirScalar::column(0), id], SqlType::Bool);
     let all = Hir::Get {

@@ -3,7 +3,7 @@
 use super::{Env, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{SelectItem, SetExpr, SetOperator, SetQuantifier, Spanned};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{Hir, HirAggregate, HirScalar};
 use crate::lower::has_interval;
 use crate::scope::Scope;
@@ -12,7 +12,7 @@ use crate::types::coerce::Typed;
 use crate::types::common_type;
 use crate::types::equality::check_equality;
 use plan::AggregateFunc;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// The most levels of set operations in one chain: plans are walked by recursion.
 const LEVELS_MAX: usize = 64;
@@ -21,7 +21,7 @@ const LEVELS_MAX: usize = 64;
 type Side = (Hir, Scope);
 
 /// Fails if equal rows cannot be found. `place`: the syntax of the first ones.
-pub(super) fn check_rows(types: &[SqlType], place: &SetExpr) -> Result<(), PlanError> {
+pub(super) fn check_rows(types: &[SqlType], place: &SetExpr) -> Result<(), SqlError> {
     let mut columns = types.iter().enumerate();
     columns.try_for_each(|(column, ty)| check_equality(ty, item_position(place, column)))
 }
@@ -32,7 +32,7 @@ impl QueryPlanner<'_> {
         &self,
         body: &SetExpr,
         env: Env<'_>,
-    ) -> Result<(Hir, Scope), PlanError> {
+    ) -> Result<(Hir, Scope), SqlError> {
         let mut spine = vec![];
         let mut first = body;
         while let SetExpr::SetOperation {
@@ -48,7 +48,7 @@ impl QueryPlanner<'_> {
                 SetQuantifier::ByName
                 | SetQuantifier::AllByName
                 | SetQuantifier::DistinctByName => {
-                    return Err(PlanError::unsupported("set operations BY NAME"));
+                    return Err(unsupported_feature("set operations BY NAME"));
                 }
             };
             spine.push((*op, all, right));
@@ -63,7 +63,7 @@ impl QueryPlanner<'_> {
             })
             .count();
         if levels > LEVELS_MAX {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         }
         let mut result = self.set_expr(first, env)?;
         for (op, all, right) in spine.into_iter().rev() {
@@ -81,7 +81,7 @@ impl QueryPlanner<'_> {
         left: Side,
         right: Side,
         places: (&SetExpr, &SetExpr),
-    ) -> Result<Side, PlanError> {
+    ) -> Result<Side, SqlError> {
         let ((left_hir, mut scope), (right_hir, right_scope)) =
             self.align(left, right, name_of(op), places)?;
         for (column, other) in scope.columns.iter_mut().zip(&right_scope.columns) {
@@ -108,11 +108,11 @@ impl QueryPlanner<'_> {
         right: Side,
         name: &str,
         places: (&SetExpr, &SetExpr),
-    ) -> Result<(Side, Side), PlanError> {
+    ) -> Result<(Side, Side), SqlError> {
         let at = |column| item_position(places.1, column);
         if left.1.columns.len() != right.1.columns.len() {
             let message = format!("each {name} query must have the same number of columns");
-            return Err(PlanError::new("42601", message).at(at(0)));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at(0)));
         }
         let mut targets = vec![];
         for (i, (l, r)) in left.1.columns.iter().zip(&right.1.columns).enumerate() {
@@ -122,7 +122,7 @@ impl QueryPlanner<'_> {
                     l.ty.ty.base_name(),
                     r.ty.ty.base_name()
                 );
-                PlanError::new("42804", message).at(at(i))
+                SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at(i))
             })?;
             targets.push(ty);
         }
@@ -138,7 +138,7 @@ impl QueryPlanner<'_> {
         (mut hir, mut scope): Side,
         targets: &[SqlType],
         place: &SetExpr,
-    ) -> Result<Side, PlanError> {
+    ) -> Result<Side, SqlError> {
         for (i, target) in targets.iter().enumerate() {
             if scope.columns[i].ty.ty == SqlType::Unknown {
                 let retyped = self.retype(hir, &[i], target);

@@ -9,12 +9,13 @@ use crate::ast::sql::{
     BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Spanned, TrimWhereField,
     UnaryOperator, Value, ValueWithSpan,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
-use repr::{Datum, SqlType};
+use repr::error::Cause;
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// Longer lists of constants are searched as an array.
 const IN_LIST_MAX: usize = 64;
@@ -23,7 +24,7 @@ const IN_LIST_MAX: usize = 64;
 const ROW_FIELDS_MAX: usize = 1664;
 
 impl QueryPlanner<'_> {
-    pub(super) fn special(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, PlanError> {
+    pub(super) fn special(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
         match expr {
             Expr::IsNull(e) => self.null_test(ctx, e, "is_null"),
             Expr::IsNotNull(e) => self.null_test(ctx, e, "is_not_null"),
@@ -207,15 +208,14 @@ impl QueryPlanner<'_> {
                 Ok(Typed::bool(test).at(at))
             }
             Expr::JsonAccess { .. } => {
-                Err(PlanError::unsupported("type json").at(position(expr.span())))
+                Err(unsupported_feature("type json").at(position(expr.span())))
             }
-            Expr::Wildcard(_) | Expr::QualifiedWildcard(..) => {
-                Err(PlanError::new("42601", "syntax error at or near \"*\"")
-                    .at(position(expr.span())))
-            }
-            other => {
-                Err(PlanError::unsupported("this kind of expression").at(position(other.span())))
-            }
+            Expr::Wildcard(_) | Expr::QualifiedWildcard(..) => Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "syntax error at or near \"*\"",
+            )
+            .at(position(expr.span()))),
+            other => Err(unsupported_feature("this kind of expression").at(position(other.span()))),
         }
     }
 
@@ -227,7 +227,7 @@ impl QueryPlanner<'_> {
         mut args: Vec<Typed>,
         more: &[&Expr],
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         for expr in more {
             args.push(self.expr(ctx, expr)?);
         }
@@ -240,7 +240,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         from: Option<&Expr>,
         length: Option<&Expr>,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let mut args = vec![self.expr(ctx, expr)?];
         match (from, length) {
             (Some(from), _) => args.push(self.expr(ctx, from)?),
@@ -257,7 +257,7 @@ impl QueryPlanner<'_> {
         func::call(&self.coercer(), "substring", args, at).map(|t| t.at(at))
     }
 
-    fn null_test(&self, ctx: &Ctx<'_>, expr: &Expr, test: &str) -> Result<Typed, PlanError> {
+    fn null_test(&self, ctx: &Ctx<'_>, expr: &Expr, test: &str) -> Result<Typed, SqlError> {
         let typed = self.expr(ctx, expr)?;
         let typed = self.coercer().concrete(typed)?;
         let at = typed.position;
@@ -274,7 +274,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         test: &str,
         place: &str,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let inner = self.boolean(ctx, expr, place)?;
         Ok(Typed::bool(HirScalar::call(
             test,
@@ -289,7 +289,7 @@ impl QueryPlanner<'_> {
         left: &Expr,
         right: &Expr,
         name: &str,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         if let (Some(lefts), Some(rights)) = (row_fields(left), row_fields(right)) {
             return self.distinct_rows(ctx, &lefts, &rights, name, position(left.span()));
         }
@@ -297,7 +297,7 @@ impl QueryPlanner<'_> {
         // Typed as an equality is; character(n) is compared without its padding.
         let equal = func::binary(&self.coercer(), "=", left, right, 0)?;
         let HirScalar::Call { func, mut args, .. } = equal.expr else {
-            return Err(PlanError::unsupported("IS DISTINCT FROM of these types"));
+            return Err(unsupported_feature("IS DISTINCT FROM of these types"));
         };
         if func.is("bpchareq") {
             for arg in &mut args {
@@ -316,10 +316,10 @@ impl QueryPlanner<'_> {
         rights: &[&Expr],
         name: &str,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         if lefts.len() != rights.len() {
             let message = "unequal number of entries in row expressions";
-            return Err(PlanError::new("42601", message).at(at));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
         let mut tests = vec![];
         for (left, right) in lefts.iter().zip(rights) {
@@ -343,7 +343,7 @@ impl QueryPlanner<'_> {
         left: &Expr,
         right: &Expr,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let mut args = vec![];
         for (side, expr) in [("left", left), ("right", right)] {
             let fields = row_fields(expr).unwrap_or_default();
@@ -351,7 +351,7 @@ impl QueryPlanner<'_> {
                 let message =
                     format!("wrong number of parameters on {side} side of OVERLAPS expression");
                 let at = position(expr.span()).saturating_sub(1);
-                return Err(PlanError::new("42601", message).at(at));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
             }
             for field in fields {
                 args.push(self.expr(ctx, field)?);
@@ -367,7 +367,7 @@ impl QueryPlanner<'_> {
         negated: bool,
         low: &Expr,
         high: &Expr,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         // What the front parser makes of SYMMETRIC; a NOT cannot stand there otherwise.
         let (low, symmetric) = match low {
             Expr::UnaryOp {
@@ -389,7 +389,7 @@ impl QueryPlanner<'_> {
             let from = func::binary(&coercer, ">=", value.clone(), low, operator_at)?;
             let to = func::binary(&coercer, "<=", value.clone(), high, operator_at)?;
             let both = vec![from.expr, to.expr];
-            Ok::<_, PlanError>(HirScalar::call("and", both, SqlType::Bool))
+            Ok::<_, SqlError>(HirScalar::call("and", both, SqlType::Bool))
         };
         let mut within_either = within(low.clone(), high.clone())?;
         if symmetric {
@@ -409,7 +409,7 @@ impl QueryPlanner<'_> {
         expr: &Expr,
         list: &[Expr],
         negated: bool,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let at = position(expr.span());
         let has_rows = list.iter().chain([expr]).all(|e| row_fields(e).is_some());
         let fields = row_fields(expr).unwrap_or_default();
@@ -437,7 +437,7 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         fields: &[&Expr],
         list: &[Expr],
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let mut operands = Operands::default();
         let mut lefts = vec![];
         for field in fields {
@@ -452,7 +452,7 @@ impl QueryPlanner<'_> {
         Ok(operands.around(any_of(tests), &SqlType::Bool))
     }
 
-    fn in_values(&self, ctx: &Ctx<'_>, expr: &Expr, list: &[Expr]) -> Result<HirScalar, PlanError> {
+    fn in_values(&self, ctx: &Ctx<'_>, expr: &Expr, list: &[Expr]) -> Result<HirScalar, SqlError> {
         let value = self.expr(ctx, expr)?;
         let items = self.exprs(ctx, list)?;
         // All items are compared as one type, if there is one.
@@ -516,7 +516,7 @@ impl QueryPlanner<'_> {
         pattern: &Expr,
         escape: Option<&Expr>,
         operators: [&str; 2],
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let operator = operators[usize::from(negated)];
         if any {
             let op = match operator {
@@ -537,7 +537,7 @@ impl QueryPlanner<'_> {
                 other => self.expr(ctx, other)?,
             };
             if pattern.ty == SqlType::Bytea {
-                let error = PlanError::unsupported("ESCAPE in a pattern of bytea");
+                let error = unsupported_feature("ESCAPE in a pattern of bytea");
                 return Err(error.with_hint("Leave ESCAPE out, and escape with a backslash."));
             }
             let pattern_text =
@@ -562,7 +562,7 @@ impl QueryPlanner<'_> {
         op: &BinaryOperator,
         right: &Expr,
         any: bool,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let mut inner = right;
         while let Expr::Nested(e) = inner {
             inner = e;
@@ -583,7 +583,7 @@ impl QueryPlanner<'_> {
         array: Typed,
         any: bool,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let kind = if any { "any" } else { "all" };
         let name = match symbol {
             "=" => "eq",
@@ -599,7 +599,7 @@ impl QueryPlanner<'_> {
             _ => {
                 let place = kind.to_uppercase();
                 let hint = format!("Write {symbol} {place} (SELECT unnest(array)).");
-                return Err(PlanError::unsupported(format!("{symbol} {place} (array)"))
+                return Err(unsupported_feature(format!("{symbol} {place} (array)"))
                     .with_hint(hint)
                     .at(at));
             }
@@ -611,7 +611,11 @@ impl QueryPlanner<'_> {
                 ty => ty.without_typmod(),
             },
             ty => ty.element().ok_or_else(|| {
-                PlanError::new("42809", "op ANY/ALL (array) requires array on right side").at(at)
+                SqlError::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    "op ANY/ALL (array) requires array on right side",
+                )
+                .at(at)
             })?,
         };
         let ty = func::comparison_type(&value.ty, &element).ok_or_else(|| {
@@ -620,7 +624,7 @@ impl QueryPlanner<'_> {
                 value.ty.base_name(),
                 element.base_name()
             );
-            PlanError::new("42883", message)
+            SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
                 .at(at)
                 .with_hint("No operator matches the given name and argument types. You might need to add explicit type casts.")
         })?;
@@ -644,7 +648,7 @@ impl QueryPlanner<'_> {
         left: &Expr,
         op: &BinaryOperator,
         right: &Expr,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let at = position(left.span());
         if let (Some(lefts), Expr::Subquery(query)) = (row_fields(left), right) {
             let lefts: Result<Vec<Typed>, _> =
@@ -653,17 +657,17 @@ impl QueryPlanner<'_> {
             return self.row_of_subquery(ctx, lefts?, symbol, query, position_after(left));
         }
         let (Some(lefts), Some(rights)) = (row_fields(left), row_fields(right)) else {
-            return Err(
-                PlanError::unsupported("a comparison of a row with this expression").at(at),
-            );
+            return Err(unsupported_feature("a comparison of a row with this expression").at(at));
         };
         if lefts.len() != rights.len() {
             let message = "unequal number of entries in row expressions";
-            return Err(PlanError::new("42601", message).at(position_after(left)));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position_after(left)));
         }
         if lefts.is_empty() && !self.stored {
             let message = "cannot compare rows of zero length";
-            return Err(PlanError::new("0A000", message).at(position_after(left)));
+            return Err(
+                SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position_after(left))
+            );
         }
         let symbol = comparison_symbol(op).unwrap_or("=");
         let typed = |fields: Vec<&Expr>| fields.into_iter().map(|f| self.expr(ctx, f)).collect();
@@ -678,7 +682,7 @@ impl QueryPlanner<'_> {
         lefts: Vec<Typed>,
         symbol: &str,
         rights: Vec<Typed>,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let coercer = self.coercer();
         let pair = |symbol: &str, l: &Typed, r: &Typed| {
             func::binary(&coercer, symbol, l.clone(), r.clone(), 0).map(|t| t.expr)
@@ -698,7 +702,7 @@ impl QueryPlanner<'_> {
         let strict = symbol.trim_end_matches('=');
         if pairs.len() > ROW_FIELDS_MAX {
             let message = format!("ROW expressions can have at most {ROW_FIELDS_MAX} entries");
-            return Err(PlanError::new("54011", message));
+            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
         }
         let mut operands = Operands::default();
         let mut result: Option<HirScalar> = None;
@@ -748,20 +752,19 @@ pub fn row_fields(expr: &Expr) -> Option<Vec<&Expr>> {
 }
 
 /// What PostgreSQL calls a function that has a syntax of its own.
-fn of_catalog(name: &str) -> impl FnOnce(PlanError) -> PlanError {
-    let call = format!("function {name}(");
+fn of_catalog(name: &str) -> impl FnOnce(SqlError) -> SqlError {
     move |mut error| {
-        if let Some(rest) = error.message.strip_prefix("function ")
-            && error.message.starts_with(&call)
-        {
-            error.message = format!("function pg_catalog.{rest}");
+        if matches!(&error.cause, Some(Cause::NoUniqueFunction(called)) if called == name) {
+            error.message = error
+                .message
+                .replacen(name, &format!("pg_catalog.{name}"), 1);
         }
         error
     }
 }
 
 /// A row is NULL if it is missing or all of its fields are, and not NULL if none is (PostgreSQL 15, 9.2).
-fn row_test(test: &str, row: HirScalar, types: Vec<SqlType>) -> Result<HirScalar, PlanError> {
+fn row_test(test: &str, row: HirScalar, types: Vec<SqlType>) -> Result<HirScalar, SqlError> {
     let each = |fields: Vec<HirScalar>| -> Vec<HirScalar> {
         let fields = fields.into_iter();
         fields
@@ -781,7 +784,7 @@ fn row_test(test: &str, row: HirScalar, types: Vec<SqlType>) -> Result<HirScalar
             let (HirScalar::Call { args: witness, .. }, HirScalar::Call { args, .. }) =
                 (&*cond, *els)
             else {
-                return Err(PlanError::too_complex());
+                return Err(SqlError::too_complex());
             };
             let mut tests = each(args);
             if test == "is_null" {

@@ -2,13 +2,12 @@
 
 use super::operands::{Operands, binds_operands};
 use super::{Ctx, Env, QueryPlanner};
-use crate::error::PlanError;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::scope::{Scope, ScopeColumn};
 use crate::statement::ParamTypes;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
-use repr::SqlType;
+use repr::{SqlError, SqlType};
 
 /// A function: its name, the names and types of its arguments (a row has none), the type of its value, its definition.
 struct Definition {
@@ -177,7 +176,7 @@ impl QueryPlanner<'_> {
         &self,
         name: &str,
         args: &[Typed],
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         let mut all = DEFINITIONS.iter();
         let Some(definition) = all.find(|d| d.name == name && d.args.len() == args.len()) else {
             return Ok(None);
@@ -207,10 +206,7 @@ impl QueryPlanner<'_> {
         let value = planner.expr(&Ctx::new(&scope, Env::root(), "SELECT"), &body);
         self.next_cte.set(planner.next_cte.get());
         // Places in the definition are none in the statement.
-        let value = value.map_err(|error| PlanError {
-            position: None,
-            ..error
-        })?;
+        let value = value.map_err(|error| error.without_position())?;
         let ty = SqlType::from_typname(definition.returns).unwrap_or(SqlType::Text);
         let mut expr = self.coercer().coerce(value, &ty, CastContext::Explicit)?;
         if expr.has_subquery() {

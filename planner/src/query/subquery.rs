@@ -5,18 +5,18 @@ use super::special::row_fields;
 use super::{Ctx, Env, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{Expr, Query, Spanned};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::{ColumnRef, Hir, HirAggregate, HirScalar};
 use crate::scope::{Scope, ScopeColumn};
 use crate::types::cast;
 use crate::types::coerce::Typed;
 use plan::AggregateFunc;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 impl QueryPlanner<'_> {
     /// Plans a subquery of an expression: the expression's row is its level 1.
-    fn nested_query(&self, ctx: &Ctx<'_>, query: &Query) -> Result<(Hir, Scope), PlanError> {
+    fn nested_query(&self, ctx: &Ctx<'_>, query: &Query) -> Result<(Hir, Scope), SqlError> {
         let planned = self.query(query, Env::inside(ctx), false)?;
         let planned = self.concrete_outputs(planned)?;
         self.as_relation(planned)
@@ -27,19 +27,19 @@ impl QueryPlanner<'_> {
         ctx: &Ctx<'_>,
         query: &Query,
         negated: bool,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let (hir, _) = self.nested_query(ctx, query)?;
         let exists = HirScalar::Exists(Box::new(hir));
         Ok(Typed::bool(if negated { not(exists) } else { exists }))
     }
 
-    pub(super) fn scalar_subquery(&self, ctx: &Ctx<'_>, query: &Query) -> Result<Typed, PlanError> {
+    pub(super) fn scalar_subquery(&self, ctx: &Ctx<'_>, query: &Query) -> Result<Typed, SqlError> {
         let at = position(query.span());
         let (hir, scope) = self.nested_query(ctx, query)?;
         let [column] = scope.columns.as_slice() else {
             let message = "subquery must return only one column";
             // At the parenthesis.
-            return Err(PlanError::new("42601", message).at(at.saturating_sub(1)));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at.saturating_sub(1)));
         };
         let (ty, names) = (column.ty.ty.clone(), scope.names_of(0));
         let value = match single_expression(hir) {
@@ -58,7 +58,7 @@ impl QueryPlanner<'_> {
         query: &Query,
         scope: &Scope,
         clause: &'static str,
-    ) -> Result<Vec<Typed>, PlanError> {
+    ) -> Result<Vec<Typed>, SqlError> {
         let ctx = Ctx::new(scope, Env::root(), clause);
         let (hir, scope) = self.nested_query(&ctx, query)?;
         let columns = scope.columns.iter().enumerate();
@@ -71,12 +71,12 @@ impl QueryPlanner<'_> {
     }
 
     /// `ARRAY(SELECT ...)`: the values in the query's order.
-    pub(super) fn array_subquery(&self, ctx: &Ctx<'_>, query: &Query) -> Result<Typed, PlanError> {
+    pub(super) fn array_subquery(&self, ctx: &Ctx<'_>, query: &Query) -> Result<Typed, SqlError> {
         let planned = self.query(query, Env::inside(ctx), true)?;
         let mut planned = self.concrete_outputs(planned)?;
         if planned.arity != 1 {
-            return Err(PlanError::new(
-                "42601",
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
                 "subquery must return only one column",
             ));
         }
@@ -130,7 +130,7 @@ impl QueryPlanner<'_> {
         left: &Expr,
         query: &Query,
         negated: bool,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let is_in = self.quantified_subquery(ctx, left, "=", query, true)?;
         Ok(match negated {
             true => Typed::bool(not_in(is_in.expr)),
@@ -146,7 +146,7 @@ impl QueryPlanner<'_> {
         symbol: &str,
         query: &Query,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let (hir, scope) = self.nested_query(ctx, query)?;
         let width = scope.columns.len();
         check_width(lefts.len(), width, at)?;
@@ -170,7 +170,7 @@ impl QueryPlanner<'_> {
         symbol: &str,
         query: &Query,
         any: bool,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let at = super::expr::position_after(left);
         let (hir, scope) = self.nested_query(ctx, query)?;
         // `ROW(a, b)` may also be compared with one column of rows.
@@ -203,7 +203,7 @@ impl QueryPlanner<'_> {
             (_, "=" | "<>" | "<" | "<=" | ">" | ">=") => {
                 self.compare_rows(inner_lefts.clone(), symbol, rights.clone())?
             }
-            _ => return Err(PlanError::unsupported(format!("{symbol} with rows")).at(at)),
+            _ => return Err(unsupported_feature(format!("{symbol} with rows")).at(at)),
         };
         // Whether the test can be NULL for some row.
         let types = scope.types();
@@ -275,14 +275,14 @@ impl QueryPlanner<'_> {
 }
 
 /// A row is compared with as many columns as it has fields.
-fn check_width(fields: usize, columns: usize, at: usize) -> Result<(), PlanError> {
+fn check_width(fields: usize, columns: usize, at: usize) -> Result<(), SqlError> {
     let amount = match columns.cmp(&fields) {
         std::cmp::Ordering::Equal => return Ok(()),
         std::cmp::Ordering::Greater => "many",
         std::cmp::Ordering::Less => "few",
     };
     let message = format!("subquery has too {amount} columns");
-    Err(PlanError::new("42601", message).at(at))
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at))
 }
 
 /// `(SELECT expression)` is the expression itself, read in the enclosing query.

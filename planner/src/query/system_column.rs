@@ -1,11 +1,11 @@
 //! The columns that every table has without being asked.
 
 use super::{Ctx, Place, QueryPlanner};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, HirScalar};
 use crate::scope::{RelationName, TABLEOID, Written, ambiguous_column};
 use crate::types::coerce::Typed;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlType};
 use std::rc::Rc;
 
 /// Those that say where PostgreSQL keeps a row, and which transactions wrote it.
@@ -28,7 +28,7 @@ impl QueryPlanner<'_> {
         of: Option<(Option<&str>, &str)>,
         name: &str,
         at: usize,
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         if !is_system(name) {
             return Ok(None);
         }
@@ -47,7 +47,7 @@ impl QueryPlanner<'_> {
         of: (Option<&str>, &str),
         name: &str,
         at: usize,
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         match is_system(name) {
             true => system_column_at(place, Some(of), name, at),
             false => Ok(None),
@@ -56,7 +56,7 @@ impl QueryPlanner<'_> {
 }
 
 /// The expressions of constraints, generated columns and indexes see only the declared columns.
-pub(super) fn refuse_in_definition(ctx: &Ctx<'_>, name: &str) -> Result<(), PlanError> {
+pub(super) fn refuse_in_definition(ctx: &Ctx<'_>, name: &str) -> Result<(), SqlError> {
     let clause = ctx.clause;
     match is_system(name)
         && ["check", "column", "index"]
@@ -64,7 +64,7 @@ pub(super) fn refuse_in_definition(ctx: &Ctx<'_>, name: &str) -> Result<(), Plan
             .any(|word| clause.starts_with(word))
     {
         true => Err(
-            PlanError::unsupported(format!("the system column {name} in {clause}"))
+            unsupported_feature(format!("the system column {name} in {clause}"))
                 .with_hint("Use the columns of the table."),
         ),
         false => Ok(()),
@@ -76,7 +76,7 @@ fn system_column_at(
     of: Option<(Option<&str>, &str)>,
     name: &str,
     at: usize,
-) -> Result<Option<Typed>, PlanError> {
+) -> Result<Option<Typed>, SqlError> {
     let scope = place.ctx.scope;
     let is_meant = |relation: &RelationName| {
         of.is_none_or(|(schema, name)| {
@@ -97,7 +97,7 @@ fn system_column_at(
         return Ok(Some(xmax(place, relation).at(at)));
     }
     if name != TABLEOID {
-        let error = PlanError::unsupported(format!("the system column {name}"));
+        let error = unsupported_feature(format!("the system column {name}"));
         return Err(error
             .with_hint("Rows have no place or transaction of their own. Use the primary key.")
             .at(at));

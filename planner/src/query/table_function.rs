@@ -2,14 +2,14 @@
 
 use super::QueryPlanner;
 use super::json::{is_json_table_function, is_record_function};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::fields::FieldNames;
 use plan::TableFunc;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// A set-returning function with its arguments.
 pub(super) struct TableCall {
@@ -92,7 +92,7 @@ impl QueryPlanner<'_> {
         name: &str,
         mut args: Vec<Typed>,
         at: usize,
-    ) -> Result<TableCall, PlanError> {
+    ) -> Result<TableCall, SqlError> {
         if is_record_function(name) {
             return self.record_call(name, args, vec![], at);
         }
@@ -104,7 +104,7 @@ impl QueryPlanner<'_> {
         let element_of = |arg: &Typed| match &arg.ty {
             SqlType::Unknown => {
                 let message = format!("function {name}(unknown) is not unique");
-                Err(PlanError::new("42725", message).at(at).with_hint(
+                Err(SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).at(at).with_hint(
                     "Could not choose a best candidate function. You might need to add explicit type casts.",
                 ))
             }
@@ -186,7 +186,7 @@ impl QueryPlanner<'_> {
                     (TableFunc::GenerateSeriesInt32, args)
                 } else {
                     let what = "generate_subscripts with a direction that is not constant";
-                    return Err(PlanError::unsupported(what).at(at));
+                    return Err(unsupported_feature(what).at(at));
                 };
                 Ok(TableCall::of_values(func, args, SqlType::Int32))
             }
@@ -233,8 +233,8 @@ impl QueryPlanner<'_> {
     fn generate_series(
         &self,
         args: Vec<Typed>,
-        missing: impl Fn() -> PlanError,
-    ) -> Result<TableCall, PlanError> {
+        missing: impl Fn() -> SqlError,
+    ) -> Result<TableCall, SqlError> {
         let coercer = self.coercer();
         let known = |f: fn(&SqlType) -> bool| args.iter().any(|a| f(&a.ty));
         let stepped = args.len() == 3;

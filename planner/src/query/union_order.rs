@@ -6,11 +6,10 @@
 use super::input_order::is_cut;
 use super::{Env, PlannedQuery, QueryPlanner};
 use crate::ast::sql::{SetExpr, SetOperator, SetQuantifier};
-use crate::error::PlanError;
 use crate::hir::{Hir, HirScalar};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::mir::ColumnOrder;
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlType};
 
 /// The branches of a chain of UNION ALL; `None` for anything else.
 pub(super) fn branches(body: &SetExpr) -> Option<Vec<&SetExpr>> {
@@ -40,7 +39,7 @@ pub(super) fn plan(
     branches: &[&SetExpr],
     env: Env<'_>,
     in_order: bool,
-) -> Result<PlannedQuery, PlanError> {
+) -> Result<PlannedQuery, SqlError> {
     let mut sides = vec![];
     for branch in branches {
         sides.push(planner.nested(|| match branch {

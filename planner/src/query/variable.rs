@@ -2,11 +2,10 @@
 
 use super::QueryPlanner;
 use super::expr::record;
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use crate::types::coerce::Typed;
 use crate::types::fields::FieldNames;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 
 impl QueryPlanner<'_> {
     /// What `name`, or `name.field`, means as a variable. Those of inner blocks come first.
@@ -14,7 +13,7 @@ impl QueryPlanner<'_> {
         &self,
         name: &str,
         field: Option<&str>,
-    ) -> Result<Option<Typed>, PlanError> {
+    ) -> Result<Option<Typed>, SqlError> {
         let params = self.params.borrow();
         let variables = params.variables();
         let Some(last) = variables.iter().rposition(|v| v.name == name) else {
@@ -37,7 +36,7 @@ impl QueryPlanner<'_> {
                 Some(index) => Ok(Some(value(index))),
                 None => {
                     let message = format!("record \"{name}\" has no field \"{field}\"");
-                    Err(PlanError::new("42703", message))
+                    Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
                 }
             };
         }
@@ -52,7 +51,7 @@ impl QueryPlanner<'_> {
         &self,
         name: &str,
         field: Option<&str>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let params = self.params.borrow();
         let mut variables = params.variables().iter();
         let is_same = |v: &crate::Variable| {
@@ -63,7 +62,7 @@ impl QueryPlanner<'_> {
         }
         let name = field.map_or(name.to_owned(), |field| format!("{name}.{field}"));
         let message = format!("column reference \"{name}\" is ambiguous");
-        Err(PlanError::new("42702", message)
+        Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message)
             .with_detail("It could refer to either a PL/pgSQL variable or a table column."))
     }
 }

@@ -5,12 +5,11 @@
 //! [`plan_ordered_query`](crate::statement::plan_ordered_query) has.
 
 use super::QueryPlanner;
-use crate::error::PlanError;
 use crate::hir::Hir;
 use crate::scope::{Scope, ScopeColumn};
 use crate::statement::stored_view_session;
 use plan::mir::ColumnOrder;
-use repr::{GlobalId, SqlType};
+use repr::{GlobalId, SqlError, SqlType};
 use state::Catalog;
 use state::catalog::{Item, ItemKind};
 use std::cell::RefCell;
@@ -82,7 +81,7 @@ fn planned(
     id: GlobalId,
     sql: &str,
     arity: usize,
-) -> Result<ViewOrder, PlanError> {
+) -> Result<ViewOrder, SqlError> {
     let query = crate::parse::parse_query(sql)?;
     stored_view_session(outside.session.catalog, id, |session| {
         let mut planner = QueryPlanner::of_stored(session);

@@ -5,19 +5,20 @@ use crate::ast::sql::{
     self, Cte, Expr, Ident, ObjectName, Query, Select, SelectItem,
     SelectItemQualifiedWildcardKind as Star, SetExpr, TableFactor,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::quote;
 use crate::parse::{Cycle, Search, clauses, fold, parse_expr, parse_query};
+use repr::{SqlError, SqlState};
 
 /// The relation of the rows to which columns are added.
 const ROWS: &str = "\"walked rows\"";
 
-fn not_recursive() -> PlanError {
-    PlanError::new("42601", "WITH query is not recursive")
+fn not_recursive() -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, "WITH query is not recursive")
 }
 
 /// Only recursive queries have the clauses.
-pub(super) fn refuse_clauses(cte: &Cte) -> Result<(), PlanError> {
+pub(super) fn refuse_clauses(cte: &Cte) -> Result<(), SqlError> {
     match &cte.from {
         Some(name) => clauses(name).and(Err(not_recursive())),
         None => Ok(()),
@@ -25,7 +26,7 @@ pub(super) fn refuse_clauses(cte: &Cte) -> Result<(), PlanError> {
 }
 
 /// The WITH query without the clauses, but with their columns.
-pub(super) fn with_columns(cte: &Cte) -> Result<Cte, PlanError> {
+pub(super) fn with_columns(cte: &Cte) -> Result<Cte, SqlError> {
     let mut cte = cte.clone();
     let Some(name) = cte.from.take() else {
         return Ok(cte);
@@ -38,7 +39,7 @@ pub(super) fn with_columns(cte: &Cte) -> Result<Cte, PlanError> {
     };
     let SetExpr::Select(step) = right.as_mut() else {
         let message = "with a SEARCH or CYCLE clause, the right side of the UNION must be a SELECT";
-        return Err(PlanError::new("0A000", message));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     };
     let read = name_in_from(step, &table).ok_or_else(not_recursive)?;
     write_out_stars(step, &read, &columns)?;
@@ -64,7 +65,7 @@ pub(super) fn with_columns(cte: &Cte) -> Result<Cte, PlanError> {
     let names: Vec<&str> = added.iter().map(|column| column.name.as_str()).collect();
     if let Some(taken) = names.iter().find(|name| columns.iter().any(|c| c == *name)) {
         let message = format!("column name \"{taken}\" already used in WITH query column list");
-        return Err(PlanError::new("42601", message));
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
     // What the last step has found is read under names that no text has.
     for name in &names {
@@ -95,13 +96,13 @@ pub(super) fn with_columns(cte: &Cte) -> Result<Cte, PlanError> {
 }
 
 /// A star over the query's own rows does not stand for the columns that are added to them.
-fn write_out_stars(step: &mut Select, read: &str, columns: &[String]) -> Result<(), PlanError> {
+fn write_out_stars(step: &mut Select, read: &str, columns: &[String]) -> Result<(), SqlError> {
     let is_alone = matches!(step.from.as_slice(), [only] if only.joins.is_empty());
     let is_read = |name: &ObjectName| matches!(name.0.as_slice(), [part] if part.as_ident().is_some_and(|name| quote(&fold(name)) == read));
     for item in std::mem::take(&mut step.projection) {
         match &item {
             SelectItem::Wildcard(_) if !is_alone => {
-                let error = PlanError::unsupported("SELECT * over a join with SEARCH or CYCLE");
+                let error = unsupported_feature("SELECT * over a join with SEARCH or CYCLE");
                 return Err(error.with_hint("Write t.* for each relation."));
             }
             SelectItem::Wildcard(_) => {}
@@ -189,18 +190,18 @@ fn marked(cycle: &Cycle) -> [Added; 2] {
     ]
 }
 
-fn check(wanted: &[String], columns: &[String], clause: &str) -> Result<(), PlanError> {
+fn check(wanted: &[String], columns: &[String], clause: &str) -> Result<(), SqlError> {
     match wanted.iter().find(|name| !columns.contains(name)) {
         None => Ok(()),
         Some(name) => {
             let message = format!("{clause} column \"{name}\" not in WITH query column list");
-            Err(PlanError::new("42601", message))
+            Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
         }
     }
 }
 
 /// The names of the query's columns.
-fn columns(cte: &Cte) -> Result<Vec<String>, PlanError> {
+fn columns(cte: &Cte) -> Result<Vec<String>, SqlError> {
     let given = &cte.alias.columns;
     if !given.is_empty() {
         return Ok(given.iter().map(|column| fold(&column.name)).collect());
@@ -211,7 +212,7 @@ fn columns(cte: &Cte) -> Result<Vec<String>, PlanError> {
     }
     let unknown = || {
         let what = "SEARCH or CYCLE for a WITH query whose columns have no names";
-        PlanError::unsupported(what).with_hint("Write the names after that of the query: t (a, b).")
+        unsupported_feature(what).with_hint("Write the names after that of the query: t (a, b).")
     };
     let SetExpr::Select(select) = first else {
         return Err(unknown());
@@ -251,7 +252,7 @@ fn around(
     names: &[String],
     columns: &[String],
     added: &[String],
-) -> Result<SetExpr, PlanError> {
+) -> Result<SetExpr, SqlError> {
     let names: Vec<String> = names.iter().map(|name| quote(name)).collect();
     let items = columns.iter().map(|name| format!("{ROWS}.{}", quote(name)));
     let items: Vec<String> = items.chain(added.iter().cloned()).collect();

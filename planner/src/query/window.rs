@@ -11,7 +11,7 @@ use crate::ast::sql::{
     FunctionArguments, NamedWindowDefinition, NamedWindowExpr, Spanned, WindowFrame,
     WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::func::{self, AggregateCall};
 use crate::hir::{ColumnRef, Hir, HirScalar, HirWindow};
 use crate::parse::{fold, window_head};
@@ -21,7 +21,8 @@ use crate::types::equality::{check_equality, check_order};
 use plan::mir::ColumnOrder;
 use plan::window::{Bound, Frame, FrameUnits, Operand};
 use plan::{WindowExpr, WindowFunc};
-use repr::{ColumnType, SqlType};
+use repr::error::Cause;
+use repr::{ColumnType, SqlError, SqlState, SqlType};
 
 /// Whether window functions may stand in an expression.
 #[derive(Clone, Copy)]
@@ -45,12 +46,15 @@ pub(super) struct Window {
     has_frame: bool,
 }
 
-fn windowing(message: impl Into<String>) -> PlanError {
-    PlanError::new("42P20", message)
+fn windowing(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::WINDOWING_ERROR, message)
 }
 
-fn no_window(name: &str) -> PlanError {
-    PlanError::new("42704", format!("window \"{name}\" does not exist"))
+fn no_window(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::UNDEFINED_OBJECT,
+        format!("window \"{name}\" does not exist"),
+    )
 }
 
 fn find<'w>(windows: &'w [Window], name: &str) -> Option<&'w Window> {
@@ -58,13 +62,13 @@ fn find<'w>(windows: &'w [Window], name: &str) -> Option<&'w Window> {
 }
 
 /// The names of the windows that may be used here.
-fn allowed<'e>(ctx: &Ctx<'e>, at: usize) -> Result<&'e [Window], PlanError> {
+fn allowed<'e>(ctx: &Ctx<'e>, at: usize) -> Result<&'e [Window], SqlError> {
     let refused = match (ctx.windows, ctx.clause) {
         (Windows::Allowed(windows), _) => return Ok(windows),
         (Windows::Nested, _) => windowing("window function calls cannot be nested"),
         (Windows::Refused, ARGUMENT) => {
             let message = "aggregate function calls cannot contain window function calls";
-            PlanError::new("42803", message)
+            SqlError::new(SqlState::GROUPING_ERROR, message).with_cause(Cause::WindowInAggregate)
         }
         (Windows::Refused, clause) => {
             let place = match clause {
@@ -86,8 +90,8 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &Ctx<'_>,
         change: impl FnOnce(&mut Ctx<'_>),
-        plan: impl FnOnce(&Ctx<'_>) -> Result<T, PlanError>,
-    ) -> Result<T, PlanError> {
+        plan: impl FnOnce(&Ctx<'_>) -> Result<T, SqlError>,
+    ) -> Result<T, SqlError> {
         let mut inner = Ctx {
             aggregated: ctx.aggregated.clone(),
             seen: ctx.seen.clone(),
@@ -109,12 +113,12 @@ impl QueryPlanner<'_> {
         over: &WindowType,
         name: String,
         at: usize,
-    ) -> Result<Typed, PlanError> {
+    ) -> Result<Typed, SqlError> {
         let list = match &function.args {
             FunctionArguments::None => None,
             FunctionArguments::List(list) => Some(list),
             FunctionArguments::Subquery(_) => {
-                return Err(PlanError::unsupported("a subquery in place of arguments").at(at));
+                return Err(unsupported_feature("a subquery in place of arguments").at(at));
             }
         };
         let args: &[FunctionArg] = list.map_or(&[], |list| &list.args);
@@ -143,9 +147,10 @@ impl QueryPlanner<'_> {
             let message = format!(
                 "OVER specified, but {name} is not a window function nor an aggregate function"
             );
-            return Err(PlanError::new("42809", message).at(at));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
         }
-        let unimplemented = |message: &str| Err(PlanError::new("0A000", message).at(at));
+        let unimplemented =
+            |message: &str| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         if list.is_some_and(|l| l.duplicate_treatment == Some(DuplicateTreatment::Distinct)) {
             return unimplemented("DISTINCT is not implemented for window functions");
         }
@@ -155,7 +160,7 @@ impl QueryPlanner<'_> {
                 return unimplemented("aggregate ORDER BY is not implemented for window functions");
             }
             Some(_) => {
-                return Err(PlanError::unsupported("this clause of a window function").at(at));
+                return Err(unsupported_feature("this clause of a window function").at(at));
             }
         }
         if !is_aggregate {
@@ -223,7 +228,7 @@ impl QueryPlanner<'_> {
         Ok(call.at(at))
     }
 
-    fn window(&self, ctx: &Ctx<'_>, over: &WindowType, at: usize) -> Result<Window, PlanError> {
+    fn window(&self, ctx: &Ctx<'_>, over: &WindowType, at: usize) -> Result<Window, SqlError> {
         let windows = allowed(ctx, at)?;
         match over {
             WindowType::NamedWindow(ident) => {
@@ -240,11 +245,11 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &Ctx<'_>,
         definitions: &[NamedWindowDefinition],
-    ) -> Result<Vec<Window>, PlanError> {
+    ) -> Result<Vec<Window>, SqlError> {
         let mut windows: Vec<Window> = vec![];
         for NamedWindowDefinition(ident, definition) in definitions {
             let NamedWindowExpr::WindowSpec(spec) = definition else {
-                return Err(PlanError::syntax(Some(&ident.value)).at(position(ident.span)));
+                return Err(SqlError::syntax(Some(&ident.value)).at(position(ident.span)));
             };
             let name = fold(ident);
             if find(&windows, &name).is_some() {
@@ -263,7 +268,7 @@ impl QueryPlanner<'_> {
         spec: &WindowSpec,
         windows: &[Window],
         name: &str,
-    ) -> Result<Window, PlanError> {
+    ) -> Result<Window, SqlError> {
         let head = window_head(spec);
         let refused = |message: String| Err(windowing(message).at(head.position));
         let extended = match head.extends {
@@ -341,7 +346,7 @@ impl QueryPlanner<'_> {
         frame: &WindowFrame,
         order_by: &[(Typed, ColumnOrder)],
         at: usize,
-    ) -> Result<Frame<HirScalar>, PlanError> {
+    ) -> Result<Frame<HirScalar>, SqlError> {
         use WindowFrameBound::{CurrentRow, Following, Preceding};
         let current = CurrentRow;
         let (start, end) = (&frame.start_bound, frame.end_bound.as_ref());
@@ -379,7 +384,7 @@ impl QueryPlanner<'_> {
             }
             WindowFrameUnits::Groups => FrameUnits::Groups,
         };
-        let bound = |bound: &WindowFrameBound, is_end: bool| -> Result<_, PlanError> {
+        let bound = |bound: &WindowFrameBound, is_end: bool| -> Result<_, SqlError> {
             let (offset, is_following) = match bound {
                 CurrentRow => return Ok(Bound::CurrentRow),
                 Preceding(None) | Following(None) => return Ok(Bound::Unbounded),
@@ -410,7 +415,7 @@ impl QueryPlanner<'_> {
         offset: &Expr,
         units: FrameUnits,
         order_by: &[(Typed, ColumnOrder)],
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let (name, clause) = match units {
             FrameUnits::Rows => ("ROWS", "window ROWS"),
             FrameUnits::Range => ("RANGE", "window RANGE"),
@@ -433,33 +438,33 @@ impl QueryPlanner<'_> {
             Some(needed) if needed <= CastContext::Assignment => {
                 self.coercer().coerce(typed, &ty, CastContext::Assignment)?
             }
-            Some(_) | None => return Err(PlanError::wrong_type(name, &ty, &found).at(at)),
+            Some(_) | None => return Err(SqlError::wrong_type(name, &ty, &found).at(at)),
         };
         let mut has_variables = false;
         expr.visit_columns(&mut |c| has_variables |= c.level == 0);
         if has_variables {
             let message = format!("argument of {name} must not contain variables");
-            return Err(PlanError::new("42P10", message).at(at));
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(at));
         }
         self.coercer().fold(expr)
     }
 }
 
 /// What PostgreSQL says of a set-returning function in a window function.
-fn in_window_function(error: PlanError) -> PlanError {
-    let is_set = error.is_unsupported()
+fn in_window_function(error: SqlError) -> SqlError {
+    let is_set = error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED
         && (error.message).starts_with("set-returning functions are not allowed");
     if !is_set {
         return error;
     }
     let message = "window function calls cannot contain set-returning function calls";
-    PlanError::new("0A000", message)
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
         .at(error.position.unwrap_or(0))
         .with_hint("You might be able to move the set-returning function into a LATERAL FROM item.")
 }
 
 /// The type that an offset has where the order is by a column of type `key`.
-fn offset_type(key: &SqlType, offset: &SqlType) -> Result<SqlType, PlanError> {
+fn offset_type(key: &SqlType, offset: &SqlType) -> Result<SqlType, SqlError> {
     use SqlType::{Float64, Int16, Int32, Int64, Interval, Numeric};
     let types = match key.without_typmod() {
         Int16 => vec![Int16, Int32, Int64],
@@ -476,7 +481,7 @@ fn offset_type(key: &SqlType, offset: &SqlType) -> Result<SqlType, PlanError> {
     };
     let unsupported = |of: String| {
         let message = format!("RANGE with offset PRECEDING/FOLLOWING is not supported for {of}");
-        PlanError::new("0A000", message)
+        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
     };
     let column = match key {
         SqlType::Varchar(_) => SqlType::Text.base_name(),

@@ -3,17 +3,18 @@
 //! A statement has several queries, each with a planner of its own. What a query reads of the WITH queries becomes a part of its plan; the
 //! rows of those that change rows come from the session.
 
-use super::{Env, QueryPlanner, from};
+use super::from::cte_scope;
+use super::{Env, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{Cte, TableAlias};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::Hir;
 use crate::lower::lower;
 use crate::names::Name;
 use crate::parse::fold;
 use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::Mir;
-use repr::{ColumnOrigin, GlobalId, RelationDesc, SqlType};
+use repr::{ColumnOrigin, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 
@@ -64,7 +65,7 @@ impl StatementCtes {
         rows: GlobalId,
         desc: Option<&RelationDesc>,
         kind: GivenRows,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let mut scope = match desc {
             Some(desc) => cte_scope(super::desc_scope(desc, None, ""), alias)?,
             None => Scope::default(),
@@ -143,9 +144,12 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// Adds a WITH query that only reads.
-    pub fn add_statement_cte(&self, cte: &Cte) -> Result<(), PlanError> {
+    pub fn add_statement_cte(&self, cte: &Cte) -> Result<(), SqlError> {
         let Some(ctes) = self.statement else {
-            return Err(PlanError::new("XX000", "no statement has this WITH query"));
+            return Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                "no statement has this WITH query",
+            ));
         };
         let (hir, scope) = self.cte_relation(cte, Env::root())?;
         let id = self.next_cte.get();
@@ -160,7 +164,7 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// The statement's WITH query of this name.
-    pub(super) fn statement_cte(&self, name: &Name) -> Result<Option<(Hir, Scope)>, PlanError> {
+    pub(super) fn statement_cte(&self, name: &Name) -> Result<Option<(Hir, Scope)>, SqlError> {
         let Some(ctes) = self.statement.filter(|_| name.schema.is_none()) else {
             return Ok(None);
         };
@@ -185,7 +189,9 @@ impl<'a> QueryPlanner<'a> {
                     "WITH query \"{}\" does not have a RETURNING clause",
                     name.name
                 );
-                return Err(PlanError::new("0A000", message).at(name.position));
+                return Err(
+                    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(name.position)
+                );
             }
         };
         self.read_ctes.borrow_mut().insert(number);
@@ -193,7 +199,7 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// Lowers a query of the statement, together with the WITH queries that it reads.
-    pub fn lower(&self, mut hir: Hir) -> Result<Mir, PlanError> {
+    pub fn lower(&self, mut hir: Hir) -> Result<Mir, SqlError> {
         if let Some(ctes) = self.statement {
             let mut read = self.read_ctes.borrow().clone();
             for (number, cte) in ctes.queries.borrow().iter().enumerate().rev() {
@@ -214,13 +220,13 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// A WITH query as a relation, under its name.
-    pub(super) fn cte_relation(&self, cte: &Cte, env: Env<'_>) -> Result<(Hir, Scope), PlanError> {
+    pub(super) fn cte_relation(&self, cte: &Cte, env: Env<'_>) -> Result<(Hir, Scope), SqlError> {
         super::walk::refuse_clauses(cte)?;
         let planned = self.query(&cte.query, env, false)?;
         let planned = self.concrete_outputs(planned)?;
         let (hir, scope) = self.as_source(planned)?;
         if hir.is_correlated() {
-            return Err(PlanError::unsupported(
+            return Err(unsupported_feature(
                 "a WITH query that refers to an enclosing query",
             ));
         }
@@ -228,23 +234,16 @@ impl<'a> QueryPlanner<'a> {
     }
 }
 
-fn cte_scope(scope: Scope, alias: &TableAlias) -> Result<Scope, PlanError> {
-    from::alias_scope(scope, alias).map_err(|mut e| {
-        if let Some(rest) = e.message.strip_prefix("table ") {
-            e.message = format!("WITH query {rest}");
-        }
-        e
-    })
-}
-
 /// 42712 if two WITH queries have the same name.
-pub fn check_names(ctes: &[Cte]) -> Result<(), PlanError> {
+pub fn check_names(ctes: &[Cte]) -> Result<(), SqlError> {
     let mut names = BTreeSet::new();
     for cte in ctes {
         let name = fold(&cte.alias.name);
         if names.contains(&name) {
             let message = format!("WITH query name \"{name}\" specified more than once");
-            return Err(PlanError::new("42712", message).at(position(cte.alias.name.span)));
+            return Err(
+                SqlError::new(SqlState::DUPLICATE_ALIAS, message).at(position(cte.alias.name.span))
+            );
         }
         names.insert(name);
     }

@@ -4,14 +4,13 @@ use super::function::{ARGUMENT, array_of, refuse_outer_aggregate};
 use super::{Ctx, QueryPlanner};
 use crate::ast::position;
 use crate::ast::sql::{Expr, FunctionArg, OrderByExpr, Spanned};
-use crate::error::PlanError;
 use crate::func;
 use crate::hir::{HirAggregate, HirScalar};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::equality::check_order;
 use plan::AggregateFunc;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 
 /// Whether the aggregate needs WITHIN GROUP.
 pub(super) fn is_ordered_set(name: &str) -> bool {
@@ -34,7 +33,7 @@ pub(super) struct Call<'s> {
 }
 
 impl QueryPlanner<'_> {
-    pub(super) fn within_group(&self, ctx: &Ctx<'_>, call: Call<'_>) -> Result<Typed, PlanError> {
+    pub(super) fn within_group(&self, ctx: &Ctx<'_>, call: Call<'_>) -> Result<Typed, SqlError> {
         let Call {
             name,
             args,
@@ -45,11 +44,11 @@ impl QueryPlanner<'_> {
         } = call;
         if distinct {
             let message = "cannot use DISTINCT with WITHIN GROUP";
-            return Err(PlanError::new("42601", message).at(at));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
         if !ctx.aggregates {
             let message = format!("aggregate functions are not allowed in {}", ctx.clause);
-            return Err(PlanError::new("42803", message).at(at));
+            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
         }
         // What is said of the group as a whole: only its keys have one value in it.
         let direct = self.function_args(ctx, args)?;
@@ -74,7 +73,7 @@ impl QueryPlanner<'_> {
         if !self.stored {
             if direct.iter().any(|arg| arg.expr.has_aggregate()) {
                 let message = "aggregate function calls cannot be nested";
-                return Err(PlanError::new("42803", message).at(at));
+                return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
             }
             let collected: Vec<Typed> = values.iter().map(|(value, _)| value.clone()).collect();
             refuse_outer_aggregate(&collected, filter.as_ref(), at)?;
@@ -138,7 +137,7 @@ impl QueryPlanner<'_> {
 }
 
 /// The values of a group in ascending order, NULLs last.
-fn collected(value: Typed, filter: Option<HirScalar>) -> Result<HirScalar, PlanError> {
+fn collected(value: Typed, filter: Option<HirScalar>) -> Result<HirScalar, SqlError> {
     // An array of arrays would be another dimension: as records they stay apart.
     let value = super::expr::record(vec![value])?;
     let expr = match filter {

@@ -22,12 +22,12 @@ use super::other::item_kind;
 use super::{AddedColumn, AlterPlan, DropPlan, Plan, RowRules, SequenceChanges, StatementPlanner};
 use crate::ast::sql::{Ident, TableConstraint};
 use crate::ast::{Alter, AlterAction, Change, ConstraintNotes, ObjectKind, position};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::names::{Name, Relation};
 use crate::parse::fold;
 pub(crate) use constraint::keys_of_view;
 use plan::ScalarExpr;
-use repr::GlobalId;
+use repr::{GlobalId, Notice, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::rules::{ForeignKey, Rule};
 use state::catalog::{Item, ItemKind, Table};
@@ -70,7 +70,7 @@ impl Draft {
     }
 
     /// The position of a column.
-    fn column(&self, ident: &Ident) -> Result<usize, PlanError> {
+    fn column(&self, ident: &Ident) -> Result<usize, SqlError> {
         let name = fold(ident);
         let found = self.table.columns.iter().position(|c| c.name == name);
         found.ok_or_else(|| {
@@ -78,7 +78,7 @@ impl Draft {
                 "column \"{name}\" of relation \"{}\" does not exist",
                 self.item.name
             );
-            PlanError::new("42703", message).at(position(ident.span))
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(ident.span))
         })
     }
 
@@ -129,7 +129,7 @@ fn pass(action: &AlterAction) -> u8 {
 }
 
 impl<'a> StatementPlanner<'a> {
-    pub(super) fn alter(&self, alter: &Alter) -> Result<Plan, PlanError> {
+    pub(super) fn alter(&self, alter: &Alter) -> Result<Plan, SqlError> {
         let name = Name::new(&alter.name)?;
         match (alter.kind, &alter.change) {
             (ObjectKind::Schema, Change::Actions(actions)) => self.give_schema(&name, actions),
@@ -163,14 +163,14 @@ impl<'a> StatementPlanner<'a> {
         name: &Name,
         kind: ObjectKind,
         if_exists: bool,
-    ) -> Result<Option<&'a Arc<Item>>, PlanError> {
+    ) -> Result<Option<&'a Arc<Item>>, SqlError> {
         let found = match self.session.find(name) {
-            Err(error) if if_exists && error.is_missing_schema() => None,
+            Err(error) if if_exists && error.sqlstate == SqlState::INVALID_SCHEMA_NAME => None,
             found => found?,
         };
         match found {
             None if if_exists => Ok(None),
-            None => Err(PlanError::relation_not_found(&name.to_string()).at(name.position)),
+            None => Err(SqlError::relation_not_found(&name.to_string()).at(name.position)),
             Some(Relation::Item(item)) if kind == ObjectKind::Table || item_kind(item) == kind => {
                 // Also if it turns out that there is nothing to do.
                 (self.session.guard()?).check_owner(state::catalog::Subject::Item(item.id))?;
@@ -179,10 +179,8 @@ impl<'a> StatementPlanner<'a> {
             Some(_) => {
                 let item = self.item_of_kind(name, kind);
                 // The hint is about DROP.
-                item.map(Some).map_err(|error| PlanError {
-                    hint: None,
-                    ..error
-                })
+                item.map(Some)
+                    .map_err(|error| error.with_optional_hint(None))
             }
         }
     }
@@ -193,7 +191,7 @@ impl<'a> StatementPlanner<'a> {
         kind: ObjectKind,
         actions: &[AlterAction],
         notes: &ConstraintNotes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let ItemKind::Table(table) = &item.kind else {
             return self.alter_other(item, kind, actions);
         };
@@ -234,7 +232,7 @@ impl<'a> StatementPlanner<'a> {
         draft: &mut Draft,
         action: &AlterAction,
         notes: &ConstraintNotes,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         match action {
             AlterAction::AddConstraint {
                 constraint,
@@ -304,7 +302,7 @@ impl<'a> StatementPlanner<'a> {
             AlterAction::DropExpression { column, if_exists } => {
                 self.drop_expression(draft, column, *if_exists)
             }
-            AlterAction::Unsupported(what) => Err(PlanError::unsupported(what)),
+            AlterAction::Unsupported(what) => Err(unsupported_feature(what)),
         }
     }
 
@@ -314,14 +312,14 @@ impl<'a> StatementPlanner<'a> {
         draft: &Draft,
         name: Option<&Ident>,
         disables: bool,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let table = &draft.item.name;
         if let Some(name) = name {
             let message = format!(
                 "trigger \"{}\" for table \"{table}\" does not exist",
                 fold(name)
             );
-            return Err(PlanError::new("42704", message).at(position(name.span)));
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span)));
         }
         let rules = &self.session.catalog.rules;
         let mut referrers = rules.references_to(draft.item.id);
@@ -331,10 +329,10 @@ impl<'a> StatementPlanner<'a> {
             .any(|rule| rule.as_foreign_key().is_some())
             || referrers.next().is_some();
         match disables && is_linked {
-            true => Err(PlanError::unsupported(
-                "DISABLE TRIGGER ALL for a table with foreign keys",
-            )
-            .with_hint("Drop the foreign keys, and add them again when the data is there.")),
+            true => Err(
+                unsupported_feature("DISABLE TRIGGER ALL for a table with foreign keys")
+                    .with_hint("Drop the foreign keys, and add them again when the data is there."),
+            ),
             false => Ok(()),
         }
     }
@@ -344,7 +342,7 @@ impl<'a> StatementPlanner<'a> {
         mut draft: Draft,
         kind: ObjectKind,
         tag: Option<&'static str>,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let before = self.session.catalog;
         let mut after = draft.catalog(before);
         draft.recheck(&after)?;
@@ -426,7 +424,7 @@ impl<'a> StatementPlanner<'a> {
         table: GlobalId,
         broken: Vec<(GlobalId, String)>,
         unlinked: Vec<(GlobalId, String)>,
-    ) -> Result<Option<DropPlan>, PlanError> {
+    ) -> Result<Option<DropPlan>, SqlError> {
         if broken.is_empty() && unlinked.is_empty() {
             return Ok(None);
         }
@@ -451,7 +449,7 @@ impl<'a> StatementPlanner<'a> {
         item: &Arc<Item>,
         kind: ObjectKind,
         actions: &[AlterAction],
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let mut changed = Item::clone(item);
         for action in actions {
             match action {
@@ -460,11 +458,11 @@ impl<'a> StatementPlanner<'a> {
                 AlterAction::Parameters { .. } => {
                     let kind = kind.name().to_uppercase();
                     let what = format!("a storage parameter in ALTER {kind}");
-                    return Err(PlanError::unsupported(what)
+                    return Err(unsupported_feature(what)
                         .with_hint("Make the object again with the parameter."));
                 }
                 AlterAction::SetDefault { .. } if kind == ObjectKind::View => {
-                    return Err(PlanError::unsupported("a default of a view's column")
+                    return Err(unsupported_feature("a default of a view's column")
                         .with_hint("Give the column of the table a default."));
                 }
                 AlterAction::AddConstraint { .. }
@@ -482,7 +480,7 @@ impl<'a> StatementPlanner<'a> {
                 | AlterAction::Triggers { .. }
                 | AlterAction::Unsupported(_) => {
                     let message = format!("\"{}\" is not a table", item.name);
-                    return Err(PlanError::new("42809", message));
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
                 }
             }
         }
@@ -520,6 +518,6 @@ pub(super) fn skipped(kind: ObjectKind, name: &Name) -> Plan {
     let message = format!("relation \"{name}\" does not exist, skipping");
     Plan::NoOp {
         tag: format!("ALTER {}", kind.name().to_uppercase()),
-        notices: vec![Notice::info("00000", message)],
+        notices: vec![Notice::plain(message)],
     }
 }

@@ -5,10 +5,10 @@ use super::drop::skipping;
 use super::{AlterClusterPlan, CreateClusterPlan, Plan, StatementPlanner};
 use crate::ast::sql::Ident;
 use crate::ast::{ClusterChange, CreateCluster, ObjectKind, OptionValue, WithOption, position};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::Name;
 use crate::parse::{fold, node_number};
-use repr::NodeId;
+use repr::{NodeId, SqlError, SqlState};
 use state::catalog::{Cluster, Item};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,11 +32,17 @@ struct Options {
 }
 
 impl StatementPlanner<'_> {
-    pub(super) fn create_cluster(&self, create: &CreateCluster) -> Result<Plan, PlanError> {
+    pub(super) fn create_cluster(&self, create: &CreateCluster) -> Result<Plan, SqlError> {
         let name = fold(&create.name);
         if self.session.catalog.cluster_by_name(&name).is_some() {
             let skip = create.if_not_exists;
-            return taken("cluster", &name, "42710", skip, "CREATE CLUSTER");
+            return taken(
+                "cluster",
+                &name,
+                SqlState::DUPLICATE_OBJECT,
+                skip,
+                "CREATE CLUSTER",
+            );
         }
         let Options {
             workers,
@@ -59,7 +65,7 @@ impl StatementPlanner<'_> {
         name: &Ident,
         if_exists: bool,
         change: &ClusterChange,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let folded = fold(name);
         if if_exists && self.session.catalog.cluster_by_name(&folded).is_none() {
             return Ok(Plan::NoOp {
@@ -99,15 +105,15 @@ impl StatementPlanner<'_> {
         Ok(Plan::AlterCluster(plan))
     }
 
-    pub(super) fn rename_cluster(&self, name: &Name, to: String) -> Result<Plan, PlanError> {
+    pub(super) fn rename_cluster(&self, name: &Name, to: String) -> Result<Plan, SqlError> {
         if name.schema.is_some() {
             let message = "a cluster name cannot be qualified";
-            return Err(PlanError::new("42601", message).at(name.position));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(name.position));
         }
         let cluster = self.session.cluster(Some(&name.name))?;
         if self.session.catalog.cluster_by_name(&to).is_some() {
-            return Err(PlanError::new(
-                "42710",
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_OBJECT,
                 format!("cluster \"{to}\" already exists"),
             ));
         }
@@ -132,34 +138,35 @@ impl StatementPlanner<'_> {
     }
 
     /// 42501 unless the session's role may do what concerns all users: `deed`.
-    pub(super) fn check_superuser(&self, deed: &str) -> Result<(), PlanError> {
+    pub(super) fn check_superuser(&self, deed: &str) -> Result<(), SqlError> {
         if self.session.role()?.superuser {
             return Ok(());
         }
         let message = format!("permission denied to {deed}");
-        Err(PlanError::new("42501", message).with_detail("Only superusers may do that."))
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+            .with_detail("Only superusers may do that."))
     }
 }
 
 /// Only a MEMORY LIMIT and a PLACEMENT have something to go back to: none.
-fn check_reset(name: &Ident, given: &[WithOption]) -> Result<(), PlanError> {
+fn check_reset(name: &Ident, given: &[WithOption]) -> Result<(), SqlError> {
     for option in given {
         let what = option.name.to_uppercase();
         if !["memory limit", "placement"].contains(&option.name.as_str()) {
-            let error = PlanError::unsupported(format!("RESET of the option {what} of a CLUSTER"));
+            let error = unsupported_feature(format!("RESET of the option {what} of a CLUSTER"));
             return Err(error
                 .at(position(name.span))
                 .with_hint("SET the option to what it should be."));
         }
         if option.value.is_some() {
             let message = "RESET must not include values for parameters";
-            return Err(PlanError::new("42601", message));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
     }
     Ok(())
 }
 
-fn options(name: &Ident, given: &[WithOption]) -> Result<Options, PlanError> {
+fn options(name: &Ident, given: &[WithOption]) -> Result<Options, SqlError> {
     let mut options = Options::default();
     for (place, option) in given.iter().enumerate() {
         if given[..place]
@@ -167,9 +174,11 @@ fn options(name: &Ident, given: &[WithOption]) -> Result<Options, PlanError> {
             .any(|before| before.name == option.name)
         {
             let what = option.name.to_uppercase();
-            return Err(PlanError::new("42601", "conflicting or redundant options")
-                .at(position(name.span))
-                .with_detail(format!("{what} is given more than once.")));
+            return Err(
+                SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options")
+                    .at(position(name.span))
+                    .with_detail(format!("{what} is given more than once.")),
+            );
         }
         match option.name.as_str() {
             "workers" => options.workers = Some(workers(option)?),
@@ -178,7 +187,7 @@ fn options(name: &Ident, given: &[WithOption]) -> Result<Options, PlanError> {
             "placement" => options.placement = Some(nodes(option)?),
             other => {
                 let other = other.to_uppercase();
-                let error = PlanError::unsupported(format!("the option {other} of a CLUSTER"));
+                let error = unsupported_feature(format!("the option {other} of a CLUSTER"));
                 return Err(error
                     .at(position(name.span))
                     .with_detail(
@@ -195,28 +204,28 @@ fn options(name: &Ident, given: &[WithOption]) -> Result<Options, PlanError> {
     Ok(options)
 }
 
-fn replicas(option: &WithOption) -> Result<u32, PlanError> {
+fn replicas(option: &WithOption) -> Result<u32, SqlError> {
     match count(option)? {
         n @ 1..=REPLICATION_FACTOR_MAX => Ok(n),
-        _ => Err(PlanError::new(
-            "22023",
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("REPLICATION FACTOR must be between 1 and {REPLICATION_FACTOR_MAX}"),
         )),
     }
 }
 
-fn workers(option: &WithOption) -> Result<u32, PlanError> {
+fn workers(option: &WithOption) -> Result<u32, SqlError> {
     match count(option)? {
         n @ 1..=WORKERS_MAX => Ok(n),
-        _ => Err(PlanError::new(
-            "22023",
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("WORKERS must be between 1 and {WORKERS_MAX}"),
         )),
     }
 }
 
 /// A list of nodes: `(1, 3)`. Whether they are there is known when the change is made.
-fn nodes(option: &WithOption) -> Result<BTreeSet<NodeId>, PlanError> {
+fn nodes(option: &WithOption) -> Result<BTreeSet<NodeId>, SqlError> {
     let listed = match &option.value {
         Some(OptionValue::List(list)) => {
             let numbers = list.iter().map(|node| node_number(node.as_str()?));
@@ -224,8 +233,12 @@ fn nodes(option: &WithOption) -> Result<BTreeSet<NodeId>, PlanError> {
         }
         _ => None,
     };
-    listed
-        .ok_or_else(|| PlanError::new("22023", "PLACEMENT must be a list of nodes such as (1, 3)"))
+    listed.ok_or_else(|| {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "PLACEMENT must be a list of nodes such as (1, 3)",
+        )
+    })
 }
 
 /// What a size such as `1GB` means.
@@ -245,10 +258,10 @@ pub fn bytes_of(size: &str) -> Option<u64> {
 }
 
 /// A number of bytes, with a unit: `1GB`.
-fn bytes(option: &WithOption) -> Result<u64, PlanError> {
+fn bytes(option: &WithOption) -> Result<u64, SqlError> {
     let wrong = || {
-        PlanError::new(
-            "22023",
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!(
                 "{} must be a size such as '1GB'",
                 option.name.to_uppercase()
@@ -268,7 +281,7 @@ fn bytes(option: &WithOption) -> Result<u64, PlanError> {
             "{} must be at least '{least}MB'",
             option.name.to_uppercase()
         );
-        return Err(PlanError::new("22023", message));
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     Ok(bytes)
 }

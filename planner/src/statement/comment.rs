@@ -3,25 +3,22 @@
 use super::{Plan, StatementPlanner};
 use crate::ast::sql::{Ident, ObjectName, ObjectNamePart};
 use crate::ast::{Comment, CommentOn, Lock, LockPurpose, ObjectKind, TypeKeyword, position};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::{Name, Relation};
 use crate::parse::fold;
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use state::catalog::grants::Privileges;
 use state::catalog::rules::Rule;
 use state::catalog::types::UserType;
 use state::catalog::{ItemKind, Subject};
 
 impl StatementPlanner<'_> {
-    pub(super) fn comment(&self, comment: &Comment) -> Result<Plan, PlanError> {
+    pub(super) fn comment(&self, comment: &Comment) -> Result<Plan, SqlError> {
         let on = match &comment.on {
             CommentOn::Object(kind, name) => {
                 let object = self.object(*kind, &Name::new(name)?);
                 // The hint is about DROP.
-                object.map_err(|error| PlanError {
-                    hint: None,
-                    ..error
-                })?
+                object.map_err(|error| error.with_optional_hint(None))?
             }
             CommentOn::Column(name) => self.column_named(name)?,
             CommentOn::Constraint { name, table } => self.constraint_of(name, table)?,
@@ -38,7 +35,7 @@ impl StatementPlanner<'_> {
         Ok(Plan::Comment { on, text })
     }
 
-    pub(super) fn object(&self, kind: ObjectKind, name: &Name) -> Result<Subject, PlanError> {
+    pub(super) fn object(&self, kind: ObjectKind, name: &Name) -> Result<Subject, SqlError> {
         let catalog = self.session.catalog;
         let found = match kind {
             ObjectKind::Table
@@ -75,10 +72,10 @@ impl StatementPlanner<'_> {
         found.ok_or_else(|| {
             let message = format!("{} \"{}\" does not exist", kind.name(), name.name);
             let sqlstate = match kind {
-                ObjectKind::Database => "3D000",
-                _ => "42704",
+                ObjectKind::Database => SqlState::INVALID_CATALOG_NAME,
+                _ => SqlState::UNDEFINED_OBJECT,
             };
-            PlanError::new(sqlstate, message).at(name.position)
+            SqlError::new(sqlstate, message).at(name.position)
         })
     }
 
@@ -93,14 +90,15 @@ impl StatementPlanner<'_> {
     }
 
     /// `relation.column`.
-    fn column_named(&self, name: &ObjectName) -> Result<Subject, PlanError> {
+    fn column_named(&self, name: &ObjectName) -> Result<Subject, SqlError> {
         let (Some(ObjectNamePart::Identifier(column)), parts) = (name.0.last(), name.0.len())
         else {
-            return Err(PlanError::syntax(Some(&name.to_string())));
+            return Err(SqlError::syntax(Some(&name.to_string())));
         };
         if parts == 1 {
             return Err(
-                PlanError::new("42601", "column name must be qualified").at(position(column.span))
+                SqlError::new(SqlState::SYNTAX_ERROR, "column name must be qualified")
+                    .at(position(column.span)),
             );
         }
         let relation = Name::new(&ObjectName(name.0[..parts - 1].to_vec()))?;
@@ -110,7 +108,7 @@ impl StatementPlanner<'_> {
         };
         if is_composite(&relation) {
             let what = "a comment on an attribute of a composite type";
-            return Err(PlanError::unsupported(what)
+            return Err(unsupported_feature(what)
                 .at(relation.position)
                 .with_hint("Put it into the comment on the type."));
         }
@@ -121,13 +119,15 @@ impl StatementPlanner<'_> {
                     "permission denied: \"{}\" is a system catalog",
                     builtin.name
                 );
-                return Err(PlanError::new("42501", message).at(relation.position));
+                return Err(
+                    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(relation.position)
+                );
             }
         };
         let wanted = fold(column);
         let Some(columns) = item.columns() else {
             let message = format!("cannot set comment on relation \"{}\"", item.name);
-            return Err(PlanError::new("42809", message)
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                 .at(relation.position)
                 .with_detail("This operation is not supported for indexes."));
         };
@@ -142,12 +142,12 @@ impl StatementPlanner<'_> {
                     "column \"{wanted}\" of relation \"{}\" does not exist",
                     item.name
                 );
-                Err(PlanError::new("42703", message).at(position(column.span)))
+                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(column.span)))
             }
         }
     }
 
-    fn constraint_of(&self, name: &Ident, table: &ObjectName) -> Result<Subject, PlanError> {
+    fn constraint_of(&self, name: &Ident, table: &ObjectName) -> Result<Subject, SqlError> {
         let table = Name::new(table)?;
         let item = self.item_of_kind(&table, ObjectKind::Table)?;
         let wanted = fold(name);
@@ -165,12 +165,12 @@ impl StatementPlanner<'_> {
                     "constraint \"{wanted}\" for table \"{}\" does not exist",
                     item.name
                 );
-                Err(PlanError::new("42704", message).at(position(name.span)))
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span)))
             }
         }
     }
 
-    pub(super) fn lock(&self, lock: &Lock) -> Result<Plan, PlanError> {
+    pub(super) fn lock(&self, lock: &Lock) -> Result<Plan, SqlError> {
         let changes = (Privileges::UPDATE.and(Privileges::DELETE)).and(Privileges::TRUNCATE);
         let enough = match lock.purpose {
             LockPurpose::Select => Privileges::SELECT,
@@ -185,7 +185,9 @@ impl StatementPlanner<'_> {
             match relation {
                 Relation::Item(item) if matches!(item.kind, ItemKind::Index(_)) => {
                     let message = format!("\"{}\" is not a table or view", item.name);
-                    return Err(PlanError::new("42809", message).at(name.position));
+                    return Err(
+                        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position)
+                    );
                 }
                 // What a view reads cannot be changed through it.
                 Relation::Item(item) => tables.extend(item.shard().map(|_| item.id)),
@@ -199,7 +201,7 @@ impl StatementPlanner<'_> {
     }
 }
 
-fn domain_constraint(ty: &UserType, name: &Ident) -> Result<GlobalId, PlanError> {
+fn domain_constraint(ty: &UserType, name: &Ident) -> Result<GlobalId, SqlError> {
     let wanted = fold(name);
     let mut checks = ty.as_domain().into_iter().flat_map(|domain| &domain.checks);
     let found = checks.find(|check| check.name == wanted);
@@ -208,6 +210,6 @@ fn domain_constraint(ty: &UserType, name: &Ident) -> Result<GlobalId, PlanError>
             "constraint \"{wanted}\" for domain {} does not exist",
             ty.name
         );
-        PlanError::new("42704", message).at(position(name.span))
+        SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span))
     })
 }

@@ -9,7 +9,6 @@ use super::rules::{key_parts, predicate_of};
 use super::{ConflictPlan, ConflictUpdate, StatementPlanner, plan_stored_expr};
 use crate::ast::position;
 use crate::ast::sql::{ConflictTarget, DoUpdate, OnConflict, OnConflictAction};
-use crate::error::PlanError;
 use crate::hir::Hir;
 use crate::lower::lower_scalar;
 use crate::names::Name;
@@ -18,7 +17,7 @@ use crate::parse::fold;
 use crate::query::{QueryPlanner, check_duplicates, desc_scope};
 use crate::scope::Scope;
 use plan::ScalarExpr;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 use state::catalog::KeyConstraint;
 use std::collections::BTreeSet;
 
@@ -30,7 +29,7 @@ impl StatementPlanner<'_> {
         target: &Target<'_>,
         scope: &Scope,
         on: &OnConflict,
-    ) -> Result<ConflictPlan, PlanError> {
+    ) -> Result<ConflictPlan, SqlError> {
         if on.conflict_target.is_some() {
             // The statement tells which values of this key are taken.
             planner.note_target_read();
@@ -42,7 +41,7 @@ impl StatementPlanner<'_> {
             OnConflictAction::DoUpdate(_) if on.conflict_target.is_none() => {
                 let message =
                     "ON CONFLICT DO UPDATE requires inference specification or constraint name";
-                return Err(PlanError::new("42601", message)
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
                     .with_hint("For example, ON CONFLICT (column_name)."));
             }
             OnConflictAction::DoUpdate(update) => {
@@ -58,7 +57,7 @@ impl StatementPlanner<'_> {
         target: &Target<'_>,
         scope: &Scope,
         update: &DoUpdate,
-    ) -> Result<ConflictUpdate, PlanError> {
+    ) -> Result<ConflictUpdate, SqlError> {
         let arity = target.desc.arity();
         let excluded = match target.shown {
             Some(_) => self.target_scope(target, Some("excluded".to_owned())),
@@ -96,7 +95,7 @@ impl StatementPlanner<'_> {
         target: &Target<'_>,
         scope: &Scope,
         on: Option<&ConflictTarget>,
-    ) -> Result<Vec<usize>, PlanError> {
+    ) -> Result<Vec<usize>, SqlError> {
         if let Some(ConflictTarget::OnConstraint(name)) = on
             && let Some(inference) = inference(name)
         {
@@ -113,7 +112,7 @@ impl StatementPlanner<'_> {
         target: &Target<'_>,
         scope: &Scope,
         inference: &Inference,
-    ) -> Result<Vec<usize>, PlanError> {
+    ) -> Result<Vec<usize>, SqlError> {
         let types = scope.types();
         let mut elements = vec![];
         for element in &inference.elements {
@@ -158,25 +157,25 @@ impl StatementPlanner<'_> {
 }
 
 /// Duplicates of a deferrable key may be there for a while, so nothing can be decided by it.
-fn check_arbiters(target: &Target<'_>, arbiters: &[usize]) -> Result<(), PlanError> {
+fn check_arbiters(target: &Target<'_>, arbiters: &[usize]) -> Result<(), SqlError> {
     let keys = &target.table.keys;
     match arbiters.iter().any(|key| keys[*key].kind.is_deferrable()) {
-        true => Err(PlanError::new(
-            "55000",
+        true => Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters",
         )),
         false => Ok(()),
     }
 }
 
-fn no_arbiter() -> PlanError {
+fn no_arbiter() -> SqlError {
     let message =
         "there is no unique or exclusion constraint matching the ON CONFLICT specification";
-    PlanError::new("42P10", message)
+    SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
 }
 
 /// The constraints that ON CONFLICT names. Of several over the same columns one is enough: they are violated together.
-fn arbiters(target: &Target<'_>, on: Option<&ConflictTarget>) -> Result<Vec<usize>, PlanError> {
+fn arbiters(target: &Target<'_>, on: Option<&ConflictTarget>) -> Result<Vec<usize>, SqlError> {
     let keys = &target.table.keys;
     match on {
         None => Ok((0..keys.len()).collect()),
@@ -189,7 +188,7 @@ fn arbiters(target: &Target<'_>, on: Option<&ConflictTarget>) -> Result<Vec<usiz
                     "constraint \"{}\" for table \"{}\" does not exist",
                     name.name, target.item.name
                 );
-                PlanError::new("42704", message)
+                SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             })
         }
         Some(ConflictTarget::Columns(idents)) => {
@@ -198,7 +197,7 @@ fn arbiters(target: &Target<'_>, on: Option<&ConflictTarget>) -> Result<Vec<usiz
                 let name = fold(ident);
                 let column = target.column(ident).map_err(|_| {
                     let message = format!("column \"{name}\" does not exist");
-                    PlanError::new("42703", message).at(position(ident.span))
+                    SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(ident.span))
                 })?;
                 columns.insert(column);
             }

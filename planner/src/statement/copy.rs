@@ -11,30 +11,28 @@ use super::{
 };
 use crate::ast::sql::Ident;
 use crate::ast::{Copy, CopyDirection, CopySource, position};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::lower::{lower, lower_scalar};
 use crate::names::{Name, Relation};
 use crate::parse::fold;
 use crate::query::{QueryPlanner, desc_scope, relation_hir};
 use plan::{Finishing, ScalarExpr};
-use repr::RelationDesc;
+use repr::{RelationDesc, SqlError, SqlState};
 use state::catalog::ItemKind;
 
 impl StatementPlanner<'_> {
-    pub(super) fn copy(&self, copy: &Copy, params: &mut ParamTypes) -> Result<Plan, PlanError> {
+    pub(super) fn copy(&self, copy: &Copy, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         match copy.direction {
-            CopyDirection::Program => {
-                Err(PlanError::unsupported("COPY with a program of the server")
-                    .with_hint("Use COPY FROM STDIN or TO STDOUT, or psql's \\copy."))
-            }
+            CopyDirection::Program => Err(unsupported_feature("COPY with a program of the server")
+                .with_hint("Use COPY FROM STDIN or TO STDOUT, or psql's \\copy.")),
             CopyDirection::FromStdin | CopyDirection::From(_) => self.copy_from(copy, params),
             CopyDirection::ToStdout | CopyDirection::To(_) => self.copy_to(copy, params),
         }
     }
 
-    fn copy_from(&self, copy: &Copy, params: &mut ParamTypes) -> Result<Plan, PlanError> {
+    fn copy_from(&self, copy: &Copy, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         let CopySource::Table { name, columns } = &copy.source else {
-            return Err(PlanError::syntax(Some("FROM")));
+            return Err(SqlError::syntax(Some("FROM")));
         };
         let target = self.target(name, "copy to")?;
         let mut positions = target.columns(columns)?;
@@ -62,7 +60,7 @@ impl StatementPlanner<'_> {
         let mut used = used.into_iter().flatten();
         if used.any(|column| target.generated.contains(&column)) {
             let message = "generated columns are not supported in COPY FROM WHERE conditions";
-            return Err(PlanError::new("42P10", message));
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
         if let (Some(selection), Some(calls)) = (&selection, &sequences)
             && calls
@@ -70,7 +68,7 @@ impl StatementPlanner<'_> {
                 .iter()
                 .any(|c| selection.support().contains(&c.column))
         {
-            return Err(PlanError::unsupported(
+            return Err(unsupported_feature(
                 "COPY ... WHERE with a column that gets its value from a sequence",
             ));
         }
@@ -97,7 +95,7 @@ impl StatementPlanner<'_> {
         planner: &QueryPlanner<'_>,
         target: &Target<'_>,
         positions: &[usize],
-    ) -> Result<(Vec<ScalarExpr>, Option<SequenceCalls>), PlanError> {
+    ) -> Result<(Vec<ScalarExpr>, Option<SequenceCalls>), SqlError> {
         let line = positions.len();
         let (mut row, mut from_sequences) = (vec![], vec![]);
         for column in 0..target.desc.arity() {
@@ -119,10 +117,10 @@ impl StatementPlanner<'_> {
         Ok((row, of_defaults(from_sequences, &target.desc.types)?))
     }
 
-    fn copy_to(&self, copy: &Copy, params: &mut ParamTypes) -> Result<Plan, PlanError> {
+    fn copy_to(&self, copy: &Copy, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         if copy.selection.is_some() {
-            return Err(PlanError::new(
-                "42601",
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
                 "WHERE clause not allowed with COPY TO",
             ));
         }
@@ -148,7 +146,10 @@ impl StatementPlanner<'_> {
             CopySource::Statement(statement) => {
                 let plan = self.plan(statement, params)?;
                 let desc = plan.desc().ok_or_else(|| {
-                    PlanError::new("0A000", "COPY query must have a RETURNING clause")
+                    SqlError::new(
+                        SqlState::FEATURE_NOT_SUPPORTED,
+                        "COPY query must have a RETURNING clause",
+                    )
                 })?;
                 (CopyToSource::Statement(Box::new(plan)), desc)
             }
@@ -168,22 +169,21 @@ impl StatementPlanner<'_> {
         &self,
         name: &crate::ast::sql::ObjectName,
         columns: &[Ident],
-    ) -> Result<SelectPlan, PlanError> {
+    ) -> Result<SelectPlan, SqlError> {
         let name = Name::new(name)?;
         let relation = self.session.resolve(&name)?;
         if let Relation::Item(item) = &relation
             && matches!(item.kind, ItemKind::View(_))
         {
             let message = format!("cannot copy from view \"{}\"", item.name);
-            return Err(
-                PlanError::new("42809", message).with_hint("Try the COPY (SELECT ...) TO variant.")
-            );
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("Try the COPY (SELECT ...) TO variant."));
         }
         if let Relation::Item(item) = &relation
             && item.sequence().is_some()
         {
             let message = format!("cannot copy from sequence \"{}\"", item.name);
-            return Err(PlanError::new("42809", message));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         let all = relation.desc().map_err(|e| e.at(name.position))?;
         let mut outputs = vec![];
@@ -194,7 +194,7 @@ impl StatementPlanner<'_> {
                     "column \"{column}\" of relation \"{}\" does not exist",
                     relation.name()
                 );
-                PlanError::new("42703", message).at(position(ident.span))
+                SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(ident.span))
             })?;
             outputs.push(found);
         }
@@ -238,12 +238,12 @@ fn check_copied(
     columns: &[usize],
     generated: &[usize],
     desc: &RelationDesc,
-) -> Result<(), PlanError> {
+) -> Result<(), SqlError> {
     match columns.iter().find(|c| generated.contains(c)) {
         None => Ok(()),
         Some(column) => {
             let message = format!("column \"{}\" is a generated column", desc.names[*column]);
-            Err(PlanError::new("42P10", message)
+            Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
                 .with_detail("Generated columns cannot be used in COPY."))
         }
     }

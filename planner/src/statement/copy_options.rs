@@ -3,9 +3,8 @@
 use super::copy_place::PLACE_OPTIONS;
 use super::{CopyFormat, CopyHeader, CopyOptions};
 use crate::ast::{OptionValue, WithOption};
-use crate::error::PlanError;
 use crate::similar::did_you_mean;
-use repr::{Encoding, RelationDesc};
+use repr::{Encoding, RelationDesc, SqlError, SqlState};
 
 /// What is copied.
 #[derive(Clone, Copy)]
@@ -15,23 +14,23 @@ pub(super) struct Copied<'a> {
     pub relation: Option<(&'a str, &'a RelationDesc)>,
 }
 
-pub(super) fn invalid(message: impl Into<String>) -> PlanError {
-    PlanError::new("22023", message)
+pub(super) fn invalid(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-pub(super) fn refused(message: impl Into<String>) -> PlanError {
-    PlanError::new("0A000", message)
+pub(super) fn refused(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
 }
 
-fn malformed(message: impl Into<String>) -> PlanError {
-    PlanError::new("42601", message)
+fn malformed(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
 pub(super) fn copy_options(
     options: &[WithOption],
     copied: Copied<'_>,
     from: bool,
-) -> Result<CopyOptions, PlanError> {
+) -> Result<CopyOptions, SqlError> {
     check_names(options)?;
     let find = |name: &str| options.iter().find(|o| o.name == name);
     let text = |name: &str| {
@@ -158,7 +157,7 @@ fn check_detect(
     header: CopyHeader,
     desc: &RelationDesc,
     from: bool,
-) -> Result<(), PlanError> {
+) -> Result<(), SqlError> {
     if !from {
         return Err(refused("COPY detect only available using COPY FROM"));
     }
@@ -179,7 +178,7 @@ fn check_by_names(
     format: CopyFormat,
     options: &[WithOption],
     desc: &RelationDesc,
-) -> Result<(), PlanError> {
+) -> Result<(), SqlError> {
     let mode = format.name().to_uppercase();
     let is_of_lines = |option: &&WithOption| match option.name.as_str() {
         "header" => option.as_bool() != Some(false),
@@ -198,12 +197,12 @@ fn check_by_names(
         Some((_, name)) => {
             let message = format!("column \"{name}\" specified more than once");
             let hint = format!("In {mode} mode, each column needs a name of its own.");
-            Err(PlanError::new("42701", message).with_hint(hint))
+            Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).with_hint(hint))
         }
     }
 }
 
-fn check_names(options: &[WithOption]) -> Result<(), PlanError> {
+fn check_names(options: &[WithOption]) -> Result<(), SqlError> {
     for (i, option) in options.iter().enumerate() {
         let name = option.name.as_str();
         match name {
@@ -232,7 +231,7 @@ fn check_names(options: &[WithOption]) -> Result<(), PlanError> {
     Ok(())
 }
 
-fn header(option: &WithOption, from: bool) -> Result<CopyHeader, PlanError> {
+fn header(option: &WithOption, from: bool) -> Result<CopyHeader, SqlError> {
     let word = option.value.as_ref().and_then(OptionValue::as_str);
     let matches = word.is_some_and(|word| word.eq_ignore_ascii_case("match"));
     match option.as_bool() {
@@ -244,7 +243,7 @@ fn header(option: &WithOption, from: bool) -> Result<CopyHeader, PlanError> {
     }
 }
 
-fn encoding(name: &str, from: bool) -> Result<Encoding, PlanError> {
+fn encoding(name: &str, from: bool) -> Result<Encoding, SqlError> {
     let Some(found) = Encoding::by_name(name) else {
         return Err(invalid(
             "argument to option \"encoding\" must be a valid encoding name",
@@ -255,8 +254,8 @@ fn encoding(name: &str, from: bool) -> Result<Encoding, PlanError> {
             true => (name, "UTF8"),
             false => ("UTF8", name),
         };
-        PlanError::new(
-            "42883",
+        SqlError::new(
+            SqlState::UNDEFINED_FUNCTION,
             format!(
                 "default conversion function for encoding \"{source}\" to \"{destination}\" does not exist"
             ),
@@ -265,7 +264,7 @@ fn encoding(name: &str, from: bool) -> Result<Encoding, PlanError> {
 }
 
 /// An option that is one character of one byte.
-fn byte(value: Option<&str>, default: u8, name: &str) -> Result<u8, PlanError> {
+fn byte(value: Option<&str>, default: u8, name: &str) -> Result<u8, SqlError> {
     match value.map(str::as_bytes) {
         None => Ok(default),
         Some([b]) => Ok(*b),
@@ -275,7 +274,7 @@ fn byte(value: Option<&str>, default: u8, name: &str) -> Result<u8, PlanError> {
     }
 }
 
-fn check_separators(format: CopyFormat, delimiter: u8, null: &str) -> Result<(), PlanError> {
+fn check_separators(format: CopyFormat, delimiter: u8, null: &str) -> Result<(), SqlError> {
     if matches!(delimiter, b'\r' | b'\n') {
         return Err(invalid(
             "COPY delimiter cannot be newline or carriage return",
@@ -295,7 +294,7 @@ fn check_separators(format: CopyFormat, delimiter: u8, null: &str) -> Result<(),
 }
 
 /// Only FORCE_QUOTE can name all columns at once.
-fn check_list(option: &WithOption) -> Result<(), PlanError> {
+fn check_list(option: &WithOption) -> Result<(), SqlError> {
     match &option.value {
         Some(OptionValue::List(_)) => Ok(()),
         Some(OptionValue::Word(word)) if word == "*" && option.name == "force_quote" => Ok(()),
@@ -307,7 +306,7 @@ fn check_list(option: &WithOption) -> Result<(), PlanError> {
 }
 
 /// Positions of the columns that an option lists; `*` means all.
-fn columns(option: Option<&WithOption>, copied: Copied<'_>) -> Result<Vec<usize>, PlanError> {
+fn columns(option: Option<&WithOption>, copied: Copied<'_>) -> Result<Vec<usize>, SqlError> {
     let Some((option, value)) = option.and_then(|o| Some((o, o.value.as_ref()?))) else {
         return Ok(vec![]);
     };
@@ -322,24 +321,27 @@ fn columns(option: Option<&WithOption>, copied: Copied<'_>) -> Result<Vec<usize>
         };
         if positions.contains(&position) {
             let message = format!("column \"{name}\" specified more than once");
-            return Err(PlanError::new("42701", message));
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
         }
         positions.push(position);
     }
     Ok(positions)
 }
 
-fn missing(option: &str, name: &str, copied: Copied<'_>) -> PlanError {
+fn missing(option: &str, name: &str, copied: Copied<'_>) -> SqlError {
     match copied.relation {
-        None => PlanError::new("42703", format!("column \"{name}\" does not exist")),
+        None => SqlError::new(
+            SqlState::UNDEFINED_COLUMN,
+            format!("column \"{name}\" does not exist"),
+        ),
         Some((_, all)) if all.position(name).is_some() => {
             let option = option.to_uppercase();
             let message = format!("{option} column \"{name}\" not referenced by COPY");
-            PlanError::new("42P10", message)
+            SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
         }
         Some((relation, _)) => {
             let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
-            PlanError::new("42703", message)
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
         }
     }
 }

@@ -4,8 +4,8 @@ use super::copy_options::{invalid, refused};
 use super::rights::Guard;
 use super::{CopyFormat, StatementPlanner, bytes_of};
 use crate::ast::{Copy, CopyDirection, CopySource, OptionValue, WithOption};
-use crate::error::PlanError;
-use repr::GlobalId;
+use crate::error::unsupported_feature;
+use repr::{GlobalId, SqlError};
 use state::catalog::Subject;
 use state::catalog::external::System;
 use state::catalog::grants::Privileges;
@@ -38,7 +38,7 @@ impl StatementPlanner<'_> {
         &self,
         copy: &Copy,
         format: CopyFormat,
-    ) -> Result<Option<Box<CopyPlace>>, PlanError> {
+    ) -> Result<Option<Box<CopyPlace>>, SqlError> {
         let (address, from) = match &copy.direction {
             CopyDirection::From(address) => (address, true),
             CopyDirection::To(address) => (address, false),
@@ -47,12 +47,12 @@ impl StatementPlanner<'_> {
             }
         };
         if matches!(copy.source, CopySource::Subscribe(_)) {
-            let error = PlanError::unsupported("COPY of SUBSCRIBE to a file or to S3");
+            let error = unsupported_feature("COPY of SUBSCRIBE to a file or to S3");
             return Err(error.with_hint("Use COPY TO STDOUT, or a sink."));
         }
         let is_s3 = address.starts_with("s3://");
         if let Some((scheme, _)) = address.split_once("://").filter(|_| !is_s3) {
-            let error = PlanError::unsupported(format!("COPY with an address in {scheme}://"));
+            let error = unsupported_feature(format!("COPY with an address in {scheme}://"));
             return Err(error.with_hint("Give a path or s3://bucket/key."));
         }
         let find = |name: &str, is_allowed: bool, with: &str| match copy
@@ -99,7 +99,7 @@ impl StatementPlanner<'_> {
 
 impl Guard<'_> {
     /// Files are for superusers, which was checked when the statement was planned.
-    pub(super) fn check_place(&self, place: Option<&CopyPlace>) -> Result<(), PlanError> {
+    pub(super) fn check_place(&self, place: Option<&CopyPlace>) -> Result<(), SqlError> {
         match place.and_then(|place| place.connection) {
             Some(connection) => self.check(Subject::External(connection), Privileges::USAGE),
             None => Ok(()),
@@ -107,7 +107,7 @@ impl Guard<'_> {
     }
 }
 
-fn check_streamed(copy: &Copy, format: CopyFormat) -> Result<(), PlanError> {
+fn check_streamed(copy: &Copy, format: CopyFormat) -> Result<(), SqlError> {
     let mut names = copy.options.iter().map(|option| option.name.as_str());
     match names.find(|name| PLACE_OPTIONS.contains(name)) {
         Some(name) => Err(only_with(name, "a file or S3")),
@@ -116,7 +116,7 @@ fn check_streamed(copy: &Copy, format: CopyFormat) -> Result<(), PlanError> {
     }
 }
 
-fn only_with(option: &str, with: &str) -> PlanError {
+fn only_with(option: &str, with: &str) -> SqlError {
     refused(format!(
         "COPY {} available only with {with}",
         option.to_uppercase()
@@ -128,7 +128,7 @@ fn text(option: &WithOption) -> &str {
     value.unwrap_or_default()
 }
 
-fn file_names(option: &WithOption) -> Result<Vec<String>, PlanError> {
+fn file_names(option: &WithOption) -> Result<Vec<String>, SqlError> {
     let wrong = || invalid("FILES must be a list of names in quotes, such as ('a.csv', 'b.csv')");
     let Some(OptionValue::List(values)) = &option.value else {
         return Err(wrong());
@@ -146,7 +146,7 @@ fn file_names(option: &WithOption) -> Result<Vec<String>, PlanError> {
     Ok(names)
 }
 
-fn file_bytes(option: &WithOption) -> Result<u64, PlanError> {
+fn file_bytes(option: &WithOption) -> Result<u64, SqlError> {
     let bytes = bytes_of(text(option)).filter(|bytes| FILE_BYTES.contains(bytes));
     bytes.ok_or_else(|| invalid("MAX FILE SIZE must be a size from '1kB' to '64GB'"))
 }
@@ -167,7 +167,7 @@ enum Part {
 }
 
 impl CopyPattern {
-    fn new(text: &str) -> Result<CopyPattern, PlanError> {
+    fn new(text: &str) -> Result<CopyPattern, SqlError> {
         let wrong = || {
             invalid(format!("invalid PATTERN \"{text}\"")).with_hint(format!(
                 "A pattern has 1 to {PATTERN_BYTES_MAX} bytes, and may use *, ? and [a-z]."

@@ -4,21 +4,20 @@ use super::temporary::TemporaryPlan;
 use super::{CreateItemPlan, ParamTypes, Plan, StatementPlanner};
 use crate::ast::sql::{Ident, ObjectName};
 use crate::ast::{CreateSchema, CreateSource, OptionValue, WithOption};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::names::{Name, is_system_schema};
 use crate::parse::fold;
 use crate::query::QueryPlanner;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
-use repr::{Datum, GlobalId, ShardId, SqlType};
-use state::catalog::Subject;
+use repr::{Datum, GlobalId, Notice, ShardId, SqlError, SqlState, SqlType};
 use state::catalog::grants::Privileges;
-use state::catalog::{Column, Item, ItemKind, Origin, Source};
+use state::catalog::{Column, Item, ItemKind, Origin, Source, Subject};
 use std::collections::BTreeSet;
 
 impl StatementPlanner<'_> {
-    pub(super) fn create_schema(&self, create: &CreateSchema) -> Result<Plan, PlanError> {
+    pub(super) fn create_schema(&self, create: &CreateSchema) -> Result<Plan, SqlError> {
         let owner = match &create.owner {
             Some(owner) => self.owner_named(owner)?,
             None => self.session.role()?.id,
@@ -34,11 +33,11 @@ impl StatementPlanner<'_> {
         if let Some(database) = &name.schema
             && database != self.session.database
         {
-            return Err(PlanError::unsupported("a schema in another database").at(name.position));
+            return Err(unsupported_feature("a schema in another database").at(name.position));
         }
         if is_system_schema(&name.name) || name.name.starts_with("pg_") {
             let message = format!("unacceptable schema name \"{}\"", name.name);
-            return Err(PlanError::new("42939", message)
+            return Err(SqlError::new(SqlState::RESERVED_NAME, message)
                 .at(name.position)
                 .with_detail("The prefix \"pg_\" is reserved for system schemas."));
         }
@@ -54,7 +53,7 @@ impl StatementPlanner<'_> {
             return taken(
                 "schema",
                 &name.name,
-                "42P06",
+                SqlState::DUPLICATE_SCHEMA,
                 create.if_not_exists,
                 "CREATE SCHEMA",
             );
@@ -71,10 +70,16 @@ impl StatementPlanner<'_> {
         name: &Ident,
         owner: Option<&Ident>,
         if_not_exists: bool,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let name = fold(name);
         if self.session.catalog.database_by_name(&name).is_some() {
-            return taken("database", &name, "42P04", if_not_exists, "CREATE DATABASE");
+            return taken(
+                "database",
+                &name,
+                SqlState::DUPLICATE_DATABASE,
+                if_not_exists,
+                "CREATE DATABASE",
+            );
         }
         let owner = match owner {
             Some(owner) => {
@@ -87,7 +92,7 @@ impl StatementPlanner<'_> {
         Ok(Plan::CreateDatabase { name, owner })
     }
 
-    pub(super) fn create_source(&self, create: &CreateSource) -> Result<Plan, PlanError> {
+    pub(super) fn create_source(&self, create: &CreateSource) -> Result<Plan, SqlError> {
         let name = Name::new(&create.name)?;
         let schema = self.session.schema_for(&name)?;
         if let Some(plan) =
@@ -102,8 +107,8 @@ impl StatementPlanner<'_> {
                 "tick interval" => tick_interval_us = self.interval_us(option)?,
                 "max cardinality" => max_cardinality = Some(u64::from(count(option)?)),
                 other => {
-                    return Err(PlanError::new(
-                        "42601",
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
                         format!("unrecognized COUNTER option \"{other}\""),
                     ));
                 }
@@ -145,13 +150,13 @@ impl StatementPlanner<'_> {
     }
 
     /// An interval of at least a millisecond, in microseconds.
-    pub(super) fn interval_us(&self, option: &WithOption) -> Result<u64, PlanError> {
+    pub(super) fn interval_us(&self, option: &WithOption) -> Result<u64, SqlError> {
         let text = option.value.as_ref().and_then(OptionValue::as_str);
         self.duration_us(&option.name.to_uppercase(), text.unwrap_or_default())
     }
 
     /// An interval of at least a millisecond, in microseconds. `what` is to be given so.
-    pub(super) fn duration_us(&self, what: &str, text: &str) -> Result<u64, PlanError> {
+    pub(super) fn duration_us(&self, what: &str, text: &str) -> Result<u64, SqlError> {
         let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
         let literal = HirScalar::literal(Datum::String(text), SqlType::Unknown);
         let interval = planner.coercer().coerce(
@@ -165,8 +170,8 @@ impl StatementPlanner<'_> {
         };
         match u64::try_from(us) {
             Ok(us) if us >= 1000 => Ok(us),
-            _ => Err(PlanError::new(
-                "22023",
+            _ => Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
                 format!("{what} must be an interval of at least 1 millisecond"),
             )),
         }
@@ -177,13 +182,13 @@ impl StatementPlanner<'_> {
 pub(super) fn taken(
     kind: &str,
     name: &str,
-    sqlstate: &'static str,
+    sqlstate: SqlState,
     if_not_exists: bool,
     tag: &str,
-) -> Result<Plan, PlanError> {
+) -> Result<Plan, SqlError> {
     let message = format!("{kind} \"{name}\" already exists");
     match if_not_exists {
-        false => Err(PlanError::new(sqlstate, message)),
+        false => Err(SqlError::new(sqlstate, message)),
         true => Ok(Plan::NoOp {
             tag: tag.to_owned(),
             notices: vec![Notice::info(sqlstate, format!("{message}, skipping"))],
@@ -191,11 +196,11 @@ pub(super) fn taken(
     }
 }
 
-pub(super) fn count(option: &WithOption) -> Result<u32, PlanError> {
+pub(super) fn count(option: &WithOption) -> Result<u32, SqlError> {
     let value = option.value.as_ref().and_then(OptionValue::as_str);
     value.and_then(|v| v.parse().ok()).ok_or_else(|| {
-        PlanError::new(
-            "22023",
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("{} must be a whole number", option.name.to_uppercase()),
         )
     })

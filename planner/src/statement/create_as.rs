@@ -4,10 +4,9 @@ use super::temporary::{TemporaryPlan, on_commit};
 use super::{CreateItemPlan, CreateTableAsPlan, ParamTypes, Plan, StatementPlanner};
 use crate::ast::sql::Ident;
 use crate::ast::{CreateTableAs, TableSource, position};
-use crate::error::PlanError;
 use crate::names::Name;
 use crate::parse::fold;
-use repr::{GlobalId, RelationDesc, ShardId, SqlType};
+use repr::{GlobalId, RelationDesc, ShardId, SqlError, SqlState, SqlType};
 use state::catalog::{Column, Item, ItemKind, Table};
 use std::collections::BTreeSet;
 
@@ -17,7 +16,7 @@ impl StatementPlanner<'_> {
         create: &CreateTableAs,
         temporary: bool,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let query = match &create.source {
             TableSource::Query(query) => query,
             TableSource::Prepared { name, args } => {
@@ -82,17 +81,17 @@ impl StatementPlanner<'_> {
 }
 
 /// The columns of a query as those of a table, the first ones with other names.
-fn columns(desc: &RelationDesc, names: &[Ident]) -> Result<Vec<Column>, PlanError> {
+fn columns(desc: &RelationDesc, names: &[Ident]) -> Result<Vec<Column>, SqlError> {
     if names.len() > desc.arity() {
         let message = "too many column names were specified";
-        return Err(PlanError::new("42601", message));
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
     }
     if desc.arity() > super::table::COLUMNS_MAX {
         let message = format!(
             "tables can have at most {} columns",
             super::table::COLUMNS_MAX
         );
-        return Err(PlanError::new("54011", message));
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
     }
     let mut columns: Vec<Column> = vec![];
     for (i, (name, ty)) in desc.columns().enumerate() {
@@ -102,11 +101,11 @@ fn columns(desc: &RelationDesc, names: &[Ident]) -> Result<Vec<Column>, PlanErro
         };
         if columns.iter().any(|c| c.name == name) {
             let message = format!("column \"{name}\" specified more than once");
-            return Err(PlanError::new("42701", message).at(at));
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(at));
         }
         if is_pseudo(&ty.ty) {
             let message = format!("column \"{name}\" has pseudo-type {}", ty.ty.base_name());
-            return Err(PlanError::new("42P16", message).at(at));
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(at));
         }
         columns.push(Column {
             name,

@@ -5,11 +5,11 @@ use super::StatementPlanner;
 use super::method::{self, BTREE};
 use crate::ast::sql::{Expr, ObjectName, SqlOption, UnaryOperator, Value};
 use crate::ast::{CreateIndex, WithOption, position};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::parse::fold;
 use crate::similar::did_you_mean;
 use crate::types::cast::is_string;
-use repr::{GlobalId, RelationDesc, SqlType};
+use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use state::catalog::IndexKey;
 use state::catalog::rules::{Attribute, Declared, Part, Rule};
 
@@ -67,8 +67,8 @@ const CLASSES: [&str; 4] = [
 ];
 
 /// A parameter as the catalog has it: `fillfactor=70`.
-fn parameter(known: &[(&str, Values)], name: &str, value: &str) -> Result<String, PlanError> {
-    let refused = |message: String| PlanError::new("22023", message);
+fn parameter(known: &[(&str, Values)], name: &str, value: &str) -> Result<String, SqlError> {
+    let refused = |message: String| SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message);
     let found = known.iter().find(|(known, _)| *known == name);
     let (_, values) = found.ok_or_else(|| {
         let error = refused(format!("unrecognized parameter \"{name}\""));
@@ -107,7 +107,7 @@ fn parameter(known: &[(&str, Values)], name: &str, value: &str) -> Result<String
     Ok(format!("{name}={value}"))
 }
 
-fn parameters(known: &[(&str, Values)], options: &[WithOption]) -> Result<Vec<String>, PlanError> {
+fn parameters(known: &[(&str, Values)], options: &[WithOption]) -> Result<Vec<String>, SqlError> {
     let each = options.iter().map(|option| {
         let value = option
             .value
@@ -119,20 +119,20 @@ fn parameters(known: &[(&str, Values)], options: &[WithOption]) -> Result<Vec<St
 }
 
 /// The parameters that CREATE TABLE gives in WITH.
-pub(super) fn table_parameters(options: &[SqlOption]) -> Result<Option<Rule>, PlanError> {
+pub(super) fn table_parameters(options: &[SqlOption]) -> Result<Option<Rule>, SqlError> {
     let mut given = vec![];
     for option in options {
         let (name, value) = match option {
             SqlOption::Ident(name) => (fold(name), "true".to_owned()),
             SqlOption::KeyValue { key, value } => (fold(key), text_of(value)),
-            _ => return Err(PlanError::unsupported("these options of CREATE TABLE")),
+            _ => return Err(unsupported_feature("these options of CREATE TABLE")),
         };
         // What every table is anyway.
         if name == "oids" && value == "false" {
             continue;
         }
         if name == "oids" {
-            return Err(PlanError::unsupported("a table WITH OIDS")
+            return Err(unsupported_feature("a table WITH OIDS")
                 .with_hint("Give the table an identity column."));
         }
         given.push(parameter(OF_TABLES, &name, &value)?);
@@ -165,7 +165,7 @@ pub(super) fn change_parameters(
     rules: &mut Vec<Rule>,
     options: &[WithOption],
     resets: bool,
-) -> Result<(), PlanError> {
+) -> Result<(), SqlError> {
     let mut kept = parameters_of(rules, Part::Table).to_vec();
     kept.retain(|known| {
         let name = known.split('=').next();
@@ -178,7 +178,7 @@ pub(super) fn change_parameters(
         let unknown = unknown.find(|option| OF_TABLES.iter().all(|(n, _)| *n != option.name));
         if let Some(option) = unknown {
             let message = format!("unrecognized parameter \"{}\"", option.name);
-            return Err(PlanError::new("22023", message));
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
     } else {
         kept.extend(parameters(OF_TABLES, options)?);
@@ -204,14 +204,14 @@ pub(super) fn column_collation(
     column: usize,
     ty: &SqlType,
     name: &ObjectName,
-) -> Result<Option<Rule>, PlanError> {
+) -> Result<Option<Rule>, SqlError> {
     let at = name.0.last().and_then(|part| part.as_ident());
     let at = at.map_or(0, |ident| position(ident.span));
     let collation = known_collation(name)?;
     let element = ty.element();
     if !is_string(element.as_ref().unwrap_or(ty)) {
         let message = format!("collations are not supported by type {}", ty.base_name());
-        return Err(PlanError::new("42804", message).at(at));
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at));
     }
     let is_usual = collation == "default";
     let with = Attribute::Collation(collation.to_owned());
@@ -219,7 +219,7 @@ pub(super) fn column_collation(
 }
 
 /// The name of a collation in the catalog. All of them compare by bytes.
-pub(crate) fn known_collation(name: &ObjectName) -> Result<&'static str, PlanError> {
+pub(crate) fn known_collation(name: &ObjectName) -> Result<&'static str, SqlError> {
     let idents = name.0.iter().filter_map(|part| part.as_ident());
     let parts: Vec<_> = idents.collect();
     let written = parts.last().map_or_else(String::new, |ident| fold(ident));
@@ -238,7 +238,7 @@ pub(crate) fn known_collation(name: &ObjectName) -> Result<&'static str, PlanErr
     known.filter(|_| is_system).ok_or_else(|| {
         let at = parts.first().map_or(0, |ident| position(ident.span));
         let message = format!("collation \"{written}\" for encoding \"UTF8\" does not exist");
-        PlanError::new("42704", message)
+        SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             .at(at)
             .with_hint("Text compares by bytes: use \"C\", or leave the collation out.")
     })
@@ -252,7 +252,7 @@ impl StatementPlanner<'_> {
         index: GlobalId,
         keys: &[IndexKey],
         desc: &RelationDesc,
-    ) -> Result<Vec<Rule>, PlanError> {
+    ) -> Result<Vec<Rule>, SqlError> {
         let method = create.method.as_ref().map(fold);
         let method = method.filter(|method| !method::is_usual(method));
         let mut attributes = vec![];
@@ -301,7 +301,7 @@ fn operator_class(
     class: Option<&str>,
     ty: Option<&SqlType>,
     method: Option<&str>,
-) -> Result<String, PlanError> {
+) -> Result<String, SqlError> {
     if let Some(method) = method.filter(|method| method::has_own_classes(method)) {
         return method::operator_class(method, class, ty);
     }

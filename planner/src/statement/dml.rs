@@ -15,7 +15,7 @@ use crate::ast::sql::{
     ObjectNamePart, OnInsert, Query, SelectItem, SetExpr, Spanned, TableFactor, TableObject,
     TableWithJoins, Update, UpdateTableFromKind,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::lower::lower_scalar;
 use crate::names::{Name, Relation, item_desc, visible_columns};
@@ -26,7 +26,7 @@ use crate::scope::{RelationName, Scope, ScopeColumn, Written};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use plan::mir::ColumnOrder;
-use repr::{Datum, GlobalId, RelationDesc, SqlType};
+use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use state::catalog::rules::Rule;
 use state::catalog::{Item, ItemKind, Table, is_dropped};
 use std::rc::Rc;
@@ -47,7 +47,7 @@ pub(super) struct Target<'a> {
 
 impl Target<'_> {
     /// The position of a column.
-    pub fn column(&self, ident: &Ident) -> Result<usize, PlanError> {
+    pub fn column(&self, ident: &Ident) -> Result<usize, SqlError> {
         let name = fold(ident);
         let (found, relation) = match &self.shown {
             Some(view) => (view.column(&name), &view.name),
@@ -55,12 +55,12 @@ impl Target<'_> {
         };
         found.ok_or_else(|| {
             let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
-            PlanError::new("42703", message).at(position(ident.span))
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(ident.span))
         })
     }
 
     /// Positions of distinct columns; none named means all.
-    pub fn columns(&self, idents: &[Ident]) -> Result<Vec<usize>, PlanError> {
+    pub fn columns(&self, idents: &[Ident]) -> Result<Vec<usize>, SqlError> {
         if idents.is_empty() {
             return Ok(match &self.shown {
                 Some(view) => view.columns.iter().map(|(_, column)| *column).collect(),
@@ -72,7 +72,9 @@ impl Target<'_> {
             let column = self.column(ident)?;
             if columns.contains(&column) {
                 let message = format!("column \"{}\" specified more than once", fold(ident));
-                return Err(PlanError::new("42701", message).at(position(ident.span)));
+                return Err(
+                    SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(ident.span))
+                );
             }
             columns.push(column);
         }
@@ -93,13 +95,13 @@ impl Target<'_> {
     }
 
     /// Refuses to give a generated column a value. `says` is PostgreSQL's message, with `{}` for the column.
-    pub fn check_given(&self, column: usize, says: &str) -> Result<(), PlanError> {
+    pub fn check_given(&self, column: usize, says: &str) -> Result<(), SqlError> {
         if !self.generated.contains(&column) {
             return Ok(());
         }
         let name = &self.desc.names[column];
         let message = says.replace("{}", &format!("\"{name}\""));
-        Err(PlanError::new("428C9", message)
+        Err(SqlError::new(SqlState::GENERATED_ALWAYS, message)
             .with_detail(format!("Column \"{name}\" is a generated column.")))
     }
 
@@ -124,7 +126,7 @@ const UPDATED: &str = "column {} can only be updated to DEFAULT";
 
 impl<'a> StatementPlanner<'a> {
     /// The table that a name means, for writing.
-    pub(super) fn target(&self, name: &ObjectName, verb: &str) -> Result<Target<'a>, PlanError> {
+    pub(super) fn target(&self, name: &ObjectName, verb: &str) -> Result<Target<'a>, SqlError> {
         let name = Name::new(name)?;
         self.target_of(self.session.resolve(&name)?, &name, verb)
     }
@@ -135,11 +137,11 @@ impl<'a> StatementPlanner<'a> {
         relation: Relation<'a>,
         name: &Name,
         verb: &str,
-    ) -> Result<Target<'a>, PlanError> {
+    ) -> Result<Target<'a>, SqlError> {
         match relation {
             Relation::Builtin(builtin) => {
                 let message = format!("permission denied for table {}", builtin.name);
-                Err(PlanError::new("42501", message).at(name.position))
+                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(name.position))
             }
             Relation::Item(item) => match &item.kind {
                 ItemKind::Table(table) => {
@@ -167,19 +169,23 @@ impl<'a> StatementPlanner<'a> {
                 | ItemKind::Index(_) => {
                     if verb == "truncate" {
                         let message = format!("\"{}\" is not a table", item.name);
-                        return Err(PlanError::new("42809", message));
+                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
                     }
                     let kind = super::other::item_kind(item).name();
                     let message = format!("cannot {verb} {kind} \"{}\"", item.name);
-                    let sqlstate = if kind == "view" { "55000" } else { "42809" };
-                    Err(PlanError::new(sqlstate, message).at(name.position))
+                    let sqlstate = if kind == "view" {
+                        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+                    } else {
+                        SqlState::WRONG_OBJECT_TYPE
+                    };
+                    Err(SqlError::new(sqlstate, message).at(name.position))
                 }
                 ItemKind::Sequence(_) => {
                     let message = match verb {
                         "truncate" => format!("\"{}\" is not a table", item.name),
                         _ => format!("cannot change sequence \"{}\"", item.name),
                     };
-                    Err(PlanError::new("42809", message))
+                    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
                 }
             },
         }
@@ -199,7 +205,7 @@ impl<'a> StatementPlanner<'a> {
         planner: &QueryPlanner<'_>,
         target: &Target<'_>,
         column: usize,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let ty = &target.desc.types[column].ty;
         match target.default(column) {
             Some(default) => plan_default(planner, self.session, default, ty),
@@ -211,17 +217,17 @@ impl<'a> StatementPlanner<'a> {
         &self,
         insert: &Insert,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let TableObject::TableName(name) = &insert.table else {
-            return Err(PlanError::unsupported("INSERT into this"));
+            return Err(unsupported_feature("INSERT into this"));
         };
         let on_conflict = match &insert.on {
             None => None,
             Some(OnInsert::OnConflict(on)) => Some(on),
-            Some(_) => return Err(PlanError::syntax(Some("ON"))),
+            Some(_) => return Err(SqlError::syntax(Some("ON"))),
         };
         if !insert.assignments.is_empty() || insert.partitioned.is_some() || insert.overwrite {
-            return Err(PlanError::unsupported("this form of INSERT"));
+            return Err(unsupported_feature("this form of INSERT"));
         }
         let target = self.target(name, "insert into")?;
         let whole = self.with_whole_columns(&target, insert)?;
@@ -230,7 +236,7 @@ impl<'a> StatementPlanner<'a> {
         for column in &insert.columns {
             match column.0.as_slice() {
                 [crate::ast::sql::ObjectNamePart::Identifier(ident)] => idents.push(ident.clone()),
-                _ => return Err(PlanError::unsupported("a qualified column name in INSERT")),
+                _ => return Err(unsupported_feature("a qualified column name in INSERT")),
             }
         }
         let columns = target.columns(&idents)?;
@@ -282,7 +288,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         target: &Target<'_>,
         is_given: impl Fn(usize) -> bool,
-    ) -> Result<RowRules, PlanError> {
+    ) -> Result<RowRules, SqlError> {
         RowRules::new(self.session.catalog, target.item, is_given)
     }
 
@@ -295,7 +301,7 @@ impl<'a> StatementPlanner<'a> {
         query: &Query,
         named: &[Ident],
         shows_order: bool,
-    ) -> Result<(Hir, Vec<DrawnDefault>, Vec<ColumnOrder>), PlanError> {
+    ) -> Result<(Hir, Vec<DrawnDefault>, Vec<ColumnOrder>), SqlError> {
         let plain = query.with.is_none()
             && query.order_by.is_none()
             && query.limit_clause.is_none()
@@ -369,7 +375,7 @@ impl<'a> StatementPlanner<'a> {
         columns: &[usize],
         rows: &[&[Expr]],
         named: &[Ident],
-    ) -> Result<Hir, PlanError> {
+    ) -> Result<Hir, SqlError> {
         let arity = target.desc.arity();
         let mut by_column: Vec<Vec<HirScalar>> = vec![vec![]; arity];
         let width = rows.first().map_or(0, |r| r.len());
@@ -377,7 +383,7 @@ impl<'a> StatementPlanner<'a> {
             if row.len() != width {
                 let at = row.first().map_or(0, |e| position(e.span()));
                 let message = "VALUES lists must all be the same length";
-                return Err(PlanError::new("42601", message).at(at));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
             }
             let extra = row.get(columns.len()).map_or(0, |e| position(e.span()));
             check_count(row.len(), columns.len(), named, extra)?;
@@ -404,7 +410,7 @@ impl<'a> StatementPlanner<'a> {
     }
 
     /// Whether what an INSERT gives for the column is not used: see [`StatementPlanner::ignores_value`].
-    pub(super) fn ignores(&self, target: &Target<'_>, column: usize) -> Result<bool, PlanError> {
+    pub(super) fn ignores(&self, target: &Target<'_>, column: usize) -> Result<bool, SqlError> {
         self.ignores_value(
             target.item,
             &target.desc.names[column],
@@ -419,7 +425,7 @@ impl<'a> StatementPlanner<'a> {
         target: &Target<'_>,
         column: usize,
         typed: Typed,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let ty = &target.desc.types[column].ty;
         planner
             .coercer()
@@ -439,7 +445,7 @@ impl<'a> StatementPlanner<'a> {
         scope: &Scope,
         written: Written,
         items: Option<&[SelectItem]>,
-    ) -> Result<Option<Returning>, PlanError> {
+    ) -> Result<Option<Returning>, SqlError> {
         let Some(items) = items else { return Ok(None) };
         let mut scope = scope.clone();
         let table = scope.tables.first();
@@ -462,7 +468,7 @@ impl<'a> StatementPlanner<'a> {
         let mut desc = RelationDesc::empty();
         for (name, typed) in list {
             if typed.expr.has_subquery() {
-                return Err(PlanError::unsupported("a subquery in RETURNING").with_hint(
+                return Err(unsupported_feature("a subquery in RETURNING").with_hint(
                     "Make the statement a WITH query, and query the rows that it returns.",
                 ));
             }
@@ -512,9 +518,9 @@ impl<'a> StatementPlanner<'a> {
         &self,
         update: &Update,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         if !update.order_by.is_empty() || update.limit.is_some() || update.output.is_some() {
-            return Err(PlanError::unsupported("this clause of UPDATE"));
+            return Err(unsupported_feature("this clause of UPDATE"));
         }
         let (target, alias) = self.dml_table(&update.table, "update")?;
         let scope = self.target_scope(&target, alias);
@@ -576,7 +582,7 @@ impl<'a> StatementPlanner<'a> {
         target: &Target<'_>,
         scope: &Scope,
         assignments: &[Assignment],
-    ) -> Result<(Vec<HirScalar>, Vec<usize>), PlanError> {
+    ) -> Result<(Vec<HirScalar>, Vec<usize>), SqlError> {
         let arity = target.desc.arity();
         let mut values: Vec<Option<HirScalar>> = vec![None; arity];
         let mut in_parts = vec![];
@@ -621,8 +627,8 @@ impl<'a> StatementPlanner<'a> {
         target: &Target<'_>,
         scope: &Scope,
         assignment: &Assignment,
-    ) -> Result<Vec<(usize, HirScalar)>, PlanError> {
-        let value_of = |column: usize, expr: &Expr| -> Result<(usize, HirScalar), PlanError> {
+    ) -> Result<Vec<(usize, HirScalar)>, SqlError> {
+        let value_of = |column: usize, expr: &Expr| -> Result<(usize, HirScalar), SqlError> {
             if is_default(expr) {
                 return Ok((column, self.default(planner, target, column)?));
             }
@@ -643,7 +649,7 @@ impl<'a> StatementPlanner<'a> {
                     let at = position(assignment.value.span());
                     // At the parenthesis.
                     let lead = usize::from(matches!(assignment.value, Expr::Tuple(_)));
-                    PlanError::new("42601", message).at(at.saturating_sub(lead))
+                    SqlError::new(SqlState::SYNTAX_ERROR, message).at(at.saturating_sub(lead))
                 };
                 let mut assigned = vec![];
                 if let Expr::Subquery(query) = &assignment.value {
@@ -663,7 +669,7 @@ impl<'a> StatementPlanner<'a> {
                 let Some(values) = row_fields(&assignment.value) else {
                     let message = "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
                     let at = position(assignment.value.span());
-                    return Err(PlanError::new("0A000", message).at(at));
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
                 };
                 if values.len() != names.len() {
                     return Err(mismatch());
@@ -681,7 +687,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         target: &Target<'_>,
         assigned: &'s AssignmentTarget,
-    ) -> Result<Option<(usize, Part<'s>)>, PlanError> {
+    ) -> Result<Option<(usize, Part<'s>)>, SqlError> {
         let AssignmentTarget::ColumnName(name) = assigned else {
             return Ok(None);
         };
@@ -699,7 +705,7 @@ impl<'a> StatementPlanner<'a> {
         }
     }
 
-    fn assigned_column(&self, target: &Target<'_>, name: &ObjectName) -> Result<usize, PlanError> {
+    fn assigned_column(&self, target: &Target<'_>, name: &ObjectName) -> Result<usize, SqlError> {
         match name.0.as_slice() {
             [crate::ast::sql::ObjectNamePart::Identifier(ident)] => target.column(ident),
             _ => {
@@ -709,7 +715,7 @@ impl<'a> StatementPlanner<'a> {
                     "column \"{schema}\" of relation \"{}\" does not exist",
                     target.item.name
                 );
-                Err(PlanError::new("42703", message)
+                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message)
                     .at(name.position)
                     .with_hint("SET target columns cannot be qualified with the relation name."))
             }
@@ -720,13 +726,13 @@ impl<'a> StatementPlanner<'a> {
         &self,
         delete: &Delete,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = &delete.from;
         let ([table], true) = (from.as_slice(), delete.tables.is_empty()) else {
-            return Err(PlanError::unsupported("DELETE from several tables"));
+            return Err(unsupported_feature("DELETE from several tables"));
         };
         if !delete.order_by.is_empty() || delete.limit.is_some() || delete.output.is_some() {
-            return Err(PlanError::unsupported("this clause of DELETE"));
+            return Err(unsupported_feature("this clause of DELETE"));
         }
         let (target, alias) = self.dml_table(table, "delete from")?;
         let scope = self.target_scope(&target, alias);
@@ -773,7 +779,7 @@ impl<'a> StatementPlanner<'a> {
     }
 
     /// Of rows that begin with one of the table, one for each that the table has: a row that joins several times is changed once.
-    fn once_per_row(&self, target: &Target<'_>, rows: Hir) -> Result<Hir, PlanError> {
+    fn once_per_row(&self, target: &Target<'_>, rows: Hir) -> Result<Hir, SqlError> {
         let arity = target.desc.arity();
         let distinct = Hir::TopK {
             input: Box::new(rows),
@@ -793,14 +799,14 @@ impl<'a> StatementPlanner<'a> {
         };
         let same = |c| HirScalar::call("eq", vec![identity(arity + c), identity(c)], SqlType::Bool);
         let Some(width) = arity.checked_add(distinct.arity()) else {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         };
         let joined =
             cross(self.table_hir(target)?, distinct).filter((0..arity).map(same).collect());
         Ok(joined.project((arity..width).collect()))
     }
 
-    pub(super) fn table_hir(&self, target: &Target<'_>) -> Result<Hir, PlanError> {
+    pub(super) fn table_hir(&self, target: &Target<'_>) -> Result<Hir, SqlError> {
         let (rows, _) = stored_hir(&Relation::Item(target.item), "")?;
         Ok(match &target.shown {
             Some(view) if !view.conditions.is_empty() => {
@@ -816,7 +822,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         table: &TableWithJoins,
         verb: &str,
-    ) -> Result<(Target<'a>, Option<String>), PlanError> {
+    ) -> Result<(Target<'a>, Option<String>), SqlError> {
         match (&table.relation, table.joins.is_empty()) {
             (
                 TableFactor::Table {
@@ -830,15 +836,15 @@ impl<'a> StatementPlanner<'a> {
                 let target = self.target(name, verb)?;
                 Ok((target, alias.as_ref().map(|a| fold(&a.name))))
             }
-            _ => Err(PlanError::unsupported("this target of UPDATE or DELETE")),
+            _ => Err(unsupported_feature("this target of UPDATE or DELETE")),
         }
     }
 }
 
-fn assigned_twice(target: &Target<'_>, column: usize) -> PlanError {
+fn assigned_twice(target: &Target<'_>, column: usize) -> SqlError {
     let name = &target.desc.names[column];
-    PlanError::new(
-        "42601",
+    SqlError::new(
+        SqlState::SYNTAX_ERROR,
         format!("multiple assignments to same column \"{name}\""),
     )
 }
@@ -863,14 +869,14 @@ pub(super) fn check_count(
     columns: usize,
     named: &[Ident],
     extra: usize,
-) -> Result<(), PlanError> {
+) -> Result<(), SqlError> {
     if given > columns {
         let message = "INSERT has more expressions than target columns";
-        return Err(PlanError::new("42601", message).at(extra));
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(extra));
     }
     if let Some(missing) = named.get(given) {
         let message = "INSERT has more target columns than expressions";
-        return Err(PlanError::new("42601", message).at(position(missing.span)));
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position(missing.span)));
     }
     Ok(())
 }

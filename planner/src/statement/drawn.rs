@@ -3,12 +3,11 @@
 //! `random()` is a function of its row ([`plan::scalar::Unmaterializable::Random`]), but a query may give equal rows, and each of them needs a value of its own. So the plan has NULL in
 //! these columns, and who runs it counts the rows and completes each.
 
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
+use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
-use plan::{EvalError, ScalarExpr};
-use repr::{Datum, Diff, Row, RowArena, SqlType};
+use repr::{Datum, Diff, Row, RowArena, SqlError, SqlType};
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct DrawnDefault {
@@ -19,14 +18,14 @@ pub struct DrawnDefault {
 }
 
 impl DrawnDefault {
-    pub(super) fn new(column: usize, value: HirScalar) -> Result<DrawnDefault, PlanError> {
+    pub(super) fn new(column: usize, value: HirScalar) -> Result<DrawnDefault, SqlError> {
         let value = over_row_number(value)?;
         Ok(DrawnDefault { column, value })
     }
 }
 
 /// A default as an expression over one column, the number of the row.
-pub(super) fn over_row_number(default: HirScalar) -> Result<ScalarExpr, PlanError> {
+pub(super) fn over_row_number(default: HirScalar) -> Result<ScalarExpr, SqlError> {
     lower_scalar(default, &[SqlType::Int64.nullable(false)])
 }
 
@@ -35,7 +34,7 @@ pub fn with_drawn(
     rows: Vec<(Row, Diff)>,
     defaults: &[DrawnDefault],
     ctx: &EvalCtx,
-) -> impl Iterator<Item = Result<Row, EvalError>> {
+) -> impl Iterator<Item = Result<Row, SqlError>> {
     let each = rows.into_iter().flat_map(|(row, count)| {
         std::iter::repeat_n(row, usize::try_from(count).unwrap_or_default())
     });
@@ -48,7 +47,7 @@ fn completed(
     number: i64,
     defaults: &[DrawnDefault],
     ctx: &EvalCtx,
-) -> Result<Row, EvalError> {
+) -> Result<Row, SqlError> {
     let (number, arena) = ([Datum::Int64(number)], RowArena::new());
     let mut columns = row.unpack();
     plan::guarded(|| {

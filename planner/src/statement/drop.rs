@@ -7,9 +7,8 @@ use super::{DropPlan, Plan, StatementPlanner};
 use crate::ast::sql::ObjectName;
 use crate::ast::{Drop, ObjectKind, Replan, Truncate};
 use crate::builtin::keys_of;
-use crate::error::{Notice, PlanError};
 use crate::names::{Name, Relation};
-use repr::{ClusterId, DatabaseId, GlobalId, SchemaId};
+use repr::{ClusterId, DatabaseId, GlobalId, Notice, SchemaId, SqlError, SqlState};
 use state::catalog::grants::Grant;
 use state::catalog::types::UserType;
 use state::catalog::{Item, ItemKind, Role, Subject};
@@ -37,7 +36,7 @@ impl DropPlan {
 }
 
 impl StatementPlanner<'_> {
-    pub(super) fn drop(&self, drop: &Drop) -> Result<Plan, PlanError> {
+    pub(super) fn drop(&self, drop: &Drop) -> Result<Plan, SqlError> {
         let mut plan = DropPlan {
             force: drop.force,
             ..DropPlan::new(drop.kind)
@@ -102,8 +101,8 @@ impl StatementPlanner<'_> {
                     if let Some(database) = found_or_skipped(found, drop, &name, &mut plan)? {
                         guard.check_owner(Subject::Database(database.id))?;
                         if name.name == self.session.database {
-                            return Err(PlanError::new(
-                                "55006",
+                            return Err(SqlError::new(
+                                SqlState::OBJECT_IN_USE,
                                 "cannot drop the currently open database",
                             ));
                         }
@@ -137,7 +136,7 @@ impl StatementPlanner<'_> {
         mut plan: DropPlan,
         mut wanted: Vec<GlobalId>,
         keys: &[GlobalId],
-    ) -> Result<DropPlan, PlanError> {
+    ) -> Result<DropPlan, SqlError> {
         // Somebody may name one thing twice.
         plan.clusters.sort_unstable();
         plan.clusters.dedup();
@@ -187,7 +186,7 @@ impl StatementPlanner<'_> {
         externals: &mut Vec<GlobalId>,
         wanted: &mut Vec<GlobalId>,
         cascaded: &mut Vec<String>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let catalog = self.session.catalog;
         let named = |id: GlobalId| name_of(catalog, &Subject::External(id));
         let first = externals.first().copied();
@@ -215,9 +214,11 @@ impl StatementPlanner<'_> {
             Some(first) => {
                 let what = named(first);
                 let message = format!("cannot drop {what} because other objects depend on it");
-                Err(PlanError::new("2BP01", message)
-                    .with_detail(blocked.join("\n"))
-                    .with_hint("Use DROP ... CASCADE to drop the dependent objects too."))
+                Err(
+                    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                        .with_detail(blocked.join("\n"))
+                        .with_hint("Use DROP ... CASCADE to drop the dependent objects too."),
+                )
             }
         }
     }
@@ -228,7 +229,7 @@ impl StatementPlanner<'_> {
     }
 
     /// RESTRICT: a database that still has objects stays.
-    fn check_databases(&self, drop: &Drop, databases: &[DatabaseId]) -> Result<(), PlanError> {
+    fn check_databases(&self, drop: &Drop, databases: &[DatabaseId]) -> Result<(), SqlError> {
         let catalog = self.session.catalog;
         for database in databases {
             self.check_rules_of_database(*database)?;
@@ -245,7 +246,7 @@ impl StatementPlanner<'_> {
         Ok(())
     }
 
-    fn check_role_droppable(&self, role: &Role) -> Result<(), PlanError> {
+    fn check_role_droppable(&self, role: &Role) -> Result<(), SqlError> {
         self.check_manages(role, "drop")?;
         let mut memberships = self.session.catalog.access.memberships();
         let mut rules = self.session.catalog.logins.rules.values();
@@ -255,14 +256,20 @@ impl StatementPlanner<'_> {
             self.check_rules_of_members(role.id)?;
         }
         if role.name == self.session.session_user || role.name == self.session.current_user {
-            return Err(PlanError::new("55006", "current user cannot be dropped"));
+            return Err(SqlError::new(
+                SqlState::OBJECT_IN_USE,
+                "current user cannot be dropped",
+            ));
         }
         if role.id == DEFAULT_ROLE || !self.session.catalog.roles.contains_key(&role.id) {
             let message = format!(
                 "cannot drop role {} because it is required by the database system",
                 role.name
             );
-            return Err(PlanError::new("2BP01", message));
+            return Err(SqlError::new(
+                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                message,
+            ));
         }
         let catalog = self.session.catalog;
         let items = catalog.items.values().filter(|i| i.owner == role.id);
@@ -298,13 +305,15 @@ impl StatementPlanner<'_> {
             "role \"{}\" cannot be dropped because some objects depend on it",
             role.name
         );
-        Err(PlanError::new("2BP01", message)
-            .with_detail(needed.join("\n"))
-            .with_hint("Use REASSIGN OWNED, then DROP OWNED, in each database."))
+        Err(
+            SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(needed.join("\n"))
+                .with_hint("Use REASSIGN OWNED, then DROP OWNED, in each database."),
+        )
     }
 
     /// A CLUSTER that still does something needs CASCADE.
-    fn check_clusters(&self, drop: &Drop, clusters: &[ClusterId]) -> Result<(), PlanError> {
+    fn check_clusters(&self, drop: &Drop, clusters: &[ClusterId]) -> Result<(), SqlError> {
         for cluster in clusters.iter().filter(|_| !drop.cascade) {
             let found = self.session.catalog.clusters.get(cluster);
             let name = found.map_or("", |c| &c.name);
@@ -353,7 +362,7 @@ impl StatementPlanner<'_> {
         drop: &Drop,
         schemas: &[SchemaId],
         wanted: &[GlobalId],
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         for schema in schemas {
             let inside = self.contents_of(*schema, wanted);
             if inside.is_empty() || drop.cascade {
@@ -378,7 +387,7 @@ impl StatementPlanner<'_> {
         keys: &[GlobalId],
         mut cascaded: Vec<String>,
         plan: &mut DropPlan,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let mut found: Vec<GlobalId> = wanted.to_vec();
         found.dedup();
         let mut blocked = vec![];
@@ -417,8 +426,8 @@ impl StatementPlanner<'_> {
         plan.losses = self.losses(keys, &foreign);
         if !blocked.is_empty() && !drop.cascade {
             let target = self.target_name(wanted, keys, !wanted.is_empty());
-            return Err(PlanError::new(
-                "2BP01",
+            return Err(SqlError::new(
+                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
                 format!("cannot drop {target} because other objects depend on it"),
             )
             .with_detail(blocked.join("\n"))
@@ -426,12 +435,10 @@ impl StatementPlanner<'_> {
         }
         if let [only] = cascaded.as_slice() {
             plan.notices
-                .push(Notice::info("00000", format!("drop cascades to {only}")));
+                .push(Notice::plain(format!("drop cascades to {only}")));
         } else if !cascaded.is_empty() {
-            let mut notice = Notice::info(
-                "00000",
-                format!("drop cascades to {} other objects", cascaded.len()),
-            );
+            let mut notice =
+                Notice::plain(format!("drop cascades to {} other objects", cascaded.len()));
             let lines: Vec<String> = cascaded
                 .iter()
                 .map(|c| format!("drop cascades to {c}"))
@@ -516,7 +523,7 @@ impl StatementPlanner<'_> {
         &self,
         ids: &[GlobalId],
         names: Vec<String>,
-    ) -> Result<DropPlan, PlanError> {
+    ) -> Result<DropPlan, SqlError> {
         let drop = Drop {
             kind: ObjectKind::View,
             if_exists: false,
@@ -543,7 +550,7 @@ impl StatementPlanner<'_> {
     }
 
     /// DISCARD TEMP.
-    pub(super) fn discard_temporary(&self) -> Result<Plan, PlanError> {
+    pub(super) fn discard_temporary(&self) -> Result<Plan, SqlError> {
         let own = self.session.temporary.iter();
         let own = own.flat_map(|schema| self.items_of(schema.id));
         let own: Vec<GlobalId> = own.map(|item| item.id).collect();
@@ -557,7 +564,7 @@ impl StatementPlanner<'_> {
     }
 
     /// A materialized view always has the current rows.
-    pub(super) fn refresh(&self, name: &ObjectName) -> Result<Plan, PlanError> {
+    pub(super) fn refresh(&self, name: &ObjectName) -> Result<Plan, SqlError> {
         let name = Name::new(name)?;
         let relation = self.session.resolve(&name)?;
         match &relation {
@@ -566,7 +573,7 @@ impl StatementPlanner<'_> {
             }
             Relation::Item(_) | Relation::Builtin(_) => {
                 let message = format!("\"{}\" is not a materialized view", relation.name());
-                return Err(PlanError::new("0A000", message));
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
         }
         Ok(Plan::NoOp {
@@ -575,7 +582,7 @@ impl StatementPlanner<'_> {
         })
     }
 
-    pub(super) fn replan(&self, replan: &Replan) -> Result<Plan, PlanError> {
+    pub(super) fn replan(&self, replan: &Replan) -> Result<Plan, SqlError> {
         let Replan {
             kind,
             if_exists,
@@ -587,7 +594,7 @@ impl StatementPlanner<'_> {
                 "a {} has no dataflow that could be planned again",
                 kind.name()
             );
-            return Err(PlanError::new("42809", message)
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                 .with_hint("REPLAN is for materialized views and indexes."));
         }
         match self.item_of_kind(&name, *kind) {
@@ -603,7 +610,7 @@ impl StatementPlanner<'_> {
         }
     }
 
-    pub(super) fn truncate(&self, truncate: &Truncate) -> Result<Plan, PlanError> {
+    pub(super) fn truncate(&self, truncate: &Truncate) -> Result<Plan, SqlError> {
         let mut tables = vec![];
         for name in &truncate.names {
             let target = self.target(name, "truncate")?;
@@ -635,10 +642,10 @@ fn found_or_skipped<'a, T>(
     drop: &Drop,
     name: &Name,
     plan: &mut DropPlan,
-) -> Result<Option<&'a Arc<T>>, PlanError> {
+) -> Result<Option<&'a Arc<T>>, SqlError> {
     if name.schema.is_some() {
-        return Err(PlanError::new(
-            "42601",
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
             format!("a {} name cannot be qualified", drop.kind.name()),
         )
         .at(name.position));
@@ -652,19 +659,19 @@ fn found_or_skipped<'a, T>(
     Ok(found)
 }
 
-fn missing(kind: ObjectKind, name: &str) -> PlanError {
+fn missing(kind: ObjectKind, name: &str) -> SqlError {
     let sqlstate = match kind == ObjectKind::Database {
-        true => "3D000",
-        false => "42704",
+        true => SqlState::INVALID_CATALOG_NAME,
+        false => SqlState::UNDEFINED_OBJECT,
     };
-    PlanError::new(
+    SqlError::new(
         sqlstate,
         format!("{} \"{name}\" does not exist", kind.name()),
     )
 }
 
 /// 2BP01 if there are objects in it or on it.
-fn still_used(kind: &str, name: &str, objects: &[String]) -> Result<(), PlanError> {
+fn still_used(kind: &str, name: &str, objects: &[String]) -> Result<(), SqlError> {
     if objects.is_empty() {
         return Ok(());
     }
@@ -672,8 +679,8 @@ fn still_used(kind: &str, name: &str, objects: &[String]) -> Result<(), PlanErro
         .iter()
         .map(|object| format!("{object} depends on {kind} {name}"))
         .collect();
-    Err(PlanError::new(
-        "2BP01",
+    Err(SqlError::new(
+        SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
         format!("cannot drop {kind} {name} because other objects depend on it"),
     )
     .with_detail(detail.join("\n"))
@@ -682,5 +689,5 @@ fn still_used(kind: &str, name: &str, objects: &[String]) -> Result<(), PlanErro
 
 pub(super) fn skipping(kind: ObjectKind, name: &str) -> Notice {
     let message = format!("{} \"{name}\" does not exist, skipping", kind.name());
-    Notice::info("00000", message)
+    Notice::plain(message)
 }

@@ -7,7 +7,6 @@ pub(crate) use options::system_name;
 use super::{ParamTypes, Plan, StatementPlanner};
 use crate::ast::sql::{Expr, Ident, ObjectName};
 use crate::ast::{ExternalChange, ExternalStatement, ObjectKind, OptionValue, WithOption};
-use crate::error::{Notice, PlanError};
 use crate::lower::lower_scalar;
 use crate::names::{Name, PathEntry, is_system_schema, quote};
 use crate::parse::fold;
@@ -15,7 +14,7 @@ use crate::scope::Scope;
 use crate::types::cast::CastContext;
 use options::{check_complete, checked_value, known_option, system, system_words};
 use plan::ScalarExpr;
-use repr::{GlobalId, Level, SchemaId, SqlType};
+use repr::{GlobalId, Level, Notice, SchemaId, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::external::{Connection, ConnectionValue, External, ExternalKind, System};
 use state::keys::Sealed;
@@ -47,10 +46,10 @@ impl<'a> StatementPlanner<'a> {
     pub(super) fn external_statement(
         &self,
         statement: &ExternalStatement,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         if self.session.catalog.level < Level(1) {
             let message = "secrets and connections cannot be used until all nodes run this release";
-            return Err(PlanError::new("0A000", message)
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_hint("SHOW NODES lists the version that each node runs."));
         }
         match statement {
@@ -99,8 +98,8 @@ impl<'a> StatementPlanner<'a> {
         tag: &'static str,
         name: &ObjectName,
         if_not_exists: bool,
-        kind: impl FnOnce() -> Result<(ExternalKind, Option<SecretValue>, bool), PlanError>,
-    ) -> Result<Plan, PlanError> {
+        kind: impl FnOnce() -> Result<(ExternalKind, Option<SecretValue>, bool), SqlError>,
+    ) -> Result<Plan, SqlError> {
         let name = Name::new(name)?;
         let schema = self.session.schema_for(&name)?;
         super::temporary::check_lasting(schema)?;
@@ -129,7 +128,7 @@ impl<'a> StatementPlanner<'a> {
         name: &ObjectName,
         if_exists: bool,
         change: &ExternalChange,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let tag = match kind {
             ObjectKind::Connection => "ALTER CONNECTION",
             _ => "ALTER SECRET",
@@ -158,7 +157,7 @@ impl<'a> StatementPlanner<'a> {
                 is_tried = is_validated(with)?;
             }
             (ExternalChange::Options { .. }, ExternalKind::Secret(_)) => {
-                return Err(PlanError::syntax(None));
+                return Err(SqlError::syntax(None));
             }
         }
         if (external.schema, &external.name) != (old.schema, &old.name) {
@@ -176,7 +175,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         connection: &mut Connection,
         options: &[WithOption],
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         for option in options {
             let allowed = known_option(connection.to, &option.name)?;
             let name = option.name.to_uppercase();
@@ -195,7 +194,7 @@ impl<'a> StatementPlanner<'a> {
                 Some(value) => ConnectionValue::Text(value.as_str().unwrap_or_default().to_owned()),
                 None => {
                     let message = format!("{name} option requires a value");
-                    return Err(PlanError::new("42601", message));
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
                 }
             };
             let value = checked_value(&name, allowed, value)?;
@@ -204,24 +203,24 @@ impl<'a> StatementPlanner<'a> {
         check_complete(connection)
     }
 
-    fn schema_of_external(&self, to: &Ident) -> Result<SchemaId, PlanError> {
+    fn schema_of_external(&self, to: &Ident) -> Result<SchemaId, SqlError> {
         let schema = self.session.schema(&fold(to))?;
         super::temporary::check_lasting(schema)?;
         Ok(schema.id)
     }
 
-    fn check_external_free(&self, schema: SchemaId, name: &str) -> Result<(), PlanError> {
+    fn check_external_free(&self, schema: SchemaId, name: &str) -> Result<(), SqlError> {
         match self.session.catalog.externals.by_name(schema, name) {
             None => Ok(()),
             Some(taken) => {
                 let message = format!("{} \"{name}\" already exists", kind_of(taken).name());
-                Err(PlanError::new("42710", message))
+                Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message))
             }
         }
     }
 
     /// Parameters cannot be used, as in PostgreSQL's statements of this kind.
-    fn secret_value(&self, value: &Expr) -> Result<SecretValue, PlanError> {
+    fn secret_value(&self, value: &Expr) -> Result<SecretValue, SqlError> {
         self.with_queries(&mut ParamTypes::forbidden(), |planner| {
             let typed = planner.scalar(value, &Scope::default(), "CREATE SECRET")?;
             let coercer = planner.coercer();
@@ -236,7 +235,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         to: System,
         name: &ObjectName,
-    ) -> Result<&'a Arc<External>, PlanError> {
+    ) -> Result<&'a Arc<External>, SqlError> {
         let name = Name::new(name)?;
         let external = self.external_named(ObjectKind::Connection, &name)?;
         if external.as_connection().is_some_and(|found| found.to == to) {
@@ -247,7 +246,7 @@ impl<'a> StatementPlanner<'a> {
             name.name,
             system_words(to)
         );
-        Err(PlanError::new("42809", message).at(name.position))
+        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position))
     }
 
     /// # Errors
@@ -256,7 +255,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         kind: ObjectKind,
         name: &Name,
-    ) -> Result<&'a Arc<External>, PlanError> {
+    ) -> Result<&'a Arc<External>, SqlError> {
         let externals = &self.session.catalog.externals;
         let found = match &name.schema {
             Some(schema) if is_system_schema(schema) => None,
@@ -275,7 +274,7 @@ impl<'a> StatementPlanner<'a> {
         let found = found.filter(|external| kind_of(external) == kind);
         found.ok_or_else(|| {
             let message = format!("{} \"{name}\" does not exist", kind.name());
-            PlanError::new("42704", message)
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
         })
     }
 }
@@ -327,27 +326,30 @@ pub(crate) fn connection_sql(catalog: &Catalog, external: &External) -> String {
 }
 
 /// `WITH (VALIDATE = false)`
-fn is_validated(with: &[WithOption]) -> Result<bool, PlanError> {
+fn is_validated(with: &[WithOption]) -> Result<bool, SqlError> {
     let mut validated = true;
     for option in with {
         match (option.name.as_str(), option.as_bool()) {
             ("validate", Some(value)) => validated = value,
             ("validate", None) => {
-                return Err(PlanError::new("42601", "VALIDATE requires a Boolean value"));
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "VALIDATE requires a Boolean value",
+                ));
             }
             (other, _) => {
                 let message = format!("unrecognized option \"{other}\"");
-                return Err(PlanError::new("42601", message));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
         }
     }
     Ok(validated)
 }
 
-fn skipping(tag: &str, why: &PlanError) -> Plan {
+fn skipping(tag: &str, why: &SqlError) -> Plan {
     let message = format!("{}, skipping", why.message);
     Plan::NoOp {
         tag: tag.to_owned(),
-        notices: vec![Notice::info("00000", message)],
+        notices: vec![Notice::plain(message)],
     }
 }

@@ -3,8 +3,7 @@
 //! A query reads them like system relations: on the node that runs the statement, never in a dataflow. Their ids lie between those of
 //! built-in relations and those of users.
 
-use crate::error::PlanError;
-use repr::GlobalId;
+use repr::{GlobalId, SqlError};
 
 const FIRST: GlobalId = GlobalId(16_000);
 
@@ -13,11 +12,11 @@ const FIRST: GlobalId = GlobalId(16_000);
 pub const PAIRS: GlobalId = FIRST;
 
 /// The rows that a data-modifying WITH query returns. `number` counts such queries of the statement.
-pub(super) fn returned_by(number: usize) -> Result<GlobalId, PlanError> {
+pub(super) fn returned_by(number: usize) -> Result<GlobalId, SqlError> {
     let id = GlobalId(FIRST.0 + 1 + number as u64);
     match is_given(id) {
         true => Ok(id),
-        false => Err(PlanError::too_complex()),
+        false => Err(SqlError::too_complex()),
     }
 }
 

@@ -4,10 +4,10 @@ use super::StatementPlanner;
 use super::rights::name_of;
 use super::role::RolePlan;
 use crate::ast::{GrantStatement, GrantTerms, GrantedOn, ObjectKind, TypeKeyword, position};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::names::{Name, Relation};
 use crate::parse::fold;
-use repr::RoleId;
+use repr::{Notice, RoleId, SqlError, SqlState};
 use sqlparser::ast::{Ident, ObjectName};
 use state::catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges, add, usual_for_new};
 use state::catalog::{Item, Subject};
@@ -34,10 +34,7 @@ impl Object {
 type Parties = (Option<RoleId>, RoleId);
 
 impl StatementPlanner<'_> {
-    pub(super) fn grant_statement(
-        &self,
-        statement: &GrantStatement,
-    ) -> Result<RolePlan, PlanError> {
+    pub(super) fn grant_statement(&self, statement: &GrantStatement) -> Result<RolePlan, SqlError> {
         match statement {
             GrantStatement::Objects { terms, on } => self.grant_on_objects(terms, on),
             GrantStatement::Defaults {
@@ -51,22 +48,22 @@ impl StatementPlanner<'_> {
         }
     }
 
-    fn receivers(&self, terms: &GrantTerms) -> Result<Vec<Option<RoleId>>, PlanError> {
+    fn receivers(&self, terms: &GrantTerms) -> Result<Vec<Option<RoleId>>, SqlError> {
         let roles = terms.roles.iter().map(|role| match role {
             Some(role) => self.role_named(role).map(Some),
             None => Ok(None),
         });
         let roles: Vec<Option<RoleId>> = roles.collect::<Result<_, _>>()?;
         match terms.with_option && roles.contains(&None) {
-            true => Err(PlanError::new(
-                "0LP01",
+            true => Err(SqlError::new(
+                SqlState::INVALID_GRANT_OPERATION,
                 "grant options can only be granted to roles",
             )),
             false => Ok(roles),
         }
     }
 
-    fn grant_on_objects(&self, terms: &GrantTerms, on: &GrantedOn) -> Result<RolePlan, PlanError> {
+    fn grant_on_objects(&self, terms: &GrantTerms, on: &GrantedOn) -> Result<RolePlan, SqlError> {
         let catalog = self.session.catalog;
         let mut plan = RolePlan::of_members(if terms.revokes { "REVOKE" } else { "GRANT" });
         let roles = self.receivers(terms)?;
@@ -81,12 +78,12 @@ impl StatementPlanner<'_> {
             let rights = catalog.rights_of(self.session.role()?.id);
             if given.is_empty() && !catalog.permits_any(&rights, &on, all) {
                 let message = format!("permission denied for {full}");
-                return Err(PlanError::new("42501", message));
+                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
             if given.is_empty() || given != wanted && !terms.privileges.is_empty() {
                 let (code, done) = match terms.revokes {
-                    true => ("01006", "revoked"),
-                    false => ("01007", "granted"),
+                    true => (SqlState::PRIVILEGE_NOT_REVOKED, "revoked"),
+                    false => (SqlState::PRIVILEGE_NOT_GRANTED, "granted"),
                 };
                 let some = if given.is_empty() { "no" } else { "not all" };
                 let message = format!("{some} privileges were {done} for \"{name}\"");
@@ -110,7 +107,7 @@ impl StatementPlanner<'_> {
         on: Subject,
         grants: &[Grant],
         all: Privileges,
-    ) -> Result<(RoleId, Privileges), PlanError> {
+    ) -> Result<(RoleId, Privileges), SqlError> {
         let (catalog, own) = (self.session.catalog, self.session.role()?);
         let rights = catalog.rights_of(own.id);
         let owner = catalog.owner_of(&on).unwrap_or(own.id);
@@ -125,7 +122,7 @@ impl StatementPlanner<'_> {
         Ok(found.unwrap_or((own.id, Privileges::NONE)))
     }
 
-    fn granted_objects(&self, on: &GrantedOn) -> Result<Vec<Subject>, PlanError> {
+    fn granted_objects(&self, on: &GrantedOn) -> Result<Vec<Subject>, SqlError> {
         let catalog = self.session.catalog;
         let in_schemas = |schemas: &[Ident], sequences: bool| {
             let mut found = vec![];
@@ -157,7 +154,7 @@ impl StatementPlanner<'_> {
                         Some(_) => Ok(Subject::Item(item.id)),
                         None => {
                             let message = format!("\"{}\" is not a sequence", item.name);
-                            Err(PlanError::new("42809", message))
+                            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
                         }
                     }
                 };
@@ -192,7 +189,7 @@ impl StatementPlanner<'_> {
         }
     }
 
-    fn granted(&self, name: &ObjectName) -> Result<&Item, PlanError> {
+    fn granted(&self, name: &ObjectName) -> Result<&Item, SqlError> {
         let name = Name::new(name)?;
         match self.session.resolve(&name)? {
             Relation::Item(item) if item.columns().is_some() || item.sequence().is_some() => {
@@ -200,14 +197,12 @@ impl StatementPlanner<'_> {
             }
             Relation::Item(item) => {
                 let message = format!("\"{}\" is an index", item.name);
-                Err(PlanError::new("42809", message).at(name.position))
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position))
             }
             Relation::Builtin(builtin) => {
                 let what = format!("GRANT on {}", builtin.name);
                 let hint = "Everybody may read system relations, except those with passwords.";
-                Err(PlanError::unsupported(what)
-                    .at(name.position)
-                    .with_hint(hint))
+                Err(unsupported_feature(what).at(name.position).with_hint(hint))
             }
         }
     }
@@ -219,7 +214,7 @@ impl StatementPlanner<'_> {
         creators: &[Ident],
         schemas: &[Ident],
         kind: DefaultsFor,
-    ) -> Result<RolePlan, PlanError> {
+    ) -> Result<RolePlan, SqlError> {
         let catalog = self.session.catalog;
         let own = self.session.role()?.id;
         let database = self.session.database()?.id;
@@ -232,7 +227,7 @@ impl StatementPlanner<'_> {
         };
         if kind == DefaultsFor::Schemas && !schemas.is_empty() {
             let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
-            return Err(PlanError::new("0LP01", message));
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
         }
         let mut places = vec![];
         for name in schemas {
@@ -274,7 +269,7 @@ impl StatementPlanner<'_> {
 }
 
 /// The privileges that are named, out of all that there are on such an object.
-fn wanted(terms: &GrantTerms, all: Privileges, kind: &str) -> Result<Privileges, PlanError> {
+fn wanted(terms: &GrantTerms, all: Privileges, kind: &str) -> Result<Privileges, SqlError> {
     if terms.privileges.is_empty() {
         return Ok(all);
     }
@@ -282,11 +277,11 @@ fn wanted(terms: &GrantTerms, all: Privileges, kind: &str) -> Result<Privileges,
     for name in &terms.privileges {
         let Some(privilege) = Privileges::named(name) else {
             let message = format!("unrecognized privilege type \"{}\"", name.to_lowercase());
-            return Err(PlanError::new("42601", message));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         };
         if !all.contains(privilege) {
             let message = format!("invalid privilege type {name} for {kind}");
-            return Err(PlanError::new("0LP01", message));
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
         }
         wanted = wanted.and(privilege);
     }
@@ -338,7 +333,7 @@ fn revoke(grants: &mut [Grant], (to, by): Parties, taken: Privileges, option_onl
 ///
 /// # Errors
 /// 2BP01 if there is such a privilege, without CASCADE.
-fn settle(grants: &mut Vec<Grant>, owner: Option<RoleId>, cascade: bool) -> Result<(), PlanError> {
+fn settle(grants: &mut Vec<Grant>, owner: Option<RoleId>, cascade: bool) -> Result<(), SqlError> {
     let stale = |grants: &[Grant]| {
         grants.iter().enumerate().find_map(|(at, grant)| {
             let lost = match Some(grant.by) == owner {
@@ -350,8 +345,11 @@ fn settle(grants: &mut Vec<Grant>, owner: Option<RoleId>, cascade: bool) -> Resu
     };
     while let Some((at, lost)) = stale(grants) {
         if !cascade {
-            return Err(PlanError::new("2BP01", "dependent privileges exist")
-                .with_hint("Use CASCADE to revoke them too."));
+            return Err(SqlError::new(
+                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                "dependent privileges exist",
+            )
+            .with_hint("Use CASCADE to revoke them too."));
         }
         let grant = &mut grants[at];
         grant.privileges = grant.privileges.without(lost);

@@ -9,25 +9,27 @@ use super::view::empty_plan;
 use super::{CreateIndexPlan, ParamTypes, Plan, StatementPlanner};
 use crate::ast::sql::{Expr, Spanned};
 use crate::ast::{CreateIndex, position};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::lower::lower_scalar;
 use crate::names::{Name, Relation, item_desc, quote, visible_columns};
 use crate::parse::fold;
 use crate::query::{QueryPlanner, desc_scope, output_name};
 use crate::types::equality::check_index;
 use plan::ScalarExpr;
-use repr::{GlobalId, RelationDesc};
+use repr::{GlobalId, Notice, RelationDesc, SqlError, SqlState};
 use state::catalog::rules::Rule;
 use state::catalog::{Index, IndexKey, Item, ItemKind};
 use std::collections::BTreeSet;
 
 impl StatementPlanner<'_> {
-    pub(super) fn create_index(&self, create: &CreateIndex) -> Result<Plan, PlanError> {
+    pub(super) fn create_index(&self, create: &CreateIndex) -> Result<Plan, SqlError> {
         if let Some(method) = &create.method {
             let name = fold(method);
             if !is_method(&name) {
                 let message = format!("access method \"{name}\" does not exist");
-                return Err(PlanError::new("42704", message).at(position(method.span)));
+                return Err(
+                    SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(method.span))
+                );
             }
         }
         let on_name = Name::new(&create.on)?;
@@ -38,7 +40,9 @@ impl StatementPlanner<'_> {
                     "permission denied: \"{}\" is a system catalog",
                     builtin.name
                 );
-                return Err(PlanError::new("42501", message).at(on_name.position));
+                return Err(
+                    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(on_name.position)
+                );
             }
         };
         self.session.guard()?.check_indexes(on)?;
@@ -49,7 +53,7 @@ impl StatementPlanner<'_> {
                 Some(_) => "sequences",
                 None => "indexes",
             };
-            return Err(PlanError::new("42809", message)
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                 .at(on_name.position)
                 .with_detail(format!("This operation is not supported for {kind}.")));
         };
@@ -57,7 +61,9 @@ impl StatementPlanner<'_> {
         for column in &create.included {
             if desc.position(&fold(column)).is_none() {
                 let message = format!("column \"{}\" does not exist", fold(column));
-                return Err(PlanError::new("42703", message).at(position(column.span)));
+                return Err(
+                    SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(column.span))
+                );
             }
         }
         let name = match &create.name {
@@ -67,11 +73,14 @@ impl StatementPlanner<'_> {
                 if self.taken_names(on.schema).contains(&name) {
                     let message = format!("relation \"{name}\" already exists");
                     if !create.if_not_exists {
-                        return Err(PlanError::new("42P07", message));
+                        return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
                     }
                     return Ok(Plan::NoOp {
                         tag: "CREATE INDEX".to_owned(),
-                        notices: vec![Notice::info("42P07", format!("{message}, skipping"))],
+                        notices: vec![Notice::info(
+                            SqlState::DUPLICATE_TABLE,
+                            format!("{message}, skipping"),
+                        )],
                     });
                 }
                 name
@@ -113,7 +122,10 @@ impl StatementPlanner<'_> {
         }
         added.extend(self.index_order(create, item.id));
         let ItemKind::Index(index) = &item.kind else {
-            return Err(PlanError::new("XX000", "an index is something else"));
+            return Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                "an index is something else",
+            ));
         };
         added.extend(self.index_attributes(create, item.id, &index.keys, &desc)?);
         if create.unique {
@@ -150,7 +162,7 @@ impl StatementPlanner<'_> {
         create: &CreateIndex,
         on: &Item,
         desc: &RelationDesc,
-    ) -> Result<(Vec<IndexKey>, Vec<ScalarExpr>), PlanError> {
+    ) -> Result<(Vec<IndexKey>, Vec<ScalarExpr>), SqlError> {
         let column_key = |c: usize| IndexKey {
             sql: quote(&desc.names[c]),
             column: Some(c),
@@ -173,14 +185,16 @@ impl StatementPlanner<'_> {
             let at = position(expr.span());
             check_index(&typed.ty)?;
             if typed.expr.has_subquery() {
-                return Err(
-                    PlanError::new("0A000", "cannot use subquery in index expression").at(at),
-                );
+                return Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "cannot use subquery in index expression",
+                )
+                .at(at));
             }
             let lowered = lower_scalar(typed.expr, &desc.types)?;
             if !is_immutable(&lowered, &desc.types) {
                 let message = "functions in index expression must be marked IMMUTABLE";
-                return Err(PlanError::new("42P17", message).at(at));
+                return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).at(at));
             }
             keys.push(match &lowered {
                 ScalarExpr::Column(c) => column_key(*c),
@@ -220,14 +234,14 @@ impl StatementPlanner<'_> {
 }
 
 /// A view cannot refuse a duplicate. So its keys have to follow from its query.
-fn check_unique_in_view(keys: &[IndexKey], desc: &RelationDesc) -> Result<(), PlanError> {
+fn check_unique_in_view(keys: &[IndexKey], desc: &RelationDesc) -> Result<(), SqlError> {
     let columns: BTreeSet<usize> = keys.iter().filter_map(|key| key.column).collect();
     let mut known = desc.keys.iter();
     if known.any(|key| key.iter().all(|column| columns.contains(column))) {
         return Ok(());
     }
     let what = "a UNIQUE index whose keys do not follow from the view's query";
-    Err(PlanError::unsupported(what).with_hint(
+    Err(unsupported_feature(what).with_hint(
         "Index the columns of its GROUP BY or DISTINCT, or leave UNIQUE out: that serves the same queries.",
     ))
 }

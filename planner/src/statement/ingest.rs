@@ -20,11 +20,10 @@ use crate::ast::{
     ColumnWishes, IngestStatement, NewConnector, ObjectKind, SourceFrom, TableFromSource,
     UpstreamTables,
 };
-use crate::error::PlanError;
 use crate::names::{Name, Relation};
 use crate::parse::fold;
 use crate::statement::temporary::check_lasting;
-use repr::{ClusterId, GlobalId, Level, SchemaId, ShardId};
+use repr::{ClusterId, GlobalId, Level, SchemaId, ShardId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::source::TableOrigin;
 use state::catalog::{Item, ItemKind, Origin, Source};
@@ -72,7 +71,7 @@ pub(super) struct Connector {
 }
 
 impl<'a> StatementPlanner<'a> {
-    pub(super) fn ingest_statement(&self, statement: &IngestStatement) -> Result<Plan, PlanError> {
+    pub(super) fn ingest_statement(&self, statement: &IngestStatement) -> Result<Plan, SqlError> {
         match statement {
             IngestStatement::Source {
                 head,
@@ -99,11 +98,11 @@ impl<'a> StatementPlanner<'a> {
         &self,
         head: &NewConnector,
         tag: &str,
-        plan: impl FnOnce(Connector) -> Result<Plan, PlanError>,
-    ) -> Result<Plan, PlanError> {
+        plan: impl FnOnce(Connector) -> Result<Plan, SqlError>,
+    ) -> Result<Plan, SqlError> {
         if self.session.catalog.level < Level(1) {
             let message = "this source or sink cannot be used until all nodes run this release";
-            return Err(PlanError::new("0A000", message)
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_hint("SHOW NODES lists the version that each node runs."));
         }
         let name = Name::new(&head.name)?;
@@ -126,7 +125,7 @@ impl<'a> StatementPlanner<'a> {
         new: Connector,
         kind: ItemKind,
         depends_on: BTreeSet<GlobalId>,
-    ) -> Result<Item, PlanError> {
+    ) -> Result<Item, SqlError> {
         let mut item = Item {
             id: new.id,
             schema: new.schema,
@@ -147,7 +146,7 @@ impl<'a> StatementPlanner<'a> {
         from: &SourceFrom,
         columns: &ColumnWishes,
         tables: &UpstreamTables,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let (origin, connection) = self.origin(from)?;
         let tables = match from {
             // As in Materialize, the name is that of the rows, and the position is in name_progress.
@@ -187,14 +186,14 @@ impl<'a> StatementPlanner<'a> {
         })))
     }
 
-    fn source_with_tables(&self, name: &Name) -> Result<Item, PlanError> {
+    fn source_with_tables(&self, name: &Name) -> Result<Item, SqlError> {
         match self.session.resolve(name)? {
             Relation::Item(item) if item.origin().is_some_and(Origin::has_tables) => {
                 Ok(Item::clone(item))
             }
             Relation::Item(_) | Relation::Builtin(_) => {
                 let message = format!("\"{}\" is not a source that has tables", name.name);
-                Err(PlanError::new("42809", message).at(name.position))
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position))
             }
         }
     }
@@ -204,7 +203,7 @@ impl<'a> StatementPlanner<'a> {
         source: &ObjectName,
         if_exists: bool,
         tables: &[ObjectName],
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         const TAG: &str = "ALTER SOURCE";
         let catalog = self.session.catalog;
         let name = Name::new(source)?;
@@ -233,7 +232,9 @@ impl<'a> StatementPlanner<'a> {
                         "\"{}\" is not a table of source {}",
                         table.name, source.name
                     );
-                    return Err(PlanError::new("42809", message).at(table.position));
+                    return Err(
+                        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(table.position)
+                    );
                 }
             };
         }
@@ -255,7 +256,7 @@ impl<'a> StatementPlanner<'a> {
         })))
     }
 
-    fn table_from_source(&self, table: &TableFromSource) -> Result<Plan, PlanError> {
+    fn table_from_source(&self, table: &TableFromSource) -> Result<Plan, SqlError> {
         const TAG: &str = "CREATE TABLE";
         let TableFromSource {
             name,
@@ -273,7 +274,7 @@ impl<'a> StatementPlanner<'a> {
         }
         let source = self.source_with_tables(&Name::new(source)?)?;
         let into = (schema.id, name.name);
-        let wrong = |message: &str| Err(PlanError::new("42601", message));
+        let wrong = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         let has_wishes = *columns != ColumnWishes::default();
         let (tables, upstream) = match (source.origin(), reference, messages) {
             (Some(Origin::Kafka(_) | Origin::Generator(_)), ..) if has_wishes => {
@@ -286,7 +287,8 @@ impl<'a> StatementPlanner<'a> {
                 if topic.is_some_and(|topic| topic.join(".") != kafka.topic) {
                     let message =
                         format!("source {} reads the topic \"{}\"", source.name, kafka.topic);
-                    return Err(PlanError::new("42704", message).with_hint("Leave out REFERENCE."));
+                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+                        .with_hint("Leave out REFERENCE."));
                 }
                 (self.wanted_topic(into, messages)?, None)
             }
@@ -319,7 +321,7 @@ impl<'a> StatementPlanner<'a> {
         tables: &UpstreamTables,
         schema: SchemaId,
         origin: &Origin,
-    ) -> Result<WantedTables, PlanError> {
+    ) -> Result<WantedTables, SqlError> {
         Ok(match tables {
             UpstreamTables::None => WantedTables::Named(vec![]),
             UpstreamTables::All => WantedTables::All(schema),
@@ -357,24 +359,26 @@ impl<'a> StatementPlanner<'a> {
 }
 
 /// 42809 if only a source writes the table.
-pub(super) fn check_not_upstream(catalog: &Catalog, table: &Item) -> Result<(), PlanError> {
+pub(super) fn check_not_upstream(catalog: &Catalog, table: &Item) -> Result<(), SqlError> {
     let Some(upstream) = catalog.rules.upstream_of(table.id) else {
         return Ok(());
     };
     let source = catalog.item(upstream.source);
     let message = format!("cannot change table \"{}\"", table.name);
-    Err(PlanError::new("42809", message).with_detail(format!(
-        "It has the rows of another system. Only source {} writes it.",
-        source.map_or("?", |source| &source.name)
-    )))
+    Err(
+        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).with_detail(format!(
+            "It has the rows of another system. Only source {} writes it.",
+            source.map_or("?", |source| &source.name)
+        )),
+    )
 }
 
 /// Schema and name of an upstream table. Without a schema it is in `public`.
-fn upstream_name(reference: &ObjectName, origin: &Origin) -> Result<[String; 2], PlanError> {
+fn upstream_name(reference: &ObjectName, origin: &Origin) -> Result<[String; 2], SqlError> {
     let parts = parts_of(reference)?;
     match parts.as_slice() {
-        [_] if matches!(origin, Origin::MySql { .. }) => Err(PlanError::new(
-            "42601",
+        [_] if matches!(origin, Origin::MySql { .. }) => Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
             "the name of a MySQL table needs its database",
         )
         .with_hint("Write database.table.")),
@@ -387,7 +391,7 @@ fn upstream_name(reference: &ObjectName, origin: &Origin) -> Result<[String; 2],
 fn columns_named(
     names: &[ObjectName],
     table: Option<&[String; 2]>,
-) -> Result<Vec<[String; 3]>, PlanError> {
+) -> Result<Vec<[String; 3]>, SqlError> {
     let column = |name: &ObjectName| {
         let parts = parts_of(name)?;
         match (parts.as_slice(), table) {
@@ -402,21 +406,26 @@ fn columns_named(
     names.iter().map(column).collect()
 }
 
-fn parts_of(name: &ObjectName) -> Result<Vec<String>, PlanError> {
+fn parts_of(name: &ObjectName) -> Result<Vec<String>, SqlError> {
     let parts = name.0.iter();
     let parts: Option<Vec<&Ident>> = parts.map(|part| part.as_ident()).collect();
-    let parts = parts.ok_or_else(|| PlanError::syntax(None))?;
+    let parts = parts.ok_or_else(|| SqlError::syntax(None))?;
     Ok(parts.into_iter().map(fold).collect())
 }
 
-fn wrong_name(kind: &str) -> PlanError {
+fn wrong_name(kind: &str) -> SqlError {
     let message = format!("improper name of an upstream {kind}");
-    PlanError::new("42601", message).with_hint("Write table, schema.table or schema.table.column.")
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
+        .with_hint("Write table, schema.table or schema.table.column.")
 }
 
 /// What CREATE SOURCE says if a table here has the name of an upstream one.
-pub fn name_taken(name: &str) -> PlanError {
-    PlanError::new("42P07", format!("relation \"{name}\" already exists")).with_hint(
+pub fn name_taken(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::DUPLICATE_TABLE,
+        format!("relation \"{name}\" already exists"),
+    )
+    .with_hint(
         "Name the tables and what they are to be called: FOR TABLES (schema.table AS name, ...).",
     )
 }

@@ -10,10 +10,10 @@ use super::{CreateIndexPlan, CreateItemPlan, Plan, StatementPlanner, plan_stored
 use crate::ast::sql::{self, TableConstraint};
 use crate::ast::{CreateTableLike, Like, Statement};
 use crate::builtin::keys_of;
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::{Name, Relation, visible_columns};
 use plan::ScalarExpr;
-use repr::{GlobalId, ShardId, SqlType};
+use repr::{GlobalId, ShardId, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::grants::Privileges;
 use state::catalog::rules::{Attribute, GeneratedColumn, Part, Rule};
@@ -33,7 +33,7 @@ struct Copied {
 }
 
 impl Copied {
-    fn new(like: &Like) -> Result<Copied, PlanError> {
+    fn new(like: &Like) -> Result<Copied, SqlError> {
         let mut copied = Copied::default();
         for (includes, what) in &like.options {
             match what.as_str() {
@@ -55,7 +55,7 @@ impl Copied {
                 "comments" => copied.comments = *includes,
                 // There is nothing of these kinds.
                 "statistics" | "storage" | "compression" => {}
-                other => return Err(PlanError::syntax(Some(other))),
+                other => return Err(SqlError::syntax(Some(other))),
             }
         }
         Ok(copied)
@@ -67,7 +67,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         like: &CreateTableLike,
         temporary: bool,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let mut create = like.create.clone();
         let mut sources = vec![];
         // From the last one on, so that the places of the others stay right.
@@ -76,13 +76,13 @@ impl<'a> StatementPlanner<'a> {
             let name = Name::new(&like.relation)?;
             let relation = self.session.resolve(&name);
             let relation = relation.map_err(|error| match self.session.find_type(&name) {
-                Ok(Some(_)) => PlanError::unsupported("LIKE of a type")
+                Ok(Some(_)) => unsupported_feature("LIKE of a type")
                     .with_hint("List the attributes of the type as columns."),
                 Ok(None) | Err(_) => error,
             })?;
             if matches!(relation, Relation::Item(item) if item.sequence().is_some()) {
                 let message = format!("relation \"{}\" is invalid in LIKE clause", name.name);
-                return Err(PlanError::new("42809", message).at(name.position));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position));
             }
             let guard = self.session.guard()?;
             guard.check_any(relation.id(), Privileges::SELECT)?;
@@ -212,7 +212,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         create: &mut CreateItemPlan,
         sources: &[(&'a Arc<Item>, Copied)],
-    ) -> Result<Vec<CreateIndexPlan>, PlanError> {
+    ) -> Result<Vec<CreateIndexPlan>, SqlError> {
         let catalog = self.session.catalog;
         let table = &create.item;
         let mut after = Catalog::clone(catalog);
@@ -299,7 +299,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         relation: &Relation<'_>,
         copied: &Copied,
-    ) -> Result<(Vec<sql::ColumnDef>, Vec<TableConstraint>), PlanError> {
+    ) -> Result<(Vec<sql::ColumnDef>, Vec<TableConstraint>), SqlError> {
         let catalog = self.session.catalog;
         let desc = relation.stored_desc()?;
         if visible_columns(&desc).is_empty() {
@@ -356,7 +356,7 @@ impl<'a> StatementPlanner<'a> {
         let parsed = crate::parse::parse(&text)?.into_iter().next();
         let Some(Statement::CreateTable(create, _)) = parsed.map(|parsed| parsed.statement) else {
             let message = "the definition of a table cannot be read";
-            return Err(PlanError::new("XX000", message));
+            return Err(SqlError::new(SqlState::INTERNAL_ERROR, message));
         };
         let mut constraints = create.constraints;
         for constraint in &mut constraints {

@@ -2,9 +2,8 @@
 
 use super::{RolePlan, StatementPlanner};
 use crate::ast::{LoginStatement, ValidFor, position};
-use crate::error::{Notice, PlanError};
 use crate::parse::fold;
-use repr::{DatabaseId, RoleId};
+use repr::{DatabaseId, Notice, RoleId, SqlError, SqlState};
 use sqlparser::ast::Ident;
 use state::TokenHash;
 use state::catalog::Subject;
@@ -31,10 +30,7 @@ pub enum LoginChange {
 }
 
 impl StatementPlanner<'_> {
-    pub(super) fn login_statement(
-        &self,
-        statement: &LoginStatement,
-    ) -> Result<RolePlan, PlanError> {
+    pub(super) fn login_statement(&self, statement: &LoginStatement) -> Result<RolePlan, SqlError> {
         match statement {
             LoginStatement::CreateRule {
                 number,
@@ -75,8 +71,8 @@ impl StatementPlanner<'_> {
                 self.session.guard()?.check_owner(Subject::Database(id))?;
                 // So one database stays open.
                 if !allowed && self.session.database()?.id == id {
-                    return Err(PlanError::new(
-                        "22023",
+                    return Err(SqlError::new(
+                        SqlState::INVALID_PARAMETER_VALUE,
                         "cannot disallow connections for current database",
                     ));
                 }
@@ -100,15 +96,15 @@ impl StatementPlanner<'_> {
         }
     }
 
-    fn create_login_rule(&self, number: u32, rule: LoginRule) -> Result<RolePlan, PlanError> {
+    fn create_login_rule(&self, number: u32, rule: LoginRule) -> Result<RolePlan, SqlError> {
         let rules = &self.session.catalog.logins.rules;
         if rules.contains_key(&number) {
             let message = format!("authentication rule {number} already exists");
-            return Err(PlanError::new("42710", message));
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
         }
         if rules.len() >= RULES_MAX {
             let message = format!("there can be at most {RULES_MAX} authentication rules");
-            return Err(PlanError::new("54000", message));
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         let is_local = rule.from == Some(ClientOrigin::Local);
         let contradiction = match rule.method {
@@ -124,7 +120,7 @@ impl StatementPlanner<'_> {
             | Method::Reject => None,
         };
         if let Some(message) = contradiction {
-            return Err(PlanError::new("22023", message));
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         let change = LoginChange::Rule(number, Some(rule));
         Ok(changing("CREATE AUTHENTICATION RULE", change))
@@ -135,16 +131,16 @@ impl StatementPlanner<'_> {
         ident: &Ident,
         role: Option<&Ident>,
         valid_for: Option<&ValidFor>,
-    ) -> Result<RolePlan, PlanError> {
+    ) -> Result<RolePlan, SqlError> {
         let (role, name) = (self.token_holder(role)?, fold(ident));
         let tokens = || self.session.catalog.logins.tokens_of(role);
         if tokens().any(|(_, token)| token.name == name) {
             let message = format!("access token \"{name}\" already exists");
-            return Err(PlanError::new("42710", message).at(position(ident.span)));
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).at(position(ident.span)));
         }
         if tokens().count() >= TOKENS_OF_ROLE_MAX {
             let message = format!("a role can have at most {TOKENS_OF_ROLE_MAX} access tokens");
-            return Err(PlanError::new("54000", message)
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
                 .with_hint("Expired tokens count until they are dropped."));
         }
         let duration = |(text, at): &ValidFor| {
@@ -161,17 +157,17 @@ impl StatementPlanner<'_> {
 
     /// Only superusers decide who is matched by a rule. Otherwise whoever manages a role that a rule
     /// trusts could make a superuser its member, and log in as that.
-    pub(super) fn check_rules_of_members(&self, role: RoleId) -> Result<(), PlanError> {
+    pub(super) fn check_rules_of_members(&self, role: RoleId) -> Result<(), SqlError> {
         let roles = self.session.catalog.access.roles_of(role);
         self.check_rules_stay(|rule| rule.role.is_some_and(|id| roles.contains(&id)))
     }
 
     /// The rules that name a database are dropped with it.
-    pub(super) fn check_rules_of_database(&self, database: DatabaseId) -> Result<(), PlanError> {
+    pub(super) fn check_rules_of_database(&self, database: DatabaseId) -> Result<(), SqlError> {
         self.check_rules_stay(|rule| rule.database == Some(database))
     }
 
-    fn check_rules_stay(&self, is_affected: impl Fn(&LoginRule) -> bool) -> Result<(), PlanError> {
+    fn check_rules_stay(&self, is_affected: impl Fn(&LoginRule) -> bool) -> Result<(), SqlError> {
         match self.session.catalog.logins.rules.values().any(is_affected) {
             true => self.check_superuser("change whom an authentication rule matches"),
             false => Ok(()),
@@ -179,7 +175,7 @@ impl StatementPlanner<'_> {
     }
 
     /// Who may change a role's password may change its tokens.
-    fn token_holder(&self, named: Option<&Ident>) -> Result<RoleId, PlanError> {
+    fn token_holder(&self, named: Option<&Ident>) -> Result<RoleId, SqlError> {
         let own = Ident::with_quote('"', self.session.current_user);
         Ok(self.altered_role(named.unwrap_or(&own), true)?.role.id)
     }
@@ -198,16 +194,19 @@ fn dropping(
     change: Option<LoginChange>,
     what: &str,
     if_exists: bool,
-) -> Result<RolePlan, PlanError> {
+) -> Result<RolePlan, SqlError> {
     match change {
         Some(change) => Ok(changing(tag, change)),
         None if if_exists => {
-            let notice = Notice::info("00000", format!("{what} does not exist, skipping"));
+            let notice = Notice::plain(format!("{what} does not exist, skipping"));
             Ok(RolePlan {
                 notices: vec![notice],
                 ..RolePlan::of_members(tag)
             })
         }
-        None => Err(PlanError::new("42704", format!("{what} does not exist"))),
+        None => Err(SqlError::new(
+            SqlState::UNDEFINED_OBJECT,
+            format!("{what} does not exist"),
+        )),
     }
 }

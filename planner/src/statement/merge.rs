@@ -10,13 +10,13 @@ use super::{
 };
 use crate::ast::sql::{Expr, Ident, ObjectName, Spanned};
 use crate::ast::{Merge, MergeAction, MergeClause, position};
-use crate::error::PlanError;
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::names::{Name, Relation};
 use crate::parse::fold;
 use crate::query::QueryPlanner;
 use crate::scope::{Scope, ScopeColumn};
-use repr::{Datum, SqlType};
+use repr::error::Cause;
+use repr::{Datum, SqlError, SqlState, SqlType};
 use state::catalog::ItemKind;
 use std::slice::from_ref;
 
@@ -29,7 +29,7 @@ struct Scopes {
 }
 
 impl<'a> StatementPlanner<'a> {
-    pub(super) fn merge(&self, merge: &Merge, params: &mut ParamTypes) -> Result<Plan, PlanError> {
+    pub(super) fn merge(&self, merge: &Merge, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         let target = self.merge_target(&merge.target)?;
         check_reachable(&merge.clauses)?;
         let own = self.target_scope(&target, merge.alias.as_ref().map(fold));
@@ -83,13 +83,13 @@ impl<'a> StatementPlanner<'a> {
         })
     }
 
-    fn merge_target(&self, name: &ObjectName) -> Result<Target<'a>, PlanError> {
+    fn merge_target(&self, name: &ObjectName) -> Result<Target<'a>, SqlError> {
         if let Relation::Item(item) = self.session.resolve(&Name::new(name)?)?
             && !matches!(item.kind, ItemKind::Table(_))
         {
             let message = format!("cannot execute MERGE on relation \"{}\"", item.name);
             let kind = super::other::item_kind(item).name();
-            return Err(PlanError::new("0A000", message)
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_detail(format!("This operation is not supported for {kind}s.")));
         }
         self.target(name, "merge into")
@@ -102,7 +102,7 @@ impl<'a> StatementPlanner<'a> {
         merge: &Merge,
         scopes: &Scopes,
         marker: usize,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let none = || HirScalar::null(SqlType::Int32);
         let (mut matched, mut unmatched) = (none(), none());
         for (number, clause) in merge.clauses.iter().enumerate().rev() {
@@ -139,7 +139,7 @@ impl<'a> StatementPlanner<'a> {
         target: &Target<'_>,
         scopes: &Scopes,
         clause: &MergeClause,
-    ) -> Result<(MergeClausePlan, Option<Vec<HirScalar>>), PlanError> {
+    ) -> Result<(MergeClausePlan, Option<Vec<HirScalar>>), SqlError> {
         let plan = |kind| MergeClausePlan {
             kind,
             drawn: vec![],
@@ -169,7 +169,7 @@ impl<'a> StatementPlanner<'a> {
         scope: &Scope,
         named: &[Ident],
         values: Option<&[Expr]>,
-    ) -> Result<(Vec<HirScalar>, Vec<DrawnDefault>), PlanError> {
+    ) -> Result<(Vec<HirScalar>, Vec<DrawnDefault>), SqlError> {
         let columns = target.columns(named)?;
         let values = values.unwrap_or_default();
         if !values.is_empty() {
@@ -245,25 +245,26 @@ fn by_clause(values: Vec<Option<HirScalar>>, none: HirScalar, chosen: usize) -> 
     result
 }
 
-fn check_reachable(clauses: &[MergeClause]) -> Result<(), PlanError> {
+fn check_reachable(clauses: &[MergeClause]) -> Result<(), SqlError> {
     for matched in [true, false] {
         let mut conditions = clauses.iter().filter(|c| c.matched == matched);
         // All but the last one need a condition.
         if conditions.by_ref().any(|c| c.condition.is_none()) && conditions.next().is_some() {
             let message = "unreachable WHEN clause specified after unconditional WHEN clause";
-            return Err(PlanError::new("42601", message));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
     }
     Ok(())
 }
 
 /// The error for a source that has the name of the table.
-fn named_twice(error: PlanError, merge: &Merge) -> PlanError {
-    match (error.sqlstate, error.message.strip_prefix("table name ")) {
-        ("42712", Some(rest)) if merge.source.joins.is_empty() => {
-            PlanError::new("42712", format!("name {rest}"))
-                .with_detail("The name is used both as MERGE target table and data source.")
-        }
+fn named_twice(error: SqlError, merge: &Merge) -> SqlError {
+    match &error.cause {
+        Some(Cause::DuplicateFromItem(name)) if merge.source.joins.is_empty() => SqlError::new(
+            SqlState::DUPLICATE_ALIAS,
+            format!("name \"{name}\" specified more than once"),
+        )
+        .with_detail("The name is used both as MERGE target table and data source."),
         _ => error,
     }
 }

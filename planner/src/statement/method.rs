@@ -4,9 +4,8 @@
 //! created is refused here, too, so that dumps load there. The types of keys that are expressions are not checked.
 
 use crate::ast::CreateIndex;
-use crate::error::PlanError;
 use crate::types::cast::is_string;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 
 pub(super) const BTREE: &str = "btree";
 const HASH: &str = "hash";
@@ -95,7 +94,7 @@ pub(super) fn has_parameter(method: &str, name: &str) -> bool {
 }
 
 /// Refuses what only a btree can do.
-pub(super) fn check_options(method: &str, create: &CreateIndex) -> Result<(), PlanError> {
+pub(super) fn check_options(method: &str, create: &CreateIndex) -> Result<(), SqlError> {
     let keys = create.keys.as_ref().map_or(0, Vec::len);
     let refused = if create.unique {
         "unique indexes"
@@ -109,7 +108,7 @@ pub(super) fn check_options(method: &str, create: &CreateIndex) -> Result<(), Pl
         return Ok(());
     };
     let message = format!("access method \"{method}\" does not support {refused}");
-    Err(PlanError::new("0A000", message).with_hint("Leave USING out."))
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint("Leave USING out."))
 }
 
 /// The class of a key as the catalog keeps it: empty if it is the default. `ty` is `None` for an expression.
@@ -117,7 +116,7 @@ pub(super) fn operator_class(
     method: &str,
     written: Option<&str>,
     ty: Option<&SqlType>,
-) -> Result<String, PlanError> {
+) -> Result<String, SqlError> {
     let mut classes = CLASSES.iter().filter(|class| class.method == method);
     let Some(written) = written else {
         return match ty {
@@ -126,7 +125,7 @@ pub(super) fn operator_class(
                 let message = format!(
                     "data type {ty} has no default operator class for access method \"{method}\""
                 );
-                Err(PlanError::new("42704", message)
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
                     .with_hint("Name an operator class, or leave USING out."))
             }
             Some(_) | None => Ok(String::new()),
@@ -141,14 +140,14 @@ pub(super) fn operator_class(
     }
 }
 
-pub(super) fn no_class(class: &str, method: &str) -> PlanError {
+pub(super) fn no_class(class: &str, method: &str) -> SqlError {
     let message =
         format!("operator class \"{class}\" does not exist for access method \"{method}\"");
-    PlanError::new("42704", message)
+    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
 }
 
-pub(super) fn wrong_class(class: &str, ty: Option<&SqlType>) -> PlanError {
+pub(super) fn wrong_class(class: &str, ty: Option<&SqlType>) -> SqlError {
     let ty = ty.map_or_else(String::new, SqlType::base_name);
     let message = format!("operator class \"{class}\" does not accept data type {ty}");
-    PlanError::new("42804", message)
+    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
 }

@@ -2,7 +2,7 @@
 
 use super::{Plan, StatementPlanner};
 use crate::ast::{ChangeNode, CreateJoinToken, NodeChange, RenewKeys};
-use crate::error::PlanError;
+use repr::{SqlError, SqlState};
 
 const DAY_US: u64 = 24 * 3600 * 1_000_000;
 /// How long a join token is valid if nothing is said.
@@ -10,7 +10,7 @@ const VALID_FOR_US: u64 = DAY_US;
 const VALID_FOR_US_MAX: u64 = 365 * DAY_US;
 
 impl StatementPlanner<'_> {
-    pub(super) fn change_node(&self, change: &ChangeNode) -> Result<Plan, PlanError> {
+    pub(super) fn change_node(&self, change: &ChangeNode) -> Result<Plan, SqlError> {
         self.check_superuser(match change.change {
             NodeChange::Drain | NodeChange::Undrain => "alter a node",
             NodeChange::Drop { .. } => "drop a node",
@@ -18,12 +18,12 @@ impl StatementPlanner<'_> {
         Ok(Plan::ChangeNode(change.clone()))
     }
 
-    pub(super) fn renew_keys(&self, renew: RenewKeys) -> Result<Plan, PlanError> {
+    pub(super) fn renew_keys(&self, renew: RenewKeys) -> Result<Plan, SqlError> {
         self.check_superuser("replace keys of the environment")?;
         Ok(Plan::RenewKeys(renew))
     }
 
-    pub(super) fn create_join_token(&self, create: &CreateJoinToken) -> Result<Plan, PlanError> {
+    pub(super) fn create_join_token(&self, create: &CreateJoinToken) -> Result<Plan, SqlError> {
         self.check_superuser("create a join token")?;
         let valid_for_us = match &create.valid_for {
             None => VALID_FOR_US,
@@ -32,7 +32,9 @@ impl StatementPlanner<'_> {
                 let us = us.map_err(|error| error.at(*position))?;
                 if us > VALID_FOR_US_MAX {
                     let message = "a join token is valid for at most 365 days";
-                    return Err(PlanError::new("22023", message).at(*position));
+                    return Err(
+                        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(*position)
+                    );
                 }
                 us
             }
@@ -102,7 +104,11 @@ mod tests {
             "backup to stdout",
         ] {
             assert!(plan("root", sql).is_ok(), "{sql}");
-            assert_eq!(plan("guest", sql).unwrap_err().sqlstate, "42501", "{sql}");
+            assert_eq!(
+                plan("guest", sql).unwrap_err().sqlstate,
+                repr::SqlState::INSUFFICIENT_PRIVILEGE,
+                "{sql}"
+            );
         }
     }
 }

@@ -6,13 +6,12 @@ use super::{
     AsOfPlan, DeclarePlan, DeclareSource, Effect, ExplainPlan, FetchPlan, ParamTypes, Plan,
     PreparePlan, SelectPlan, StatementPlanner, SubscribePlan,
 };
-use crate::ast::sql::Expr;
-use crate::ast::sql::Ident;
+use crate::ast::sql::{Expr, Ident};
 use crate::ast::{
     AsOf, CursorSource, Declare, Explain, ExplainStage, ExplainTarget, Fetch, ObjectKind, Prepare,
     QueryStatement, Subscribe, SubscribeRelation,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::lower::{lower, lower_scalar};
 use crate::names::{Name, Relation};
@@ -22,7 +21,7 @@ use crate::scope::Scope;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use plan::ScalarExpr;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 use state::catalog::ItemKind;
 
 impl<'a> StatementPlanner<'a> {
@@ -30,7 +29,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         statement: &QueryStatement,
         params: &mut ParamTypes,
-    ) -> Result<SelectPlan, PlanError> {
+    ) -> Result<SelectPlan, SqlError> {
         self.select_with(statement, params, false)
     }
 
@@ -39,7 +38,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         statement: &QueryStatement,
         params: &mut ParamTypes,
-    ) -> Result<SelectPlan, PlanError> {
+    ) -> Result<SelectPlan, SqlError> {
         self.select_with(statement, params, true)
     }
 
@@ -48,7 +47,7 @@ impl<'a> StatementPlanner<'a> {
         statement: &QueryStatement,
         params: &mut ParamTypes,
         may_lock: bool,
-    ) -> Result<SelectPlan, PlanError> {
+    ) -> Result<SelectPlan, SqlError> {
         self.with_queries(params, |planner| {
             if may_lock {
                 planner.allow_locks();
@@ -76,7 +75,7 @@ impl<'a> StatementPlanner<'a> {
                         None => "nextval(), pg_notify() or pg_advisory_lock()",
                     };
                     let what = format!("{} with {what}", locked.clause);
-                    return Err(PlanError::unsupported(what));
+                    return Err(unsupported_feature(what));
                 }
                 parts.finishing.project = (0..locked.arity + locked.keys).collect();
             }
@@ -101,7 +100,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         planner: &QueryPlanner<'_>,
         as_of: Option<&AsOf>,
-    ) -> Result<Option<AsOfPlan>, PlanError> {
+    ) -> Result<Option<AsOfPlan>, SqlError> {
         let Some(as_of) = as_of else { return Ok(None) };
         Ok(Some(AsOfPlan {
             at_least: as_of.at_least,
@@ -115,7 +114,7 @@ impl<'a> StatementPlanner<'a> {
         planner: &QueryPlanner<'_>,
         expr: &Expr,
         clause: &'static str,
-    ) -> Result<ScalarExpr, PlanError> {
+    ) -> Result<ScalarExpr, SqlError> {
         let typed = planner.scalar(expr, &Scope::default(), clause)?;
         let time = planner
             .coercer()
@@ -127,12 +126,12 @@ impl<'a> StatementPlanner<'a> {
         &self,
         subscribe: &Subscribe,
         params: &mut ParamTypes,
-    ) -> Result<SubscribePlan, PlanError> {
+    ) -> Result<SubscribePlan, SqlError> {
         let (mut snapshot, mut progress) = (true, false);
         for option in &subscribe.options {
             let value = option.as_bool().ok_or_else(|| {
-                PlanError::new(
-                    "22023",
+                SqlError::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
                     format!("the option {} needs a boolean value", option.name),
                 )
             })?;
@@ -140,8 +139,8 @@ impl<'a> StatementPlanner<'a> {
                 "snapshot" => snapshot = value,
                 "progress" => progress = value,
                 other => {
-                    return Err(PlanError::new(
-                        "42601",
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
                         format!("unrecognized SUBSCRIBE option \"{other}\""),
                     ));
                 }
@@ -186,9 +185,9 @@ impl<'a> StatementPlanner<'a> {
         &self,
         explain: &Explain,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         if explain.analyze {
-            return Err(PlanError::unsupported("EXPLAIN ANALYZE"));
+            return Err(unsupported_feature("EXPLAIN ANALYZE"));
         }
         let mut raw = None;
         let target = match &explain.target {
@@ -227,7 +226,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         name: &crate::ast::sql::ObjectName,
         kind: ObjectKind,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let name = Name::new(name)?;
         let item = self.item_of_kind(&name, kind)?;
         match &item.kind {
@@ -271,7 +270,7 @@ impl<'a> StatementPlanner<'a> {
             ItemKind::Table(_)
             | ItemKind::Source(_)
             | ItemKind::Sink(_)
-            | ItemKind::Sequence(_) => Err(PlanError::unsupported("EXPLAIN of this object")),
+            | ItemKind::Sequence(_) => Err(unsupported_feature("EXPLAIN of this object")),
         }
     }
 
@@ -279,10 +278,10 @@ impl<'a> StatementPlanner<'a> {
         &self,
         declare: &Declare,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let scrolls = declare.scroll == Some(true);
         if scrolls && matches!(declare.source, CursorSource::Subscribe(_)) {
-            return Err(PlanError::unsupported("a SCROLL cursor for SUBSCRIBE"));
+            return Err(unsupported_feature("a SCROLL cursor for SUBSCRIBE"));
         }
         let source = match &declare.source {
             CursorSource::Query(query) => {
@@ -290,7 +289,7 @@ impl<'a> StatementPlanner<'a> {
                 let locked = select.effects.iter().find_map(Effect::locked_rows);
                 if let Some(locked) = locked.filter(|_| declare.hold) {
                     let what = format!("DECLARE CURSOR WITH HOLD ... {}", locked.clause);
-                    return Err(PlanError::unsupported(what)
+                    return Err(unsupported_feature(what)
                         .with_detail("Holdable cursors must be READ ONLY."));
                 }
                 DeclareSource::Select(Box::new(select))
@@ -308,7 +307,7 @@ impl<'a> StatementPlanner<'a> {
         }))
     }
 
-    pub(super) fn fetch(&self, fetch: &Fetch) -> Result<Plan, PlanError> {
+    pub(super) fn fetch(&self, fetch: &Fetch) -> Result<Plan, SqlError> {
         let timeout_us = match &fetch.timeout {
             None => None,
             Some(text) => {
@@ -335,9 +334,9 @@ impl<'a> StatementPlanner<'a> {
         }))
     }
 
-    pub(super) fn prepare(&self, prepare: &Prepare) -> Result<Plan, PlanError> {
+    pub(super) fn prepare(&self, prepare: &Prepare) -> Result<Plan, SqlError> {
         if matches!(&*prepare.statement, crate::ast::Statement::Copy(copy) if !copy.streams()) {
-            let error = PlanError::unsupported("PREPARE of COPY with a file or S3");
+            let error = unsupported_feature("PREPARE of COPY with a file or S3");
             return Err(error.with_hint("Run the COPY itself."));
         }
         let mut declared = vec![];
@@ -357,7 +356,7 @@ impl<'a> StatementPlanner<'a> {
         name: &Ident,
         args: &[Expr],
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         Ok(Plan::Execute {
             name: fold(name),
             args: self.arguments(args, params)?,
@@ -369,7 +368,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         args: &[Expr],
         params: &mut ParamTypes,
-    ) -> Result<Vec<ScalarExpr>, PlanError> {
+    ) -> Result<Vec<ScalarExpr>, SqlError> {
         self.with_queries(params, |planner| {
             let mut lowered = vec![];
             for arg in args {
@@ -387,28 +386,28 @@ impl<'a> StatementPlanner<'a> {
         &self,
         name: &Name,
         kind: ObjectKind,
-    ) -> Result<&'a std::sync::Arc<state::catalog::Item>, PlanError> {
+    ) -> Result<&'a std::sync::Arc<state::catalog::Item>, SqlError> {
         let missing = || {
             let message = match kind {
                 ObjectKind::Table => format!("table \"{name}\" does not exist"),
                 _ => format!("{} \"{name}\" does not exist", kind.name()),
             };
             let sqlstate = if kind == ObjectKind::Index {
-                "42704"
+                SqlState::UNDEFINED_OBJECT
             } else {
-                "42P01"
+                SqlState::UNDEFINED_TABLE
             };
-            PlanError::new(sqlstate, message).at(name.position)
+            SqlError::new(sqlstate, message).at(name.position)
         };
         let found = match self.session.find(name) {
             Ok(found) => found,
-            Err(error) if error.is_missing_schema() => None,
+            Err(error) if error.sqlstate == SqlState::INVALID_SCHEMA_NAME => None,
             Err(error) => return Err(error),
         };
         match found {
             None => Err(missing()),
-            Some(Relation::Builtin(_)) => Err(PlanError::new(
-                "42501",
+            Some(Relation::Builtin(_)) => Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
                 format!("permission denied: \"{}\" is a system catalog", name.name),
             )
             .at(name.position)),
@@ -431,7 +430,7 @@ impl<'a> StatementPlanner<'a> {
                     | ObjectKind::Role => "an object of this kind",
                 };
                 let message = format!("\"{}\" is not {}", item.name, article(kind));
-                Err(PlanError::new("42809", message)
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                     .at(name.position)
                     .with_hint(format!(
                         "Use DROP {} to remove {}.",

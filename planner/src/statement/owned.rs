@@ -3,21 +3,21 @@
 use super::role::RolePlan;
 use super::{DropPlan, StatementPlanner};
 use crate::ast::{Drop, ObjectKind};
-use crate::error::PlanError;
-use repr::{GlobalId, RoleId, SchemaId};
+use repr::{GlobalId, RoleId, SchemaId, SqlError, SqlState};
 use sqlparser::ast::Ident;
-use state::catalog::{Subject, grants::Grant};
+use state::catalog::Subject;
+use state::catalog::grants::Grant;
 use std::collections::BTreeSet;
 
 impl StatementPlanner<'_> {
-    fn owners(&self, names: &[Ident], deed: &str) -> Result<BTreeSet<RoleId>, PlanError> {
+    fn owners(&self, names: &[Ident], deed: &str) -> Result<BTreeSet<RoleId>, SqlError> {
         let guard = self.session.guard()?;
         let mut owners = BTreeSet::new();
         for name in names {
             let role = self.role_named(name)?;
             if !guard.has(role) {
                 let message = format!("permission denied to {deed} objects");
-                return Err(PlanError::new("42501", message));
+                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
             owners.insert(role);
         }
@@ -25,14 +25,14 @@ impl StatementPlanner<'_> {
     }
 
     /// The schemas of the session's database. Objects of other databases stay as they are.
-    fn schemas_here(&self) -> Result<BTreeSet<SchemaId>, PlanError> {
+    fn schemas_here(&self) -> Result<BTreeSet<SchemaId>, SqlError> {
         let database = self.session.database()?.id;
         let schemas = self.session.catalog.schemas.values();
         let here = schemas.filter(|schema| schema.database == database && !schema.is_temporary());
         Ok(here.map(|schema| schema.id).collect())
     }
 
-    pub(super) fn reassign_owned(&self, from: &[Ident], to: &Ident) -> Result<RolePlan, PlanError> {
+    pub(super) fn reassign_owned(&self, from: &[Ident], to: &Ident) -> Result<RolePlan, SqlError> {
         let (from, to) = (self.owners(from, "reassign")?, self.owner_named(to)?);
         self.session.guard()?.check_member(to)?;
         let (catalog, here) = (self.session.catalog, self.schemas_here()?);
@@ -57,7 +57,7 @@ impl StatementPlanner<'_> {
     }
 
     /// Drops the objects of the roles in this database, and takes their privileges away.
-    pub(super) fn drop_owned(&self, by: &[Ident], cascade: bool) -> Result<RolePlan, PlanError> {
+    pub(super) fn drop_owned(&self, by: &[Ident], cascade: bool) -> Result<RolePlan, SqlError> {
         let (by, here) = (self.owners(by, "drop")?, self.schemas_here()?);
         let catalog = self.session.catalog;
         let mut dropped = DropPlan::new(ObjectKind::Table);

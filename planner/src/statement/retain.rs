@@ -3,8 +3,9 @@
 use super::alter::skipped;
 use super::{ParamTypes, Plan, StatementPlanner, predicate_of};
 use crate::ast::{ObjectKind, Retain, Statement};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::Name;
+use repr::{SqlError, SqlState};
 use state::Catalog;
 use state::catalog::{Item, ItemKind};
 use state::state::RETAINED_US_MAX;
@@ -19,7 +20,7 @@ impl StatementPlanner<'_> {
         &self,
         retain: &Retain,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         self.check_rules_known("RETAIN HISTORY")?;
         match retain {
             Retain::Create { create, interval } => {
@@ -43,7 +44,7 @@ impl StatementPlanner<'_> {
         create: &Statement,
         for_us: u64,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         match self.plan(create, params)? {
             // IF NOT EXISTS
             exists @ Plan::NoOp { .. } => Ok(exists),
@@ -58,11 +59,13 @@ impl StatementPlanner<'_> {
                 create: Arc::new(create),
                 for_us,
             }),
-            Plan::Alter(_) => Err(PlanError::unsupported("RETAIN HISTORY of a UNIQUE index")
+            Plan::Alter(_) => Err(unsupported_feature("RETAIN HISTORY of a UNIQUE index")
                 .with_hint("It is a part of its table: set RETAIN HISTORY there.")),
-            _ => Err(
-                PlanError::new("42809", "this kind of object has no history").with_hint(KINDS_HINT),
-            ),
+            _ => Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "this kind of object has no history",
+            )
+            .with_hint(KINDS_HINT)),
         }
     }
 
@@ -72,25 +75,25 @@ impl StatementPlanner<'_> {
         name: &Name,
         if_exists: bool,
         for_us: Option<u64>,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let Some(item) = self.altered(name, kind, if_exists)? else {
             return Ok(skipped(kind, name));
         };
         if !can_retain(item) {
             let message = format!("\"{}\" has no history of its own", item.name);
-            let error = PlanError::new("42809", message).at(name.position);
+            let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position);
             return Err(error.with_hint(KINDS_HINT));
         }
         let id = item.id;
         Ok(Plan::Retain { id, kind, for_us })
     }
 
-    fn retained_us(&self, interval: &str) -> Result<u64, PlanError> {
+    fn retained_us(&self, interval: &str) -> Result<u64, SqlError> {
         let for_us = self.duration_us("RETAIN HISTORY", interval)?;
         if for_us > RETAINED_US_MAX {
             let days = RETAINED_US_MAX / DAY_US;
             let message = format!("RETAIN HISTORY can be at most {days} days");
-            return Err(PlanError::new("22023", message)
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
                 .with_hint("History is kept in memory. Keep older versions as rows of a table."));
         }
         Ok(for_us)

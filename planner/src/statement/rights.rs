@@ -17,11 +17,10 @@ use super::external::{ExternalPlan, kind_of};
 use super::ingest::{IngestPlan, WantedTables};
 use super::{AlterPlan, CreateItemPlan, Plan, StatementPlanner, TypeStep};
 use crate::builtin::{self, keys_of};
-use crate::error::PlanError;
 use crate::session::SessionView;
 use crate::statement::other::item_kind;
 use needs::{Holder, Need};
-use repr::{ClusterId, GlobalId, RoleId, SchemaId, SqlType};
+use repr::{ClusterId, GlobalId, RoleId, SchemaId, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::access::SIGNAL_BACKEND;
 use state::catalog::external::{ConnectionValue, External};
@@ -34,7 +33,7 @@ use std::sync::Arc;
 
 /// # Errors
 /// 42501 unless the role may look up names in the schema. Stored definitions have no role, and may.
-pub fn check_lookup(catalog: &Catalog, role: &str, schema: &Schema) -> Result<(), PlanError> {
+pub fn check_lookup(catalog: &Catalog, role: &str, schema: &Schema) -> Result<(), SqlError> {
     match catalog.role_by_name(role) {
         Some(role) if !role.superuser => Guard::new(catalog, role).check_usage(schema),
         Some(_) | None => Ok(()),
@@ -53,7 +52,7 @@ pub struct Guard<'a> {
 impl SessionView<'_> {
     /// # Errors
     /// If the session's role was dropped.
-    pub fn guard(&self) -> Result<Guard<'_>, PlanError> {
+    pub fn guard(&self) -> Result<Guard<'_>, SqlError> {
         Ok(Guard {
             database: self.database,
             ..Guard::of(self.catalog, self.current_user)?
@@ -64,9 +63,14 @@ impl SessionView<'_> {
 impl<'a> Guard<'a> {
     /// # Errors
     /// If there is no such role.
-    pub fn of(catalog: &'a Catalog, role: &str) -> Result<Guard<'a>, PlanError> {
+    pub fn of(catalog: &'a Catalog, role: &str) -> Result<Guard<'a>, SqlError> {
         let found = catalog.role_by_name(role);
-        let missing = || PlanError::new("42704", format!("role \"{role}\" does not exist"));
+        let missing = || {
+            SqlError::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("role \"{role}\" does not exist"),
+            )
+        };
         Ok(Guard::new(catalog, found.ok_or_else(missing)?))
     }
 
@@ -95,7 +99,7 @@ impl<'a> Guard<'a> {
 
     /// # Errors
     /// 42501 unless the role has all of these privileges on the object.
-    pub fn check(&self, on: Subject, wanted: Privileges) -> Result<(), PlanError> {
+    pub fn check(&self, on: Subject, wanted: Privileges) -> Result<(), SqlError> {
         match self.catalog.permits(&self.rights, &on, wanted) {
             true => Ok(()),
             false => Err(denied(&name_of(self.catalog, &on))),
@@ -104,16 +108,16 @@ impl<'a> Guard<'a> {
 
     /// # Errors
     /// 42501 unless the role is the owner, or has the owner's privileges.
-    pub fn check_owner(&self, on: Subject) -> Result<(), PlanError> {
+    pub fn check_owner(&self, on: Subject) -> Result<(), SqlError> {
         if self.catalog.owns(&self.rights, &on) {
             return Ok(());
         }
         let message = format!("must be owner of {}", name_of(self.catalog, &on));
-        Err(PlanError::new("42501", message))
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 
     /// Whether the role may drop an item: the owner of its schema may, too.
-    pub(super) fn check_drops(&self, item: GlobalId) -> Result<(), PlanError> {
+    pub(super) fn check_drops(&self, item: GlobalId) -> Result<(), SqlError> {
         let schema = self.catalog.item(item).map(|item| item.schema);
         match schema.is_some_and(|id| self.catalog.owns(&self.rights, &Subject::Schema(id))) {
             true => Ok(()),
@@ -123,18 +127,18 @@ impl<'a> Guard<'a> {
 
     /// # Errors
     /// 42501 unless the role could become the other one with SET ROLE.
-    pub(super) fn check_member(&self, of: RoleId) -> Result<(), PlanError> {
+    pub(super) fn check_member(&self, of: RoleId) -> Result<(), SqlError> {
         if self.rights.is_superuser || self.catalog.is_member(self.role.id, of, self.database) {
             return Ok(());
         }
         let name = self.catalog.role(of).map_or("", |role| &role.name);
-        Err(PlanError::new(
-            "42501",
+        Err(SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
             format!("must be member of role \"{name}\""),
         ))
     }
 
-    fn check_usage(&self, schema: &Schema) -> Result<(), PlanError> {
+    fn check_usage(&self, schema: &Schema) -> Result<(), SqlError> {
         match schema.is_temporary() {
             true => Ok(()),
             false => self.check(Subject::Schema(schema.id), Privileges::USAGE),
@@ -144,17 +148,17 @@ impl<'a> Guard<'a> {
     /// # Errors
     /// 42501 unless the role has one of these privileges on a relation or a sequence. One that does
     /// not exist needs none.
-    pub fn check_any(&self, id: GlobalId, enough: Privileges) -> Result<(), PlanError> {
+    pub fn check_any(&self, id: GlobalId, enough: Privileges) -> Result<(), SqlError> {
         check_held(self.catalog, &self.rights, id, enough)
     }
 
     /// # Errors
     /// 42501 if the role lacks a privilege of the list, or the owner of a view does.
-    pub fn check_needs(&self, needs: &Needs) -> Result<(), PlanError> {
+    pub fn check_needs(&self, needs: &Needs) -> Result<(), SqlError> {
         needs.iter().try_for_each(|need| self.check_need(need))
     }
 
-    fn check_need(&self, need: &Need) -> Result<(), PlanError> {
+    fn check_need(&self, need: &Need) -> Result<(), SqlError> {
         let catalog = self.catalog;
         match need.by {
             Holder::Session if self.rights.is_superuser => Ok(()),
@@ -182,12 +186,12 @@ impl<'a> Guard<'a> {
     }
 
     /// Whether the role may make an index or a key for a relation.
-    pub(super) fn check_indexes(&self, on: &Item) -> Result<(), PlanError> {
+    pub(super) fn check_indexes(&self, on: &Item) -> Result<(), SqlError> {
         self.check_owner(Subject::Item(on.id))?;
         self.check_creates_in(on.schema)
     }
 
-    fn check_creates(&self, create: &CreateItemPlan) -> Result<(), PlanError> {
+    fn check_creates(&self, create: &CreateItemPlan) -> Result<(), SqlError> {
         match &create.temporary.schema {
             None => self.check_creates_in(create.item.schema)?,
             Some(new) => self.check(Subject::Database(new.database), Privileges::TEMPORARY)?,
@@ -201,12 +205,7 @@ impl<'a> Guard<'a> {
     }
 
     /// Whether the role may use the types of a relation's columns, except those that it `had`.
-    fn check_types(
-        &self,
-        item: &Item,
-        rules: &[Rule],
-        had: Option<&Item>,
-    ) -> Result<(), PlanError> {
+    fn check_types(&self, item: &Item, rules: &[Rule], had: Option<&Item>) -> Result<(), SqlError> {
         let old = had.and_then(Item::columns).unwrap_or_default();
         let columns = item.columns().unwrap_or_default().iter().enumerate();
         let used = columns.filter_map(|(place, column)| {
@@ -220,12 +219,12 @@ impl<'a> Guard<'a> {
     }
 
     /// Whether the role may use those of the types that users have made.
-    fn check_uses(&self, types: impl Iterator<Item = GlobalId>) -> Result<(), PlanError> {
+    fn check_uses(&self, types: impl Iterator<Item = GlobalId>) -> Result<(), SqlError> {
         let mut types = types.filter(|id| self.catalog.types.get(*id).is_some());
         types.try_for_each(|id| self.check(Subject::Type(id), Privileges::USAGE))
     }
 
-    pub(super) fn check_creates_in(&self, schema: SchemaId) -> Result<(), PlanError> {
+    pub(super) fn check_creates_in(&self, schema: SchemaId) -> Result<(), SqlError> {
         match self.catalog.schemas.get(&schema) {
             Some(found) if found.is_temporary() => {
                 self.check(Subject::Database(found.database), Privileges::TEMPORARY)
@@ -239,12 +238,12 @@ impl<'a> Guard<'a> {
         &self,
         table: GlobalId,
         keys: impl Iterator<Item = &'k ForeignKey>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let mut others = keys.filter(|key| key.references != table);
         others.try_for_each(|key| self.check_any(key.references, Privileges::REFERENCES))
     }
 
-    fn check_alter(&self, alter: &AlterPlan) -> Result<(), PlanError> {
+    fn check_alter(&self, alter: &AlterPlan) -> Result<(), SqlError> {
         self.check_owner(Subject::Item(alter.id))?;
         let old = self.catalog.rules.of(alter.id);
         let keys = alter
@@ -274,7 +273,7 @@ impl<'a> Guard<'a> {
     }
 
     /// A new name in a schema needs CREATE there, also that of a key. A new owner needs it as well.
-    fn check_changes(&self, before: &Item, item: &Item) -> Result<(), PlanError> {
+    fn check_changes(&self, before: &Item, item: &Item) -> Result<(), SqlError> {
         let is_new = |id| keys_of(before).iter().all(|old| old.id != id);
         let has_new_key = keys_of(item).iter().any(|key| is_new(key.id));
         if before.schema != item.schema || before.name != item.name || has_new_key {
@@ -287,7 +286,7 @@ impl<'a> Guard<'a> {
     }
 
     /// Whether the role may give an object in this schema to another one.
-    pub(super) fn check_gives(&self, schema: SchemaId, to: RoleId) -> Result<(), PlanError> {
+    pub(super) fn check_gives(&self, schema: SchemaId, to: RoleId) -> Result<(), SqlError> {
         if self.rights.is_superuser {
             return Ok(());
         }
@@ -300,7 +299,7 @@ impl<'a> Guard<'a> {
     }
 
     /// What a plan needs beside its [`Needs`].
-    fn check_plan(&self, plan: &Plan) -> Result<(), PlanError> {
+    fn check_plan(&self, plan: &Plan) -> Result<(), SqlError> {
         match plan {
             // They only use relations.
             Plan::Select(_)
@@ -335,15 +334,18 @@ impl<'a> Guard<'a> {
             // The role becomes the owner.
             Plan::CreateDatabase { .. } => match self.may(Privileges::CREATE_DATABASE) {
                 true => Ok(()),
-                false => Err(PlanError::new(
-                    "42501",
+                false => Err(SqlError::new(
+                    SqlState::INSUFFICIENT_PRIVILEGE,
                     "permission denied to create database",
                 )),
             },
             Plan::CreateCluster(_) => match self.may(Privileges::CREATE_CLUSTER) {
                 true => Ok(()),
                 false => {
-                    let error = PlanError::new("42501", "permission denied to create cluster");
+                    let error = SqlError::new(
+                        SqlState::INSUFFICIENT_PRIVILEGE,
+                        "permission denied to create cluster",
+                    );
                     let name = &self.role.name;
                     Err(error.with_hint(format!(
                         "A superuser can GRANT CREATECLUSTER ON SYSTEM TO {name}."
@@ -368,8 +370,8 @@ impl<'a> Guard<'a> {
                 self.check_owner(Subject::Database(database.id))?;
                 match self.may(Privileges::CREATE_DATABASE) {
                     true => Ok(()),
-                    false => Err(PlanError::new(
-                        "42501",
+                    false => Err(SqlError::new(
+                        SqlState::INSUFFICIENT_PRIVILEGE,
                         "permission denied to rename database",
                     )),
                 }
@@ -450,13 +452,13 @@ impl<'a> Guard<'a> {
     fn check_clusters(
         &self,
         clusters: impl IntoIterator<Item = ClusterId>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let mut clusters = clusters.into_iter();
         clusters.try_for_each(|id| self.check(Subject::Cluster(id), Privileges::CREATE))
     }
 
     /// What a comment is about. Constraints and their indexes belong to a table or a domain.
-    fn check_described(&self, on: &Subject) -> Result<(), PlanError> {
+    fn check_described(&self, on: &Subject) -> Result<(), SqlError> {
         let catalog = self.catalog;
         match on {
             Subject::Role(id)
@@ -465,9 +467,10 @@ impl<'a> Guard<'a> {
             {
                 Ok(())
             }
-            Subject::Role(_) | Subject::System => {
-                Err(PlanError::new("42501", "must have CREATEROLE privilege"))
-            }
+            Subject::Role(_) | Subject::System => Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                "must have CREATEROLE privilege",
+            )),
             Subject::Item(id) | Subject::Constraint(id) if catalog.item(*id).is_none() => {
                 let mut items = catalog.items.values();
                 let has_key = |item: &&Arc<Item>| keys_of(item).iter().any(|key| key.id == *id);
@@ -491,7 +494,7 @@ impl<'a> Guard<'a> {
     }
 
     /// A new source or sink.
-    fn check_connector(&self, item: &Item) -> Result<(), PlanError> {
+    fn check_connector(&self, item: &Item) -> Result<(), SqlError> {
         self.check_creates_in(item.schema)?;
         self.check_clusters(item.cluster())?;
         let mut used = item.depends_on.iter().copied();
@@ -505,7 +508,7 @@ impl<'a> Guard<'a> {
         })
     }
 
-    fn check_ingest(&self, plan: &IngestPlan) -> Result<(), PlanError> {
+    fn check_ingest(&self, plan: &IngestPlan) -> Result<(), SqlError> {
         match plan.is_new {
             true => self.check_connector(&plan.source)?,
             false => self.check_owner(Subject::Item(plan.source.id))?,
@@ -528,12 +531,12 @@ impl<'a> Guard<'a> {
         }
     }
 
-    fn check_external(&self, plan: &ExternalPlan) -> Result<(), PlanError> {
+    fn check_external(&self, plan: &ExternalPlan) -> Result<(), SqlError> {
         let new = &plan.external;
         // The node connects to whatever address is given.
         if new.as_connection().is_some() && !self.rights.is_superuser {
             let message = format!("permission denied: {} needs a superuser", plan.tag);
-            return Err(PlanError::new("42501", message)
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
                 .with_hint("A superuser can make it and GRANT USAGE ON CONNECTION."));
         }
         for secret in new.secrets() {
@@ -549,7 +552,7 @@ impl<'a> Guard<'a> {
         };
         if plan.value.is_some() && self.catalog.externals.users_of(old.id).any(is_host) {
             let message = "permission denied: the HOST of a connection needs a superuser";
-            return Err(PlanError::new("42501", message));
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
         if old.schema != new.schema {
             self.check_creates_in(new.schema)?;
@@ -560,7 +563,7 @@ impl<'a> Guard<'a> {
         }
     }
 
-    fn check_type(&self, step: &TypeStep) -> Result<(), PlanError> {
+    fn check_type(&self, step: &TypeStep) -> Result<(), SqlError> {
         match step {
             TypeStep::Create(ty) => {
                 self.check_creates_in(ty.schema)?;
@@ -602,7 +605,7 @@ impl<'a> Guard<'a> {
 impl StatementPlanner<'_> {
     /// # Errors
     /// 42501 if the session's role may not do what was planned.
-    pub(super) fn check_rights(&self, plan: &Plan) -> Result<(), PlanError> {
+    pub(super) fn check_rights(&self, plan: &Plan) -> Result<(), SqlError> {
         let guard = match (self.session.guard(), plan) {
             (Ok(guard), _) => guard,
             // The way out when the role of SET ROLE was dropped.
@@ -632,7 +635,7 @@ fn check_held(
     rights: &Rights,
     id: GlobalId,
     enough: Privileges,
-) -> Result<(), PlanError> {
+) -> Result<(), SqlError> {
     let on = Subject::Item(id);
     match builtin::by_id(id) {
         _ if rights.is_superuser => Ok(()),
@@ -670,8 +673,11 @@ fn parts_of(ty: &UserType) -> BTreeSet<GlobalId> {
     }
 }
 
-fn denied(what: &str) -> PlanError {
-    PlanError::new("42501", format!("permission denied for {what}"))
+fn denied(what: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        format!("permission denied for {what}"),
+    )
 }
 
 /// What messages call an object: `table t`.

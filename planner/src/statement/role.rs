@@ -2,11 +2,10 @@
 
 use super::{DropPlan, LoginChange, Plan, StatementPlanner};
 use crate::ast::{ObjectKind, Password, RoleOption, RoleSetting, RoleStatement, position};
-use crate::error::{Notice, PlanError};
 use crate::names::Name;
 use crate::parse::fold;
 use repr::format::parse_datum;
-use repr::{DatabaseId, Datum, RoleId, RowArena, SqlType};
+use repr::{DatabaseId, Datum, Notice, RoleId, RowArena, SqlError, SqlState, SqlType};
 use sqlparser::ast::{Ident, ObjectName};
 use state::catalog::access::{DATABASE_OWNER, Membership, RoleDetails};
 use state::catalog::grants::{DefaultsOf, Grant, Privileges};
@@ -47,7 +46,7 @@ pub struct RoleChange {
 }
 
 impl StatementPlanner<'_> {
-    pub(super) fn role_statement(&self, statement: &RoleStatement) -> Result<Plan, PlanError> {
+    pub(super) fn role_statement(&self, statement: &RoleStatement) -> Result<Plan, SqlError> {
         let plan = match statement {
             RoleStatement::Create { name, tag, options } => self.create_role(name, tag, options),
             RoleStatement::Alter { name, options } => {
@@ -103,7 +102,7 @@ impl StatementPlanner<'_> {
         role: Option<&Ident>,
         database: Option<&Ident>,
         change: &RoleSetting,
-    ) -> Result<RolePlan, PlanError> {
+    ) -> Result<RolePlan, SqlError> {
         let guard = self.session.guard()?;
         let database = database.map(|name| self.database_named(name)).transpose()?;
         let role = match role {
@@ -132,9 +131,12 @@ impl StatementPlanner<'_> {
         ident: &Ident,
         tag: &'static str,
         options: &[RoleOption],
-    ) -> Result<RolePlan, PlanError> {
+    ) -> Result<RolePlan, SqlError> {
         if !self.session.guard()?.may(Privileges::CREATE_ROLE) {
-            return Err(PlanError::new("42501", "permission denied to create role"));
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
+                "permission denied to create role",
+            ));
         }
         let name = self.new_role_name(ident)?;
         let mut change = RoleChange {
@@ -159,44 +161,50 @@ impl StatementPlanner<'_> {
         })
     }
 
-    pub(super) fn database_named(&self, ident: &Ident) -> Result<DatabaseId, PlanError> {
+    pub(super) fn database_named(&self, ident: &Ident) -> Result<DatabaseId, SqlError> {
         let name = Name::new(&ObjectName::from(vec![ident.clone()]))?;
         match self.object(ObjectKind::Database, &name)? {
             Subject::Database(id) => Ok(id),
-            other => Err(PlanError::new("XX000", format!("{other:?} is no database"))),
+            other => Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                format!("{other:?} is no database"),
+            )),
         }
     }
 
     /// A name that a role may get.
-    fn new_role_name(&self, ident: &Ident) -> Result<String, PlanError> {
+    fn new_role_name(&self, ident: &Ident) -> Result<String, SqlError> {
         let (name, at) = (fold(ident), position(ident.span));
         if matches!(name.as_str(), "public" | "none") || name.starts_with("pg_") {
             let message = format!("role name \"{name}\" is reserved");
-            return Err(PlanError::new("42939", message).at(at));
+            return Err(SqlError::new(SqlState::RESERVED_NAME, message).at(at));
         }
         if self.session.catalog.role_by_name(&name).is_some() {
             let message = format!("role \"{name}\" already exists");
-            return Err(PlanError::new("42710", message).at(at));
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).at(at));
         }
         Ok(name)
     }
 
-    pub(super) fn rename_role(&self, from: &Ident, to: &Ident) -> Result<Plan, PlanError> {
+    pub(super) fn rename_role(&self, from: &Ident, to: &Ident) -> Result<Plan, SqlError> {
         let mut change = self.altered_role(from, false)?;
         if change.role.name == self.session.session_user {
-            return Err(PlanError::new("0A000", "session user cannot be renamed"));
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "session user cannot be renamed",
+            ));
         }
         change.role.name = self.new_role_name(to)?;
         Ok(Plan::Role(Box::new(RolePlan::of("ALTER ROLE", change))))
     }
 
     /// `own`: a role may change this of itself.
-    pub(super) fn altered_role(&self, ident: &Ident, own: bool) -> Result<RoleChange, PlanError> {
+    pub(super) fn altered_role(&self, ident: &Ident, own: bool) -> Result<RoleChange, SqlError> {
         let id = self.role_named(ident)?;
         let catalog = self.session.catalog;
         let Some(role) = catalog.roles.get(&id) else {
             let message = format!("role name \"{}\" is reserved", fold(ident));
-            return Err(PlanError::new("42939", message).at(position(ident.span)));
+            return Err(SqlError::new(SqlState::RESERVED_NAME, message).at(position(ident.span)));
         };
         if !(own && id == self.session.role()?.id) {
             self.check_manages(role, "alter")?;
@@ -211,9 +219,10 @@ impl StatementPlanner<'_> {
     }
 
     /// 42501 unless the session's role may change or drop another one.
-    pub(super) fn check_manages(&self, role: &Role, deed: &str) -> Result<(), PlanError> {
+    pub(super) fn check_manages(&self, role: &Role, deed: &str) -> Result<(), SqlError> {
         let guard = self.session.guard()?;
-        let refused = |message: String| Err(PlanError::new("42501", message));
+        let refused =
+            |message: String| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         match guard.may(Privileges::CREATE_ROLE) {
             _ if guard.is_superuser() => Ok(()),
             true if role.superuser => refused(format!("must be superuser to {deed} superusers")),
@@ -223,7 +232,7 @@ impl StatementPlanner<'_> {
     }
 
     /// 42501 unless the session's role may let others into this one.
-    fn check_lets_in(&self, of: RoleId) -> Result<(), PlanError> {
+    fn check_lets_in(&self, of: RoleId) -> Result<(), SqlError> {
         let (catalog, guard) = (self.session.catalog, self.session.guard()?);
         let own = self.session.role()?.id;
         let Some(role) = catalog.role(of) else {
@@ -234,8 +243,8 @@ impl StatementPlanner<'_> {
             terms.is_some_and(|terms| terms.admin)
         };
         if role.superuser && !guard.is_superuser() {
-            return Err(PlanError::new(
-                "42501",
+            return Err(SqlError::new(
+                SqlState::INSUFFICIENT_PRIVILEGE,
                 "must be superuser to alter superusers",
             ));
         }
@@ -247,7 +256,7 @@ impl StatementPlanner<'_> {
             true => Ok(()),
             false => {
                 let message = format!("must have admin option on role \"{}\"", role.name);
-                Err(PlanError::new("42501", message))
+                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
             }
         }
     }
@@ -256,7 +265,7 @@ impl StatementPlanner<'_> {
         &self,
         change: &mut RoleChange,
         options: &[RoleOption],
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let is_superuser = self.session.guard()?.is_superuser();
         let details = &mut change.details;
         for option in options {
@@ -269,7 +278,7 @@ impl StatementPlanner<'_> {
             };
             if let Some(deed) = attribute.filter(|_| !is_superuser) {
                 let message = format!("must be superuser to {deed}");
-                return Err(PlanError::new("42501", message));
+                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
             match option {
                 RoleOption::Superuser(is) => change.role.superuser = *is,
@@ -282,7 +291,10 @@ impl StatementPlanner<'_> {
                 RoleOption::ConnectionLimit(-1) => details.sessions_max = None,
                 RoleOption::ConnectionLimit(limit) => {
                     let limit = u32::try_from(*limit).map_err(|_| {
-                        PlanError::new("22023", format!("invalid connection limit: {limit}"))
+                        SqlError::new(
+                            SqlState::INVALID_PARAMETER_VALUE,
+                            format!("invalid connection limit: {limit}"),
+                        )
                     })?;
                     details.sessions_max = Some(limit);
                 }
@@ -301,13 +313,18 @@ impl StatementPlanner<'_> {
 
     /// The first superuser can always enter through the Unix socket: otherwise a statement could lock
     /// everybody out.
-    fn check_access_stays(&self, change: &RoleChange) -> Result<(), PlanError> {
+    fn check_access_stays(&self, change: &RoleChange) -> Result<(), SqlError> {
         let (catalog, details) = (self.session.catalog, &change.details);
         let first = catalog
             .roles
             .get(&DEFAULT_ROLE)
             .map_or("", |role| &role.name);
-        let refused = |reason: &str| PlanError::new("55000", format!("role \"{first}\" {reason}"));
+        let refused = |reason: &str| {
+            SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                format!("role \"{first}\" {reason}"),
+            )
+        };
         if change.role.id != DEFAULT_ROLE {
             return Ok(());
         }
@@ -320,10 +337,9 @@ impl StatementPlanner<'_> {
     }
 
     /// `None`: for ever.
-    fn valid_until(&self, text: &str) -> Result<Option<i64>, PlanError> {
+    fn valid_until(&self, text: &str) -> Result<Option<i64>, SqlError> {
         let (ty, arena) = (SqlType::TimestampTz(None), RowArena::new());
-        let datum = parse_datum(&ty, text, &self.session.eval.format, &arena)
-            .map_err(|error| PlanError::from_eval(error.into()))?;
+        let datum = parse_datum(&ty, text, &self.session.eval.format, &arena)?;
         Ok(match datum {
             Datum::TimestampTz(until) if until.is_finite() || until.0 < 0 => Some(until.0),
             _ => None,
@@ -335,7 +351,7 @@ impl StatementPlanner<'_> {
         &self,
         role: RoleId,
         options: &[RoleOption],
-    ) -> Result<Vec<(RoleId, RoleId, Option<Membership>)>, PlanError> {
+    ) -> Result<Vec<(RoleId, RoleId, Option<Membership>)>, SqlError> {
         let grantor = self.session.role()?.id;
         let mut found = vec![];
         for option in options {
@@ -363,7 +379,7 @@ impl StatementPlanner<'_> {
         roles: &[Ident],
         members: &[Ident],
         admin: bool,
-    ) -> Result<RolePlan, PlanError> {
+    ) -> Result<RolePlan, SqlError> {
         let grantor = self.session.role()?.id;
         let mut plan = RolePlan::of_members("GRANT ROLE");
         for (name, member) in pairs(roles, members) {
@@ -377,7 +393,7 @@ impl StatementPlanner<'_> {
                     fold(member),
                     fold(name)
                 );
-                plan.notices.push(Notice::info("00000", message));
+                plan.notices.push(Notice::plain(message));
                 continue;
             }
             let terms = Membership { admin, grantor };
@@ -391,7 +407,7 @@ impl StatementPlanner<'_> {
         roles: &[Ident],
         members: &[Ident],
         admin_only: bool,
-    ) -> Result<RolePlan, PlanError> {
+    ) -> Result<RolePlan, SqlError> {
         let mut plan = RolePlan::of_members("REVOKE ROLE");
         for (name, member) in pairs(roles, members) {
             let (of, member_id) = (self.role_named(name)?, self.role_named(member)?);
@@ -402,7 +418,8 @@ impl StatementPlanner<'_> {
                     fold(member),
                     fold(name)
                 );
-                plan.notices.push(Notice::warning("01000", message));
+                plan.notices
+                    .push(Notice::warning(SqlState::WARNING, message));
                 continue;
             };
             let terms = admin_only.then_some(Membership {
@@ -414,16 +431,18 @@ impl StatementPlanner<'_> {
         Ok(plan)
     }
 
-    fn check_can_join(&self, member: RoleId, of: RoleId) -> Result<(), PlanError> {
+    fn check_can_join(&self, member: RoleId, of: RoleId) -> Result<(), SqlError> {
         let catalog = self.session.catalog;
         if of == DATABASE_OWNER || member == DATABASE_OWNER {
             let message = match of == DATABASE_OWNER {
                 true => "role \"pg_database_owner\" cannot have explicit members",
                 false => "role \"pg_database_owner\" cannot be a member of any role",
             };
-            return Err(PlanError::new("0A000", message).with_hint(
-                "It stands for the owner of each database: see ALTER DATABASE ... OWNER TO.",
-            ));
+            return Err(
+                SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
+                    "It stands for the owner of each database: see ALTER DATABASE ... OWNER TO.",
+                ),
+            );
         }
         if catalog.role(member).is_some() && !catalog.can_own(member) {
             return Err(predefined_too_early("belong to other roles"));
@@ -437,7 +456,7 @@ impl StatementPlanner<'_> {
             name(of),
             name(member)
         );
-        Err(PlanError::new("0LP01", message))
+        Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
     }
 }
 
@@ -489,9 +508,10 @@ impl RolePlan {
 }
 
 /// The error for what predefined roles can do from feature level 2 on.
-pub(super) fn predefined_too_early(what: &str) -> PlanError {
+pub(super) fn predefined_too_early(what: &str) -> SqlError {
     let message = format!("predefined roles cannot {what} until all nodes run this release");
-    PlanError::new("0A000", message).with_hint("SHOW NODES lists the version that each node runs.")
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_hint("SHOW NODES lists the version that each node runs.")
 }
 
 fn pairs<'a>(

@@ -18,7 +18,7 @@ use super::StatementPlanner;
 use super::stored::independent_expr;
 use crate::ast::sql::{ColumnOption, Expr, Ident, Spanned, TableConstraint};
 use crate::ast::{ConstraintNotes, position};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::lower::lower_scalar;
 use crate::names::item_desc;
 use crate::parse::fold;
@@ -31,7 +31,7 @@ use constraint::Names;
 pub(super) use constraint::joined;
 use foreign_key::ForeignKeyDraft;
 use plan::ScalarExpr;
-use repr::{ColumnType, GlobalId, Level, RelationDesc, SqlType};
+use repr::{ColumnType, GlobalId, Level, RelationDesc, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::rules::{CheckRule, GeneratedColumn, Rule};
 use state::catalog::{Item, ItemKind};
@@ -156,7 +156,7 @@ impl StatementPlanner<'_> {
         drafts: &RuleDrafts<'_>,
         item: &Item,
         next_id: u64,
-    ) -> Result<Vec<Rule>, PlanError> {
+    ) -> Result<Vec<Rule>, SqlError> {
         self.more_rules(self.session.catalog, drafts, item, next_id)
     }
 
@@ -167,7 +167,7 @@ impl StatementPlanner<'_> {
         drafts: &RuleDrafts<'_>,
         item: &Item,
         mut next_id: u64,
-    ) -> Result<Vec<Rule>, PlanError> {
+    ) -> Result<Vec<Rule>, SqlError> {
         if drafts.is_empty() {
             return Ok(vec![]);
         }
@@ -182,14 +182,14 @@ impl StatementPlanner<'_> {
                     "multiple generation clauses specified for column \"{}\" of table \"{}\"",
                     subject.desc.names[*column], item.name
                 );
-                return Err(PlanError::new("42601", message));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
             if has_default(item, *column) {
                 let message = format!(
                     "both default and generation expression specified for column \"{}\" of table \"{}\"",
                     subject.desc.names[*column], item.name
                 );
-                return Err(PlanError::new("42601", message));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
             rules.push(Rule::Generated(self.generated(&subject, *column, expr)?));
         }
@@ -208,12 +208,12 @@ impl StatementPlanner<'_> {
     }
 
     /// Rules are stored from feature level 1 on.
-    pub(super) fn check_rules_known(&self, what: &str) -> Result<(), PlanError> {
+    pub(super) fn check_rules_known(&self, what: &str) -> Result<(), SqlError> {
         if self.session.catalog.level >= Level(1) {
             return Ok(());
         }
         let message = format!("{what} cannot be used until all nodes run this release");
-        Err(PlanError::new("0A000", message)
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("SHOW NODES lists the version that each node runs."))
     }
 
@@ -223,7 +223,7 @@ impl StatementPlanner<'_> {
         draft: &CheckDraft<'_>,
         names: &mut Names,
         id: GlobalId,
-    ) -> Result<CheckRule, PlanError> {
+    ) -> Result<CheckRule, SqlError> {
         self.check_rules_known("a CHECK constraint")?;
         let planner = QueryPlanner::new(self.session, super::ParamTypes::forbidden());
         let condition = boolean(&planner, draft.condition, &subject.scope)?;
@@ -231,16 +231,16 @@ impl StatementPlanner<'_> {
         let text = without_parentheses(draft.condition).to_string();
         if has_subquery(&text)? {
             let message = "cannot use subquery in check constraint";
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         if planner.is_random() {
             let message = "cannot use random() in a check constraint";
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         let condition = lower_scalar(condition, &subject.desc.types)?;
         if condition.contains_mz_now() {
             let message = "cannot use mz_now() in a check constraint";
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         let columns = columns_in_order(&condition);
         let about = match columns.as_slice() {
@@ -264,16 +264,16 @@ impl StatementPlanner<'_> {
         &self,
         text: &str,
         subject: &Subject,
-        plan: impl FnOnce(&QueryPlanner<'_>, &Expr) -> Result<(), PlanError>,
-    ) -> Result<String, PlanError> {
+        plan: impl FnOnce(&QueryPlanner<'_>, &Expr) -> Result<(), SqlError>,
+    ) -> Result<String, SqlError> {
         let text = without_table(text, &subject.name)?;
         independent_expr(self.session, text, plan)
     }
 
     /// The SQL of the WHERE clause of an index.
-    pub(super) fn index_predicate(&self, on: &Item, expr: &Expr) -> Result<String, PlanError> {
+    pub(super) fn index_predicate(&self, on: &Item, expr: &Expr) -> Result<String, SqlError> {
         if !matches!(on.kind, ItemKind::Table(_)) {
-            return Err(PlanError::unsupported(
+            return Err(unsupported_feature(
                 "a partial index on anything but a table",
             ));
         }
@@ -284,12 +284,12 @@ impl StatementPlanner<'_> {
         let condition = predicate(&planner, expr, &subject.scope)?;
         if has_subquery(&text)? {
             let message = "cannot use subquery in index predicate";
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         let condition = lower_scalar(condition, &subject.desc.types)?;
         if !is_immutable(&condition, &subject.desc.types) {
             let message = "functions in index predicate must be marked IMMUTABLE";
-            return Err(PlanError::new("42P17", message).at(at));
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).at(at));
         }
         self.stored_text(&text, &subject, |planner, expr| {
             predicate(planner, expr, &subject.scope).map(drop)
@@ -301,7 +301,7 @@ impl StatementPlanner<'_> {
         subject: &Subject,
         column: usize,
         expr: &Expr,
-    ) -> Result<GeneratedColumn, PlanError> {
+    ) -> Result<GeneratedColumn, SqlError> {
         self.check_rules_known("a generated column")?;
         let (name, at) = (&subject.desc.names[column], position(expr.span()));
         let ty = &subject.desc.types[column].ty;
@@ -310,7 +310,7 @@ impl StatementPlanner<'_> {
         let text = expr.to_string();
         if has_subquery(&text)? {
             let message = "cannot use subquery in column generation expression";
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         let value = planner
             .coercer()
@@ -322,7 +322,7 @@ impl StatementPlanner<'_> {
                         ty.base_name(),
                         from.base_name()
                     );
-                    PlanError::new("42804", message)
+                    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                         .at(at)
                         .with_hint("You will need to rewrite or cast the expression.")
                 }
@@ -330,8 +330,8 @@ impl StatementPlanner<'_> {
             })?;
         let value = lower_scalar(value, &subject.desc.types)?;
         if !is_immutable(&value, &subject.desc.types) {
-            return Err(PlanError::new(
-                "42P17",
+            return Err(SqlError::new(
+                SqlState::INVALID_OBJECT_DEFINITION,
                 "generation expression is not immutable",
             ));
         }
@@ -340,7 +340,7 @@ impl StatementPlanner<'_> {
                 "cannot use generated column \"{}\" in column generation expression",
                 subject.desc.names[*other]
             );
-            return Err(PlanError::new("42P17", message)
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
                 .at(at)
                 .with_detail("A generated column cannot reference another generated column."));
         }
@@ -447,13 +447,13 @@ fn boolean(
     planner: &QueryPlanner<'_>,
     expr: &Expr,
     scope: &Scope,
-) -> Result<crate::hir::HirScalar, PlanError> {
+) -> Result<crate::hir::HirScalar, SqlError> {
     let typed = planner.scalar(expr, scope, "check constraints")?;
     planner.coercer().boolean(typed, "CHECK")
 }
 
 /// The expression of a generated column, before it is cast to the column's type.
-fn generation(planner: &QueryPlanner<'_>, expr: &Expr, scope: &Scope) -> Result<Typed, PlanError> {
+fn generation(planner: &QueryPlanner<'_>, expr: &Expr, scope: &Scope) -> Result<Typed, SqlError> {
     planner.scalar(expr, scope, "column generation expressions")
 }
 
@@ -462,7 +462,7 @@ fn predicate(
     planner: &QueryPlanner<'_>,
     expr: &Expr,
     scope: &Scope,
-) -> Result<crate::hir::HirScalar, PlanError> {
+) -> Result<crate::hir::HirScalar, SqlError> {
     let typed = planner.scalar(expr, scope, "index predicates")?;
     planner.coercer().boolean(typed, "WHERE")
 }

@@ -17,11 +17,11 @@ use super::temporary::{TemporaryPlan, check_move};
 use super::{CreateItemPlan, Plan, StatementPlanner};
 use crate::ast::sql::ObjectName;
 use crate::ast::{AlterSequence, CreateSequence, SequenceChange};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::names::{Name, Relation};
 use crate::parse::{fold, split_column};
 use options::Options;
-use repr::{GlobalId, Level, RoleId, SchemaId};
+use repr::{GlobalId, Level, Notice, RoleId, SchemaId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::{Item, ItemKind, Sequence, SequenceOwner, Subject};
 use std::collections::BTreeSet;
@@ -40,7 +40,7 @@ pub struct AlterSequencePlan {
 
 impl AlterSequencePlan {
     /// With these options. The owner stays.
-    pub(super) fn new(old: &Item, options: &Options) -> Result<AlterSequencePlan, PlanError> {
+    pub(super) fn new(old: &Item, options: &Options) -> Result<AlterSequencePlan, SqlError> {
         let sequence = options.define(old.sequence())?;
         let restart = options.restart.map(|at| at.unwrap_or(sequence.start));
         if let Some(at) = restart {
@@ -61,7 +61,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         create: &CreateSequence,
         temporary: bool,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         check_level(self.session.catalog)?;
         let name = Name::new(&create.name)?;
         let schema = self.schema_of_new(&name, temporary)?.id;
@@ -71,7 +71,7 @@ impl<'a> StatementPlanner<'a> {
         }
         let options = Options::without_name(&create.options)?;
         if options.restart.is_some() {
-            return Err(PlanError::unsupported("RESTART in CREATE SEQUENCE")
+            return Err(unsupported_feature("RESTART in CREATE SEQUENCE")
                 .with_hint("START WITH gives the first number."));
         }
         let mut sequence = options.define(None)?;
@@ -97,11 +97,13 @@ impl<'a> StatementPlanner<'a> {
         &self,
         name: Option<&ObjectName>,
         schema: SchemaId,
-    ) -> Result<Option<SequenceOwner>, PlanError> {
+    ) -> Result<Option<SequenceOwner>, SqlError> {
         let Some(name) = name else { return Ok(None) };
         let Some((table, column)) = split_column(name) else {
-            return Err(PlanError::new("42601", "invalid OWNED BY option")
-                .with_hint("Specify OWNED BY table.column or OWNED BY NONE."));
+            return Err(
+                SqlError::new(SqlState::SYNTAX_ERROR, "invalid OWNED BY option")
+                    .with_hint("Specify OWNED BY table.column or OWNED BY NONE."),
+            );
         };
         let table = Name::new(&table)?;
         let relation = self.session.resolve(&table).map_err(without_position)?;
@@ -112,18 +114,24 @@ impl<'a> StatementPlanner<'a> {
                     "sequence cannot be owned by relation \"{}\"",
                     relation.name()
                 );
-                return Err(PlanError::new("42809", message));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
         };
         // The sequence would belong to the table's owner, and be dropped with the table.
         let guard = self.session.guard()?;
         if guard.check_owner(Subject::Item(owner.id)).is_err() {
             let message = "sequence must have same owner as table it is linked to";
-            return Err(PlanError::new("55000", message));
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message,
+            ));
         }
         if owner.schema != schema {
             let message = "sequence must be in same schema as table it is linked to";
-            return Err(PlanError::new("55000", message));
+            return Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                message,
+            ));
         }
         let column = fold(&column);
         let columns = owner.columns().unwrap_or_default();
@@ -133,7 +141,7 @@ impl<'a> StatementPlanner<'a> {
                 "column \"{column}\" of relation \"{}\" does not exist",
                 owner.name
             );
-            PlanError::new("42703", message)
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
         })?;
         Ok(Some(SequenceOwner {
             table: owner.id,
@@ -142,20 +150,20 @@ impl<'a> StatementPlanner<'a> {
         }))
     }
 
-    pub(super) fn alter_sequence(&self, alter: &AlterSequence) -> Result<Plan, PlanError> {
+    pub(super) fn alter_sequence(&self, alter: &AlterSequence) -> Result<Plan, SqlError> {
         let name = Name::new(&alter.name)?;
         let found = self.session.resolve(&name).map_err(without_position);
         let old = match found {
             Ok(Relation::Item(item)) if item.sequence().is_some() => item,
             Ok(relation) => {
                 let message = format!("\"{}\" is not a sequence", relation.name());
-                return Err(PlanError::new("42809", message));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
             Err(e) if alter.if_exists && e.is_missing_object() => {
                 let message = format!("{}, skipping", e.message);
                 return Ok(Plan::NoOp {
                     tag: "ALTER SEQUENCE".to_owned(),
-                    notices: vec![Notice::info("00000", message)],
+                    notices: vec![Notice::plain(message)],
                 });
             }
             Err(e) => return Err(e),
@@ -190,7 +198,7 @@ impl<'a> StatementPlanner<'a> {
                 let schema = schema.id;
                 if schema != old.schema && self.taken_names(schema).contains(&old.name) {
                     let message = format!("relation \"{}\" already exists in schema", old.name);
-                    return Err(PlanError::new("42P07", message));
+                    return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
                 }
                 plan.item.schema = schema;
             }
@@ -199,7 +207,7 @@ impl<'a> StatementPlanner<'a> {
     }
 
     /// 0A000 if the sequence belongs to a column, or with `identity` to an identity column.
-    fn check_unlinked(&self, item: &Item, message: &str, identity: bool) -> Result<(), PlanError> {
+    fn check_unlinked(&self, item: &Item, message: &str, identity: bool) -> Result<(), SqlError> {
         let owner = item.sequence().and_then(|sequence| sequence.owner);
         let linked = owner.filter(|owner| !identity || owner.identity.is_some());
         let Some(table) = linked.and_then(|owner| self.session.catalog.item(owner.table)) else {
@@ -209,11 +217,11 @@ impl<'a> StatementPlanner<'a> {
             "Sequence \"{}\" is linked to table \"{}\".",
             item.name, table.name
         );
-        Err(PlanError::new("0A000", message).with_detail(detail))
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(detail))
     }
 
     /// 2BP01 for the sequence of an identity column: CASCADE does not help.
-    pub(super) fn check_not_identity(&self, item: &Item) -> Result<(), PlanError> {
+    pub(super) fn check_not_identity(&self, item: &Item) -> Result<(), SqlError> {
         let owner = item.sequence().and_then(|sequence| sequence.owner);
         let Some(owner) = owner.filter(|owner| owner.identity.is_some()) else {
             return Ok(());
@@ -231,7 +239,10 @@ impl<'a> StatementPlanner<'a> {
             "cannot drop sequence {} because {column} requires it",
             item.name
         );
-        Err(PlanError::new("2BP01", message).with_hint(format!("You can drop {column} instead.")))
+        Err(
+            SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_hint(format!("You can drop {column} instead.")),
+        )
     }
 
     /// The sequences that start again with TRUNCATE ... RESTART IDENTITY.
@@ -243,16 +254,16 @@ impl<'a> StatementPlanner<'a> {
 }
 
 /// PostgreSQL names no position here.
-fn without_position(mut error: PlanError) -> PlanError {
+fn without_position(mut error: SqlError) -> SqlError {
     error.position = None;
     error
 }
 
 /// Nodes of the first release cannot read sequences.
-pub(super) fn check_level(catalog: &Catalog) -> Result<(), PlanError> {
+pub(super) fn check_level(catalog: &Catalog) -> Result<(), SqlError> {
     match catalog.level < Level(1) {
-        true => Err(PlanError::new(
-            "0A000",
+        true => Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             "sequences cannot be used until all nodes run this release",
         )
         .with_hint("SHOW NODES lists the version that each node runs.")),

@@ -4,13 +4,12 @@
 mod relations;
 
 use super::external::{connection_sql, kind_of, system_name};
-use super::ingest::from_source_sql;
-use super::ingest::source_sql;
+use super::ingest::{from_source_sql, source_sql};
 use super::rules::{key_parts, predicate_of};
 use super::sink::sink_sql;
 use super::{ParamTypes, Plan, SelectPlan, StatementPlanner};
 use crate::ast::{ObjectKind, Show, ShowFilter, ShowKind, ShowObjects};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::{Hir, HirScalar};
 use crate::lower::lower;
@@ -19,7 +18,7 @@ use crate::query::desc_scope;
 use crate::types::coerce::Typed;
 use plan::Finishing;
 use plan::mir::ColumnOrder;
-use repr::{Datum, RelationDesc, Row, RowPacker, SqlType};
+use repr::{Datum, RelationDesc, Row, RowPacker, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::external::External;
 use state::catalog::{Item, ItemKind, Origin, Schema};
@@ -39,7 +38,7 @@ struct List {
 }
 
 impl StatementPlanner<'_> {
-    pub(super) fn show(&self, show: &Show, params: &mut ParamTypes) -> Result<Plan, PlanError> {
+    pub(super) fn show(&self, show: &Show, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         match show {
             Show::Variable(name) => Ok(Plan::ShowVariable { name: name.clone() }),
             Show::All => Ok(Plan::ShowAll),
@@ -62,7 +61,7 @@ impl StatementPlanner<'_> {
         }
     }
 
-    fn show_create(&self, kind: ObjectKind, name: &Name) -> Result<(String, String), PlanError> {
+    fn show_create(&self, kind: ObjectKind, name: &Name) -> Result<(String, String), SqlError> {
         match kind {
             ObjectKind::Table
             | ObjectKind::View
@@ -113,7 +112,7 @@ impl StatementPlanner<'_> {
                 Ok((connection.name.clone(), sql))
             }
             ObjectKind::Schema | ObjectKind::Database | ObjectKind::Role | ObjectKind::Secret => {
-                Err(PlanError::unsupported(format!(
+                Err(unsupported_feature(format!(
                     "SHOW CREATE {}",
                     kind.name().to_uppercase()
                 )))
@@ -122,14 +121,14 @@ impl StatementPlanner<'_> {
     }
 
     /// The schema that a list is about.
-    fn list_schema(&self, show: &ShowObjects) -> Result<Arc<Schema>, PlanError> {
+    fn list_schema(&self, show: &ShowObjects) -> Result<Arc<Schema>, SqlError> {
         match &show.from {
             Some(name) => Ok(self.session.schema(&Name::new(name)?.name)?.clone()),
             None => Ok(self.session.first_user_schema()?.clone()),
         }
     }
 
-    fn list(&self, show: &ShowObjects) -> Result<List, PlanError> {
+    fn list(&self, show: &ShowObjects) -> Result<List, SqlError> {
         let text = |name: &'static str| (name, SqlType::Text);
         let catalog = self.session.catalog;
         Ok(match show.kind {
@@ -238,7 +237,10 @@ impl StatementPlanner<'_> {
                     .collect(),
             },
             ShowKind::ClusterReplicas | ShowKind::Nodes => {
-                return Err(PlanError::new("XX000", "not a list of the catalog"));
+                return Err(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
+                    "not a list of the catalog",
+                ));
             }
         })
     }
@@ -248,7 +250,7 @@ impl StatementPlanner<'_> {
         &self,
         show: &ShowObjects,
         kind: Option<ObjectKind>,
-    ) -> Result<Vec<Arc<Item>>, PlanError> {
+    ) -> Result<Vec<Arc<Item>>, SqlError> {
         let schema = match self.list_schema(show) {
             Ok(schema) => schema.id,
             Err(error) => return self.tables_of_source(show).ok_or(error),
@@ -293,7 +295,7 @@ impl StatementPlanner<'_> {
         &self,
         show: &ShowObjects,
         kind: ObjectKind,
-    ) -> Result<Vec<Vec<Cell>>, PlanError> {
+    ) -> Result<Vec<Vec<Cell>>, SqlError> {
         let items = self.items(show, Some(kind))?;
         Ok(items
             .iter()
@@ -309,7 +311,7 @@ impl StatementPlanner<'_> {
     }
 
     /// `SHOW INDEXES [FROM schema | ON relation]`.
-    fn indexes(&self, show: &ShowObjects) -> Result<List, PlanError> {
+    fn indexes(&self, show: &ShowObjects) -> Result<List, SqlError> {
         let catalog = self.session.catalog;
         let mut on = None;
         let mut schema = None;
@@ -324,7 +326,7 @@ impl StatementPlanner<'_> {
                     }
                     None => {
                         return Err(
-                            PlanError::relation_not_found(&name.to_string()).at(name.position)
+                            SqlError::relation_not_found(&name.to_string()).at(name.position)
                         );
                     }
                 }
@@ -365,9 +367,9 @@ impl StatementPlanner<'_> {
         })
     }
 
-    fn columns(&self, show: &ShowObjects) -> Result<List, PlanError> {
+    fn columns(&self, show: &ShowObjects) -> Result<List, SqlError> {
         let Some(name) = &show.from else {
-            return Err(PlanError::syntax(None));
+            return Err(SqlError::syntax(None));
         };
         let name = Name::new(name)?;
         let desc = self
@@ -399,7 +401,7 @@ impl StatementPlanner<'_> {
         list: List,
         filter: Option<&ShowFilter>,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let desc = RelationDesc::from_columns(
             list.columns
                 .iter()

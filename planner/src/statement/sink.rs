@@ -4,10 +4,9 @@ use super::external::{external_sql, literal, qualified};
 use super::ingest::{Connector, number, text, topic_name, unknown_option};
 use super::{Plan, StatementPlanner};
 use crate::ast::{CreateSink, WithOption};
-use crate::error::PlanError;
 use crate::names::{Name, Relation, item_desc, quote};
 use crate::parse::fold;
-use repr::ShardId;
+use repr::{ShardId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::external::System;
 use state::catalog::sink::Topic;
@@ -17,11 +16,11 @@ use state::catalog::{Column, Item, ItemKind, Sink};
 const COMPRESSIONS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
 impl<'a> StatementPlanner<'a> {
-    pub(super) fn create_sink(&self, create: &CreateSink) -> Result<Plan, PlanError> {
+    pub(super) fn create_sink(&self, create: &CreateSink) -> Result<Plan, SqlError> {
         self.new_connector(&create.head, "CREATE SINK", |new| self.sink(new, create))
     }
 
-    fn sink(&self, new: Connector, create: &CreateSink) -> Result<Plan, PlanError> {
+    fn sink(&self, new: Connector, create: &CreateSink) -> Result<Plan, SqlError> {
         let from = self.sinkable(&Name::new(&create.from)?)?;
         let columns = from.columns().unwrap_or_default().iter();
         let sent: Vec<Column> = columns
@@ -58,7 +57,7 @@ impl<'a> StatementPlanner<'a> {
     }
 
     /// A relation whose history can be kept.
-    fn sinkable(&self, name: &Name) -> Result<&'a Item, PlanError> {
+    fn sinkable(&self, name: &Name) -> Result<&'a Item, SqlError> {
         let fits = |item: &Item| {
             let is_stored = matches!(
                 item.kind,
@@ -68,8 +67,8 @@ impl<'a> StatementPlanner<'a> {
         };
         match self.session.resolve(name)? {
             Relation::Item(item) if fits(item) => Ok(item),
-            Relation::Item(_) | Relation::Builtin(_) => Err(PlanError::new(
-                "42809",
+            Relation::Item(_) | Relation::Builtin(_) => Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
                 format!("a sink cannot read \"{}\"", name.name),
             )
             .at(name.position)
@@ -81,20 +80,20 @@ impl<'a> StatementPlanner<'a> {
 }
 
 /// The places of the key's columns in `sent`.
-fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize>, PlanError> {
+fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize>, SqlError> {
     let names: Vec<String> = create.key.iter().map(fold).collect();
     let mut key = vec![];
     for name in &names {
         match sent.iter().position(|column| column.name == *name) {
             None => {
-                return Err(PlanError::new(
-                    "42703",
+                return Err(SqlError::new(
+                    SqlState::UNDEFINED_COLUMN,
                     format!("column \"{name}\" named in key does not exist"),
                 ));
             }
             Some(at) if key.contains(&at) => {
-                return Err(PlanError::new(
-                    "42701",
+                return Err(SqlError::new(
+                    SqlState::DUPLICATE_COLUMN,
                     format!("column \"{name}\" appears twice in key"),
                 ));
             }
@@ -105,18 +104,21 @@ fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize
         return Ok(key);
     }
     if key.is_empty() {
-        return Err(PlanError::new("42601", "ENVELOPE UPSERT needs a KEY"));
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "ENVELOPE UPSERT needs a KEY",
+        ));
     }
     let desc = item_desc(from).unwrap_or_default();
     let is_covered = |unique: &Vec<usize>| unique.iter().all(|at| names.contains(&desc.names[*at]));
     match desc.keys.iter().any(is_covered) {
         true => Ok(key),
-        false => Err(PlanError::new("42P10", format!("the key is not known to be unique in \"{}\"", from.name))
+        false => Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, format!("the key is not known to be unique in \"{}\"", from.name))
             .with_hint("Use the columns of a primary key or of GROUP BY. Or write KEY (...) NOT ENFORCED: the sink then fails when a key occurs twice.")),
     }
 }
 
-fn topic(options: &[WithOption]) -> Result<Topic, PlanError> {
+fn topic(options: &[WithOption]) -> Result<Topic, SqlError> {
     let mut topic = Topic {
         name: topic_name(options)?,
         ..Topic::default()
@@ -130,8 +132,8 @@ fn topic(options: &[WithOption]) -> Result<Topic, PlanError> {
             "compression type" => {
                 let name = text(option).to_lowercase();
                 if !COMPRESSIONS.contains(&name.as_str()) {
-                    return Err(PlanError::new(
-                        "22023",
+                    return Err(SqlError::new(
+                        SqlState::INVALID_PARAMETER_VALUE,
                         "invalid value for the option COMPRESSION TYPE",
                     )
                     .with_hint(format!("Available values: {}.", COMPRESSIONS.join(", "))));
@@ -148,11 +150,14 @@ fn topic(options: &[WithOption]) -> Result<Topic, PlanError> {
     Ok(topic)
 }
 
-fn has_snapshot(with: &[WithOption]) -> Result<bool, PlanError> {
+fn has_snapshot(with: &[WithOption]) -> Result<bool, SqlError> {
     with.iter().try_fold(true, |_, option| {
         match (option.name.as_str(), option.as_bool()) {
             ("snapshot", Some(value)) => Ok(value),
-            ("snapshot", None) => Err(PlanError::new("42601", "SNAPSHOT requires a Boolean value")),
+            ("snapshot", None) => Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "SNAPSHOT requires a Boolean value",
+            )),
             _ => Err(unknown_option("CREATE SINK", option, "SNAPSHOT")),
         }
     })

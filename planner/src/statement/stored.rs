@@ -2,7 +2,6 @@
 
 use super::sequence::column::next_number;
 use super::sequence::text::sequence_of;
-use crate::error::PlanError;
 use crate::hir::{Hir, HirScalar};
 use crate::lower::{lower, lower_scalar};
 use crate::names::{Relation, item_desc};
@@ -14,7 +13,7 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
-use repr::{ColumnType, GlobalId, RelationDesc, SchemaId, SqlType};
+use repr::{ColumnType, GlobalId, RelationDesc, SchemaId, SqlError, SqlType};
 use state::Catalog;
 use state::catalog::ItemKind;
 
@@ -31,8 +30,8 @@ fn database_of(catalog: &Catalog, id: GlobalId) -> &str {
 pub(super) fn stored_session<T>(
     catalog: &Catalog,
     database: &str,
-    f: impl FnOnce(&SessionView<'_>) -> Result<T, PlanError>,
-) -> Result<T, PlanError> {
+    f: impl FnOnce(&SessionView<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
     let eval = EvalCtx::default();
     let session = SessionView {
         catalog,
@@ -58,14 +57,14 @@ pub(super) fn stored_session<T>(
 pub(crate) fn stored_view_session<T>(
     catalog: &Catalog,
     view: GlobalId,
-    f: impl FnOnce(&SessionView<'_>) -> Result<T, PlanError>,
-) -> Result<T, PlanError> {
+    f: impl FnOnce(&SessionView<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
     stored_session(catalog, database_of(catalog, view), f)
 }
 
 /// The query of a view or a materialized view. Relations in it are named with their schema. Its columns are those that the view was stored with, and have the same
 /// types: an older release may have found others, and whatever reads the view relies on them.
-pub fn plan_stored_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Mir, PlanError> {
+pub fn plan_stored_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Mir, SqlError> {
     let view = catalog.item(id).and_then(|item| item_desc(item));
     let database = database_of(catalog, id);
     plan_as(
@@ -84,7 +83,7 @@ pub fn plan_ordered_query(
     id: GlobalId,
     sql: &str,
     any_time: bool,
-) -> Result<Mir, PlanError> {
+) -> Result<Mir, SqlError> {
     let item = catalog.item(id);
     let is_plain = item.is_some_and(|item| matches!(item.kind, ItemKind::View(_)));
     let view = item.and_then(|item| item_desc(item)).unwrap_or_default();
@@ -103,7 +102,7 @@ struct ViewReadOptions {
 }
 
 /// The text of a stored query with its stars written out: release 0.1.0 stored them. It means the same when what it reads gets more columns.
-pub fn lasting_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String, PlanError> {
+pub fn lasting_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String, SqlError> {
     let query = crate::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
         let planner = QueryPlanner::of_stored_definition(session);
@@ -117,7 +116,7 @@ pub(crate) fn mentions_of_query(
     catalog: &Catalog,
     id: GlobalId,
     sql: &str,
-) -> Result<Mentions, PlanError> {
+) -> Result<Mentions, SqlError> {
     let query = crate::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
         let planner = QueryPlanner::of_stored(session).with_mentions();
@@ -131,10 +130,10 @@ pub(crate) fn mentions_of_expr(
     catalog: &Catalog,
     on: GlobalId,
     sql: &str,
-) -> Result<Mentions, PlanError> {
+) -> Result<Mentions, SqlError> {
     let expr = crate::parse::parse_expr(sql)?;
     let Some(item) = catalog.item(on) else {
-        return Err(PlanError::relation_not_found(&on.to_string()));
+        return Err(SqlError::relation_not_found(&on.to_string()));
     };
     let (_, scope) = relation_hir(&Relation::Item(item), "")?;
     stored_session(catalog, database_of(catalog, on), |session| {
@@ -146,7 +145,7 @@ pub(crate) fn mentions_of_expr(
 }
 
 /// As [`plan_stored_query`], for a view that is about to be stored.
-pub(super) fn plan_query(catalog: &Catalog, database: &str, sql: &str) -> Result<Mir, PlanError> {
+pub(super) fn plan_query(catalog: &Catalog, database: &str, sql: &str) -> Result<Mir, SqlError> {
     plan_as(
         catalog,
         database,
@@ -162,7 +161,7 @@ fn plan_as(
     sql: &str,
     stored: &RelationDesc,
     reading: ViewReadOptions,
-) -> Result<Mir, PlanError> {
+) -> Result<Mir, SqlError> {
     let query = crate::parse::parse_query(sql)?;
     stored_session(catalog, database, |session| {
         let planner = QueryPlanner::of_stored(session);
@@ -199,7 +198,7 @@ fn cast_columns(
     hir: Hir,
     types: &[ColumnType],
     wanted: &[ColumnType],
-) -> Result<Hir, PlanError> {
+) -> Result<Hir, SqlError> {
     let mut outputs: Vec<usize> = (0..types.len()).collect();
     let mut casts = vec![];
     for (i, (own, wanted)) in types.iter().zip(wanted).enumerate() {
@@ -223,8 +222,8 @@ fn cast_columns(
 pub(super) fn schema_planner<T>(
     catalog: &Catalog,
     schema: SchemaId,
-    f: impl FnOnce(&QueryPlanner<'_>) -> Result<T, PlanError>,
-) -> Result<T, PlanError> {
+    f: impl FnOnce(&QueryPlanner<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
     let schema = catalog.schemas.get(&schema);
     let database = schema.and_then(|schema| catalog.databases.get(&schema.database));
     let database = database.map_or("", |database| database.name.as_str());
@@ -239,7 +238,7 @@ pub(super) fn mentions_of_default(
     table: GlobalId,
     sql: &str,
     ty: &SqlType,
-) -> Result<Mentions, PlanError> {
+) -> Result<Mentions, SqlError> {
     let expr = crate::parse::parse_expr(sql)?;
     stored_session(catalog, database_of(catalog, table), |session| {
         let planner = QueryPlanner::of_stored(session).with_mentions();
@@ -254,8 +253,8 @@ pub(super) fn mentions_of_default(
 pub(super) fn stored_planner<T>(
     catalog: &Catalog,
     table: GlobalId,
-    f: impl FnOnce(&QueryPlanner<'_>) -> Result<T, PlanError>,
-) -> Result<T, PlanError> {
+    f: impl FnOnce(&QueryPlanner<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
     stored_session(catalog, database_of(catalog, table), |session| {
         f(&QueryPlanner::of_stored(session))
     })
@@ -266,10 +265,10 @@ pub fn plan_stored_expr(
     catalog: &Catalog,
     on: GlobalId,
     sql: &str,
-) -> Result<ScalarExpr, PlanError> {
+) -> Result<ScalarExpr, SqlError> {
     let expr = crate::parse::parse_expr(sql)?;
     let Some(item) = catalog.item(on) else {
-        return Err(PlanError::relation_not_found(&on.to_string()));
+        return Err(SqlError::relation_not_found(&on.to_string()));
     };
     let desc = item_desc(item).unwrap_or_default();
     let scope = desc_scope(&desc, None, Relation::Item(item).name());
@@ -285,8 +284,8 @@ pub fn plan_stored_expr(
 pub(super) fn independent_expr<'a>(
     session: &'a SessionView<'a>,
     sql: String,
-    plan: impl FnOnce(&QueryPlanner<'a>, &crate::ast::sql::Expr) -> Result<(), PlanError>,
-) -> Result<String, PlanError> {
+    plan: impl FnOnce(&QueryPlanner<'a>, &crate::ast::sql::Expr) -> Result<(), SqlError>,
+) -> Result<String, SqlError> {
     let planner = QueryPlanner::of_definition(session);
     // Places are those in this text, not in the statement.
     plan(&planner, &crate::parse::parse_expr(&sql)?)?;
@@ -299,7 +298,7 @@ pub(super) fn plan_default(
     session: &SessionView<'_>,
     sql: &str,
     ty: &repr::SqlType,
-) -> Result<crate::hir::HirScalar, PlanError> {
+) -> Result<crate::hir::HirScalar, SqlError> {
     if let Some(sequence) = sequence_of(sql) {
         return next_number(statement, sequence, ty);
     }

@@ -6,14 +6,14 @@ use crate::ast::position;
 use crate::ast::sql::{
     Expr, Ident, Insert, ObjectName, ObjectNamePart, SetExpr, Spanned, Value, ValueWithSpan,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::parse::fold;
 use crate::query::{QueryPlanner, numbered_field};
 use crate::scope::Scope;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{CoerceError, Typed};
-use repr::{CompositeType, SqlType};
+use repr::{CompositeType, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 
 /// The column and the fields in it that a name of several parts means; none if it does not begin with a column.
@@ -36,14 +36,14 @@ fn field_of<'t>(
     ty: &'t SqlType,
     field: &Ident,
     column: &str,
-) -> Result<(&'t Arc<CompositeType>, usize), PlanError> {
+) -> Result<(&'t Arc<CompositeType>, usize), SqlError> {
     let name = fold(field);
     let refusal = |sqlstate, reason: String| {
         let message = format!("cannot assign to field \"{name}\" of column \"{column}\" {reason}");
-        PlanError::new(sqlstate, message).at(position(field.span))
+        SqlError::new(sqlstate, message).at(position(field.span))
     };
     if matches!(ty.element(), Some(SqlType::Composite(_))) {
-        let error = PlanError::unsupported("an assignment to a field of an array's element");
+        let error = unsupported_feature("an assignment to a field of an array's element");
         return Err(error
             .with_hint("Assign a whole element.")
             .at(position(field.span)));
@@ -51,20 +51,20 @@ fn field_of<'t>(
     let own = ty.base_name();
     let SqlType::Composite(composite) = ty else {
         let reason = format!("because its type {own} is not a composite type");
-        return Err(refusal("42804", reason));
+        return Err(refusal(SqlState::DATATYPE_MISMATCH, reason));
     };
     let place = composite.position(&name).ok_or_else(|| {
         let reason = format!("because there is no such column in data type {own}");
-        refusal("42703", reason)
+        refusal(SqlState::UNDEFINED_COLUMN, reason)
     })?;
     Ok((composite, place))
 }
 
-fn no_default(value: &Expr) -> Result<(), PlanError> {
+fn no_default(value: &Expr) -> Result<(), SqlError> {
     match is_default(value) {
         true => {
             let message = "cannot set a subfield to DEFAULT";
-            Err(PlanError::new("0A000", message).at(position(value.span())))
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position(value.span())))
         }
         false => Ok(()),
     }
@@ -78,7 +78,7 @@ pub(super) fn with_field(
     fields: &[&Ident],
     new: &Expr,
     scope: &Scope,
-) -> Result<HirScalar, PlanError> {
+) -> Result<HirScalar, SqlError> {
     let Some((field, inner)) = fields.split_first() else {
         return Ok(before.expr);
     };
@@ -101,7 +101,7 @@ pub(super) fn with_field(
     cast::call("make_record", all, before.ty.clone())
 }
 
-fn wrong_type(error: CoerceError, field: &str, ty: &SqlType) -> PlanError {
+fn wrong_type(error: CoerceError, field: &str, ty: &SqlType) -> SqlError {
     let ty = ty.base_name();
     error.of_assignment(|from| {
         format!("subfield \"{field}\" is of type {ty} but expression is of type {from}")
@@ -121,7 +121,7 @@ impl Given {
         column: &str,
         fields: &[&Ident],
         value: &Expr,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let Some((field, inner)) = fields.split_first() else {
             *slot = Some(Given::Value(Box::new(value.clone())));
             return Ok(());
@@ -132,7 +132,7 @@ impl Given {
             *slot = Some(Given::Fields(none.collect()));
         }
         let Some(Given::Fields(all)) = slot else {
-            return Err(PlanError::too_complex());
+            return Err(SqlError::too_complex());
         };
         let ty = &composite.types[place];
         Given::put(&mut all[place], ty, &fold(field), inner, value)
@@ -159,7 +159,7 @@ impl StatementPlanner<'_> {
         &self,
         target: &Target<'_>,
         insert: &Insert,
-    ) -> Result<Option<Insert>, PlanError> {
+    ) -> Result<Option<Insert>, SqlError> {
         let named: Vec<_> = insert
             .columns
             .iter()
@@ -171,7 +171,7 @@ impl StatementPlanner<'_> {
         let rows = insert.source.as_deref().map(|query| query.body.as_ref());
         let Some(SetExpr::Values(values)) = rows else {
             let what = "INSERT of a query into fields of a column";
-            return Err(PlanError::unsupported(what)
+            return Err(unsupported_feature(what)
                 .with_hint("Give the whole column a value, as in SELECT ROW(...)::type."));
         };
         // Each column stands where its first field is named.
@@ -201,7 +201,7 @@ impl StatementPlanner<'_> {
                     false => "INSERT has more target columns than expressions",
                 };
                 let at = position(insert.columns[first].span());
-                return Err(PlanError::new("42601", message).at(at));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
             }
             let mut slots: Vec<Option<Given>> = columns.iter().map(|_| None).collect();
             for ((value, field), place) in given.iter().zip(&named).zip(&places) {

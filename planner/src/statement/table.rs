@@ -17,7 +17,7 @@ use crate::ast::sql::{
     NullsDistinctOption, Spanned, TableConstraint,
 };
 use crate::ast::{ConstraintNotes, position};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::names::{Name, quote};
 use crate::parse::fold;
 use crate::query::QueryPlanner;
@@ -27,7 +27,8 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::CoerceError;
 use crate::types::declared::{full_name, type_sql};
 use crate::types::equality::check_index;
-use repr::{GlobalId, Level, SchemaId, ShardId, SqlType};
+use repr::error::Cause;
+use repr::{GlobalId, Level, Notice, SchemaId, ShardId, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::rules::{Deferral, Rule};
 use state::catalog::{
@@ -64,7 +65,7 @@ impl StatementPlanner<'_> {
         create: &CreateTable,
         notes: &ConstraintNotes,
         temporary: bool,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         refuse_extensions(create)?;
         let on_commit = on_commit(create.on_commit.as_ref(), temporary)?;
         let name = Name::new(&create.name)?;
@@ -75,8 +76,8 @@ impl StatementPlanner<'_> {
             return Ok(plan);
         }
         if create.columns.len() > COLUMNS_MAX {
-            return Err(PlanError::new(
-                "54011",
+            return Err(SqlError::new(
+                SqlState::TOO_MANY_COLUMNS,
                 format!("tables can have at most {COLUMNS_MAX} columns"),
             ));
         }
@@ -90,7 +91,9 @@ impl StatementPlanner<'_> {
             let column_name = fold(&def.name);
             if columns.iter().any(|c| c.name == column_name) {
                 let message = format!("column \"{column_name}\" specified more than once");
-                return Err(PlanError::new("42701", message).at(position(def.name.span)));
+                return Err(
+                    SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(def.name.span))
+                );
             }
             let Declared { ty, domain } = match serial_type(&def.data_type) {
                 Some(ty) => ty.into(),
@@ -165,7 +168,7 @@ impl StatementPlanner<'_> {
                 "multiple primary keys for table \"{}\" are not allowed",
                 name.name
             );
-            return Err(PlanError::new("42P16", message));
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
         for column in drafts.iter().flat_map(|d| &d.columns) {
             check_index(&columns[*column].ty)?;
@@ -232,7 +235,7 @@ impl StatementPlanner<'_> {
         name: &Name,
         if_not_exists: bool,
         tag: &str,
-    ) -> Result<Option<Plan>, PlanError> {
+    ) -> Result<Option<Plan>, SqlError> {
         let catalog = self.session.catalog;
         if catalog.item_by_name(schema, &name.name).is_none() {
             match catalog.types.by_name(schema, &name.name) {
@@ -249,9 +252,12 @@ impl StatementPlanner<'_> {
         match if_not_exists {
             true => Ok(Some(Plan::NoOp {
                 tag: tag.to_owned(),
-                notices: vec![Notice::info("42P07", format!("{message}, skipping"))],
+                notices: vec![Notice::info(
+                    SqlState::DUPLICATE_TABLE,
+                    format!("{message}, skipping"),
+                )],
             })),
-            false => Err(PlanError::new("42P07", message)),
+            false => Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)),
         }
     }
 
@@ -261,7 +267,7 @@ impl StatementPlanner<'_> {
         def: &ColumnDef,
         column: usize,
         ty: &SqlType,
-    ) -> Result<Option<Rule>, PlanError> {
+    ) -> Result<Option<Rule>, SqlError> {
         let mut options = def.options.iter();
         let given = options.find_map(|option| match &option.option {
             ColumnOption::Collation(name) => Some(name),
@@ -280,7 +286,7 @@ impl StatementPlanner<'_> {
         columns: &mut [Column],
         defaults: &mut Vec<ColumnDefault>,
         drafts: &mut Vec<KeyDraft>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         match option {
             ColumnOption::Null | ColumnOption::Collation(_) => {}
             ColumnOption::NotNull => columns[index].nullable = false,
@@ -290,7 +296,7 @@ impl StatementPlanner<'_> {
                         "multiple default values specified for column \"{}\"",
                         columns[index].name
                     );
-                    return Err(PlanError::new("42601", message));
+                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
                 }
                 if let Some(sql) = self.check_default(expr, &columns[index], domain)? {
                     defaults.push(ColumnDefault { column: index, sql });
@@ -311,9 +317,9 @@ impl StatementPlanner<'_> {
                 });
             }
             ColumnOption::Generated { .. } => {
-                return Err(PlanError::unsupported("an identity column"));
+                return Err(unsupported_feature("an identity column"));
             }
-            _ => return Err(PlanError::unsupported("this column option")),
+            _ => return Err(unsupported_feature("this column option")),
         }
         Ok(())
     }
@@ -325,22 +331,27 @@ impl StatementPlanner<'_> {
         expr: &Expr,
         column: &Column,
         domain: Option<GlobalId>,
-    ) -> Result<Option<String>, PlanError> {
+    ) -> Result<Option<String>, SqlError> {
         let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
         let typed = planner
             .scalar_for(expr, &Scope::default(), "DEFAULT expressions", &column.ty)
             .map_err(|e| match (e.sqlstate, expr) {
                 // A sequence that does not exist is another matter.
-                ("42703" | "42P01", _) if !e.message.starts_with("relation ") => {
-                    PlanError::new("0A000", "cannot use column reference in DEFAULT expression")
-                        .at(e.position.unwrap_or(0))
+                (SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE, _)
+                    if !matches!(e.cause, Some(Cause::NoRelation(_))) =>
+                {
+                    SqlError::new(
+                        SqlState::FEATURE_NOT_SUPPORTED,
+                        "cannot use column reference in DEFAULT expression",
+                    )
+                    .at(e.position.unwrap_or(0))
                 }
                 _ => e,
             })?;
         // The planned expression does not show a subquery that is constant.
         if typed.expr.has_subquery() || crate::parse::stored::has_subquery(&expr.to_string())? {
-            return Err(PlanError::new(
-                "0A000",
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
                 "cannot use subquery in DEFAULT expression",
             ));
         }
@@ -350,7 +361,7 @@ impl StatementPlanner<'_> {
         if planner.is_random() && self.session.catalog.level < Level(1) {
             let message =
                 "cannot use random() in DEFAULT expression until all nodes run this release";
-            return Err(PlanError::new("0A000", message)
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_hint("SHOW NODES lists the version that each node runs.")
                 .at(at));
         }
@@ -365,7 +376,7 @@ impl StatementPlanner<'_> {
                         column.ty.base_name(),
                         found.base_name()
                     );
-                    PlanError::new("42804", message)
+                    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
                         .at(at)
                         .with_hint("You will need to rewrite or cast the expression.")
                 }
@@ -399,7 +410,7 @@ impl StatementPlanner<'_> {
         table: &str,
         columns: &[Column],
         next_id: u64,
-    ) -> Result<Vec<KeyConstraint>, PlanError> {
+    ) -> Result<Vec<KeyConstraint>, SqlError> {
         let mut taken = self.taken_names(schema);
         taken.insert(table.to_owned());
         let mut keys = vec![];
@@ -408,7 +419,7 @@ impl StatementPlanner<'_> {
                 // The key's index has the name, too.
                 Some(name) if taken.contains(name) => {
                     let message = format!("relation \"{name}\" already exists");
-                    return Err(PlanError::new("42P07", message));
+                    return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
                 }
                 Some(name) => name.clone(),
                 None => draft.default_name(table, columns, &taken),
@@ -435,7 +446,7 @@ fn next_columns(create: &CreateTable) -> impl Iterator<Item = usize> {
 pub(super) fn table_constraint(
     constraint: &TableConstraint,
     columns: &[Column],
-) -> Result<KeyDraft, PlanError> {
+) -> Result<KeyDraft, SqlError> {
     let (name, kind, keys) = match constraint {
         TableConstraint::PrimaryKey(key) => {
             let kind = KeyConstraintKind::Primary.checked(deferral(key.characteristics)?);
@@ -451,8 +462,8 @@ pub(super) fn table_constraint(
             let kind = kind.checked(deferral(key.characteristics)?);
             (&key.name, kind, &key.columns)
         }
-        TableConstraint::Exclude(_) => return Err(PlanError::unsupported("an EXCLUDE constraint")),
-        _ => return Err(PlanError::unsupported("this table constraint")),
+        TableConstraint::Exclude(_) => return Err(unsupported_feature("an EXCLUDE constraint")),
+        _ => return Err(unsupported_feature("this table constraint")),
     };
     let mut positions = vec![];
     for key in keys {
@@ -460,7 +471,7 @@ pub(super) fn table_constraint(
         let column = fold(ident);
         let Some(i) = columns.iter().position(|c| c.name == column) else {
             let message = format!("column \"{column}\" named in key does not exist");
-            return Err(PlanError::new("42703", message).at(position(ident.span)));
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(ident.span)));
         };
         if positions.contains(&i) {
             let what = match kind.is_primary() {
@@ -468,7 +479,7 @@ pub(super) fn table_constraint(
                 false => "unique",
             };
             let message = format!("column \"{column}\" appears twice in {what} constraint");
-            return Err(PlanError::new("42701", message).at(position(ident.span)));
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(ident.span)));
         }
         positions.push(i);
     }
@@ -479,14 +490,14 @@ pub(super) fn table_constraint(
     })
 }
 
-fn index_column(column: &IndexColumn) -> Result<&Ident, PlanError> {
+fn index_column(column: &IndexColumn) -> Result<&Ident, SqlError> {
     match &column.column.expr {
         Expr::Identifier(ident) => Ok(ident),
-        other => Err(PlanError::syntax(Some(&other.to_string()))),
+        other => Err(SqlError::syntax(Some(&other.to_string()))),
     }
 }
 
-fn refuse_extensions(create: &CreateTable) -> Result<(), PlanError> {
+fn refuse_extensions(create: &CreateTable) -> Result<(), SqlError> {
     let refused: [(bool, &str); 7] = [
         (create.query.is_some(), "CREATE TABLE AS"),
         (create.inherits.is_some(), "INHERITS"),
@@ -509,14 +520,14 @@ fn refuse_extensions(create: &CreateTable) -> Result<(), PlanError> {
         ),
     ];
     if let Some((_, what)) = refused.into_iter().find(|(refused, _)| *refused) {
-        return Err(PlanError::unsupported(what));
+        return Err(unsupported_feature(what));
     }
     match &create.table_options {
         CreateTableOptions::None | CreateTableOptions::With(_) => Ok(()),
         CreateTableOptions::Options(_)
         | CreateTableOptions::Plain(_)
         | CreateTableOptions::TableProperties(_) => {
-            Err(PlanError::unsupported("these options of CREATE TABLE"))
+            Err(unsupported_feature("these options of CREATE TABLE"))
         }
     }
 }

@@ -5,11 +5,11 @@
 
 use super::{ParamTypes, Plan, StatementPlanner};
 use crate::ast::sql::{ObjectName, OnCommit as Clause};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::Name;
 use crate::session::SessionView;
 use crate::statement::sequence::text::relations_in;
-use repr::{GlobalId, Level, SchemaId};
+use repr::{GlobalId, Level, SchemaId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::temporary::OnCommit;
 use state::catalog::{Item, ItemKind, Schema};
@@ -32,15 +32,15 @@ impl StatementPlanner<'_> {
         name: &ObjectName,
         temporary: bool,
         params: &mut ParamTypes,
-        make: impl FnOnce(&StatementPlanner<'_>, bool, &mut ParamTypes) -> Result<Plan, PlanError>,
-    ) -> Result<Plan, PlanError> {
+        make: impl FnOnce(&StatementPlanner<'_>, bool, &mut ParamTypes) -> Result<Plan, SqlError>,
+    ) -> Result<Plan, SqlError> {
         let temporary = temporary || self.session.creates_temporary(&Name::new(name)?);
         if !temporary || self.session.temporary.is_some() {
             return make(self, temporary, params);
         }
         if self.session.catalog.level < Level(1) {
             let message = "temporary objects cannot be used until all nodes run this release";
-            return Err(PlanError::new("0A000", message)
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_hint("SHOW NODES lists the version that each node runs."));
         }
         // Planned as if the schema was there.
@@ -86,7 +86,7 @@ impl StatementPlanner<'_> {
         &self,
         name: &Name,
         temporary: bool,
-    ) -> Result<&Arc<Schema>, PlanError> {
+    ) -> Result<&Arc<Schema>, SqlError> {
         match temporary {
             true => self.session.temporary_schema_for(name),
             false => self.session.schema_for(name),
@@ -102,7 +102,7 @@ impl StatementPlanner<'_> {
     }
 
     /// Refuses a default that would outlive the sequence that it calls.
-    pub(super) fn check_defaults_last(&self, item: &Item) -> Result<(), PlanError> {
+    pub(super) fn check_defaults_last(&self, item: &Item) -> Result<(), SqlError> {
         let ItemKind::Table(table) = &item.kind else {
             return Ok(());
         };
@@ -113,7 +113,7 @@ impl StatementPlanner<'_> {
         let called: Vec<GlobalId> = defaults.flat_map(|d| relations_in(&d.sql)).collect();
         match self.are_temporary(&called) {
             false => Ok(()),
-            true => Err(PlanError::unsupported(
+            true => Err(unsupported_feature(
                 "a temporary sequence in the default of a permanent table",
             )),
         }
@@ -124,10 +124,10 @@ impl StatementPlanner<'_> {
 pub(super) fn on_commit(
     clause: Option<&Clause>,
     temporary: bool,
-) -> Result<Option<OnCommit>, PlanError> {
+) -> Result<Option<OnCommit>, SqlError> {
     match clause {
-        Some(_) if !temporary => Err(PlanError::new(
-            "42P16",
+        Some(_) if !temporary => Err(SqlError::new(
+            SqlState::INVALID_TABLE_DEFINITION,
             "ON COMMIT can only be used on temporary tables",
         )),
         None | Some(Clause::PreserveRows) => Ok(None),
@@ -137,21 +137,21 @@ pub(super) fn on_commit(
 }
 
 /// Refuses to change a schema that ends with its session.
-pub(super) fn check_lasting(schema: &Schema) -> Result<(), PlanError> {
+pub(super) fn check_lasting(schema: &Schema) -> Result<(), SqlError> {
     match schema.is_temporary() {
         false => Ok(()),
         true => Err(
-            PlanError::unsupported("changing or dropping the schema of temporary objects")
+            unsupported_feature("changing or dropping the schema of temporary objects")
                 .with_hint("DISCARD TEMP drops the temporary objects of the session."),
         ),
     }
 }
 
 /// Refuses to move an item between a session's own schema and one that lasts.
-pub(super) fn check_move(catalog: &Catalog, item: &Item, to: &Schema) -> Result<(), PlanError> {
+pub(super) fn check_move(catalog: &Catalog, item: &Item, to: &Schema) -> Result<(), SqlError> {
     if to.id == item.schema || !to.is_temporary() && catalog.temporary_schema_of(item).is_none() {
         return Ok(());
     }
     let message = "cannot move objects into or out of temporary schemas";
-    Err(PlanError::new("0A000", message))
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
 }

@@ -8,18 +8,15 @@ pub(crate) mod domain;
 mod enumeration;
 pub(super) mod usage;
 
-use cascade::Cascade;
-pub use domain::{DomainRule, DomainScan, broken_rule};
-
 use super::alter::after_type_change;
 use super::{AlterPlan, Plan, StatementPlanner};
-use crate::ast::position;
 use crate::ast::sql::{Ident, ObjectName};
-use crate::ast::{TypeChange, TypeKeyword, TypeStatement};
-use crate::error::{Notice, PlanError};
+use crate::ast::{TypeChange, TypeKeyword, TypeStatement, position};
 use crate::names::{Name, is_system_schema};
 use crate::parse::fold;
-use repr::{GlobalId, Level, SchemaId};
+use cascade::Cascade;
+pub use domain::{DomainRule, DomainScan, broken_rule};
+use repr::{GlobalId, Level, Notice, SchemaId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::Item;
 use state::catalog::rules::Rule;
@@ -110,7 +107,7 @@ fn drop_tag(kind: TypeKeyword) -> &'static str {
 }
 
 impl<'a> StatementPlanner<'a> {
-    pub(super) fn type_statement(&self, statement: &TypeStatement) -> Result<Plan, PlanError> {
+    pub(super) fn type_statement(&self, statement: &TypeStatement) -> Result<Plan, SqlError> {
         match statement {
             TypeStatement::CreateEnum { name, labels } => {
                 self.check_types_known()?;
@@ -139,17 +136,17 @@ impl<'a> StatementPlanner<'a> {
     }
 
     /// Types of users are stored from feature level 1 on.
-    fn check_types_known(&self) -> Result<(), PlanError> {
+    fn check_types_known(&self) -> Result<(), SqlError> {
         if self.session.catalog.level >= Level(1) {
             return Ok(());
         }
         let message = "types cannot be created until all nodes run this release";
-        Err(PlanError::new("0A000", message)
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
             .with_hint("SHOW NODES lists the version that each node runs."))
     }
 
     /// The schema and the name of a new type.
-    fn new_type(&self, name: &ObjectName) -> Result<(SchemaId, String), PlanError> {
+    fn new_type(&self, name: &ObjectName) -> Result<(SchemaId, String), SqlError> {
         let name = Name::new(name)?;
         let schema = self.session.schema_for(&name)?.id;
         self.check_type_free(schema, &name.name)?;
@@ -157,7 +154,7 @@ impl<'a> StatementPlanner<'a> {
     }
 
     /// Each relation has a type of its name, so their names must differ.
-    fn check_type_free(&self, schema: SchemaId, name: &str) -> Result<(), PlanError> {
+    fn check_type_free(&self, schema: SchemaId, name: &str) -> Result<(), SqlError> {
         let catalog = self.session.catalog;
         let taken = catalog.types.by_name(schema, name).is_some()
             || catalog.item_by_name(schema, name).is_some();
@@ -172,13 +169,13 @@ impl<'a> StatementPlanner<'a> {
         &self,
         kind: TypeKeyword,
         name: &Name,
-    ) -> Result<&'a Arc<UserType>, PlanError> {
+    ) -> Result<&'a Arc<UserType>, SqlError> {
         let Some(ty) = self.session.find_type(name)? else {
-            return Err(PlanError::type_not_found(&name.to_string()));
+            return Err(SqlError::type_not_found(&name.to_string()));
         };
         if kind == TypeKeyword::Domain && ty.as_domain().is_none() {
             let message = format!("\"{}\" is not a domain", ty.name);
-            return Err(PlanError::new("42809", message));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         Ok(ty)
     }
@@ -188,7 +185,7 @@ impl<'a> StatementPlanner<'a> {
         kind: TypeKeyword,
         name: &ObjectName,
         change: &TypeChange,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let ty = self.named_type(kind, &Name::new(name)?)?;
         // Also if it turns out that there is nothing to do.
         (self.session.guard()?).check_owner(state::catalog::Subject::Type(ty.id))?;
@@ -232,17 +229,19 @@ impl<'a> StatementPlanner<'a> {
         })))
     }
 
-    fn target_schema(&self, to: &Ident) -> Result<SchemaId, PlanError> {
+    fn target_schema(&self, to: &Ident) -> Result<SchemaId, SqlError> {
         let name = fold(to);
         if is_system_schema(&name) {
             let message = format!("permission denied for schema {name}");
-            return Err(PlanError::new("42501", message).at(position(to.span)));
+            return Err(
+                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(position(to.span))
+            );
         }
         Ok(self.session.schema(&name)?.id)
     }
 
     /// Gives a type another name, also where texts have it.
-    fn renamed_type(&self, old: &UserType, mut new: UserType) -> Result<AlterTypePlan, PlanError> {
+    fn renamed_type(&self, old: &UserType, mut new: UserType) -> Result<AlterTypePlan, SqlError> {
         let name = new.name.clone();
         match &mut new.kind {
             TypeKind::Enum(ty) => Arc::make_mut(ty).name = name,
@@ -258,7 +257,7 @@ impl<'a> StatementPlanner<'a> {
         new: UserType,
         word: &str,
         is_meant: impl Fn(&UserType) -> bool,
-    ) -> Result<AlterTypePlan, PlanError> {
+    ) -> Result<AlterTypePlan, SqlError> {
         let before = self.session.catalog;
         let mut after = Catalog::clone(before);
         after.change_type(&Arc::new(new.clone()));
@@ -276,7 +275,7 @@ impl<'a> StatementPlanner<'a> {
         if_exists: bool,
         names: &[ObjectName],
         cascade: bool,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let (mut ids, mut notices) = (vec![], vec![]);
         for name in names {
             let name = Name::new(name)?;
@@ -284,10 +283,12 @@ impl<'a> StatementPlanner<'a> {
                 Ok(ty) if ids.contains(&ty.id) => {}
                 Ok(ty) => ids.push(ty.id),
                 Err(error)
-                    if if_exists && (error.is_missing_object() || error.is_missing_schema()) =>
+                    if if_exists
+                        && (error.is_missing_object()
+                            || error.sqlstate == SqlState::INVALID_SCHEMA_NAME) =>
                 {
                     let message = format!("{}, skipping", error.message);
-                    notices.push(Notice::info("00000", message));
+                    notices.push(Notice::plain(message));
                 }
                 Err(mut error) => {
                     error.position = None;
@@ -316,6 +317,9 @@ impl<'a> StatementPlanner<'a> {
     }
 }
 
-pub(super) fn type_exists(name: &str) -> PlanError {
-    PlanError::new("42710", format!("type \"{name}\" already exists"))
+pub(super) fn type_exists(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::DUPLICATE_OBJECT,
+        format!("type \"{name}\" already exists"),
+    )
 }

@@ -4,7 +4,7 @@ use super::stored::plan_query;
 use super::temporary::TemporaryPlan;
 use super::{CreateDataflowPlan, CreateItemPlan, Plan, StatementPlanner};
 use crate::ast::{CreateView, position};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::lower::lower;
 use crate::names::Name;
 use crate::parse::fold;
@@ -14,7 +14,7 @@ use crate::types::coerce::Rewritten;
 use plan::scalar::Unmaterializable;
 use plan::scalar::func::{JsonRows, lists_labels, quote_literal};
 use plan::{Mir, ScalarExpr, TableFunc};
-use repr::{GlobalId, RelationDesc, SqlType};
+use repr::{GlobalId, Notice, RelationDesc, SqlError, SqlState, SqlType};
 use state::catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View};
 use std::collections::BTreeSet;
 
@@ -23,9 +23,9 @@ impl StatementPlanner<'_> {
         &self,
         create: &CreateView,
         temporary: bool,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         if temporary && create.materialized {
-            return Err(PlanError::unsupported("a temporary materialized view"));
+            return Err(unsupported_feature("a temporary materialized view"));
         }
         let name = Name::new(&create.name)?;
         let schema = self.schema_of_new(&name, temporary)?;
@@ -37,7 +37,7 @@ impl StatementPlanner<'_> {
         let replaced = match (existing, create.or_replace) {
             (Some(old), true) => {
                 if create.materialized || !matches!(old.kind, ItemKind::View(_)) {
-                    return Err(PlanError::unsupported(
+                    return Err(unsupported_feature(
                         "OR REPLACE of anything but a plain view",
                     ));
                 }
@@ -54,9 +54,12 @@ impl StatementPlanner<'_> {
         let (hir, mut desc) = planner.root_relation(&create.query)?;
         if planner.is_random() {
             // The view would mean something else each time it is used.
-            return Err(PlanError::new("0A000", "cannot use random() in a view")
-                .with_detail("Its value is drawn once for a statement that is run.")
-                .with_hint("Call it in the queries that read the view."));
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use random() in a view",
+            )
+            .with_detail("Its value is drawn once for a statement that is run.")
+            .with_hint("Call it in the queries that read the view."));
         }
         let query_sql = independent_text(&create.query_text, create.query_start, &planner)?;
         let mir = match create.materialized {
@@ -78,8 +81,8 @@ impl StatementPlanner<'_> {
         }
         let id = replaced.map_or(GlobalId(self.session.catalog.next_id), |old| old.id);
         if depends_on.contains(&id) || self.reaches(&depends_on, id) {
-            return Err(PlanError::new(
-                "42P17",
+            return Err(SqlError::new(
+                SqlState::INVALID_OBJECT_DEFINITION,
                 format!(
                     "infinite recursion detected in rules for relation \"{}\"",
                     name.name
@@ -149,19 +152,15 @@ impl StatementPlanner<'_> {
     }
 
     /// A view ends with the temporary relations that it reads.
-    fn create_view_of_temporary(
-        &self,
-        create: &CreateView,
-        name: &Name,
-    ) -> Result<Plan, PlanError> {
+    fn create_view_of_temporary(&self, create: &CreateView, name: &Name) -> Result<Plan, SqlError> {
         if create.materialized {
             let message = "materialized views must not use temporary tables or views";
-            return Err(PlanError::new("0A000", message));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let mut plan = self.create_view(create, true)?;
         if let Plan::CreateView(create) = &mut plan {
             let message = format!("view \"{}\" will be a temporary view", name.name);
-            create.notices.push(Notice::info("00000", message));
+            create.notices.push(Notice::plain(message));
         }
         Ok(plan)
     }
@@ -190,7 +189,7 @@ impl StatementPlanner<'_> {
     }
 
     /// A maintained dataflow reads durable collections, and nothing of the session that made it.
-    pub(super) fn check_materializable(&self, mir: &Mir) -> Result<(), PlanError> {
+    pub(super) fn check_materializable(&self, mir: &Mir) -> Result<(), SqlError> {
         check_scalars(mir)?;
         for id in mir.depends_on() {
             if let Some(builtin) = crate::builtin::by_id(id) {
@@ -198,7 +197,7 @@ impl StatementPlanner<'_> {
                     "cannot materialize a query over the system relation \"{}.{}\"",
                     builtin.schema, builtin.name
                 );
-                return Err(PlanError::new("0A000", message));
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             let Some(item) = self.session.catalog.item(id) else {
                 continue;
@@ -213,7 +212,7 @@ impl StatementPlanner<'_> {
 }
 
 /// Refuses values that change from statement to statement; `mz_now()` may become a temporal filter.
-fn check_scalars(mir: &Mir) -> Result<(), PlanError> {
+fn check_scalars(mir: &Mir) -> Result<(), SqlError> {
     let (mut found, mut labels) = (None, false);
     mir.visit(&mut |node| {
         visit_scalars(node, &mut |scalar| {
@@ -243,12 +242,12 @@ fn check_scalars(mir: &Mir) -> Result<(), PlanError> {
         // The dataflow would not know labels that are added later.
         let what =
             "a materialized view that reads values of an enum type from text, or lists its labels,";
-        return Err(PlanError::unsupported(what)
+        return Err(unsupported_feature(what)
             .with_hint("Compare the text instead: write the enum value as status::text."));
     }
     match found {
         None => Ok(()),
-        Some(name) => Err(PlanError::new("0A000", format!("cannot materialize call to {name}")).with_hint(
+        Some(name) => Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot materialize call to {name}")).with_hint(
             "Its value depends on the session or the statement. For the current time use mz_now() in a WHERE clause.",
         )),
     }
@@ -295,15 +294,15 @@ pub(super) fn independent_text(
     text: &str,
     start: usize,
     planner: &QueryPlanner<'_>,
-) -> Result<String, PlanError> {
+) -> Result<String, SqlError> {
     let mut uses = planner.take_uses();
     let rewritten = planner.take_rewritten();
     if !rewritten.is_empty() {
         let places = crate::parse::token_places(text)?;
         for Rewritten { position, text } in rewritten.into_iter().rev() {
             if position == 0 {
-                return Err(PlanError::new(
-                    "0A000",
+                return Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
                     format!("a constant that means {} has no type of its own", quote_literal(&text)),
                 )
                 .with_hint("What it means depends on the session's settings. Write its type with it, as in DATE '2024-12-25'."));
@@ -376,15 +375,15 @@ fn replaced(text: &str, start: usize, mut uses: Vec<NameUse>) -> String {
 }
 
 /// Applies the view's own column names.
-fn name_columns(desc: &mut RelationDesc, create: &CreateView) -> Result<(), PlanError> {
+fn name_columns(desc: &mut RelationDesc, create: &CreateView) -> Result<(), SqlError> {
     if create.columns.len() > desc.arity() {
         let what = if create.materialized {
             "CREATE MATERIALIZED VIEW"
         } else {
             "CREATE VIEW"
         };
-        return Err(PlanError::new(
-            "42601",
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
             format!("{what} specifies more column names than columns"),
         ));
     }
@@ -394,16 +393,16 @@ fn name_columns(desc: &mut RelationDesc, create: &CreateView) -> Result<(), Plan
     for (i, name) in desc.names.iter().enumerate() {
         if desc.names[..i].contains(name) {
             let at = create.columns.get(i).map_or(0, |c| position(c.span));
-            return Err(PlanError::new(
-                "42701",
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_COLUMN,
                 format!("column \"{name}\" specified more than once"),
             )
             .at(at));
         }
     }
     if let Some((name, _)) = desc.columns().find(|(_, ty)| ty.ty == SqlType::Void) {
-        return Err(PlanError::new(
-            "42P16",
+        return Err(SqlError::new(
+            SqlState::INVALID_TABLE_DEFINITION,
             format!("column \"{name}\" has pseudo-type void"),
         ));
     }
@@ -411,12 +410,15 @@ fn name_columns(desc: &mut RelationDesc, create: &CreateView) -> Result<(), Plan
 }
 
 /// OR REPLACE may only add columns at the end.
-fn check_replacement(old: &Item, columns: &[Column]) -> Result<(), PlanError> {
+fn check_replacement(old: &Item, columns: &[Column]) -> Result<(), SqlError> {
     let Some(before) = old.columns() else {
         return Ok(());
     };
     if before.len() > columns.len() {
-        return Err(PlanError::new("42P16", "cannot drop columns from view"));
+        return Err(SqlError::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            "cannot drop columns from view",
+        ));
     }
     for (old, new) in before.iter().zip(columns) {
         if old.name != new.name {
@@ -424,7 +426,7 @@ fn check_replacement(old: &Item, columns: &[Column]) -> Result<(), PlanError> {
                 "cannot change name of view column \"{}\" to \"{}\"",
                 old.name, new.name
             );
-            return Err(PlanError::new("42P16", message));
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
         if old.ty != new.ty {
             let message = format!(
@@ -433,7 +435,7 @@ fn check_replacement(old: &Item, columns: &[Column]) -> Result<(), PlanError> {
                 old.ty.pg_name(),
                 new.ty.pg_name()
             );
-            return Err(PlanError::new("42P16", message));
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
     }
     Ok(())

@@ -4,12 +4,13 @@ use super::given::{is_given, returned_by};
 use super::{ParamTypes, Plan, RecursionPlan, StatementPlanner, WithPlan, WrittenPlan};
 use crate::ast::sql::{self, Cte, Query, SetExpr, Statement as SqlStatement};
 use crate::ast::{QueryStatement, Statement, With, position};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::parse::{Apart, TAKEN, apart, fold, is_apart, parse_query, query_of};
 use crate::query::{GivenRows, StatementCtes, check_names, mentions, recursive_terms};
 use plan::Mir;
 use plan::mir::Id;
-use repr::{GlobalId, RelationDesc};
+use repr::error::Cause;
+use repr::{GlobalId, RelationDesc, SqlError, SqlState};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
@@ -19,8 +20,8 @@ impl StatementPlanner<'_> {
         &self,
         statement: &Statement,
         params: &mut ParamTypes,
-        mut refused: PlanError,
-    ) -> Result<Plan, PlanError> {
+        mut refused: SqlError,
+    ) -> Result<Plan, SqlError> {
         let planner = StatementPlanner {
             apart: true,
             ..*self
@@ -31,7 +32,7 @@ impl StatementPlanner<'_> {
             };
             match planner.with(&with, params) {
                 Ok(plan) => return Ok(plan),
-                Err(error) if error.is_unsupported() => refused = error,
+                Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => refused = error,
                 // It reads rows of what is around it.
                 Err(_) => {}
             }
@@ -39,15 +40,15 @@ impl StatementPlanner<'_> {
         Err(refused)
     }
 
-    pub(super) fn with(&self, with: &With, params: &mut ParamTypes) -> Result<Plan, PlanError> {
+    pub(super) fn with(&self, with: &With, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         if self.ctes.is_some() {
-            return Err(PlanError::unsupported(
+            return Err(unsupported_feature(
                 "WITH inside a data-modifying WITH query",
             ));
         }
         if with.clause.recursive && matches!(with.statement, Statement::Merge(_)) {
             let message = "WITH RECURSIVE is not supported for MERGE statement";
-            return Err(PlanError::new("42601", message));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
         check_names(&with.clause.cte_tables)?;
         let ctes = StatementCtes::default();
@@ -62,16 +63,14 @@ impl StatementPlanner<'_> {
                 written.push(planner.recursion(cte, returned, &ctes, params)?);
                 continue;
             }
-            let is_later = |error: &PlanError| {
+            let is_later = |error: &SqlError| {
                 let mut later = with.clause.cte_tables[n + 1..].iter();
-                later.any(|cte| {
-                    error.message == PlanError::relation_not_found(&fold(&cte.alias.name)).message
-                })
+                later.any(|cte| error.cause == Some(Cause::NoRelation(fold(&cte.alias.name))))
             };
             let planned = match planner.data_modifying(&cte.query, params) {
                 Err(error) if with.clause.recursive && is_later(&error) => {
                     let what = "a data-modifying WITH query that reads a later one";
-                    Err(PlanError::unsupported(what).with_hint("Put the later query first."))
+                    Err(unsupported_feature(what).with_hint("Put the later query first."))
                 }
                 planned => planned,
             };
@@ -111,7 +110,7 @@ impl StatementPlanner<'_> {
             && query.as_of.is_some()
         {
             let message = "AS OF is not allowed in a statement that changes rows";
-            return Err(PlanError::new("0A000", message));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         // What the main query reads runs before it, the rest after it, as in PostgreSQL. That decides who changes a row that several want to change.
         let mut read = given_to(&main);
@@ -132,7 +131,7 @@ impl StatementPlanner<'_> {
     }
 
     /// A query that runs before the others.
-    fn part(&self, query: Query, params: &mut ParamTypes) -> Result<Plan, PlanError> {
+    fn part(&self, query: Query, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         let query = QueryStatement {
             query: Box::new(query),
             as_of: None,
@@ -147,12 +146,12 @@ impl StatementPlanner<'_> {
         returned: GlobalId,
         ctes: &StatementCtes,
         params: &mut ParamTypes,
-    ) -> Result<WrittenPlan, PlanError> {
+    ) -> Result<WrittenPlan, SqlError> {
         let name = fold(&cte.alias.name);
         let (base, step, distinct) = recursive_terms(&name, &cte.query)?;
         if distinct {
             let what = "a recursive query with UNION that calls functions of locks";
-            return Err(PlanError::unsupported(what).with_hint("Use UNION ALL."));
+            return Err(unsupported_feature(what).with_hint("Use UNION ALL."));
         }
         let plan = self.part(query_of(base)?, params)?;
         let mut desc = plan.desc().unwrap_or_else(RelationDesc::empty);
@@ -168,9 +167,7 @@ impl StatementPlanner<'_> {
         if types(&plan) != types(&step) {
             let what =
                 "a recursive query that calls functions of locks, with terms of different types,";
-            return Err(
-                PlanError::unsupported(what).with_hint("Cast the columns to the same types.")
-            );
+            return Err(unsupported_feature(what).with_hint("Cast the columns to the same types."));
         }
         Ok(WrittenPlan {
             name,
@@ -188,13 +185,13 @@ impl StatementPlanner<'_> {
         &self,
         query: &Query,
         params: &mut ParamTypes,
-    ) -> Result<Option<Plan>, PlanError> {
+    ) -> Result<Option<Plan>, SqlError> {
         let changes_rows = matches!(
             *query.body,
             SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_)
         );
         if let Some(with) = query.with.as_ref().filter(|_| changes_rows) {
-            let refused = PlanError::unsupported("WITH inside a data-modifying WITH query");
+            let refused = unsupported_feature("WITH inside a data-modifying WITH query");
             return Err(refused.at(position(with.with_token.0.span)));
         }
         if !query.locks.is_empty() || self.apart && !changes_rows && is_apart(query) {
@@ -204,14 +201,17 @@ impl StatementPlanner<'_> {
             SetExpr::Insert(SqlStatement::Insert(insert)) => self.insert(insert, params).map(Some),
             SetExpr::Update(SqlStatement::Update(update)) => self.update(update, params).map(Some),
             SetExpr::Delete(SqlStatement::Delete(delete)) => self.delete(delete, params).map(Some),
-            SetExpr::Merge(_) => Err(PlanError::new("0A000", "MERGE not supported in WITH query")),
+            SetExpr::Merge(_) => Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "MERGE not supported in WITH query",
+            )),
             _ => Ok(None),
         }
     }
 }
 
 /// A query of a WITH RECURSIVE clause as one that may stand in a plain WITH clause.
-fn recursive(clause: &sql::With, number: usize) -> Result<Cte, PlanError> {
+fn recursive(clause: &sql::With, number: usize) -> Result<Cte, SqlError> {
     let cte = &clause.cte_tables[number];
     let names = |other: &Cte| mentions(&cte.query, &other.alias.name.value);
     if let Some(later) = clause.cte_tables[number + 1..]
@@ -222,7 +222,7 @@ fn recursive(clause: &sql::With, number: usize) -> Result<Cte, PlanError> {
             "a WITH query that names \"{}\" before it",
             later.alias.name.value
         );
-        return Err(PlanError::unsupported(what).with_hint("Change the order of the WITH queries."));
+        return Err(unsupported_feature(what).with_hint("Change the order of the WITH queries."));
     }
     if !names(cte) {
         return Ok(cte.clone());
@@ -239,14 +239,12 @@ fn recursive(clause: &sql::With, number: usize) -> Result<Cte, PlanError> {
 }
 
 /// The error of a subquery that was made a WITH query and cannot be one.
-fn of_taken(cte: &Cte, error: PlanError) -> PlanError {
-    let is_correlated = error.message.starts_with("missing FROM-clause entry");
+fn of_taken(cte: &Cte, error: SqlError) -> SqlError {
+    let is_correlated = error.cause == Some(Cause::NoFromItem);
     match is_correlated && cte.alias.name.value.starts_with(TAKEN) {
-        true => PlanError {
-            position: error.position,
-            ..PlanError::unsupported("a subquery that locks rows and reads the row around it")
-                .with_hint("Write it so that it can run once, before the statement.")
-        },
+        true => unsupported_feature("a subquery that locks rows and reads the row around it")
+            .with_hint("Write it so that it can run once, before the statement.")
+            .at(error.position.unwrap_or(0)),
         false => error,
     }
 }

@@ -7,14 +7,14 @@ use super::StatementPlanner;
 use super::dml::Target;
 use super::rights::Needs;
 use crate::ast::sql::{Expr, Ident, Query, Select, SelectItem, SetExpr, TableFactor};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::func::is_aggregate;
 use crate::hir::{ColumnRef, HirScalar};
 use crate::names::Name;
 use crate::parse::{fold, parse_query};
 use crate::query::{QueryPlanner, is_table_function};
 use crate::scope::{RelationName, Scope};
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::{Item, ItemKind, View};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ impl Shown {
         &self,
         items: &[SelectItem],
         is_joined: bool,
-    ) -> Result<Vec<SelectItem>, PlanError> {
+    ) -> Result<Vec<SelectItem>, SqlError> {
         if self.columns.is_sorted_by_key(|(_, column)| *column) {
             return Ok(items.to_vec());
         }
@@ -78,7 +78,7 @@ impl Shown {
                 SelectItem::Wildcard(_) | SelectItem::QualifiedWildcard(..) => {
                     let what =
                         "RETURNING * of a view whose columns are in another order than the table's";
-                    return Err(PlanError::unsupported(what).with_hint("Name the columns."));
+                    return Err(unsupported_feature(what).with_hint("Name the columns."));
                 }
                 _ => all.push(item.clone()),
             }
@@ -137,15 +137,15 @@ impl<'a> StatementPlanner<'a> {
         item: &Arc<Item>,
         view: &View,
         verb: &str,
-    ) -> Result<Target<'a>, PlanError> {
+    ) -> Result<Target<'a>, SqlError> {
         let refused = |why: &str| {
             let message = format!("cannot {verb} view \"{}\"", item.name);
-            PlanError::new("55000", message)
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
                 .with_detail(format!("{why} are not automatically updatable."))
         };
         let unsupported = |what: &str| {
             let message = format!("cannot {verb} view \"{}\"", item.name);
-            PlanError::new("0A000", message)
+            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .with_detail(format!("Views {what} cannot be written."))
                 .with_hint("Change the table itself.")
         };

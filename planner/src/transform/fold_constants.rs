@@ -3,8 +3,8 @@
 use crate::plans::empty;
 use plan::eval::{Collections, Env, Limits};
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Mir, ScalarExpr};
-use repr::{Diff, GlobalId, Row};
+use plan::{Mir, ScalarExpr};
+use repr::{Diff, GlobalId, Row, SqlError, SqlState};
 use std::sync::Arc;
 
 /// A constant of more rows is left to execution: plans stay small.
@@ -112,15 +112,15 @@ fn depends_on_execution(mir: &Mir) -> bool {
     found
 }
 
-type Rows = Result<Vec<(Row, Diff)>, EvalError>;
+type Rows = Result<Vec<(Row, Diff)>, SqlError>;
 
 /// A constant plan reads no collection.
 struct NoCollections;
 
 impl Collections for NoCollections {
-    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, EvalError> {
-        Err(EvalError::new(
-            "XX000",
+    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
+        Err(SqlError::new(
+            SqlState::INTERNAL_ERROR,
             format!("a constant plan reads {id}"),
         ))
     }
@@ -140,6 +140,8 @@ fn evaluate(mir: &Mir) -> Option<Rows> {
         time: None,
     };
     let rows = plan::eval::eval_in_order(mir, &env);
-    let over_limit = rows.as_ref().is_err_and(|error| error.sqlstate == "53200");
+    let over_limit = rows
+        .as_ref()
+        .is_err_and(|error| error.sqlstate == SqlState::OUT_OF_MEMORY);
     (!over_limit).then_some(rows)
 }

@@ -3,7 +3,6 @@
 //! A view that reads another one twice doubles the plan, so a dozen of small definitions can stand for millions of operators: how large the plan will be is reckoned
 //! from the definitions before anything is replaced.
 
-use crate::PlanError;
 use crate::access::catalog::OptimizerCatalog;
 use crate::plans::bind_settings;
 use crate::plans::block::Block;
@@ -11,7 +10,7 @@ use crate::plans::level::at_level;
 use crate::transform::inline_lets::unique_locals;
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
-use repr::{ClusterId, ColumnType, FormatCtx, GlobalId};
+use repr::{ClusterId, ColumnType, FormatCtx, GlobalId, SqlError, SqlState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -40,11 +39,11 @@ pub fn inline_views(
     mir: Mir,
     catalog: &dyn OptimizerCatalog,
     keep: Keep,
-) -> Result<(Mir, BTreeSet<GlobalId>), PlanError> {
+) -> Result<(Mir, BTreeSet<GlobalId>), SqlError> {
     let mut inliner = Inliner::new(catalog, keep);
     let size = inliner.size(&mir)?;
     if size.nodes > NODES_MAX && !inliner.sizes.is_empty() {
-        return Err(PlanError::too_complex().with_detail(format!(
+        return Err(SqlError::too_complex().with_detail(format!(
             "With its views replaced by their definitions the statement has more than {NODES_MAX} operators."
         )));
     }
@@ -98,7 +97,7 @@ impl<'a> Inliner<'a> {
         }
     }
 
-    fn size(&mut self, mir: &Mir) -> Result<Size, PlanError> {
+    fn size(&mut self, mir: &Mir) -> Result<Size, SqlError> {
         if let Mir::Get {
             id: Id::Global(id),
             types,
@@ -134,7 +133,7 @@ impl<'a> Inliner<'a> {
         Ok(Size { nodes, joined })
     }
 
-    fn relation_size(&mut self, id: GlobalId, arity: usize) -> Result<Size, PlanError> {
+    fn relation_size(&mut self, id: GlobalId, arity: usize) -> Result<Size, SqlError> {
         if let Some(size) = self.sizes.get(&id) {
             return Ok(*size);
         }
@@ -147,7 +146,7 @@ impl<'a> Inliner<'a> {
         Ok(size)
     }
 
-    fn inline(&mut self, mir: &mut Mir) -> Result<(), PlanError> {
+    fn inline(&mut self, mir: &mut Mir) -> Result<(), SqlError> {
         if let Mir::Get {
             id: Id::Global(id),
             types,
@@ -177,7 +176,7 @@ impl<'a> Inliner<'a> {
     }
 
     /// What the relation is to be replaced by, of which `arity` columns are read.
-    fn definition(&self, id: GlobalId, arity: usize) -> Result<Option<Arc<Mir>>, PlanError> {
+    fn definition(&self, id: GlobalId, arity: usize) -> Result<Option<Arc<Mir>>, SqlError> {
         let indexed_in = |cluster| {
             self.catalog
                 .arrangements(id)
@@ -218,9 +217,9 @@ fn with_sort_keys(definition: Mir, own: usize, wanted: &[ColumnType]) -> Mir {
 }
 
 /// 54000: a join of more relations than the search for an order can take.
-pub(crate) fn too_many_joined() -> PlanError {
-    PlanError::new(
-        "54000",
+pub(crate) fn too_many_joined() -> SqlError {
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
         format!("a query can join at most {JOINED_MAX} relations at once"),
     )
 }

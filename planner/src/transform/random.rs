@@ -9,8 +9,8 @@ use plan::eval::{Collections, Env, Limits};
 use plan::mir::{ColumnOrder, Id, JoinImplementation};
 use plan::once::{self, Next};
 use plan::scalar::EvalCtx;
-use plan::{AggregateExpr, EvalError, Func, Mir, ScalarExpr, TableFunc};
-use repr::{ColumnType, Datum, Diff, GlobalId, Numeric, Row, RowRef, SqlType};
+use plan::{AggregateExpr, Func, Mir, ScalarExpr, TableFunc};
+use repr::{ColumnType, Datum, Diff, GlobalId, Numeric, Row, RowRef, SqlError, SqlState, SqlType};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -54,10 +54,13 @@ pub struct Relation {
 pub struct Relations(pub BTreeMap<GlobalId, Relation>);
 
 impl Collections for Relations {
-    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, EvalError> {
+    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
         match self.0.get(&id) {
             Some(relation) => Ok(Arc::clone(&relation.rows)),
-            None => Err(EvalError::new("XX000", format!("no relation {id}"))),
+            None => Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                format!("no relation {id}"),
+            )),
         }
     }
 }
@@ -66,11 +69,11 @@ impl Collections for Relations {
 pub struct Stored<'a>(pub &'a Relations);
 
 impl once::Relations for Stored<'_> {
-    fn size(&self, id: GlobalId) -> Result<u64, EvalError> {
+    fn size(&self, id: GlobalId) -> Result<u64, SqlError> {
         Ok(self.0.rows(id)?.len() as u64 * 1_000)
     }
 
-    fn scan(&self, id: GlobalId, see: once::See<'_>) -> Result<Next, EvalError> {
+    fn scan(&self, id: GlobalId, see: once::See<'_>) -> Result<Next, SqlError> {
         for (row, diff) in self.0.rows(id)?.iter() {
             if see(row.as_ref(), *diff)? == Next::Enough {
                 return Ok(Next::Enough);
@@ -90,7 +93,7 @@ impl once::Relations for Stored<'_> {
         &'a self,
         id: GlobalId,
         index: &once::Index,
-    ) -> Result<Box<dyn once::OpenIndex + 'a>, EvalError> {
+    ) -> Result<Box<dyn once::OpenIndex + 'a>, SqlError> {
         let mut rows = self.0.rows(id)?.to_vec();
         let columns = index.columns.clone();
         let key = |row: &Row| Row::pack(columns.iter().map(|c| row.column(*c)));
@@ -128,11 +131,11 @@ impl Sorted {
 }
 
 impl once::OpenIndex for Sorted {
-    fn find(&self, key: RowRef<'_>, see: once::See<'_>) -> Result<Next, EvalError> {
+    fn find(&self, key: RowRef<'_>, see: once::See<'_>) -> Result<Next, SqlError> {
         self.scan(&once::Between::equal(&key.to_row()), false, see)
     }
 
-    fn count(&self, between: &once::Between) -> Result<u64, EvalError> {
+    fn count(&self, between: &once::Between) -> Result<u64, SqlError> {
         let rows = self.rows.iter();
         Ok(rows
             .filter(|(row, _)| self.is_between(row, between))
@@ -144,7 +147,7 @@ impl once::OpenIndex for Sorted {
         between: &once::Between,
         backwards: bool,
         see: once::See<'_>,
-    ) -> Result<Next, EvalError> {
+    ) -> Result<Next, SqlError> {
         let mut rows: Vec<&(Row, Diff)> = self.rows.iter().collect();
         if backwards {
             rows.reverse();
@@ -201,7 +204,7 @@ impl Relations {
         }
     }
 
-    pub fn eval(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, EvalError> {
+    pub fn eval(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, SqlError> {
         let ctx = EvalCtx::default();
         let env = Env {
             collections: self,
@@ -216,7 +219,7 @@ impl Relations {
     }
 
     /// The same by [`plan::once`].
-    pub fn run_once(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, EvalError> {
+    pub fn run_once(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, SqlError> {
         let env = once::Env {
             relations: &Stored(self),
             ctx: &EvalCtx::default(),

@@ -7,7 +7,7 @@ use plan::agg::AggregateFunc;
 use plan::explain::{NoNames, explain_mir};
 use plan::window::{Bound, Exclude, Frame, FrameUnits, Operand};
 use plan::{Mir, WindowExpr, WindowFunc};
-use repr::{Datum, Diff, Row, SqlType};
+use repr::{Datum, Diff, Row, SqlState, SqlType};
 
 const PLANS: u64 = 250;
 
@@ -23,7 +23,7 @@ fn compare(relations: &Relations, before: &Mir, after: &Mir, expected: &[(Row, D
     assert_eq!(types(before), types(after), "types, {}", context());
     match relations.eval(after) {
         Ok(rows) => assert_eq!(rows, expected, "{}", context()),
-        Err(error) if error.sqlstate == "53200" => {}
+        Err(error) if error.sqlstate == SqlState::OUT_OF_MEMORY => {}
         Err(error) => panic!("{error} {}", context()),
     }
 }
@@ -49,7 +49,7 @@ fn running_once_gives_what_the_plan_means() {
             let text = || explain_mir(plan, &NoNames);
             match relations.run_once(plan) {
                 Ok(rows) => assert_eq!(rows, expected, "seed {seed}:\n{}", text()),
-                Err(error) if error.sqlstate == "53200" => {}
+                Err(error) if error.sqlstate == SqlState::OUT_OF_MEMORY => {}
                 Err(error) => panic!("{error}, seed {seed}:\n{}", text()),
             }
         }

@@ -1,10 +1,11 @@
 //! The casts there are, and where they are applied.
 
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
+use CastContext::{Assignment, Explicit, Implicit};
 use plan::Func;
 use plan::scalar::catalog_fns::{self, RegKind};
-use repr::{Datum, SqlType};
+use repr::{Datum, SqlError, SqlType};
 
 /// How freely a cast is applied, from the freest on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -16,8 +17,6 @@ pub enum CastContext {
     /// Only where CAST or `::` is written.
     Explicit,
 }
-
-use CastContext::{Assignment, Explicit, Implicit};
 
 /// Types held as OIDs.
 pub fn is_oid_like(ty: &SqlType) -> bool {
@@ -128,7 +127,7 @@ pub fn cast_context(from: &SqlType, to: &SqlType) -> Option<CastContext> {
 }
 
 /// Casts between base types; the caller checks that the cast exists, and applies the target's modifier.
-pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar, PlanError> {
+pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar, SqlError> {
     use SqlType as T;
     let target = to.without_typmod();
     if from.same_base(to) || matches!((from, to), (T::Record(_) | T::Composite(_), T::Record(_))) {
@@ -220,7 +219,7 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
 }
 
 /// The function that casts the elements of an array, if it is one alone. Texts are read all at once, and names of the catalog, too.
-fn cast_of_elements(from: &SqlType, to: &SqlType) -> Result<Option<&'static str>, PlanError> {
+fn cast_of_elements(from: &SqlType, to: &SqlType) -> Result<Option<&'static str>, SqlError> {
     let is_name = RegKind::of(from).is_some() || RegKind::of(to).is_some();
     if is_string(from) || is_name {
         return Ok(None);
@@ -247,7 +246,7 @@ pub fn apply_typmod(
     from: &SqlType,
     to: &SqlType,
     context: CastContext,
-) -> Result<HirScalar, PlanError> {
+) -> Result<HirScalar, SqlError> {
     if to.typmod() < 0 || from == to {
         return Ok(expr);
     }
@@ -259,10 +258,10 @@ pub fn apply_typmod(
 }
 
 /// A call of a function that should exist; 0A000 otherwise.
-pub fn call(name: &str, args: Vec<HirScalar>, ty: SqlType) -> Result<HirScalar, PlanError> {
+pub fn call(name: &str, args: Vec<HirScalar>, ty: SqlType) -> Result<HirScalar, SqlError> {
     match Func::by_name(name) {
         Some(func) => Ok(HirScalar::Call { func, args, ty }),
-        None => Err(PlanError::unsupported(format!("the function {name}"))),
+        None => Err(unsupported_feature(format!("the function {name}"))),
     }
 }
 

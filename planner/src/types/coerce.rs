@@ -2,14 +2,14 @@
 
 use super::cast::{self, CastContext, cast_context};
 use super::fields::FieldNames;
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::query::mentions::{EnumMention, Mentions};
 use crate::query::operands::Operands;
 use crate::statement::ParamTypes;
 use plan::scalar::EvalCtx;
 use repr::format::{read_datum, to_text};
-use repr::{CompositeType, Datum, Row, RowArena, SqlType};
+use repr::{CompositeType, Datum, Row, RowArena, SqlError, SqlState, SqlType};
 use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -94,7 +94,7 @@ impl Coercer<'_> {
         typed: Typed,
         to: &SqlType,
         context: CastContext,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         self.try_coerce(typed, to, context).map_err(|e| match e {
             CoerceError::NoCast {
                 from: SqlType::Record(_),
@@ -102,7 +102,11 @@ impl Coercer<'_> {
             } if matches!(to, SqlType::Record(_)) => different_rows().at(position),
             CoerceError::NoCast { from, position } => {
                 let (from, to) = (from.base_name(), to.base_name());
-                PlanError::new("42846", format!("cannot cast type {from} to {to}")).at(position)
+                SqlError::new(
+                    SqlState::CANNOT_COERCE,
+                    format!("cannot cast type {from} to {to}"),
+                )
+                .at(position)
             }
             CoerceError::Other(error) => error,
         })
@@ -153,7 +157,7 @@ impl Coercer<'_> {
         to: &Arc<CompositeType>,
         context: CastContext,
         position: usize,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let mut operands = Operands::default();
         let record = match &record {
             HirScalar::Call { func, .. } if func.is("make_record") => record,
@@ -192,10 +196,10 @@ impl Coercer<'_> {
         to: &Arc<CompositeType>,
         context: CastContext,
         position: usize,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let mismatch = |detail: String| {
             let message = format!("cannot cast type record to {}", to.quoted_name());
-            PlanError::new("42846", message)
+            SqlError::new(SqlState::CANNOT_COERCE, message)
                 .at(position)
                 .with_detail(detail)
         };
@@ -226,7 +230,7 @@ impl Coercer<'_> {
         to: &SqlType,
         context: CastContext,
         position: usize,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let concrete = match to {
             SqlType::Unknown | SqlType::Any | SqlType::AnyElement => SqlType::Text,
             other => other.clone(),
@@ -266,7 +270,7 @@ impl Coercer<'_> {
         text: &str,
         to: &SqlType,
         context: CastContext,
-    ) -> Result<HirScalar, PlanError> {
+    ) -> Result<HirScalar, SqlError> {
         let base = to.without_typmod();
         let literal = HirScalar::literal(Datum::String(text), SqlType::Text);
         let value = match &base {
@@ -279,8 +283,7 @@ impl Coercer<'_> {
             }
             SqlType::MzTimestamp => {
                 let arena = RowArena::new();
-                let value = read_datum(&base, text, &self.eval.format, &arena)
-                    .map_err(|e| PlanError::from_eval(e.into()))?;
+                let value = read_datum(&base, text, &self.eval.format, &arena)?;
                 HirScalar::literal(value, base.clone())
             }
             _ => cast::apply(literal, &SqlType::Text, &base)?,
@@ -330,14 +333,14 @@ impl Coercer<'_> {
 
     /// Evaluates an expression without columns, parameters and session values; an error is the statement's. What depends on settings
     /// stays: they are those of whoever runs the plan.
-    pub fn fold(&self, expr: HirScalar) -> Result<HirScalar, PlanError> {
+    pub fn fold(&self, expr: HirScalar) -> Result<HirScalar, SqlError> {
         match depends_on_settings(&expr) {
             true => Ok(expr),
             false => self.evaluate(expr),
         }
     }
 
-    fn evaluate(&self, expr: HirScalar) -> Result<HirScalar, PlanError> {
+    fn evaluate(&self, expr: HirScalar) -> Result<HirScalar, SqlError> {
         // Without a catalog the call stays, and fails when it is evaluated.
         if !is_constant(&expr) || (reads_catalog(&expr) && self.eval.catalog.is_none()) {
             return Ok(expr);
@@ -345,8 +348,7 @@ impl Coercer<'_> {
         let lowered = crate::lower::lower_scalar(expr.clone(), &[])?;
         let ty = lowered.typ(&[]);
         let arena = RowArena::new();
-        let datum =
-            plan::guarded(|| lowered.eval(self.eval, &[], &arena)).map_err(PlanError::from_eval)?;
+        let datum = plan::guarded(|| lowered.eval(self.eval, &[], &arena))?;
         let nullable = datum.is_null();
         Ok(HirScalar::Literal(
             Ok(Row::pack_slice(&[datum])),
@@ -355,7 +357,7 @@ impl Coercer<'_> {
     }
 
     /// An expression that still is of unknown type as text.
-    pub fn concrete(&self, typed: Typed) -> Result<Typed, PlanError> {
+    pub fn concrete(&self, typed: Typed) -> Result<Typed, SqlError> {
         match typed.is_unknown() {
             false => Ok(typed),
             true => {
@@ -367,12 +369,12 @@ impl Coercer<'_> {
     }
 
     /// A condition: `place` names the clause in the error.
-    pub fn boolean(&self, typed: Typed, place: &str) -> Result<HirScalar, PlanError> {
+    pub fn boolean(&self, typed: Typed, place: &str) -> Result<HirScalar, SqlError> {
         let (ty, position) = (typed.ty.clone(), typed.position);
         self.try_coerce(typed, &SqlType::Bool, CastContext::Implicit)
             .map_err(|e| match e {
                 CoerceError::NoCast { .. } => {
-                    PlanError::wrong_type(place, &SqlType::Bool, &ty).at(position)
+                    SqlError::wrong_type(place, &SqlType::Bool, &ty).at(position)
                 }
                 CoerceError::Other(error) => error,
             })
@@ -383,7 +385,7 @@ impl Coercer<'_> {
         &self,
         exprs: Vec<Typed>,
         place: &str,
-    ) -> Result<(Vec<HirScalar>, SqlType), PlanError> {
+    ) -> Result<(Vec<HirScalar>, SqlType), SqlError> {
         let types: Vec<SqlType> = exprs.iter().map(|e| e.ty.clone()).collect();
         let ty = common_type(&types).ok_or_else(|| {
             if (types.iter()).all(|ty| matches!(ty, SqlType::Record(_) | SqlType::Unknown)) {
@@ -403,7 +405,7 @@ impl Coercer<'_> {
                 "{place} types {} and {name} cannot be matched",
                 first.base_name()
             );
-            PlanError::new("42804", message).at(position)
+            SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position)
         })?;
         let mut coerced = vec![];
         for expr in exprs {
@@ -414,8 +416,8 @@ impl Coercer<'_> {
 }
 
 /// For PostgreSQL all rows without a named type have one type, whatever their fields are.
-fn different_rows() -> PlanError {
-    PlanError::unsupported("a mix of rows whose fields have different types")
+fn different_rows() -> SqlError {
+    unsupported_feature("a mix of rows whose fields have different types")
         .with_hint("Cast the fields to the same types.")
 }
 
@@ -423,15 +425,15 @@ fn different_rows() -> PlanError {
 #[derive(Debug)]
 pub enum CoerceError {
     NoCast { from: SqlType, position: usize },
-    Other(PlanError),
+    Other(SqlError),
 }
 
 impl CoerceError {
     /// The error of an assignment. `message` gets the name of the value's type.
-    pub fn of_assignment(self, message: impl FnOnce(String) -> String) -> PlanError {
+    pub fn of_assignment(self, message: impl FnOnce(String) -> String) -> SqlError {
         match self {
             CoerceError::NoCast { from, position } => {
-                PlanError::new("42804", message(from.base_name()))
+                SqlError::new(SqlState::DATATYPE_MISMATCH, message(from.base_name()))
                     .at(position)
                     .with_hint("You will need to rewrite or cast the expression.")
             }
@@ -440,18 +442,18 @@ impl CoerceError {
     }
 }
 
-impl From<PlanError> for CoerceError {
-    fn from(error: PlanError) -> Self {
+impl From<SqlError> for CoerceError {
+    fn from(error: SqlError) -> Self {
         CoerceError::Other(error)
     }
 }
 
-impl From<CoerceError> for PlanError {
+impl From<CoerceError> for SqlError {
     fn from(error: CoerceError) -> Self {
         match error {
             CoerceError::NoCast { from, position } => {
                 let message = format!("cannot cast type {}", from.base_name());
-                PlanError::new("42846", message).at(position)
+                SqlError::new(SqlState::CANNOT_COERCE, message).at(position)
             }
             CoerceError::Other(error) => error,
         }

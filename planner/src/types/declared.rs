@@ -2,13 +2,13 @@
 
 use super::name::{access_privileges, resolve_type};
 use crate::ast::sql::{ArrayElemTypeDef, DataType};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::{Name, PathEntry, Relation, is_system_schema, quote};
 use crate::parse::fold;
 use crate::query::QueryPlanner;
 use crate::session::SessionView;
 use crate::similar::closest_of_many;
-use repr::{GlobalId, SqlType};
+use repr::{GlobalId, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::types::{TypeKind, UserType};
 use std::sync::Arc;
@@ -42,24 +42,24 @@ impl Declared {
     ///
     /// # Errors
     /// 0A000 if it is a domain.
-    pub fn plain(self) -> Result<SqlType, PlanError> {
+    pub fn plain(self) -> Result<SqlType, SqlError> {
         match self.domain {
             None if !self.ty.has_domain() => Ok(self.ty),
-            None | Some(_) => Err(PlanError::unsupported("a domain in this place")
+            None | Some(_) => Err(unsupported_feature("a domain in this place")
                 .with_hint("Use its base type, and cast the value to the domain.")),
         }
     }
 
-    fn array(self) -> Result<Declared, PlanError> {
+    fn array(self) -> Result<Declared, SqlError> {
         match (self.domain, self.ty) {
-            (Some(_), _) => Err(PlanError::unsupported("an array of a domain")
+            (Some(_), _) => Err(unsupported_feature("an array of a domain")
                 .with_hint("Use an array of its base type, with a CHECK constraint.")),
             (None, element) if element.has_domain() => {
                 let what = format!(
                     "an array of {}, which has attributes of a domain",
                     element.base_name()
                 );
-                Err(PlanError::unsupported(what)
+                Err(unsupported_feature(what)
                     .with_hint("Give the attributes the base type of the domain."))
             }
             // The number of dimensions is not part of a type.
@@ -74,7 +74,7 @@ impl<'a> SessionView<'a> {
     ///
     /// # Errors
     /// If there is no such schema.
-    pub fn find_type(&self, name: &Name) -> Result<Option<&'a Arc<UserType>>, PlanError> {
+    pub fn find_type(&self, name: &Name) -> Result<Option<&'a Arc<UserType>>, SqlError> {
         let types = &self.catalog.types;
         match &name.schema {
             Some(schema) if is_system_schema(schema) => Ok(None),
@@ -103,13 +103,13 @@ impl<'a> SessionView<'a> {
     ///
     /// # Errors
     /// If there is no such type.
-    pub fn declared_type(&self, data_type: &DataType) -> Result<Declared, PlanError> {
+    pub fn declared_type(&self, data_type: &DataType) -> Result<Declared, SqlError> {
         let found = self.type_noting(data_type, &mut |_, _| {});
         found.map_err(|error| self.unless_rows(data_type, error))
     }
 
     /// Names the type that a missing one resembles.
-    fn with_similar(&self, missing: &str, error: PlanError) -> PlanError {
+    fn with_similar(&self, missing: &str, error: SqlError) -> SqlError {
         let own = self.catalog.types.iter().map(|ty| ty.name.as_str());
         let builtin: Vec<String> = SqlType::all().map(SqlType::typname).collect();
         let words = [
@@ -126,7 +126,7 @@ impl<'a> SessionView<'a> {
     }
 
     /// The error of a type that does not exist. Each relation has a type of its rows, which columns cannot have here.
-    fn unless_rows(&self, data_type: &DataType, error: PlanError) -> PlanError {
+    fn unless_rows(&self, data_type: &DataType, error: SqlError) -> SqlError {
         let element = match data_type {
             DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => element.as_ref(),
             other => other,
@@ -136,11 +136,11 @@ impl<'a> SessionView<'a> {
         };
         let relation = Name::new(name).and_then(|name| self.find(&name));
         match relation {
-            Ok(Some(Relation::Item(_))) if error.is_missing_object() => PlanError {
-                position: error.position,
-                ..PlanError::unsupported("the type of a relation's rows in this place")
+            Ok(Some(Relation::Item(_))) if error.is_missing_object() => {
+                unsupported_feature("the type of a relation's rows in this place")
                     .with_hint("Use CREATE TYPE ... AS to make a type with the same columns.")
-            },
+                    .at(error.position.unwrap_or(0))
+            }
             _ if error.is_missing_object() => {
                 match name.0.last().and_then(|part| part.as_ident()) {
                     Some(ident) => self.with_similar(&fold(ident), error),
@@ -155,7 +155,7 @@ impl<'a> SessionView<'a> {
     ///
     /// # Errors
     /// If there is no such type, or it is a domain.
-    pub fn plain_type(&self, data_type: &DataType) -> Result<SqlType, PlanError> {
+    pub fn plain_type(&self, data_type: &DataType) -> Result<SqlType, SqlError> {
         self.declared_type(data_type)?.plain()
     }
 
@@ -164,7 +164,7 @@ impl<'a> SessionView<'a> {
         &self,
         data_type: &DataType,
         note: &mut dyn FnMut(&Name, &UserType),
-    ) -> Result<Declared, PlanError> {
+    ) -> Result<Declared, SqlError> {
         if self.catalog.types.is_empty() {
             return resolve_type(data_type).map(Declared::from);
         }
@@ -188,7 +188,9 @@ impl<'a> SessionView<'a> {
                     if !modifiers.is_empty() {
                         let message =
                             format!("type modifier is not allowed for type \"{}\"", ty.name);
-                        return Err(PlanError::new("42601", message).at(name.position));
+                        return Err(
+                            SqlError::new(SqlState::SYNTAX_ERROR, message).at(name.position)
+                        );
                     }
                     note(&name, ty);
                     return Ok(Declared::of(ty));
@@ -214,7 +216,7 @@ impl QueryPlanner<'_> {
     ///
     /// # Errors
     /// If there is no such type.
-    pub(crate) fn declared_type(&self, data_type: &DataType) -> Result<Declared, PlanError> {
+    pub(crate) fn declared_type(&self, data_type: &DataType) -> Result<Declared, SqlError> {
         let catalog = self.session.catalog;
         let found = self.names().type_noting(data_type, &mut |name, ty| {
             self.note_type(name, ty.id, full_name(catalog, ty));
@@ -223,7 +225,7 @@ impl QueryPlanner<'_> {
     }
 
     /// The type that a value is cast to. Access privileges are text in the catalog: a cast to their type keeps it.
-    pub(crate) fn cast_target(&self, data_type: &DataType) -> Result<Declared, PlanError> {
+    pub(crate) fn cast_target(&self, data_type: &DataType) -> Result<Declared, SqlError> {
         match access_privileges(data_type) {
             Some(ty) => Ok(ty.into()),
             None => self.declared_type(data_type),

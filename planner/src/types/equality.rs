@@ -1,7 +1,6 @@
 //! Types whose values cannot be compared: `json`, `jsonpath`, and what is made of them.
 
-use crate::error::PlanError;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 
 /// Whether values of the type can be compared and put in order.
 pub fn is_comparable(ty: &SqlType) -> bool {
@@ -12,14 +11,14 @@ pub fn is_comparable(ty: &SqlType) -> bool {
     }
 }
 
-fn missing(what: &str, ty: &SqlType) -> PlanError {
+fn missing(what: &str, ty: &SqlType) -> SqlError {
     let ty = ty.base_name();
     let message = format!("could not identify {what} for type {ty}");
-    PlanError::new("42883", message)
+    SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
 }
 
 /// For GROUP BY, DISTINCT, set operations and functions that look for equal elements.
-pub fn check_equality(ty: &SqlType, position: usize) -> Result<(), PlanError> {
+pub fn check_equality(ty: &SqlType, position: usize) -> Result<(), SqlError> {
     match is_comparable(ty) {
         true => Ok(()),
         false => Err(missing("an equality operator", ty).at(position)),
@@ -27,7 +26,7 @@ pub fn check_equality(ty: &SqlType, position: usize) -> Result<(), PlanError> {
 }
 
 /// For ORDER BY.
-pub fn check_order(ty: &SqlType, position: usize) -> Result<(), PlanError> {
+pub fn check_order(ty: &SqlType, position: usize) -> Result<(), SqlError> {
     match is_comparable(ty) {
         true => Ok(()),
         false => Err(missing("an ordering operator", ty)
@@ -37,7 +36,7 @@ pub fn check_order(ty: &SqlType, position: usize) -> Result<(), PlanError> {
 }
 
 /// For GREATEST and LEAST.
-pub fn check_comparison(ty: &SqlType) -> Result<(), PlanError> {
+pub fn check_comparison(ty: &SqlType) -> Result<(), SqlError> {
     match is_comparable(ty) {
         true => Ok(()),
         false => Err(missing("a comparison function", ty)),
@@ -45,7 +44,7 @@ pub fn check_comparison(ty: &SqlType) -> Result<(), PlanError> {
 }
 
 /// For keys and indexes.
-pub fn check_index(ty: &SqlType) -> Result<(), PlanError> {
+pub fn check_index(ty: &SqlType) -> Result<(), SqlError> {
     match is_comparable(ty) {
         true => Ok(()),
         false => {
@@ -53,7 +52,7 @@ pub fn check_index(ty: &SqlType) -> Result<(), PlanError> {
                 "data type {} has no default operator class for access method \"btree\"",
                 ty.base_name()
             );
-            Err(PlanError::new("42704", message).with_hint(
+            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
                 "You must specify an operator class for the index or define a default operator class for the data type.",
             ))
         }

@@ -1,6 +1,7 @@
 //! Types and functions of PostgreSQL, its common extensions and Materialize that are not supported, and what to use in their place.
 
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
+use repr::SqlError;
 
 /// The names of types, the functions that only make or read them, and a hint.
 const MISSING: &[(&str, &str, &str)] = &[
@@ -123,8 +124,8 @@ pub(super) fn is_missing(ty: &str) -> bool {
 }
 
 /// For a type that PostgreSQL has, named as it was written.
-pub(super) fn unsupported_type(name: &str) -> PlanError {
-    let error = PlanError::unsupported(format!("type {name}"));
+pub(super) fn unsupported_type(name: &str) -> SqlError {
+    let error = unsupported_feature(format!("type {name}"));
     let base = name.split('(').next().unwrap_or(name).trim();
     let base = match base {
         "time" | "time with time zone" => "timetz",
@@ -138,21 +139,21 @@ pub(super) fn unsupported_type(name: &str) -> PlanError {
 }
 
 /// 0A000, if it is a system relation that PostgreSQL has.
-pub(crate) fn unsupported_relation(schema: Option<&str>, name: &str) -> Option<PlanError> {
+pub(crate) fn unsupported_relation(schema: Option<&str>, name: &str) -> Option<SqlError> {
     let name = match schema {
         None | Some("pg_catalog") => name.to_owned(),
         Some(schema) => format!("{schema}.{name}"),
     };
     has(RELATIONS, &name).then(|| {
-        PlanError::unsupported(format!("the system relation {name}"))
+        unsupported_feature(format!("the system relation {name}"))
             .with_hint("SELECT relname FROM pg_class lists the relations that there are.")
     })
 }
 
 /// 0A000 with a hint, if it is a function that others have.
-pub(crate) fn unsupported_function(name: &str) -> Option<PlanError> {
+pub(crate) fn unsupported_function(name: &str) -> Option<SqlError> {
     let hint = instead_of_function(name)?;
-    Some(PlanError::unsupported(format!("function {name}")).with_hint(hint))
+    Some(unsupported_feature(format!("function {name}")).with_hint(hint))
 }
 
 fn instead_of_function(name: &str) -> Option<&'static str> {

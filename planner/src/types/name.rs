@@ -4,13 +4,12 @@ use crate::ast::sql::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, ObjectNamePart,
     TimezoneInfo,
 };
-use crate::error::PlanError;
 use crate::parse::fold;
 use crate::types::missing::{is_missing, unsupported_type};
-use repr::{IntervalFields, IntervalTypmod, NumericTypmod, SqlType};
+use repr::{IntervalFields, IntervalTypmod, NumericTypmod, SqlError, SqlState, SqlType};
 
 /// The type that a name as written means.
-pub fn resolve_type(data_type: &DataType) -> Result<SqlType, PlanError> {
+pub fn resolve_type(data_type: &DataType) -> Result<SqlType, SqlError> {
     use DataType as D;
     Ok(match data_type {
         D::Bool | D::Boolean => SqlType::Bool,
@@ -66,7 +65,7 @@ pub fn resolve_type(data_type: &DataType) -> Result<SqlType, PlanError> {
             let name = other.to_string().to_lowercase();
             return Err(match is_known_elsewhere(&name) {
                 true => unsupported_type(&name),
-                false => PlanError::type_not_found(&name),
+                false => SqlError::type_not_found(&name),
             });
         }
     })
@@ -93,18 +92,18 @@ fn is_known_elsewhere(name: &str) -> bool {
     is_missing(base) || matches!(base, "time" | "serial" | "bigserial" | "smallserial")
 }
 
-fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, PlanError> {
+fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, SqlError> {
     let mut parts = vec![];
     for part in &name.0 {
         match part {
             ObjectNamePart::Identifier(ident) => parts.push((fold(ident), ident)),
             ObjectNamePart::Function(_) => {
-                return Err(PlanError::type_not_found(&name.to_string()));
+                return Err(SqlError::type_not_found(&name.to_string()));
             }
         }
     }
     let Some((base, ident)) = parts.pop() else {
-        return Err(PlanError::type_not_found(""));
+        return Err(SqlError::type_not_found(""));
     };
     let position = crate::ast::position(ident.span);
     let qualified = match parts.pop() {
@@ -117,7 +116,7 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, PlanError>
             return Err(unsupported_type(&base).at(position));
         }
         Some((schema, _)) => {
-            return Err(PlanError::type_not_found(&format!("{schema}.{base}")).at(position));
+            return Err(SqlError::type_not_found(&format!("{schema}.{base}")).at(position));
         }
     };
     // `char` alone is a keyword; quoted or qualified it is the one-byte type.
@@ -133,7 +132,7 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, PlanError>
     let Some(ty) = ty else {
         let error = match is_known_elsewhere(&base) {
             true => unsupported_type(&base),
-            false => PlanError::type_not_found(&base),
+            false => SqlError::type_not_found(&base),
         };
         return Err(error.at(position));
     };
@@ -143,14 +142,14 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, PlanError>
             Ok(n) => numbers.push(n),
             Err(_) => {
                 let message = format!("invalid type modifier \"{modifier}\"");
-                return Err(PlanError::new("22023", message).at(position));
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(position));
             }
         }
     }
     with_modifiers(ty, &numbers)
 }
 
-fn with_modifiers(ty: SqlType, numbers: &[i64]) -> Result<SqlType, PlanError> {
+fn with_modifiers(ty: SqlType, numbers: &[i64]) -> Result<SqlType, SqlError> {
     let length = |n: i64| u32::try_from(n).ok().filter(|n| *n > 0);
     match (&ty, numbers) {
         (_, []) => Ok(ty),
@@ -169,32 +168,32 @@ fn with_modifiers(ty: SqlType, numbers: &[i64]) -> Result<SqlType, PlanError> {
         (SqlType::Numeric(_), [p, s]) => numeric_typmod(*p, *s),
         _ => {
             let message = format!("type modifier is not allowed for type \"{}\"", ty.typname());
-            Err(PlanError::new("42601", message))
+            Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
         }
     }
 }
 
-fn character_length(length: Option<&CharacterLength>, ty: &str) -> Result<Option<u32>, PlanError> {
+fn character_length(length: Option<&CharacterLength>, ty: &str) -> Result<Option<u32>, SqlError> {
     /// PostgreSQL's limit.
     const LENGTH_MAX: u64 = 10_485_760;
     match length {
         None => Ok(None),
-        Some(CharacterLength::IntegerLength { length: 0, .. }) => Err(PlanError::new(
-            "22023",
+        Some(CharacterLength::IntegerLength { length: 0, .. }) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("length for type {ty} must be at least 1"),
         )),
         Some(CharacterLength::IntegerLength { length, .. }) if *length <= LENGTH_MAX => {
             Ok(Some(*length as u32))
         }
-        Some(_) => Err(PlanError::new(
-            "22023",
+        Some(_) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("length for type {ty} cannot exceed {LENGTH_MAX}"),
         )),
     }
 }
 
 /// The digits after the second.
-pub fn precision(precision: Option<u64>) -> Result<Option<u8>, PlanError> {
+pub fn precision(precision: Option<u64>) -> Result<Option<u8>, SqlError> {
     // PostgreSQL reduces a larger precision to the largest there is, with a warning.
     Ok(precision.map(|p| p.min(6) as u8))
 }
@@ -229,25 +228,25 @@ fn declared_fields(fields: &sql::IntervalFields) -> IntervalFields {
     }
 }
 
-fn float(info: &ExactNumberInfo) -> Result<SqlType, PlanError> {
+fn float(info: &ExactNumberInfo) -> Result<SqlType, SqlError> {
     match info {
         ExactNumberInfo::None => Ok(SqlType::Float64),
         ExactNumberInfo::Precision(1..=24) => Ok(SqlType::Float32),
         ExactNumberInfo::Precision(25..=53) => Ok(SqlType::Float64),
-        ExactNumberInfo::Precision(0) => Err(PlanError::new(
-            "22023",
+        ExactNumberInfo::Precision(0) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             "precision for type float must be at least 1 bit",
         )),
         ExactNumberInfo::Precision(_) | ExactNumberInfo::PrecisionAndScale(..) => {
-            Err(PlanError::new(
-                "22023",
+            Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
                 "precision for type float must be less than 54 bits",
             ))
         }
     }
 }
 
-fn numeric(info: &ExactNumberInfo) -> Result<SqlType, PlanError> {
+fn numeric(info: &ExactNumberInfo) -> Result<SqlType, SqlError> {
     match info {
         ExactNumberInfo::None => Ok(SqlType::Numeric(None)),
         ExactNumberInfo::Precision(p) => numeric_typmod(*p as i64, 0),
@@ -255,14 +254,14 @@ fn numeric(info: &ExactNumberInfo) -> Result<SqlType, PlanError> {
     }
 }
 
-fn numeric_typmod(precision: i64, scale: i64) -> Result<SqlType, PlanError> {
+fn numeric_typmod(precision: i64, scale: i64) -> Result<SqlType, SqlError> {
     if !(1..=1000).contains(&precision) {
         let message = format!("NUMERIC precision {precision} must be between 1 and 1000");
-        return Err(PlanError::new("22023", message));
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     if !(-1000..=1000).contains(&scale) {
         let message = format!("NUMERIC scale {scale} must be between -1000 and 1000");
-        return Err(PlanError::new("22023", message));
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     Ok(SqlType::Numeric(Some(NumericTypmod {
         precision: precision as u16,

@@ -9,9 +9,9 @@
 use crate::diff::{plus, times};
 use crate::types::WideDiff;
 use plan::agg::{AggregateFunc, Spread};
-use plan::{AggregateExpr, EvalError, ScalarExpr};
+use plan::{AggregateExpr, ScalarExpr};
 use repr::numeric::{Moments, Precision};
-use repr::{Datum, Decimal, Numeric, Row, RowArena, RowPacker};
+use repr::{Datum, Decimal, Numeric, Row, RowArena, RowPacker, SqlError, SqlState};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
 
@@ -399,8 +399,8 @@ impl AccumPlan {
 
     /// Packs the aggregates' values for a group with these counters; if some fail, returns the
     /// least of their errors.
-    pub fn finish(&self, accum: &Accum, packer: &mut RowPacker) -> Result<(), EvalError> {
-        let mut least: Option<EvalError> = None;
+    pub fn finish(&self, accum: &Accum, packer: &mut RowPacker) -> Result<(), SqlError> {
+        let mut least: Option<SqlError> = None;
         let arena = RowArena::new();
         for output in &self.outputs {
             match self.finish_one(output, accum, &arena) {
@@ -417,25 +417,25 @@ impl AccumPlan {
         output: &Output,
         accum: &Accum,
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         let count = accum.slot(TOTAL) - output.nulls.map_or(0, |slot| accum.slot(slot));
         if matches!(output.value, Value::Count) {
             return match i64::try_from(count) {
                 Ok(count) => Ok(Datum::Int64(count)),
-                Err(_) => Err(EvalError::too_many_rows()),
+                Err(_) => Err(SqlError::too_many_rows()),
             };
         }
         if count <= 0 {
             return Ok(Datum::Null);
         }
         if count > VALUES_MAX {
-            return Err(EvalError::too_many_rows());
+            return Err(SqlError::too_many_rows());
         }
         match &output.value {
             Value::Count => unreachable!("handled above"),
             Value::Int(sum) => match i64::try_from(accum.slot(*sum)) {
                 Ok(sum) => Ok(Datum::Int64(sum)),
-                Err(_) => Err(EvalError::out_of_range("bigint")),
+                Err(_) => Err(SqlError::out_of_range("bigint")),
             },
             Value::WideInt(sum) => numeric(accum.slot(*sum), 0),
             Value::Numeric(wide, scale, precision) => {
@@ -467,7 +467,7 @@ impl AccumPlan {
     }
 
     /// Like [`AccumPlan::finish`], but returns a row.
-    pub fn finish_row(&self, accum: &Accum, packer: &mut RowPacker) -> Result<Row, EvalError> {
+    pub fn finish_row(&self, accum: &Accum, packer: &mut RowPacker) -> Result<Row, SqlError> {
         packer.clear();
         self.finish(accum, packer)?;
         Ok(packer.finish_row())
@@ -573,12 +573,15 @@ fn precision(func: &AggregateFunc) -> Precision {
     }
 }
 
-fn numeric(mantissa: i128, scale: u16) -> Result<Datum<'static>, EvalError> {
+fn numeric(mantissa: i128, scale: u16) -> Result<Datum<'static>, SqlError> {
     Numeric::from_parts(mantissa, scale)
         .map(Datum::Numeric)
         .map_err(|_| numeric_overflow())
 }
 
-fn numeric_overflow() -> EvalError {
-    EvalError::new("22003", "value overflows numeric format")
+fn numeric_overflow() -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        "value overflows numeric format",
+    )
 }

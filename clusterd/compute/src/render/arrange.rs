@@ -13,8 +13,8 @@ use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;
 use differential_dataflow::operators::arrange::{Arranged, TraceAgent, TraceWriter};
 use differential_dataflow::trace::{Cursor, Navigable};
 use plan::lir::KeyValPermutation;
-use plan::{EvalError, Mfp, ScalarExpr};
-use repr::{Row, RowPacker, RowRef};
+use plan::{Mfp, ScalarExpr};
+use repr::{Row, RowPacker, RowRef, SqlError};
 use smallvec::SmallVec;
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -96,7 +96,7 @@ impl Splitter {
     }
 
     /// Key and value of the row; `None` if the row is dropped.
-    pub fn split(&mut self, row: RowRef<'_>) -> Result<Option<(Row, Row)>, EvalError> {
+    pub fn split(&mut self, row: RowRef<'_>) -> Result<Option<(Row, Row)>, SqlError> {
         let mut columns: SmallVec<[RowRef<'_>; 24]> = SmallVec::new();
         let mut datums = row.iter();
         for _ in 0..self.arity {

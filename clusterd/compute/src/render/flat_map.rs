@@ -7,8 +7,8 @@ use crate::render::row_mfp::RowMfp;
 use crate::types::*;
 use plan::scalar::EvalCtx;
 use plan::table_func::TableRows;
-use plan::{EvalError, Mfp, ScalarExpr, TableFunc, guarded};
-use repr::{Datum, Row};
+use plan::{Mfp, ScalarExpr, TableFunc, guarded};
+use repr::{Datum, Row, SqlError, SqlState};
 use std::cell::Cell;
 use std::rc::Rc;
 
@@ -120,7 +120,7 @@ impl Calls {
         true
     }
 
-    fn begin(&mut self, (row, _, _): &Update) -> Result<TableRows, EvalError> {
+    fn begin(&mut self, (row, _, _): &Update) -> Result<TableRows, SqlError> {
         let added = self.arguments.view(&[Row::as_ref(row)], |args| {
             let args: Vec<Datum<'_>> = (0..args.arity()).map(|i| args.datum(i)).collect();
             guarded(|| self.func.eval(&self.ctx, &args))
@@ -129,9 +129,9 @@ impl Calls {
     }
 }
 
-fn too_many_rows() -> EvalError {
-    EvalError::new(
-        "54000",
+fn too_many_rows() -> SqlError {
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
         format!("a table function returns more than {ROWS_PER_CALL_MAX} rows"),
     )
 }

@@ -5,7 +5,7 @@ use crate::footprint::Footprint;
 use crate::inbox::Inbox;
 use crate::pace::Turns;
 use crate::types::{Rows, ScopeT, T, Update, WideDiff};
-use plan::EvalError;
+use repr::SqlError;
 use std::rc::Rc;
 use timely::container::{Accountable, NoopBuilder};
 use timely::dataflow::Stream;
@@ -41,7 +41,7 @@ impl<D> Default for OkErr<D> {
 }
 
 impl<D> OkErr<D> {
-    pub fn push_err(&mut self, error: &EvalError, time: T, diff: WideDiff) {
+    pub fn push_err(&mut self, error: &SqlError, time: T, diff: WideDiff) {
         self.errs.push((error_row::to_row(error), time, diff));
     }
 

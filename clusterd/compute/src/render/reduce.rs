@@ -18,8 +18,8 @@ use crate::types::*;
 use hashbrown::HashTable;
 use plan::agg::ReductionKind;
 use plan::lir::ReducePlan;
-use plan::{EvalError, Mfp, ScalarExpr};
-use repr::{Row, RowPacker};
+use plan::{Mfp, ScalarExpr};
+use repr::{Row, RowPacker, SqlError, SqlState};
 use std::rc::Rc;
 use timely::container::NoopBuilder;
 use timely::dataflow::Stream;
@@ -314,11 +314,11 @@ pub enum Said {
     #[default]
     Nothing,
     Row(Row),
-    Error(Box<EvalError>),
+    Error(Box<SqlError>),
 }
 
-impl From<Result<Row, EvalError>> for Said {
-    fn from(result: Result<Row, EvalError>) -> Self {
+impl From<Result<Row, SqlError>> for Said {
+    fn from(result: Result<Row, SqlError>) -> Self {
         match result {
             Ok(row) => Said::Row(row),
             Err(error) => Said::Error(Box::new(error)),
@@ -364,9 +364,12 @@ impl GroupOutput {
 /// The error for a group with a negative number of rows: a bug of the plan or the engine, reported
 /// as an error instead of a wrong row. If the dataflow has been dropped, its input may just be
 /// incomplete; the worker decides whether to log it.
-fn negative_group(doubts: &Doubts) -> EvalError {
+fn negative_group(doubts: &Doubts) -> SqlError {
     doubts.note();
-    EvalError::new("XX000", "a group has a negative number of rows")
+    SqlError::new(
+        SqlState::INTERNAL_ERROR,
+        "a group has a negative number of rows",
+    )
 }
 
 struct Sums {
@@ -410,7 +413,7 @@ impl GroupLogic for Sums {
                 .finish_row(&state.accum, &mut self.output.packer)
                 .into(),
             Ok(..0) => Said::Error(Box::new(negative_group(&self.doubts))),
-            Err(_) => Said::Error(Box::new(EvalError::too_many_rows())),
+            Err(_) => Said::Error(Box::new(SqlError::too_many_rows())),
         };
         self.output.change(key, &mut state.said, now, time, out);
     }

@@ -8,8 +8,8 @@ use crate::render::ok_err::Changes;
 use crate::types::{T, WideDiff};
 use plan::mfp::TemporalBound;
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Mfp, ScalarExpr, guarded};
-use repr::{Datum, Row, RowArena, RowPacker, RowRef};
+use plan::{Mfp, ScalarExpr, guarded};
+use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError};
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -236,7 +236,7 @@ impl RowMfp {
         &mut self,
         parts: &[RowRef<'_>],
         time: T,
-    ) -> Result<Option<(Row, Presence)>, EvalError> {
+    ) -> Result<Option<(Row, Presence)>, SqlError> {
         let (mut slots, mut slices) = (Slots::from_slice(&self.constants), Slices::new());
         load(&self.loads, parts, &mut slots, &mut slices);
         let arena = &self.arena;
@@ -273,7 +273,7 @@ impl RowMfp {
         &self,
         parts: &[RowRef<'_>],
         time: T,
-    ) -> Result<Option<(Row, Presence)>, EvalError> {
+    ) -> Result<Option<(Row, Presence)>, SqlError> {
         let datums: Vec<Datum<'_>> = parts.iter().flat_map(|p| p.iter()).collect();
         let result = self.reference.eval_temporal(&self.ctx, &datums)?;
         Ok(result.and_then(|(row, interval)| {
@@ -292,7 +292,7 @@ impl RowMfp {
         &mut self,
         parts: &[RowRef<'_>],
         show: impl FnOnce(View<'_, '_>) -> R,
-    ) -> Result<Option<R>, EvalError> {
+    ) -> Result<Option<R>, SqlError> {
         assert!(self.temporal.is_empty(), "temporal filters need whole rows");
         let (mut slots, mut slices) = (Slots::from_slice(&self.constants), Slices::new());
         load(&self.loads, parts, &mut slots, &mut slices);
@@ -468,7 +468,7 @@ fn run<'a>(
     steps: &'a [Step],
     slots: &mut Slots<'a>,
     arena: &'a RowArena,
-) -> Result<bool, EvalError> {
+) -> Result<bool, SqlError> {
     if steps.is_empty() {
         return Ok(true);
     }
@@ -497,7 +497,7 @@ fn presence<'a>(
     slots: &[Datum<'a>],
     arena: &'a RowArena,
     time: T,
-) -> Result<Option<Presence>, EvalError> {
+) -> Result<Option<Presence>, SqlError> {
     let mut presence = Presence {
         from: time,
         until: None,

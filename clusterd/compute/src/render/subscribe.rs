@@ -8,9 +8,8 @@ use crate::pace::{Slice, Turns};
 use crate::types::*;
 use differential_dataflow::consolidation::consolidate_updates;
 use differential_dataflow::trace::{BatchReader, Cursor, Navigable};
-use plan::EvalError;
 use protocol::compute::SubscribeBatch;
-use repr::{Diff, GlobalId, Row};
+use repr::{Diff, GlobalId, Row, SqlError};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
@@ -50,7 +49,7 @@ struct Building {
     batch: RowBatch,
     cursor: <RowBatch as Navigable>::Cursor,
     updates: BTreeMap<T, Vec<(T, Row, Diff)>>,
-    error: Option<EvalError>,
+    error: Option<SqlError>,
 }
 
 /// Rows processed between two clock checks.
@@ -94,7 +93,7 @@ impl Building {
         true
     }
 
-    fn done(self) -> Result<Vec<(T, Row, Diff)>, EvalError> {
+    fn done(self) -> Result<Vec<(T, Row, Diff)>, SqlError> {
         if let Some(error) = self.error {
             return Err(error);
         }
@@ -175,7 +174,7 @@ impl Collector {
     }
 
     /// The least error that is present at any time of the batch.
-    fn first_error(&mut self, mut errs: Vec<Update>) -> Option<EvalError> {
+    fn first_error(&mut self, mut errs: Vec<Update>) -> Option<SqlError> {
         consolidate_updates(&mut errs);
         errs.sort_by_key(|(_, t, _)| *t);
         let mut least = self

@@ -4,8 +4,7 @@ use crate::footprint::Footprint;
 use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::Changes;
 use crate::types::*;
-use plan::EvalError;
-use repr::Row;
+use repr::{Row, SqlError};
 
 /// Keeps each row's multiplicity in the input and in the output.
 struct Threshold;
@@ -48,7 +47,7 @@ impl GroupLogic for Threshold {
             } else {
                 -WideDiff::ONE
             };
-            out.push_err(&EvalError::too_many_rows(), time, diff);
+            out.push_err(&SqlError::too_many_rows(), time, diff);
             state.failed = failed;
         }
     }

@@ -8,8 +8,8 @@ use crate::types::*;
 use plan::lir::{KeyValPermutation, TopKPlan};
 use plan::mir::ColumnOrder;
 use plan::scalar::EvalCtx;
-use plan::{EvalError, ScalarExpr, guarded};
-use repr::{Datum, Diff, Row, RowArena};
+use plan::{ScalarExpr, guarded};
+use repr::{Datum, Diff, Row, RowArena, SqlError, SqlState};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
@@ -62,7 +62,7 @@ struct Group {
     rows: BTreeMap<Ordered, WideDiff>,
     /// The output last emitted: rows with multiplicities, in order.
     output: Vec<(Row, Diff)>,
-    error: Option<EvalError>,
+    error: Option<SqlError>,
 }
 
 /// A row that compares in the plan's order; ties are broken by its bytes.
@@ -141,7 +141,7 @@ impl Eq for Ordered {}
 
 impl TopK {
     /// Maximum number of output rows; `None`: no limit.
-    fn limit(&self, key: &Row) -> Result<Option<u64>, EvalError> {
+    fn limit(&self, key: &Row) -> Result<Option<u64>, SqlError> {
         let Some(expr) = &self.limit else {
             return Ok(None);
         };
@@ -151,12 +151,15 @@ impl TopK {
             Datum::Null => Ok(None),
             datum => match u64::try_from(datum.unwrap_int64()) {
                 Ok(limit) => Ok(Some(limit)),
-                Err(_) => Err(EvalError::new("2201W", "LIMIT must not be negative")),
+                Err(_) => Err(SqlError::new(
+                    SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+                    "LIMIT must not be negative",
+                )),
             },
         }
     }
 
-    fn output(&self, key: &Row, group: &Group) -> Result<Vec<(Row, Diff)>, EvalError> {
+    fn output(&self, key: &Row, group: &Group) -> Result<Vec<(Row, Diff)>, SqlError> {
         let mut skip = self.offset;
         let mut left = self.limit(key)?;
         let mut output = vec![];

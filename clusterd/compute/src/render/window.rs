@@ -14,8 +14,8 @@ use crate::types::*;
 use plan::lir::{KeyValPermutation, WindowPlan};
 use plan::mir::ColumnOrder;
 use plan::window::{self, Evaluation, PARTITION_ROWS_MAX, Spec, partition_too_large};
-use plan::{EvalError, ScalarExpr, guarded};
-use repr::{Diff, Row, RowPacker, RowRef};
+use plan::{ScalarExpr, guarded};
+use repr::{Diff, Row, RowPacker, RowRef, SqlError, SqlState};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::rc::Rc;
@@ -58,7 +58,7 @@ struct Windows {
 #[derive(Default)]
 struct Partition {
     rows: Kept,
-    error: Option<EvalError>,
+    error: Option<SqlError>,
     /// Set while the partition is being computed.
     work: Option<Box<Work>>,
 }
@@ -119,7 +119,7 @@ enum Phase {
     Listing,
     Computing(Evaluation),
     /// The partition has an error instead of values.
-    Failed(EvalError),
+    Failed(SqlError),
 }
 
 /// The rows of a partition by position.
@@ -157,14 +157,17 @@ impl Work {
 
 impl Windows {
     /// Lists the rows; false if the steps end before.
-    fn list(&self, rows: &Kept, work: &mut Work, steps: &mut usize) -> Result<bool, EvalError> {
+    fn list(&self, rows: &Kept, work: &mut Work, steps: &mut usize) -> Result<bool, SqlError> {
         for (row, entry) in rows.range(work.rest()) {
             if *steps == 0 {
                 return Ok(false);
             }
             let copies = usize::try_from(entry.count.count()?).map_err(|_| {
                 self.doubts.note();
-                EvalError::new("XX000", "a row of a window has a negative multiplicity")
+                SqlError::new(
+                    SqlState::INTERNAL_ERROR,
+                    "a row of a window has a negative multiplicity",
+                )
             })?;
             if copies > PARTITION_ROWS_MAX - work.positions.len() {
                 return Err(partition_too_large());
@@ -185,7 +188,7 @@ impl Windows {
         time: T,
         out: &mut Changes,
         steps: &mut usize,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         let plan = Rc::clone(&self.plan);
         let spec = Spec {
             order_key: &plan.order_key,

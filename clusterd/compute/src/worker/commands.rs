@@ -5,9 +5,9 @@ use super::{ComputeWorker, Running};
 use crate::mailbox::RoutedCommand;
 use crate::render::import::Gate;
 use crate::render::{self, BuiltExport, RenderError};
-use plan::{Dataflow, EvalError};
+use plan::Dataflow;
 use protocol::compute::{Command, InventoryEntry, Response};
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -115,7 +115,7 @@ impl ComputeWorker {
         hash: u64,
         dataflow: &Arc<Dataflow>,
         routed: &RoutedCommand,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         let snapshots = routed.snapshots.as_ref().map_err(Clone::clone)?;
         let as_of = dataflow.as_of.unwrap_or_default();
         let gate = match routed.is_last {
@@ -124,16 +124,16 @@ impl ComputeWorker {
         };
         let built = render::build(&mut self.timely, &mut self.traces, dataflow, as_of, &gate)
             .map_err(|error| {
-                EvalError::new(
-                    // The same SQLSTATEs as in `replica::not_readable`.
-                    match error {
-                        RenderError::IndexNotReadable { .. } => "72000",
-                        RenderError::MissingArrangement
-                        | RenderError::Unbound(_)
-                        | RenderError::UnknownIndex(_) => "55000",
-                    },
-                    format!("dataflow {} cannot be built: {error}", dataflow.name),
-                )
+                let message = format!("dataflow {} cannot be built: {error}", dataflow.name);
+                // The same SQLSTATEs as in `replica::not_readable`.
+                match error {
+                    RenderError::IndexNotReadable { .. } => SqlError::compacted(message),
+                    RenderError::MissingArrangement
+                    | RenderError::Unbound(_)
+                    | RenderError::UnknownIndex(_) => {
+                        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    }
+                }
             })?;
         let share = Share {
             index: self.index,
@@ -217,7 +217,7 @@ impl ComputeWorker {
     }
 
     /// Drops a dataflow that cannot continue, and reports the error.
-    pub(super) fn fail(&mut self, id: GlobalId, error: EvalError) {
+    pub(super) fn fail(&mut self, id: GlobalId, error: SqlError) {
         if self.dataflows.contains_key(&id) {
             self.drop_dataflow(id);
             self.named.remove(&id);

@@ -7,9 +7,8 @@ use crate::footprint::Footprint;
 use crate::mailbox::{Shortage, lock};
 use crate::types::T;
 use host::Instant;
-use plan::EvalError;
 use protocol::compute::Response;
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -195,11 +194,9 @@ impl ComputeWorker {
             let of = self.use_of(id);
             lock(&self.shared.given_up).extend(of.map(|of| (of, detail.clone())));
         }
-        let error = EvalError {
-            detail: Some(detail),
-            hint: Some(hint.to_owned()),
-            ..EvalError::new("53200", message)
-        };
+        let error = SqlError::new(SqlState::OUT_OF_MEMORY, message)
+            .with_detail(detail)
+            .with_hint(hint);
         if is_urgent {
             self.pace.hurry();
         }

@@ -5,9 +5,8 @@ use super::{ComputeWorker, Running};
 use crate::feed::{TableChanges, TableScan, TableSnapshot, TableUpdates};
 use crate::render::source::SourcePort;
 use crate::types::T;
-use plan::EvalError;
 use plan::lir::ExportKind;
-use repr::{Diff, GlobalId, RowRef, ShardId};
+use repr::{Diff, GlobalId, RowRef, ShardId, SqlError};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
@@ -268,7 +267,7 @@ impl ComputeWorker {
         });
         for id in followed.map(|(id, _)| *id).collect::<Vec<_>>() {
             let error = "changes that the subscription has not seen are no longer kept";
-            self.fail(id, EvalError::new("72000", error));
+            self.fail(id, SqlError::compacted(error));
         }
         for id in lost {
             self.traces.grant(id, frontier);

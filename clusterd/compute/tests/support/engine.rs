@@ -4,7 +4,7 @@
 use compute::*;
 use plan::{Dataflow, Mfp};
 use protocol::compute::*;
-use repr::{Diff, GlobalId, Row, RowRef, ShardId, Timestamp};
+use repr::{Diff, GlobalId, Row, RowRef, ShardId, SqlError, Timestamp};
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Condvar, Mutex, mpsc};
@@ -160,7 +160,7 @@ impl TableUpdates for Packed {
 pub struct Heard {
     pub uppers: BTreeMap<GlobalId, Option<Timestamp>>,
     pub sinces: BTreeMap<GlobalId, Timestamp>,
-    pub failed: Vec<(GlobalId, plan::EvalError)>,
+    pub failed: Vec<(GlobalId, SqlError)>,
     pub inventories: Vec<Vec<InventoryEntry>>,
     pub subscribed: Vec<(GlobalId, SubscribeBatch)>,
     pub bytes: u64,

@@ -1,6 +1,7 @@
 //! Multiplicities that exceed a bigint are an error until they are back in range.
 
 use super::*;
+use repr::SqlState;
 
 /// The multiplicity of the row in each of the tables.
 type Counts = [Diff; 3];
@@ -89,7 +90,7 @@ fn views() -> Vec<View> {
 }
 
 /// The expected content of the view for these numbers of rows in the tables.
-fn expected(holds: fn(Diff) -> (Row, Diff), counts: Counts) -> Result<Vec<(Row, Diff)>, String> {
+fn expected(holds: fn(Diff) -> (Row, Diff), counts: Counts) -> Result<Vec<(Row, Diff)>, SqlState> {
     // An empty table makes the product zero, even if the others are out of range.
     let product = match counts.contains(&0) {
         true => Some(0),
@@ -100,7 +101,7 @@ fn expected(holds: fn(Diff) -> (Row, Diff), counts: Counts) -> Result<Vec<(Row, 
     match product {
         Some(0) => Ok(vec![]),
         Some(n) => Ok(vec![holds(n)]),
-        None => Err("22003".to_owned()),
+        None => Err(SqlState::NUMERIC_VALUE_OUT_OF_RANGE),
     }
 }
 

@@ -3,8 +3,8 @@
 use plan::lir::*;
 use plan::mir::{ColumnOrder, Id};
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Mfp, Mir, ScalarExpr};
-use repr::{Datum, Diff, GlobalId, Row, RowArena, SqlType, Timestamp};
+use plan::{Mfp, Mir, ScalarExpr};
+use repr::{Datum, Diff, GlobalId, Row, RowArena, SqlError, SqlType, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use std::sync::Arc;
 #[derive(Clone, Default)]
 pub struct Content {
     pub rows: Vec<(Row, Diff)>,
-    pub errors: Vec<EvalError>,
+    pub errors: Vec<SqlError>,
 }
 
 impl Content {
@@ -25,7 +25,7 @@ impl Content {
         self
     }
 
-    fn each(self, mut f: impl FnMut(&Row) -> Result<Vec<(Row, Diff)>, EvalError>) -> Self {
+    fn each(self, mut f: impl FnMut(&Row) -> Result<Vec<(Row, Diff)>, SqlError>) -> Self {
         let mut out = Content {
             rows: vec![],
             errors: self.errors,
@@ -63,7 +63,7 @@ pub struct Naive<'a> {
 struct NoCollections;
 
 impl plan::eval::Collections for NoCollections {
-    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, EvalError> {
+    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
         panic!("{id} is read")
     }
 }
@@ -73,7 +73,7 @@ pub fn content(
     dataflow: &Dataflow,
     tables: &BTreeMap<u64, Vec<(Row, Diff)>>,
     ts: Timestamp,
-) -> Result<Vec<(Row, Diff)>, EvalError> {
+) -> Result<Vec<(Row, Diff)>, SqlError> {
     let mut naive = Naive {
         tables,
         dataflow,
@@ -98,10 +98,10 @@ pub fn content(
     }
 }
 
-fn eval_row(exprs: &[ScalarExpr], row: &Row) -> Result<Row, EvalError> {
+fn eval_row(exprs: &[ScalarExpr], row: &Row) -> Result<Row, SqlError> {
     let arena = RowArena::new();
     let columns = row.unpack();
-    let datums: Result<Vec<Datum<'_>>, EvalError> = exprs
+    let datums: Result<Vec<Datum<'_>>, SqlError> = exprs
         .iter()
         .map(|e| e.eval(&EvalCtx::default(), &columns, &arena))
         .collect();
@@ -286,7 +286,7 @@ impl Naive<'_> {
         }
         for (key, rows) in groups {
             let arena = RowArena::new();
-            let aggregates: Result<Vec<Datum<'_>>, EvalError> = plan
+            let aggregates: Result<Vec<Datum<'_>>, SqlError> = plan
                 .aggregates
                 .iter()
                 .enumerate()

@@ -1,5 +1,6 @@
 //! Why a definition, a schema, a message or a row was refused.
 
+use repr::SqlError;
 use std::fmt::Display;
 
 /// An error of this crate. None of them passes by itself.
@@ -58,8 +59,8 @@ impl Error {
     }
 }
 
-impl From<repr::FormatError> for Error {
-    fn from(error: repr::FormatError) -> Error {
+impl From<SqlError> for Error {
+    fn from(error: SqlError) -> Error {
         Error::new(excerpt(&error.to_string()))
     }
 }

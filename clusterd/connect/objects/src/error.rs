@@ -1,5 +1,8 @@
 //! What can go wrong, with SQLSTATEs and hints.
 
+use repr::SqlError;
+use repr::SqlState;
+
 /// An error of S3 or Parquet. It never contains credentials.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -66,26 +69,36 @@ pub enum Error {
 }
 
 impl Error {
-    pub fn sqlstate(&self) -> &'static str {
+    pub fn sqlstate(&self) -> SqlState {
         match self {
             Error::Settings(_)
             | Error::Url { .. }
             | Error::NotData { .. }
-            | Error::OtherLayout { .. } => "22023",
-            Error::Address(_) | Error::Redirected { .. } => "08001",
-            Error::Denied { .. } => "42501",
-            Error::Request { .. } | Error::Undecided { .. } => "58030",
-            Error::NoBucket { .. } | Error::NoObject { .. } | Error::NoMatch { .. } => "58P01",
-            Error::Exported { .. } => "58P02",
-            Error::Changed { .. } | Error::Unfinished { .. } | Error::Tampered { .. } => "55006",
-            Error::TooManyKeys { .. } | Error::TooManyFiles { .. } | Error::TooLarge { .. } => {
-                "54000"
+            | Error::OtherLayout { .. } => SqlState::INVALID_PARAMETER_VALUE,
+            Error::Address(_) | Error::Redirected { .. } => {
+                SqlState::SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION
             }
-            Error::Manifest { .. } | Error::Damaged(_) | Error::Value { .. } => "22P04",
-            Error::Unsupported(_) | Error::LakeTable { .. } | Error::Unwritable { .. } => "0A000",
-            Error::NoColumn { .. } => "42703",
-            Error::SeveralColumns { .. } => "42702",
-            Error::Write(_) => "XX000",
+            Error::Denied { .. } => SqlState::INSUFFICIENT_PRIVILEGE,
+            Error::Request { .. } | Error::Undecided { .. } => SqlState::IO_ERROR,
+            Error::NoBucket { .. } | Error::NoObject { .. } | Error::NoMatch { .. } => {
+                SqlState::UNDEFINED_FILE
+            }
+            Error::Exported { .. } => SqlState::DUPLICATE_FILE,
+            Error::Changed { .. } | Error::Unfinished { .. } | Error::Tampered { .. } => {
+                SqlState::OBJECT_IN_USE
+            }
+            Error::TooManyKeys { .. } | Error::TooManyFiles { .. } | Error::TooLarge { .. } => {
+                SqlState::PROGRAM_LIMIT_EXCEEDED
+            }
+            Error::Manifest { .. } | Error::Damaged(_) | Error::Value { .. } => {
+                SqlState::BAD_COPY_FILE_FORMAT
+            }
+            Error::Unsupported(_) | Error::LakeTable { .. } | Error::Unwritable { .. } => {
+                SqlState::FEATURE_NOT_SUPPORTED
+            }
+            Error::NoColumn { .. } => SqlState::UNDEFINED_COLUMN,
+            Error::SeveralColumns { .. } => SqlState::AMBIGUOUS_COLUMN,
+            Error::Write(_) => SqlState::INTERNAL_ERROR,
         }
     }
 
@@ -137,4 +150,15 @@ impl Error {
 
 pub(crate) fn damaged(problem: impl ToString) -> Error {
     Error::Damaged(problem.to_string())
+}
+
+impl From<Error> for SqlError {
+    fn from(error: Error) -> SqlError {
+        match error {
+            Error::Address(error) => connect::Failure::from(*error).into(),
+            error => {
+                SqlError::new(error.sqlstate(), error.to_string()).with_optional_hint(error.hint())
+            }
+        }
+    }
 }

@@ -1,11 +1,10 @@
 //! Values that an upstream server sends as text, as rows of this database.
 
-use repr::format::{read_datum, text_of};
-use repr::{Datum, FormatCtx, FormatError, Row, RowArena, RowPacker};
-
 use super::source::{Column, Table};
 use crate::batch::{NewRow, key_of};
 use crate::{Error, Place, TableId};
+use repr::format::{read_datum, text_of};
+use repr::{Datum, FormatCtx, Row, RowArena, RowPacker, SqlError};
 
 /// Makes rows, with buffers that it uses again.
 #[derive(Default)]
@@ -92,7 +91,7 @@ fn datum<'a>(
     arena: &'a RowArena,
     column: &Column,
     field: Field<'a>,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     match field {
         Field::Text(bytes) => read_datum(&column.ty, text_of(bytes)?, settings, arena),
         Field::Null | Field::Unchanged => Ok(Datum::Null),

@@ -7,18 +7,16 @@
 //! the end all faults are removed; then the replicas must run exactly the desired dataflows, and
 //! holds must advance.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
-
-use plan::lir::{Dataflow, Export, ExportKind, SourceImport};
-use plan::mir::Id;
-use plan::{EvalError, Mfp};
-use proptest::prelude::*;
-use protocol::compute::{Command, Epoch, InventoryEntry, Numbered, Response};
-use repr::{GlobalId, ReplicaId, ShardId, Timestamp};
-
 use crate::log::{Entry, LogState};
 use crate::{Action, Config, Controller, Desired, Event, Hold};
+use plan::Mfp;
+use plan::lir::{Dataflow, Export, ExportKind, SourceImport};
+use plan::mir::Id;
+use proptest::prelude::*;
+use protocol::compute::{Command, Epoch, InventoryEntry, Numbered, Response};
+use repr::{GlobalId, ReplicaId, ShardId, SqlError, Timestamp};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 const READ_WINDOW_US: u64 = 10;
 const NODES: usize = 2;
@@ -493,7 +491,7 @@ impl World {
             lane.responses.push_back(Response::DataflowFailed {
                 epoch,
                 id,
-                error: EvalError::division_by_zero(),
+                error: SqlError::division_by_zero(),
             });
         }
     }
@@ -535,7 +533,7 @@ impl World {
                 return Response::DataflowFailed {
                     epoch,
                     id,
-                    error: EvalError::division_by_zero(),
+                    error: SqlError::division_by_zero(),
                 };
             }
             self.replicas[replica].flows.insert(id, (hash, as_of));

@@ -1,21 +1,19 @@
 //! Scripts in `tests/scripts`, one per property: events, and the controller's actions.
 
-use std::collections::BTreeMap;
-use std::error::Error;
-use std::fmt::Write;
-use std::sync::Arc;
-
+use crate::{Action, Asking, Config, Controller, Desired, Event, Hold, Next};
 use goldenscript::Context;
+use plan::Mfp;
 use plan::lir::{Dataflow, Export, ExportKind, IndexImport, SourceImport};
 use plan::mir::Id;
-use plan::{EvalError, Mfp};
 use protocol::compute::{
     Command, Epoch, InventoryEntry, PeekId, PeekResponse, PeekRows, Refusal, Response,
     SubscribeBatch,
 };
-use repr::{Datum, GlobalId, ReplicaId, Row, ShardId, Timestamp};
-
-use crate::{Action, Asking, Config, Controller, Desired, Event, Hold, Next};
+use repr::{Datum, GlobalId, ReplicaId, Row, ShardId, SqlError, Timestamp};
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::fmt::Write;
+use std::sync::Arc;
 
 /// Small, because times in scripts are small.
 const READ_WINDOW_US: u64 = 10;
@@ -208,7 +206,7 @@ fn show(action: &Action) -> String {
 fn answer(text: (&str, Option<&str>)) -> Result<PeekResponse, Box<dyn Error>> {
     Ok(match text {
         ("rows", None) => PeekResponse::Rows(PeekRows::default()),
-        ("error", None) => PeekResponse::Error(EvalError::division_by_zero()),
+        ("error", None) => PeekResponse::Error(SqlError::division_by_zero()),
         ("refused", Some(why)) => {
             let known = [Refusal::UnknownId, Refusal::HoldLost, Refusal::Stopping];
             let found = known.into_iter().find(|r| format!("{r:?}") == why);
@@ -341,7 +339,7 @@ impl goldenscript::Runner for Runner {
                     response: Response::DataflowFailed {
                         epoch,
                         id,
-                        error: EvalError::division_by_zero(),
+                        error: SqlError::division_by_zero(),
                     },
                 })
             }

@@ -8,10 +8,11 @@
 //! A node counts for itself and in memory. ENV hears of refused logins in reports ([`super::refused`]).
 
 use super::source::Source;
-use crate::error::{Result, SqlError};
 use host::{Clock, Instant};
 use mesh::LogLimit;
 use parking_lot::Mutex;
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -106,8 +107,11 @@ impl Failures {
             Some(count) => count.turn(now),
         };
         let Some(turn) = turn else {
-            let refused = SqlError::fatal("53300", "too many failed logins from this address");
-            return Err(refused.hint("Try again later."));
+            let refused = SqlError::fatal(
+                SqlState::TOO_MANY_CONNECTIONS,
+                "too many failed logins from this address",
+            );
+            return Err(refused.with_hint("Try again later."));
         };
         if turn > now {
             self.clock.sleep_until(turn).await;
@@ -188,7 +192,7 @@ mod tests {
             Some(Ok(())) => "now",
             None => "later",
             Some(Err(error)) => {
-                assert_eq!(error.sqlstate, "53300");
+                assert_eq!(error.sqlstate, SqlState::TOO_MANY_CONNECTIONS);
                 "never"
             }
         }

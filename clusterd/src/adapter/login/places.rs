@@ -2,7 +2,8 @@
 //! others when an application has taken all.
 
 use crate::adapter::session::registry::SESSIONS_MAX;
-use crate::error::{Result, SqlError};
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -44,7 +45,7 @@ impl SessionPlaces {
         match self.reserved.available_permits() {
             0 => self.too_many_clients(),
             _ => SqlError::fatal(
-                "53300",
+                SqlState::TOO_MANY_CONNECTIONS,
                 "remaining connection slots are reserved for non-replication superuser connections",
             ),
         }
@@ -52,10 +53,13 @@ impl SessionPlaces {
 
     fn too_many_clients(&self) -> SqlError {
         let max = self.max;
-        let error = SqlError::fatal("53300", "sorry, too many clients already")
-            .detail(format!("This node accepts at most {max} connections."));
+        let error = SqlError::fatal(
+            SqlState::TOO_MANY_CONNECTIONS,
+            "sorry, too many clients already",
+        )
+        .with_detail(format!("This node accepts at most {max} connections."));
         match max < SESSIONS_MAX {
-            true => error.hint("The number depends on how many files the node may open: raise that limit (ulimit -n), and restart the node."),
+            true => error.with_hint("The number depends on how many files the node may open: raise that limit (ulimit -n), and restart the node."),
             false => error,
         }
     }
@@ -68,7 +72,7 @@ mod tests {
     #[test]
     fn the_last_places_are_for_superusers() {
         let places = SessionPlaces::new(5);
-        let message = |entered: Result<OwnedSemaphorePermit>| entered.unwrap_err().message;
+        let message = |entered: Result<OwnedSemaphorePermit>| entered.unwrap_err().to_string();
         let mut sessions = vec![
             places.enter(false).unwrap(),
             places.enter(false).unwrap(),

@@ -3,7 +3,8 @@
 use super::scram::{self, Exchange, Refused};
 use super::{Login, Proof};
 use crate::adapter::{Adapter, SessionStart};
-use crate::error::{Result, SqlError};
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
@@ -65,18 +66,20 @@ impl Adapter {
     fn scram_refusal(&self, refused: Refused, login: &Login, start: &SessionStart) -> SqlError {
         match refused {
             Refused::Password => self.wrong_password(login, start),
-            Refused::Protocol(why) => self.violation(start, "malformed SCRAM message").detail(why),
+            Refused::Protocol(why) => self
+                .violation(start, "malformed SCRAM message")
+                .with_detail(why),
             Refused::Binding => {
                 let message = "SCRAM channel binding check failed";
                 self.note_failure(start, message);
-                SqlError::fatal("28000", message)
+                SqlError::fatal(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
             }
         }
     }
 
     fn violation(&self, start: &SessionStart, message: &str) -> SqlError {
         self.note_failure(start, message);
-        SqlError::fatal("08P01", message)
+        SqlError::fatal(SqlState::PROTOCOL_VIOLATION, message)
     }
 }
 

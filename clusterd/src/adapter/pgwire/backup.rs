@@ -2,9 +2,9 @@
 
 use super::{Connection, Ended};
 use crate::adapter::run::backup::Backup;
-use crate::error::Result;
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyDone, CopyOutResponse};
+use repr::error::Result;
 use std::time::Duration;
 
 /// A backup is aborted if the client does not read a section within this time, because a backup

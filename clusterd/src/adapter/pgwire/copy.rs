@@ -4,9 +4,10 @@ use super::frame::{self, Message};
 use super::{Connection, Ended, Protocol};
 use crate::adapter::run::copy::{CopyIn, CopyOut, CopyRows, RowEncoder};
 use crate::adapter::run::subscribe::Subscription;
-use crate::error::{Kind, Result, SqlError};
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
+use repr::error::{ErrorKind, Result};
+use repr::{SqlError, SqlState};
 use std::pin::pin;
 use tokio::io::AsyncReadExt;
 
@@ -68,7 +69,7 @@ impl Connection {
                 Message::CopyDone => return Ok(Ok(())),
                 Message::CopyFail(reason) => {
                     let failed = format!("COPY from stdin failed: {reason}");
-                    return Ok(Err(SqlError::new("57014", failed)));
+                    return Ok(Err(SqlError::new(SqlState::QUERY_CANCELED, failed)));
                 }
                 Message::Flush | Message::Sync => {}
                 Message::Query(_)
@@ -81,7 +82,7 @@ impl Connection {
                 | Message::NotText { .. }
                 | Message::Terminate => {
                     return Err(Ended::Fatal(SqlError::fatal(
-                        "08P01",
+                        SqlState::PROTOCOL_VIOLATION,
                         "unexpected message during COPY from stdin",
                     )));
                 }
@@ -204,7 +205,9 @@ impl Connection {
                 }
             };
             match change {
-                Err(error) if protocol == Protocol::Extended && error.kind() == Kind::Canceled => {
+                Err(error)
+                    if protocol == Protocol::Extended && error.kind() == ErrorKind::Canceled =>
+                {
                     break;
                 }
                 Err(error) => return Ok(Err(error)),
@@ -257,7 +260,7 @@ impl Connection {
         loop {
             if self.input.len() > frame::MESSAGE_BYTES_MAX {
                 return Err(Ended::Fatal(SqlError::fatal(
-                    "08P01",
+                    SqlState::PROTOCOL_VIOLATION,
                     "too much input during SUBSCRIBE",
                 )));
             }

@@ -6,7 +6,7 @@
 //! separately.
 
 use bytes::{Buf, Bytes, BytesMut};
-use repr::{Encoding, FormatError};
+use repr::{Encoding, SqlError, SqlState};
 
 /// Maximum length of a message that contains a statement, parameter values or COPY data.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -49,7 +49,7 @@ pub enum Message {
     NotText {
         /// It is a Query.
         simple: bool,
-        error: FormatError,
+        error: SqlError,
     },
 }
 
@@ -64,7 +64,7 @@ pub enum Target {
 #[derive(Debug)]
 enum Unreadable {
     Violation(ProtocolViolation),
-    NotText(FormatError),
+    NotText(SqlError),
 }
 
 impl From<ProtocolViolation> for Unreadable {
@@ -79,13 +79,13 @@ impl From<ProtocolViolation> for Unreadable {
 pub struct ProtocolViolation {
     pub message: String,
     /// SQLSTATE: 08P01, or 54000 for a message that is too long.
-    pub sqlstate: &'static str,
+    pub sqlstate: SqlState,
 }
 
 fn violation(message: impl Into<String>) -> ProtocolViolation {
     ProtocolViolation {
         message: message.into(),
-        sqlstate: "08P01",
+        sqlstate: SqlState::PROTOCOL_VIOLATION,
     }
 }
 
@@ -158,7 +158,7 @@ pub fn next_message(
                 "message of type \"{}\" has {length} bytes, at most {max} are allowed",
                 printable(kind)
             ),
-            sqlstate: "54000",
+            sqlstate: SqlState::PROGRAM_LIMIT_EXCEEDED,
         });
     }
     if input.len() < 1 + length {
@@ -486,7 +486,10 @@ mod tests {
     #[test]
     fn a_huge_length_is_refused_before_it_is_read() {
         let mut input = BytesMut::from(&b"Q\x7f\xff\xff\xff"[..]);
-        assert_eq!(next_message(&mut input).unwrap_err().sqlstate, "54000");
+        assert_eq!(
+            next_message(&mut input).unwrap_err().sqlstate,
+            SqlState::PROGRAM_LIMIT_EXCEEDED
+        );
         assert!(input.capacity() < 1024);
     }
 

@@ -1,12 +1,11 @@
 //! Row descriptions and data rows, encoded directly into the connection's buffer.
 
 use crate::adapter::prepare::params::{format_of, is_text};
-use crate::error::{Result, SqlError};
 use bytes::{BufMut, BytesMut};
-use plan::scalar::catalog_fns;
-use plan::scalar::catalog_fns::CatalogFns;
+use plan::scalar::catalog_fns::{self, CatalogFns};
+use repr::error::Result;
 use repr::format::{FormatCtx, text_of, write_binary, write_text};
-use repr::{Datum, Encoding, RelationDesc, Row, RowArena, SqlType};
+use repr::{Datum, Encoding, RelationDesc, Row, RowArena, SqlError, SqlState, SqlType};
 
 /// RowDescription of these columns.
 pub fn describe(desc: &RelationDesc, formats: &[i16], encoding: Encoding, out: &mut BytesMut) {
@@ -79,7 +78,10 @@ pub fn data_row(
 
 /// The protocol limits a message to 2 GiB.
 pub fn row_too_long() -> SqlError {
-    SqlError::new("54000", "a row is longer than 2 GiB")
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
+        "a row is longer than 2 GiB",
+    )
 }
 
 /// Writes a value with its length, in this format.
@@ -102,7 +104,7 @@ pub fn value(
         1 => write_binary(ty, datum, out),
         code => {
             return Err(SqlError::new(
-                "22023",
+                SqlState::INVALID_PARAMETER_VALUE,
                 format!("unsupported format code: {code}"),
             ));
         }

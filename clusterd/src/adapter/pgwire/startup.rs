@@ -6,6 +6,7 @@ use crate::tls::limited::Limited;
 use crate::tls::{POSTGRESQL, Port, Tls, begins_with_handshake};
 use bytes::{Buf, BytesMut};
 use futures::FutureExt;
+use repr::SqlState;
 use std::collections::BTreeMap;
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -54,13 +55,13 @@ impl StartParameters {
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
-    pub sqlstate: &'static str,
+    pub sqlstate: SqlState,
     pub message: String,
 }
 
 fn refused(message: impl Into<String>) -> Refusal {
     Refusal {
-        sqlstate: "08P01",
+        sqlstate: SqlState::PROTOCOL_VIOLATION,
         message: message.into(),
     }
 }
@@ -168,7 +169,7 @@ fn read_parameters(code: u32, packet: BytesMut) -> Result<Startup, Refusal> {
     let (major, minor) = (code >> 16, (code & 0xffff) as u16);
     if major != PROTOCOL_MAJOR {
         return Err(Refusal {
-            sqlstate: "0A000",
+            sqlstate: SqlState::FEATURE_NOT_SUPPORTED,
             message: format!(
                 "unsupported frontend protocol {major}.{minor}: server supports 3.0 to 3.{MINOR_NEWEST}"
             ),

@@ -1,15 +1,17 @@
 //! Messages to the client, encoded into one buffer that is flushed as late as the protocol allows.
 
+use crate::adapter::pgwire::errors::count_error;
 use crate::adapter::pgwire::rows::{self, framed, row_too_long};
 use crate::adapter::pgwire::stream::Socket;
-use crate::error::{Result, SqlError};
 use bytes::{Buf, BufMut, BytesMut};
 use host::metrics::{IntCounter, IntGauge, counter, gauge};
 use pgwire::messages::PgWireBackendMessage;
 use pgwire::messages::response::{EmptyQueryResponse, TransactionStatus};
 use pgwire::messages::startup::ParameterStatus;
 use plan::scalar::catalog_fns::CatalogFns;
-use repr::{Encoding, FormatCtx, RelationDesc, Row};
+use repr::Notice;
+use repr::error::Result;
+use repr::{Encoding, FormatCtx, RelationDesc, Row, SqlError};
 use state::lock::Notification;
 use tokio::io::AsyncWriteExt;
 
@@ -32,32 +34,6 @@ pub struct Writer {
 impl Drop for Writer {
     fn drop(&mut self) {
         self.count(0);
-    }
-}
-
-/// A notice or warning for the client.
-#[derive(Clone, Debug)]
-pub struct Notice {
-    pub severity: &'static str,
-    pub sqlstate: &'static str,
-    pub message: String,
-}
-
-impl Notice {
-    pub fn plain(message: impl Into<String>) -> Self {
-        Notice {
-            severity: "NOTICE",
-            sqlstate: "00000",
-            message: message.into(),
-        }
-    }
-
-    pub fn warning(sqlstate: &'static str, message: impl Into<String>) -> Self {
-        Notice {
-            severity: "WARNING",
-            sqlstate,
-            message: message.into(),
-        }
     }
 }
 
@@ -142,12 +118,12 @@ impl Writer {
     }
 
     pub fn error(&mut self, error: &SqlError) -> std::io::Result<()> {
-        error.count();
+        count_error(error);
         let severity = if error.fatal { "FATAL" } else { "ERROR" };
         let mut fields = vec![
             (b'S', severity.to_owned()),
             (b'V', severity.to_owned()),
-            (b'C', error.sqlstate.clone()),
+            (b'C', error.sqlstate.to_string()),
             (b'M', error.message.clone()),
         ];
         let mut optional = |code, value: Option<String>| fields.extend(value.map(|v| (code, v)));
@@ -156,7 +132,7 @@ impl Writer {
         optional(b'P', error.position.map(|p| p.to_string()));
         optional(b'W', error.context.clone());
         optional(b'R', error.routine.map(str::to_owned));
-        if let Some(violated) = error.violated.as_deref().cloned() {
+        if let Some(violated) = error.violated.clone() {
             optional(b's', Some(violated.schema));
             optional(b't', violated.table);
             optional(b'c', violated.column);
@@ -180,12 +156,13 @@ impl Writer {
     }
 
     pub fn notice(&mut self, notice: &Notice) -> std::io::Result<()> {
-        let fields = vec![
+        let mut fields = vec![
             (b'S', notice.severity.to_owned()),
             (b'V', notice.severity.to_owned()),
-            (b'C', notice.sqlstate.to_owned()),
+            (b'C', notice.sqlstate.to_string()),
             (b'M', notice.message.clone()),
         ];
+        fields.extend(notice.detail.clone().map(|detail| (b'D', detail)));
         self.fields(b'N', &fields);
         Ok(())
     }

@@ -5,9 +5,7 @@ use crate::adapter::run::introspection::Watched;
 use crate::adapter::run::query::cost::{SMALL_ROWS, has_costly_constants, is_small};
 use crate::adapter::session::numbers::{CURRENT, SessionNumbers};
 use crate::adapter::session::registry::CancelHandle;
-use crate::error::{Result, SqlError};
-use plan::mir::ColumnOrder;
-use plan::mir::Id;
+use plan::mir::{ColumnOrder, Id};
 use plan::scalar::{SECOND_DRAW, Unmaterializable};
 use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use planner::optimize::{
@@ -18,8 +16,9 @@ use planner::statement::{
     AsOfPlan, ConflictPlan, DrawnDefault, Effect, MergeClausePlan, PAIRS, RecursionPlan, Returning,
     RowRules, RowSteps, SelectPlan, SequenceCalls, WrittenPlan, is_given,
 };
-use planner::{Plan, PlanError, SessionView};
-use repr::{ColumnType, Datum, GlobalId, RelationDesc, Row, ShardId, SqlType, Timestamp};
+use planner::{Plan, SessionView};
+use repr::error::Result;
+use repr::{ColumnType, Datum, GlobalId, RelationDesc, Row, ShardId, SqlError, SqlType, Timestamp};
 use state::Catalog;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -426,7 +425,7 @@ impl<'a> ViewDefinitions<'a> {
 }
 
 impl Definitions for ViewDefinitions<'_> {
-    fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, PlanError> {
+    fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError> {
         let mut mir = planner::statement::plan_ordered_query(catalog, id, sql, self.any_time)?;
         if let Some(values) = self.values {
             self.volatile
@@ -440,7 +439,7 @@ impl Definitions for ViewDefinitions<'_> {
         catalog: &Catalog,
         on: GlobalId,
         sql: &str,
-    ) -> Result<ScalarExpr, PlanError> {
+    ) -> Result<ScalarExpr, SqlError> {
         planner::statement::plan_stored_expr(catalog, on, sql)
     }
 }
@@ -830,7 +829,7 @@ impl StatementValues<'_> {
                     None => Ok(()),
                 };
                 let number = match (allowed, named) {
-                    (Err(error), _) => Err(plan::EvalError::new(error.sqlstate, error.message)),
+                    (Err(error), _) => Err(error.into_brief()),
                     (Ok(()), Some(id)) => self.numbers.current(id, catalog),
                     (Ok(()), None) => self.numbers.last(catalog),
                 };
@@ -842,13 +841,8 @@ impl StatementValues<'_> {
 }
 
 /// Lets the optimizer check whether the statement was cancelled.
-pub(crate) fn plan_check(cancel: &CancelHandle) -> impl Fn() -> Result<(), PlanError> {
-    move || {
-        cancel.check().map_err(|error| {
-            let sqlstate = if error.fatal { "57P01" } else { "57014" };
-            PlanError::new(sqlstate, error.message)
-        })
-    }
+pub(crate) fn plan_check(cancel: &CancelHandle) -> impl Fn() -> Result<(), SqlError> {
+    || cancel.check()
 }
 
 /// The error (0A000) for reading a view in the transaction that creates it.

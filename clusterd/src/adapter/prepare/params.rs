@@ -2,10 +2,10 @@
 
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use bytes::Bytes;
 use plan::scalar::catalog_fns::{self, has_names};
-use repr::{FormatCtx, Row, RowArena, SqlType};
+use repr::error::Result;
+use repr::{FormatCtx, Row, RowArena, SqlError, SqlState, SqlType};
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -108,7 +108,10 @@ impl Session {
                         }
                     }
                     1 => match repr::format::parse_binary(ty, bytes, &arena) {
-                        Err(error) if ty.as_enum().is_some() && error.sqlstate() == "22P02" => {
+                        Err(error)
+                            if ty.as_enum().is_some()
+                                && error.sqlstate == SqlState::INVALID_TEXT_REPRESENTATION =>
+                        {
                             params.names.push((i, text_of_array(bytes).ok_or(error)?));
                             repr::Datum::Null
                         }
@@ -116,7 +119,7 @@ impl Session {
                     },
                     code => {
                         return Err(SqlError::new(
-                            "22023",
+                            SqlState::INVALID_PARAMETER_VALUE,
                             format!("unsupported format code: {code}"),
                         ));
                     }

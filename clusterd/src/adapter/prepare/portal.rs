@@ -4,10 +4,11 @@ use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::{NAMED_OBJECTS_MAX, Prepared};
 use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
-use crate::error::{Result, SqlError};
 use bytes::Bytes;
 use plan::memory::Charge;
 use planner::ast::Statement;
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -87,7 +88,7 @@ impl Session {
         self.txn.accepts(&prepared.source.statement)?;
         if values.len() != prepared.param_types.len() {
             return Err(SqlError::new(
-                "08P01",
+                SqlState::PROTOCOL_VIOLATION,
                 format!(
                     "bind message supplies {} parameters, but prepared statement \"{statement}\" requires {}",
                     values.len(),
@@ -97,7 +98,7 @@ impl Session {
         }
         if param_formats.len() > 1 && param_formats.len() != values.len() {
             return Err(SqlError::new(
-                "08P01",
+                SqlState::PROTOCOL_VIOLATION,
                 format!(
                     "bind message has {} parameter formats but {} parameters",
                     param_formats.len(),
@@ -108,7 +109,7 @@ impl Session {
         // Checked before the statement runs: once it has committed, it must not report an error.
         if let Some(code) = formats.iter().find(|code| !matches!(code, 0 | 1)) {
             return Err(SqlError::new(
-                "22023",
+                SqlState::INVALID_PARAMETER_VALUE,
                 format!("unsupported format code: {code}"),
             ));
         }
@@ -121,16 +122,19 @@ impl Session {
                 formats.len(),
                 desc.arity()
             );
-            return Err(SqlError::new("08P01", message));
+            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
         }
         if !portal.is_empty() && self.portals.get(&portal).is_some() {
             return Err(SqlError::new(
-                "42P03",
+                SqlState::DUPLICATE_CURSOR,
                 format!("portal \"{portal}\" already exists"),
             ));
         }
         if !portal.is_empty() && self.portals.count() >= NAMED_OBJECTS_MAX {
-            return Err(SqlError::new("53400", "too many portals"));
+            return Err(SqlError::new(
+                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                "too many portals",
+            ));
         }
         let decode = || self.decode_params(&prepared.param_types, param_formats, values);
         let params = self.guard().compute(decode)?;
@@ -204,5 +208,8 @@ impl Session {
 }
 
 pub(crate) fn no_portal(name: &str) -> SqlError {
-    SqlError::new("34000", format!("portal \"{name}\" does not exist"))
+    SqlError::new(
+        SqlState::INVALID_CURSOR_NAME,
+        format!("portal \"{name}\" does not exist"),
+    )
 }

@@ -1,17 +1,16 @@
 //! Planned statements, and the prepared statements of a session, which have names.
 
 use crate::adapter::prepare::compile::Compiled;
-use crate::adapter::session::Session;
-use crate::adapter::session::secrecy;
+use crate::adapter::session::{Session, secrecy};
 use crate::adapter::transaction::block::{failed_transaction, is_end_of_transaction};
-use crate::error::{Result, SqlError};
 use plan::budget::bytes_of;
 use plan::memory::{Account, Charge, Share};
 use planner::Variable;
 use planner::ast::Statement;
 use planner::builtin::Table;
 use planner::statement::rights::Needs;
-use repr::{Datum, PgTimestamp, RelationDesc, RowArena, SqlType};
+use repr::error::Result;
+use repr::{Datum, PgTimestamp, RelationDesc, RowArena, SqlError, SqlState, SqlType};
 use state::Catalog;
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -94,10 +93,11 @@ impl Prepared {
             return Ok(());
         }
         // Drivers recognize this routine name and prepare the statement again.
-        Err(SqlError {
-            routine: Some("RevalidateCachedQuery"),
-            ..SqlError::new("0A000", "cached plan must not change result type")
-        })
+        Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cached plan must not change result type",
+        )
+        .with_routine("RevalidateCachedQuery"))
     }
 
     /// The empty query string.
@@ -162,7 +162,10 @@ impl Statements {
             } else {
                 format!("prepared statement \"{name}\"")
             };
-            SqlError::new("26000", format!("{what} does not exist"))
+            SqlError::new(
+                SqlState::INVALID_SQL_STATEMENT_NAME,
+                format!("{what} does not exist"),
+            )
         })
     }
 
@@ -218,11 +221,17 @@ impl Statements {
     pub fn check_new(&self, name: &str) -> Result<()> {
         if self.by_name.contains_key(name) {
             let message = format!("prepared statement \"{name}\" already exists");
-            return Err(SqlError::new("42P05", message));
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_PREPARED_STATEMENT,
+                message,
+            ));
         }
         match self.by_name.len() >= NAMED_OBJECTS_MAX {
-            true => Err(SqlError::new("53400", "too many prepared statements")
-                .hint("DEALLOCATE those that are not needed.")),
+            true => Err(SqlError::new(
+                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                "too many prepared statements",
+            )
+            .with_hint("DEALLOCATE those that are not needed.")),
             false => Ok(()),
         }
     }
@@ -295,7 +304,10 @@ impl Session {
         let declared = oids.iter().map(|oid| match is_open(*oid) {
             true => Ok(None),
             false => named(*oid, catalog).map(Some).ok_or_else(|| {
-                SqlError::new("42704", format!("type with OID {oid} does not exist"))
+                SqlError::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("type with OID {oid} does not exist"),
+                )
             }),
         });
         declared.collect()

@@ -3,12 +3,11 @@
 //! A function may have to wait, and then its statement runs again. So each answer is kept until the
 //! statement ends.
 
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::locks::{Asked, Unlocked, refused};
-use crate::error::SqlError;
 use plan::scalar::sequence_calls::{LockAction, LockCall, LockFunction, SequenceCall};
+use repr::{Notice, SqlError, SqlState};
 use state::lock::{
     AdvisoryKey, LockMode, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise,
     Unlock,
@@ -142,7 +141,8 @@ impl Session {
                 _ => "ExclusiveLock",
             };
             let message = format!("you don't own a lock of type {name}");
-            self.messages.notice(Notice::warning("01000", message));
+            self.messages
+                .notice(Notice::warning(SqlState::WARNING, message));
             return Ok(false);
         };
         *count -= 1;

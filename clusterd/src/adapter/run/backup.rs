@@ -8,9 +8,10 @@
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::backup::format::{Header, Sections};
-use crate::error::{Result, SqlError};
 use bytes::Bytes;
 use host::Host;
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 use state::State;
 use std::io;
 use std::sync::Arc;
@@ -42,7 +43,8 @@ impl Session {
         let backups = Arc::clone(&self.adapter.backups.0);
         let permit = backups.try_acquire_owned().map_err(|_| {
             let message = format!("this node writes {BACKUPS_MAX} backups already");
-            SqlError::new("53400", message).hint("Try again later, or use another node.")
+            SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message)
+                .with_hint("Try again later, or use another node.")
         })?;
         Ok(Backup::of(
             point.state.for_backup(),

@@ -13,10 +13,10 @@ use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block as Transaction;
 use crate::adapter::transaction::block::controls_transaction;
-use crate::error::{Result, SqlError};
 use planner::ast::{Block, BlockStatement, Command, Destination, Handler, Statement, Target};
 use planner::{Parsed, Variable};
-use repr::{Datum, Row, SqlType};
+use repr::error::Result;
+use repr::{Datum, Row, SqlError, SqlState, SqlType};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use variables::{Fields, Slot, Variables};
@@ -115,13 +115,13 @@ impl Session {
         };
         let catches = |handler: &&Handler| {
             let mut conditions = handler.conditions.iter();
-            conditions.any(|condition| condition.catches(&error.sqlstate))
+            conditions.any(|condition| condition.catches(error.sqlstate))
         };
         let handler = handlers.iter().find(catches).filter(|_| !error.fatal);
         let Some(handler) = handler else {
             return Err(error);
         };
-        if error.sqlstate == "57014" {
+        if error.sqlstate == SqlState::QUERY_CANCELED {
             self.cancel.resume();
         }
         self.undo_subtransaction(SAVEPOINT)?;
@@ -133,7 +133,7 @@ impl Session {
         let _charge = self.kept.charge(bytes)?;
         frame
             .variables
-            .push(Slot::text("sqlstate", &error.sqlstate));
+            .push(Slot::text("sqlstate", error.sqlstate.as_str()));
         frame.variables.push(Slot::text("sqlerrm", &error.message));
         frame.caught.push(error);
         let done = self.run_each(&handler.statements, frame).await;
@@ -222,7 +222,10 @@ impl Session {
                     return Err(caught.unwrap_or_else(|| {
                         let message =
                             "RAISE without parameters cannot be used outside an exception handler";
-                        SqlError::new("0Z002", message)
+                        SqlError::new(
+                            SqlState::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
+                            message,
+                        )
                     }));
                 }
                 BlockStatement::Block(block) => return self.run_block(block, frame).await,
@@ -274,7 +277,7 @@ impl Session {
     async fn run_command(&mut self, command: &Command, frame: &Frame) -> Result<Output> {
         let Some(text) = self.text_value(&command.text, frame).await? else {
             let message = "query string argument of EXECUTE is null";
-            return Err(SqlError::new("22004", message));
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         };
         let (mut values, mut charges) = (vec![], vec![]);
         for value in &command.using {
@@ -307,7 +310,7 @@ impl Session {
                 return match into {
                     None => Ok(()),
                     Some(_) => Err(SqlError::new(
-                        "42601",
+                        SqlState::SYNTAX_ERROR,
                         "INTO used with a command that cannot return data",
                     )),
                 };
@@ -328,11 +331,16 @@ impl Session {
         };
         let (first, second) = (rows.next_row()?, rows.next_row()?);
         if second.is_some() && (into.strict || rows.is_of_write()) {
-            return Err(SqlError::new("P0003", "query returned more than one row")
-                .hint("Make sure the query returns a single row, or use LIMIT 1."));
+            return Err(
+                SqlError::new(SqlState::TOO_MANY_ROWS, "query returned more than one row")
+                    .with_hint("Make sure the query returns a single row, or use LIMIT 1."),
+            );
         }
         if first.is_none() && into.strict {
-            return Err(SqlError::new("P0002", "query returned no rows"));
+            return Err(SqlError::new(
+                SqlState::NO_DATA_FOUND,
+                "query returned no rows",
+            ));
         }
         frame.row_count = i64::from(first.is_some());
         self.assign_row(&into.targets, first, &rows, frame).await
@@ -346,12 +354,15 @@ impl Session {
         let [ty] = &rows.desc.types[..] else {
             let count = rows.desc.types.len();
             let message = format!("query returned {count} columns");
-            return Err(SqlError::new("42601", message));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         };
         let ty = ty.ty.clone();
         let value = rows.next_row()?;
         if rows.next_row()?.is_some() {
-            return Err(SqlError::new("21000", "query returned more than one row"));
+            return Err(SqlError::new(
+                SqlState::CARDINALITY_VIOLATION,
+                "query returned more than one row",
+            ));
         }
         let value = value.unwrap_or_else(|| Row::pack_slice(&[Datum::Null]));
         Ok((value, ty))
@@ -404,7 +415,7 @@ impl Session {
 
 fn no_loop() -> SqlError {
     let message = "EXIT cannot be used outside a loop, unless it has a label";
-    SqlError::new("42601", message)
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
 /// Statements that end the transaction, or whose result is a stream.

@@ -25,7 +25,6 @@ use crate::adapter::prepare::compile::{Compiled, CompiledDml, DmlKind};
 use crate::adapter::prepare::params::Params;
 use crate::adapter::run::new_rows::NewRows;
 use crate::adapter::run::output::RowSet;
-use crate::adapter::run::query::of_query;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::commit::CHUNK_BYTES;
 use crate::adapter::transaction::failure::{Failure, Lost};
@@ -35,16 +34,15 @@ use crate::adapter::transaction::places::{Places, ROW_BYTES};
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::scratch::check_level;
 use crate::adapter::transaction::{Block, Queued, SentAhead, consolidate};
-use crate::error::{Kind, SqlError};
 use chunks::Chunks;
 use found::{Found, held_bytes};
 use host::turn::block_in_place;
-use plan::EvalError;
 use plan::memory::Share;
 use plan::mfp::{MfpPlan, MfpScratch};
 use plan::once::Next;
 use planner::optimize::{BoundAccess, BoundPath, Execution, SelectPath, TableAccess};
-use repr::{Diff, Level, RelationDesc, Row, RowPacker, RowRef, ShardId, Timestamp};
+use repr::error::ErrorKind;
+use repr::{Diff, Level, RelationDesc, Row, RowPacker, RowRef, ShardId, SqlError, Timestamp};
 use returned::{Answer, ReturnedRows, returned_row};
 use state::catalog::{Item, ItemKind};
 use state::command::Command;
@@ -104,11 +102,7 @@ enum Changing {
 impl Changing {
     /// `None`: the row does not change. Otherwise the row, and for an UPDATE its new version after
     /// it.
-    fn evaluate(
-        &self,
-        row: RowRef<'_>,
-        scratch: &mut MfpScratch,
-    ) -> Result<Option<Row>, EvalError> {
+    fn evaluate(&self, row: RowRef<'_>, scratch: &mut MfpScratch) -> Result<Option<Row>, SqlError> {
         match self {
             Changing::Plan(plan) => plan.evaluate(row, scratch),
             Changing::Found(found) => Ok(found.change(row)),
@@ -172,7 +166,7 @@ impl Walk {
     /// end of the table.
     fn go_on(
         &mut self,
-        mut see: impl FnMut(RowRef<'_>, Diff, Result<Option<Row>, EvalError>) -> bool,
+        mut see: impl FnMut(RowRef<'_>, Diff, Result<Option<Row>, SqlError>) -> bool,
     ) -> bool {
         let mut scratch = MfpScratch::new();
         for _ in 0..PIECE_ROWS {
@@ -399,7 +393,7 @@ impl Session {
                 None => Ok(()),
                 Some(answer) => {
                     let row = returned_row(dml.kind, arity, row, &new_rows)?;
-                    answer.add(&row, diff).map_err(of_query)
+                    answer.add(&row, diff)
                 }
             }
         };
@@ -423,7 +417,7 @@ impl Session {
         let settled = dml.kind == DmlKind::Update || dml.returning.is_some();
         match self.show_rows(&mir, point, settled, &mut see) {
             Ok(()) => {}
-            Err(error) if error.kind() == Kind::OutOfMemory => return Ok(None),
+            Err(error) if error.kind() == ErrorKind::OutOfMemory => return Ok(None),
             Err(error) => return Err(error.into()),
         }
         let Some(found) = found else {
@@ -449,9 +443,9 @@ impl Session {
         };
         let (mut rows, mut bytes, mut count) = (vec![], 0, 0);
         let (mut chunk, mut places) = (Places::default(), vec![]);
-        let (mut error, mut refused): (Option<EvalError>, Option<SqlError>) = (None, None);
+        let (mut error, mut refused): (Option<SqlError>, Option<SqlError>) = (None, None);
         let mut walk = bulk.walk();
-        let mut see = |stored: RowRef<'_>, diff: Diff, changed: Result<Option<Row>, EvalError>| {
+        let mut see = |stored: RowRef<'_>, diff: Diff, changed: Result<Option<Row>, SqlError>| {
             chunk.add(stored, matches!(changed, Ok(Some(_))));
             if chunk.is_full() {
                 places.extend(chunk.finish());

@@ -1,6 +1,5 @@
 //! Statements about the session itself: transactions, settings, prepared statements, cursors.
 
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::prepare::compile::{Compiled, evaluate_constant};
 use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::{Made, Prepared, Source};
@@ -11,13 +10,13 @@ use crate::adapter::session::settings::{self, is_transaction_mode, setting_text}
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::notifications::Listening;
-use crate::error::{Result, SqlError};
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use plan::scalar::catalog_fns::has_names;
 use planner::Plan;
 use planner::ast::{Discard, SetValue, Statement};
-use repr::{Datum, Row, SqlType, Timestamp};
+use repr::error::Result;
+use repr::{Datum, Notice, Row, SqlError, SqlState, SqlType, Timestamp};
 use std::sync::Arc;
 
 impl Session {
@@ -128,7 +127,7 @@ impl Session {
     fn set_variable(&mut self, name: &str, value: &SetValue, local: bool) -> Result<Output> {
         if local && self.txn.block == Block::Auto {
             self.messages.notice(Notice::warning(
-                "25P01",
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "SET LOCAL can only be used in transaction blocks",
             ));
             return Ok(Output::Complete("SET".to_owned()));
@@ -265,10 +264,10 @@ impl Session {
         let prepared = self.revalidated(name).await?;
         if args.len() != prepared.param_types.len() {
             return Err(SqlError::new(
-                "42601",
+                SqlState::SYNTAX_ERROR,
                 format!("wrong number of parameters for prepared statement \"{name}\""),
             )
-            .detail(format!(
+            .with_detail(format!(
                 "Expected {} parameters but got {}.",
                 prepared.param_types.len(),
                 args.len()
@@ -305,7 +304,7 @@ impl Session {
     fn deallocate_named(&mut self, name: Option<&str>) -> Result<Output> {
         match name {
             Some(name) if !self.statements.remove(name) => Err(SqlError::new(
-                "26000",
+                SqlState::INVALID_SQL_STATEMENT_NAME,
                 format!("prepared statement \"{name}\" does not exist"),
             )),
             Some(_) => Ok(Output::Complete("DEALLOCATE".to_owned())),

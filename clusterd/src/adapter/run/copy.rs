@@ -34,21 +34,21 @@ use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
+use decode::DecodedRow;
+use origins::Origins;
 use plan::scalar::catalog_fns::has_names;
 use planner::statement::{
     CopyFormat, CopyFromPlan, CopyOptions, CopyToPlan, CopyToSource, SequenceCalls,
 };
-use repr::{Encoding, GlobalId, Row};
+use repr::error::Result;
+use repr::{Encoding, GlobalId, Row, SqlError, SqlState};
 use state::catalog::{Item, ItemKind};
 use std::sync::Arc;
+use transfer::Remote;
 
-use decode::DecodedRow;
 pub use decode::LineDecoder;
 pub use encode::RowEncoder;
 pub use keys::CopiedKeys;
-use origins::Origins;
-use transfer::Remote;
 
 /// A COPY FROM that waits for data.
 pub struct CopyIn {
@@ -86,11 +86,11 @@ impl Session {
         let item = catalog.item(plan.table).ok_or_else(SqlError::conflict)?;
         if !matches!(item.kind, ItemKind::Table(_)) {
             let message = format!("cannot copy to \"{}\": it is not a table", item.name);
-            return Err(SqlError::new("42809", message));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         if plan.options.freeze && !self.is_fresh(item, point) {
             return Err(SqlError::new(
-                "55000",
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 "cannot perform COPY FREEZE because the table was not created or truncated in the current subtransaction",
             ));
         }
@@ -271,14 +271,20 @@ impl Session {
             Compiled::Select(select) => self.select_set(&select, params, point, "COPY").await,
             Compiled::Dml(dml) => match self.dml(&dml, params, point).await? {
                 Output::Rows(rows) => Ok(rows),
-                _ => Err(SqlError::new("0A000", "COPY query must have a RETURNING clause").into()),
+                _ => Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "COPY query must have a RETURNING clause",
+                )
+                .into()),
             },
             Compiled::With(with) => {
                 match Box::pin(self.run_in_parts(&with, params, point)).await? {
                     Output::Rows(rows) => Ok(rows),
-                    _ => Err(
-                        SqlError::new("0A000", "COPY query must have a RETURNING clause").into(),
-                    ),
+                    _ => Err(SqlError::new(
+                        SqlState::FEATURE_NOT_SUPPORTED,
+                        "COPY query must have a RETURNING clause",
+                    )
+                    .into()),
                 }
             }
             Compiled::Plan(_) => {

@@ -8,12 +8,11 @@ use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::SqlError;
 use plan::ScalarExpr;
 use planner::Plan;
 use planner::ast::{CreateTableAs, Statement, TableSource};
 use planner::statement::CreateTableAsPlan;
-use repr::Diff;
+use repr::{Diff, SqlError, SqlState};
 
 impl Session {
     /// `plan` is the plan that has `create`.
@@ -61,7 +60,11 @@ impl Session {
     ) -> Result<Output, Failure> {
         let (prepared, values) = self.execute_arguments(name, args, params).await?;
         let Statement::Query(query) = &*prepared.source.statement else {
-            return Err(SqlError::new("42809", "prepared statement is not a SELECT").into());
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "prepared statement is not a SELECT",
+            )
+            .into());
         };
         let statement = Statement::CreateTableAs(Box::new(CreateTableAs {
             source: TableSource::Query(query.query.clone()),

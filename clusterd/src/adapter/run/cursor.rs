@@ -14,11 +14,11 @@ use crate::adapter::session::rights::Admission;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use planner::ast::FetchDirection;
 use planner::builtin::Table;
 use planner::statement::{DeclarePlan, DeclareSource, FetchPlan};
-use repr::{Datum, PgTimestamp, RelationDesc, Row};
+use repr::error::Result;
+use repr::{Datum, PgTimestamp, RelationDesc, Row, SqlError, SqlState};
 use scroll::Scroll;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -82,7 +82,11 @@ impl Cursor {
                 "a backward FETCH without SCROLL",
                 hint,
             )),
-            _ => Err(SqlError::new("55000", "cursor can only scan forward").hint(hint)),
+            _ => Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "cursor can only scan forward",
+            )
+            .with_hint(hint)),
         }
     }
 }
@@ -121,7 +125,7 @@ impl Cursors {
             Some(name) => match self.0.remove(name) {
                 Some(_) => Ok(Output::Complete("CLOSE CURSOR".to_owned())),
                 None => Err(SqlError::new(
-                    "34000",
+                    SqlState::INVALID_CURSOR_NAME,
                     format!("cursor \"{name}\" does not exist"),
                 )),
             },
@@ -157,22 +161,24 @@ impl Session {
     ) -> Result<Output, Failure> {
         if self.txn.block == Block::Auto && !declare.hold {
             return Err(SqlError::new(
-                "25P01",
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 "DECLARE CURSOR can only be used in transaction blocks",
             )
             .into());
         }
         if self.cursors.get(&declare.name).is_some() {
             return Err(SqlError::new(
-                "42P03",
+                SqlState::DUPLICATE_CURSOR,
                 format!("cursor \"{}\" already exists", declare.name),
             )
             .into());
         }
         if self.cursors.0.len() >= NAMED_OBJECTS_MAX {
-            return Err(SqlError::new("53400", "too many cursors")
-                .hint("CLOSE those that are not needed.")
-                .into());
+            return Err(
+                SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "too many cursors")
+                    .with_hint("CLOSE those that are not needed.")
+                    .into(),
+            );
         }
         if declare.binary {
             return Err(SqlError::unsupported(
@@ -227,8 +233,12 @@ impl Session {
     }
 
     pub(crate) async fn fetch(&mut self, fetch: &FetchPlan) -> Result<Output> {
-        let unknown =
-            || SqlError::new("34000", format!("cursor \"{}\" does not exist", fetch.name));
+        let unknown = || {
+            SqlError::new(
+                SqlState::INVALID_CURSOR_NAME,
+                format!("cursor \"{}\" does not exist", fetch.name),
+            )
+        };
         let cursor = self.cursors.0.get_mut(&fetch.name).ok_or_else(unknown)?;
         if cursor.broken {
             return Err(cannot_be_run(&fetch.name));
@@ -298,5 +308,8 @@ fn without_first<T>(
 
 /// The error for a cursor or portal that cannot return more rows.
 pub(crate) fn cannot_be_run(name: &str) -> SqlError {
-    SqlError::new("55000", format!("portal \"{name}\" cannot be run"))
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        format!("portal \"{name}\" cannot be run"),
+    )
 }

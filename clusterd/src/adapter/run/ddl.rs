@@ -19,7 +19,6 @@ use crate::adapter::session::rights::default_grants;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use plan::{Dataflow, Mir, ScalarExpr};
 use planner::Plan;
 use planner::ast::ObjectKind;
@@ -27,7 +26,8 @@ use planner::optimize::{
     CatalogOracle, DataflowExec, ExportSpec, OptimizerCatalog, optimize_dataflow,
 };
 use planner::statement::{AlterSequencePlan, CreateItemPlan, DropPlan, TypeStep, check_restart};
-use repr::{ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId};
+use repr::error::Result;
+use repr::{ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, SqlError, SqlState};
 use state::catalog::replan::BY_STATEMENT;
 use state::catalog::temporary::OnCommit;
 use state::catalog::{
@@ -375,7 +375,7 @@ impl Session {
             };
             let name = &database.name;
             let message = format!("database \"{name}\" is being accessed by other users");
-            return Err(SqlError::new("55006", message).detail(detail));
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail));
         }
         Ok(())
     }
@@ -418,7 +418,7 @@ impl Session {
     ) -> Result<Output> {
         if self.txn.block == Block::Auto {
             let message = "LOCK TABLE can only be used in transaction blocks";
-            return Err(SqlError::new("25P01", message));
+            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }
         if excludes_writers {
             let tables = tables.iter().filter_map(|id| catalog.item(*id)?.shard());
@@ -436,7 +436,10 @@ impl Session {
         for id in tables {
             let item = catalog.item(*id).ok_or_else(SqlError::conflict)?;
             let shard = item.shard().ok_or_else(|| {
-                SqlError::new("42809", format!("\"{}\" is not a table", item.name))
+                SqlError::new(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{}\" is not a table", item.name),
+                )
             })?;
             self.write(point, item, shard, vec![], true)?;
         }

@@ -12,12 +12,12 @@ use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::scratch::gap;
-use crate::error::{Result, SqlError};
 use plan::Finishing;
 use planner::optimize::looks_into_catalog;
 use planner::query::OWN_TRANSACTION;
 use planner::statement::{DrawnDefault, Returning, with_drawn};
-use repr::{Datum, Diff, Row, Timestamp};
+use repr::error::Result;
+use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
 use state::Catalog;
 use state::catalog::ItemKind;
 use std::sync::Arc;
@@ -38,7 +38,11 @@ impl Session {
         let catalog = Arc::clone(self.txn.view(point).0.catalog());
         let item = catalog.item(dml.table).ok_or(Failure::CatalogMoved)?;
         let ItemKind::Table(table) = &item.kind else {
-            return Err(SqlError::new("42809", format!("\"{}\" is not a table", item.name)).into());
+            return Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("\"{}\" is not a table", item.name),
+            )
+            .into());
         };
         if let Some(count) = self.delete_all(dml, item, params, point)? {
             return Ok(Output::Complete(format!("{name} {count}")));

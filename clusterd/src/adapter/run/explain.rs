@@ -7,7 +7,6 @@ use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use crate::lead::{describe, frontiers_of};
 use crate::named;
 use plan::Finishing;
@@ -19,7 +18,8 @@ use planner::optimize::{
 };
 use planner::statement::{ConflictPlan, ExplainPlan, PAIRS, SelectPlan, WithPlan};
 use protocol::cluster::ClusterInfo;
-use repr::{Datum, GlobalId, RelationDesc, Row, SqlType, Timestamp};
+use repr::error::Result;
+use repr::{Datum, GlobalId, RelationDesc, Row, SqlError, SqlType, Timestamp};
 use state::catalog::{Column, ItemKind};
 use std::fmt::Write;
 use std::sync::Arc;

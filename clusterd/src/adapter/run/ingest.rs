@@ -11,11 +11,11 @@ mod postgres;
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use crate::upstream::{self, Options, refused};
 use draft::Draft;
 use planner::statement::{IngestPlan, NewTable};
-use repr::GlobalId;
+use repr::error::Result;
+use repr::{GlobalId, SqlError, SqlState};
 use state::catalog::external::External;
 use state::catalog::source::{Generator, TableOrigin};
 use state::catalog::{Column, Item, Origin};
@@ -134,8 +134,8 @@ fn add_generated(draft: &mut Draft<'_>, generator: &Generator) -> Result<()> {
         let Some(table) = tables.iter().find(|table| table.name == wanted.name) else {
             let names: Vec<&str> = tables.iter().map(|table| table.name).collect();
             let message = format!("the load generator has no table \"{}\"", wanted.name);
-            return Err(SqlError::new("42P01", message)
-                .hint(format!("Its tables are {}.", names.join(", "))));
+            return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
+                .with_hint(format!("Its tables are {}.", names.join(", "))));
         };
         let origin = TableOrigin::Generated(wanted.name.clone());
         draft.check_once(&wanted, |other| *other == origin)?;

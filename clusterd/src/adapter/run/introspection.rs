@@ -11,13 +11,11 @@ use crate::adapter::run::query::view::TableView;
 use crate::adapter::session::Session;
 use crate::adapter::session::numbers::CURRENT;
 use crate::adapter::session::registry::Known;
-use crate::error::{Result, SqlError};
-use plan::EvalError;
 use plan::scalar::catalog_fns::{CatalogFns, FunctionPart, PrivilegeOf, RegKind, Visible};
-
 use planner::builtin::{self, BuiltinCtx, Table};
 use planner::statement::rights::Guard;
-use repr::{Datum, EnumType, GlobalId, PgTimestamp, RelationDesc, Row};
+use repr::error::Result;
+use repr::{Datum, EnumType, GlobalId, PgTimestamp, RelationDesc, Row, SqlError};
 use state::Catalog;
 use state::catalog::SequencePosition;
 use state::catalog::access::READ_ALL_STATS;
@@ -56,7 +54,7 @@ impl Watched {
 }
 
 impl CatalogFns for Watched {
-    fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, EvalError> {
+    fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, SqlError> {
         self.functions().lookup(kind, name)
     }
 
@@ -84,7 +82,7 @@ impl CatalogFns for Watched {
         self.functions().view_definition(view)
     }
 
-    fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>, EvalError> {
+    fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>, SqlError> {
         self.functions().serial_sequence(table, column)
     }
 
@@ -110,7 +108,7 @@ impl CatalogFns for Watched {
         role: Option<Datum<'_>>,
         object: Datum<'_>,
         wanted: &str,
-    ) -> Result<Option<bool>, EvalError> {
+    ) -> Result<Option<bool>, SqlError> {
         self.functions().has_privilege(of, role, object, wanted)
     }
 
@@ -123,7 +121,7 @@ impl CatalogFns for Watched {
         self.functions.setting(name)
     }
 
-    fn set(&self, name: &str, value: &str, local: bool) -> Result<(), EvalError> {
+    fn set(&self, name: &str, value: &str, local: bool) -> Result<(), SqlError> {
         self.functions.set(name, value, local)
     }
 }

@@ -4,9 +4,9 @@ use crate::adapter::prepare::compile::CompiledDml;
 use crate::adapter::run::dml::Changed;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use planner::statement::MergeKind;
-use repr::{Datum, Diff, Row, Timestamp};
+use repr::error::Result;
+use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
 use state::shard::Shard;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -78,6 +78,9 @@ fn copies(table: &Shard, ts: Timestamp, row: &Row) -> Diff {
 }
 
 fn affected_twice() -> SqlError {
-    SqlError::new("21000", "MERGE command cannot affect row a second time")
-        .hint("Ensure that not more than one source row matches any one target row.")
+    SqlError::new(
+        SqlState::CARDINALITY_VIOLATION,
+        "MERGE command cannot affect row a second time",
+    )
+    .with_hint("Ensure that not more than one source row matches any one target row.")
 }

@@ -3,12 +3,11 @@
 
 use crate::adapter::session::Session;
 use crate::adapter::transaction::rejection::violated;
-use crate::error::{Result, SqlError, Violated};
-use plan::EvalError;
 use plan::scalar::EvalCtx;
 use planner::optimize::looks_into_catalog;
 use planner::statement::{Broken, RowRules};
-use repr::Row;
+use repr::error::{Result, Violated};
+use repr::{Row, SqlError};
 use state::Catalog;
 use state::catalog::Item;
 use std::sync::Arc;
@@ -84,7 +83,7 @@ impl NewRows {
     }
 
     /// The row as it is stored. For rows that have passed already.
-    pub fn complete(&self, row: Row) -> Result<Row, EvalError> {
+    pub fn complete(&self, row: Row) -> Result<Row, SqlError> {
         self.rules.complete(row, &self.ctx)
     }
 
@@ -100,15 +99,12 @@ impl NewRows {
             Broken::NotNull(column) => (Some(columns[column].name.clone()), None),
             Broken::Check(name) => (None, Some(name.to_owned())),
             // It is the domain's, not the table's.
-            Broken::Domain(rule) => return rule.plan_error().into(),
+            Broken::Domain(rule) => return rule.error().into(),
         };
-        SqlError {
-            violated: Some(Box::new(Violated {
-                column,
-                constraint,
-                ..violated(&self.catalog, &self.table)
-            })),
-            ..broken.error(&self.table, &values).into()
-        }
+        broken.error(&self.table, &values).with_violated(Violated {
+            column,
+            constraint,
+            ..violated(&self.catalog, &self.table)
+        })
     }
 }

@@ -4,25 +4,21 @@
 
 mod departure;
 
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::run::nodes::departure::Departure;
 use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use bootstrap::Token;
 use planner::Plan;
 use planner::ast::{ChangeNode, NodeChange, RenewKeys};
-use repr::{Datum, NodeId, Row};
+use repr::error::Result;
+use repr::{Datum, NodeId, Notice, Row, SqlError, SqlState};
 use state::catalog::Cluster;
 use state::command::NodeOp;
 use state::keys::KeyOp;
 use state::{Command, Node, NodeStatus, Outcome, State};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The SQLSTATE `object_not_in_prerequisite_state`.
-const NOT_IN_PREREQUISITE_STATE: &str = "55000";
 
 /// How long a new join token waits for a new authority.
 const AUTHORITY_WITHIN: Duration = Duration::from_secs(5);
@@ -109,8 +105,10 @@ impl Session {
         let id = node.id.0;
         if node.id == self.adapter.gateway.node {
             let message = format!("node {id} is the one that this session is connected to");
-            return Err(SqlError::new(NOT_IN_PREREQUISITE_STATE, message)
-                .hint("Connect to another node and drop it from there."));
+            return Err(
+                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("Connect to another node and drop it from there."),
+            );
         }
         check_not_alone(state, node.id)?;
         if node.status == NodeStatus::Active && node.incarnation > 0 {
@@ -131,8 +129,10 @@ impl Session {
         let token = loop {
             let Some((before, authority)) = self.authority().await else {
                 let message = "the environment has no certificate authority yet";
-                return Err(SqlError::new(NOT_IN_PREREQUISITE_STATE, message)
-                    .hint("It gets one when all nodes that have founded it have started."));
+                return Err(
+                    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                        .with_hint("It gets one when all nodes that have founded it have started."),
+                );
             };
             let (token, hash) = Token::join(&self.adapter.host, &authority);
             let now = point.state.time_by(self.adapter.env.wall_us());
@@ -187,8 +187,10 @@ impl Session {
     ) -> Result<Output> {
         if point.state.keys().current == 0 {
             let message = "the environment has no keys that could be replaced yet";
-            return Err(SqlError::new(NOT_IN_PREREQUISITE_STATE, message)
-                .hint("It gets them when all nodes run this release."));
+            return Err(
+                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("It gets them when all nodes run this release."),
+            );
         }
         let _committing = self.cancel.commit();
         let keys = self.adapter.keys.get().cloned();
@@ -205,7 +207,9 @@ impl Session {
                 ("server authority", keys.replace_server_authority().await)
             }
         };
-        replaced.map_err(|e| SqlError::new(NOT_IN_PREREQUISITE_STATE, e.to_string()))?;
+        replaced.map_err(|e| {
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, e.to_string())
+        })?;
         self.audit_alone(("alter", "system", String::new(), format!("rotate {what}")))
             .await;
         Ok(Output::Complete("ALTER SYSTEM".to_owned()))
@@ -221,9 +225,10 @@ impl Session {
         let outcomes = self.adapter.env.propose(&command).await?;
         match outcomes.into_iter().next() {
             Some(Outcome::Committed { .. }) => Ok(()),
-            Some(Outcome::Invalid { reason }) => {
-                Err(SqlError::new(NOT_IN_PREREQUISITE_STATE, reason))
-            }
+            Some(Outcome::Invalid { reason }) => Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                reason,
+            )),
             other => Err(SqlError::internal(format!(
                 "unexpected outcome of a change of nodes: {other:?}"
             ))),
@@ -238,7 +243,7 @@ pub(super) fn present(state: &State, id: NodeId) -> Result<&Arc<Node>> {
         Some(_) => format!("node {} was removed from the environment", id.0),
         None => format!("node {} does not exist", id.0),
     };
-    Err(SqlError::new("42704", text).hint("SHOW NODES lists the nodes."))
+    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text).with_hint("SHOW NODES lists the nodes."))
 }
 
 /// Returns an error if a PLACEMENT would have no node left.
@@ -248,8 +253,10 @@ fn check_not_alone(state: &State, id: NodeId) -> Result<()> {
     };
     let (name, id) = (&cluster.name, id.0);
     let message = format!("node {id} is the last one in the PLACEMENT of cluster \"{name}\"");
-    Err(SqlError::new(NOT_IN_PREREQUISITE_STATE, message)
-        .hint("ALTER CLUSTER can SET another PLACEMENT, or RESET it."))
+    Err(
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("ALTER CLUSTER can SET another PLACEMENT, or RESET it."),
+    )
 }
 
 /// A CLUSTER whose PLACEMENT contains this node and no other present one.

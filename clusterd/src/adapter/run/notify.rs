@@ -8,8 +8,8 @@ use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::notifications::Listening;
-use crate::error::{Result, SqlError};
-use repr::DatabaseId;
+use repr::error::Result;
+use repr::{DatabaseId, SqlError, SqlState};
 use state::lock::Notification;
 
 /// Names of channels are shorter than this, as names of tables are.
@@ -24,12 +24,17 @@ impl Session {
         let point = self.known_point();
         let found = point.state.catalog().database_by_name(name);
         let found = found.map(|database| database.id);
-        found.ok_or_else(|| SqlError::new("3D000", format!("database \"{name}\" does not exist")))
+        found.ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_CATALOG_NAME,
+                format!("database \"{name}\" does not exist"),
+            )
+        })
     }
 
     /// Sends a notification when the transaction commits.
     pub(crate) fn notify(&mut self, channel: String, payload: String) -> Result<()> {
-        let refused = |message| Err(SqlError::new("22023", message));
+        let refused = |message| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         if channel.is_empty() {
             return refused("channel name cannot be empty");
         }

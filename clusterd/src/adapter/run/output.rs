@@ -5,9 +5,9 @@ use crate::adapter::run::copy::{CopyIn, CopyOut};
 use crate::adapter::run::query::read::gather;
 use crate::adapter::run::subscribe::Subscription;
 use crate::adapter::session::registry::CancelHandle;
-use crate::error::Result;
 use plan::memory::{Pool, Share};
 use plan::scalar::catalog_fns::CatalogFns;
+use repr::error::Result;
 use repr::{RelationDesc, Row};
 use std::sync::Arc;
 

@@ -21,14 +21,12 @@ use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::run::query::cost::{is_small, reads_little};
 use crate::adapter::run::query::read::{RESULT_BYTES_MAX, RowReader, gather};
 use crate::adapter::run::query::relations::GatewayRelations;
-pub(crate) use crate::adapter::run::query::relations::of_query;
 use crate::adapter::run::query::scan::{ScannedRows, TableScan};
 use crate::adapter::run::query::view::{TableView, columns_changed};
 use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{Block, Queued};
-use crate::error::{Kind, Result, SqlError};
 use crate::lead::{PeekRequest, TransientQuery};
 use controller::desired::name_imports;
 use plan::mfp::MfpPlan;
@@ -39,7 +37,8 @@ use planner::optimize::{
     is_row_by_row, row_by_row,
 };
 use planner::statement::{AsOfPlan, Effect};
-use repr::{ColumnType, Datum, Diff, GlobalId, Row, ShardId, Timestamp};
+use repr::error::{ErrorKind, Result};
+use repr::{ColumnType, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use state::Catalog;
 use state::catalog::ItemKind;
 use std::collections::BTreeSet;
@@ -120,7 +119,10 @@ impl Session {
                 let budget = &BEFORE_STREAMING;
                 match self.budgeted_rows(select, params, point, budget).await {
                     Err(Failure::Sql(error))
-                        if matches!(error.kind(), Kind::LimitExceeded | Kind::OutOfMemory) =>
+                        if matches!(
+                            error.kind(),
+                            ErrorKind::LimitExceeded | ErrorKind::OutOfMemory
+                        ) =>
                     {
                         let rows = self.scanned(select, params, point)?;
                         return Ok(RowSet::scanned(desc, rows, tag));
@@ -222,11 +224,11 @@ impl Session {
         };
         let rows = self.budgeted_rows(select, params, point, &WITHOUT_CLUSTER);
         let rows = rows.await.map_err(|failure| match failure {
-            Failure::Sql(error) if error.kind() == Kind::OutOfMemory => {
-                let SqlError { message, .. } = unreachable;
-                let refused = SqlError::new("53400", "the query is too large to be computed on this node alone");
-                let why = error.detail.unwrap_or(error.message);
-                refused.detail(format!("{message}. {why}")).hint(format!(
+            Failure::Sql(error) if error.kind() == ErrorKind::OutOfMemory => {
+                let message = &unreachable.message;
+                let refused = SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "the query is too large to be computed on this node alone");
+                let why = error.detail.as_ref().unwrap_or(&error.message);
+                refused.with_detail(format!("{message}. {why}")).with_hint(format!(
                     "Without its cluster, each step of a query is limited to {} rows and {} bytes. Make the query more selective, or create an indexed view for it in advance.",
                     WITHOUT_CLUSTER.rows_max, WITHOUT_CLUSTER.bytes_max
                 )).into()
@@ -388,7 +390,12 @@ impl Session {
         params: &Params,
         ts: Timestamp,
     ) -> Result<Option<u64>> {
-        self.row_count(expr, ("LIMIT", "2201W"), params, ts)
+        self.row_count(
+            expr,
+            ("LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE),
+            params,
+            ts,
+        )
     }
 
     pub(crate) fn offset(
@@ -397,14 +404,22 @@ impl Session {
         params: &Params,
         ts: Timestamp,
     ) -> Result<u64> {
-        let offset = self.row_count(expr, ("OFFSET", "2201X"), params, ts)?;
+        let offset = self.row_count(
+            expr,
+            (
+                "OFFSET",
+                SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+            ),
+            params,
+            ts,
+        )?;
         Ok(offset.unwrap_or(0))
     }
 
     fn row_count(
         &self,
         expr: Option<&ScalarExpr>,
-        (what, if_negative): (&str, &'static str),
+        (what, if_negative): (&str, SqlState),
         params: &Params,
         ts: Timestamp,
     ) -> Result<Option<u64>> {
@@ -487,7 +502,7 @@ impl Session {
             &self.context.eval,
             |datum| match datum {
                 Datum::Null => Err(SqlError::new(
-                    "22023",
+                    SqlState::INVALID_PARAMETER_VALUE,
                     format!("{clause} requires a time that is not null"),
                 )),
                 datum => Ok(datum.unwrap_mz_timestamp()),
@@ -550,7 +565,7 @@ impl Session {
                 let wanted = finishing.wanted().or(skips).filter(|_| unordered);
                 match self.interpret(&mir, &view, budget, wanted) {
                     Err(error)
-                        if error.kind() == Kind::OutOfMemory
+                        if error.kind() == ErrorKind::OutOfMemory
                             && budget.has_clusters
                             && as_of.is_none()
                             && self.may_fit_a_cluster(exec, point) =>
@@ -589,7 +604,7 @@ impl Session {
                 let in_order = (!unordered && finishing.limit.is_some()).then(|| request.clone());
                 let mut rows = self.adapter.clusters.peek(cluster, request).await;
                 if let Err(error) = &rows
-                    && error.kind() == Kind::LimitExceeded
+                    && error.kind() == ErrorKind::LimitExceeded
                     && let Some(request) = in_order
                     && let Some(columns) = catalog.item(on).and_then(|item| item.columns())
                     && columns.len() == request.mfp.input_arity
@@ -605,7 +620,8 @@ impl Session {
                     // The index's dataflow was given up or no longer runs. Plan again without the
                     // index: the table has the same rows.
                     Err(error)
-                        if (error.kind().is_not_there() || error.kind() == Kind::OutOfMemory)
+                        if (error.kind().is_not_there()
+                            || error.kind() == ErrorKind::OutOfMemory)
                             && self.adapter.clusters.lose_index(export) =>
                     {
                         Err(Failure::PlanOutdated(named(error, catalog)))
@@ -697,13 +713,14 @@ impl Session {
         as_of: Option<Timestamp>,
     ) -> Failure {
         // The statement took longer than the read window, or the transaction's lease was lost.
-        if error.forgotten && as_of.is_none() {
+        if error.is_compacted() && as_of.is_none() {
             return Failure::SnapshotTooOld(
-                SqlError::new("40001", "snapshot too old").detail(error.message),
+                SqlError::new(SqlState::SERIALIZATION_FAILURE, "snapshot too old")
+                    .with_detail(error.message.clone()),
             );
         }
         let not_there = error.kind().is_not_there();
-        if !not_there && !error.forgotten {
+        if !not_there && !error.is_compacted() {
             return Failure::Sql(error);
         }
         let catalog = point.state.catalog();
@@ -927,7 +944,7 @@ impl Session {
             limits: once::Limits {
                 bytes_max: ANY_ANSWER.bytes_max,
                 pool: Some(&self.memory),
-                check: &|| self.cancel.check().map_err(of_query),
+                check: &|| self.cancel.check(),
             },
             threads: &self.adapter.helpers,
             time: Some(view.ts),
@@ -949,7 +966,7 @@ impl Session {
         let catalog = view.state.catalog();
         let ctx = self.context.eval_context(catalog);
         let relations = GatewayRelations::new(self, view, catalog, budget);
-        let check = || self.cancel.check().map_err(of_query);
+        let check = || self.cancel.check();
         let is_small = is_small(mir) || reads_little(mir, view);
         let pool = (!is_small).then_some(&self.memory);
         let time = Some(view.ts);
@@ -1031,12 +1048,12 @@ fn with_current_imports(dataflow: Arc<Dataflow>, catalog: &Catalog) -> Arc<Dataf
 /// Replaces object ids by names in a CLUSTER's refusal. Evaluation errors are left as they are:
 /// they quote user data, in which a word like `u5` is not an id.
 pub(crate) fn named(error: SqlError, catalog: &Catalog) -> SqlError {
-    let refused = error.forgotten || error.kind().is_not_there();
+    let refused = error.is_compacted() || error.kind().is_not_there();
     let message = match refused {
         true => with_names(&error.message, catalog),
-        false => error.message,
+        false => error.message.clone(),
     };
-    SqlError { message, ..error }
+    error.with_message(message)
 }
 
 fn with_names(message: &str, catalog: &Catalog) -> String {

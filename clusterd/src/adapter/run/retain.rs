@@ -1,14 +1,13 @@
 //! RETAIN HISTORY: statements that set it, and reads of the history that it keeps.
 
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::prepare::compile::{Compiled, CompiledSelect};
 use crate::adapter::run::ddl::has_other_dataflow;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use planner::optimize::SelectPath;
 use planner::statement::can_retain;
-use repr::{GlobalId, Timestamp};
+use repr::error::Result;
+use repr::{GlobalId, Notice, SqlError, SqlState, Timestamp};
 use state::Catalog;
 use state::catalog::Item;
 use state::command::CatalogOp;
@@ -93,7 +92,7 @@ impl Session {
             Some(Item { name, .. }) => {
                 let message = format!("cannot {}: its history would be lost", change(name));
                 let hint = format!("First RESET (RETAIN HISTORY) of \"{name}\".");
-                Err(SqlError::new("2BP01", message).hint(hint))
+                Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(hint))
             }
         }
     }
@@ -103,7 +102,8 @@ impl Session {
         let catalog = Arc::clone(self.txn.view(point).0.catalog());
         for Item { name, .. } in self.losing_history(ops, &catalog) {
             let message = format!("the retained history of \"{name}\" begins again");
-            self.messages.notice(Notice::warning("01000", message));
+            self.messages
+                .notice(Notice::warning(SqlState::WARNING, message));
         }
     }
 
@@ -155,8 +155,10 @@ pub(super) fn check_keeps_sinks(catalog: &Catalog, ops: &[CatalogOp]) -> Result<
                 "cannot change \"{}\" like this: sink {} would lose changes",
                 read.name, sink.name
             );
-            return Err(SqlError::new("2BP01", message)
-                .hint("Drop the sink first, and create it again with a new topic."));
+            return Err(
+                SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint("Drop the sink first, and create it again with a new topic."),
+            );
         }
     }
     Ok(())

@@ -4,7 +4,6 @@
 //! A plan has no value in the columns that call them, and says how to compute it ([`SequenceCalls`]).
 //! Here the values are computed when the rows are there, for one row after another.
 
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::prepare::params::Params;
 use crate::adapter::sequences::{Refused, Taken};
 use crate::adapter::session::Session;
@@ -12,13 +11,13 @@ use crate::adapter::session::numbers::{CURRENT, NEXT};
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use plan::memory::Share;
 use plan::scalar::EvalCtx;
 use plan::scalar::sequence_calls::{SequenceAnswers, SequenceCall};
-use plan::{EvalError, Finishing, ScalarExpr};
+use plan::{Finishing, ScalarExpr};
 use planner::statement::{CalledValue, SequenceCalls};
-use repr::{Datum, Diff, GlobalId, Row, RowArena, SqlType};
+use repr::error::Result;
+use repr::{Datum, Diff, GlobalId, Notice, Row, RowArena, SqlError, SqlState, SqlType};
 use state::catalog::grants::Privileges;
 use state::catalog::{Item, Sequence, SequencePosition};
 use state::command::CatalogOp;
@@ -336,7 +335,8 @@ impl Session {
                 };
                 if !found {
                     let message = format!("PID {pid} is not a PostgreSQL server process");
-                    self.messages.notice(Notice::warning("01000", message));
+                    self.messages
+                        .notice(Notice::warning(SqlState::WARNING, message));
                 }
                 Ok(Some(found.into()))
             }
@@ -416,7 +416,7 @@ impl Session {
                 "setval: value {} is out of bounds for sequence \"{}\" ({min}..{max})",
                 to.last_value, item.name
             );
-            return Err(SqlError::new("22003", message).into());
+            return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
         }
         if self.txn.sequences.position(id).is_some() {
             self.txn.sequences.start(id, to);
@@ -485,7 +485,7 @@ impl Session {
     }
 }
 
-fn value_of(expr: &ScalarExpr, row: &Row, ctx: &EvalCtx) -> Result<Row, EvalError> {
+fn value_of(expr: &ScalarExpr, row: &Row, ctx: &EvalCtx) -> Result<Row, SqlError> {
     let (arena, columns) = (RowArena::new(), row.unpack());
     plan::guarded(|| {
         let value = expr.eval(ctx, &columns, &arena)?;
@@ -507,7 +507,12 @@ fn with_values(row: &Row, arity: usize, values: &[(usize, Value)]) -> Row {
 
 /// A number as a value of an integer type.
 fn integer(number: i64, ty: &SqlType) -> Result<Datum<'static>> {
-    let out_of_range = |name: &str| SqlError::new("22003", format!("{name} out of range"));
+    let out_of_range = |name: &str| {
+        SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("{name} out of range"),
+        )
+    };
     match ty {
         SqlType::Int16 => i16::try_from(number)
             .map(Datum::Int16)
@@ -523,11 +528,11 @@ fn integer(number: i64, ty: &SqlType) -> Result<Datum<'static>> {
 fn found(catalog: &Catalog, id: GlobalId) -> Result<(&Item, &Sequence)> {
     let item = catalog.item(id).ok_or_else(|| {
         let message = format!("relation with OID {} does not exist", id.0);
-        SqlError::new("42P01", message)
+        SqlError::new(SqlState::UNDEFINED_TABLE, message)
     })?;
     let sequence = item.sequence().ok_or_else(|| {
         let message = format!("\"{}\" is not a sequence", item.name);
-        SqlError::new("42809", message)
+        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
     })?;
     Ok((item, sequence))
 }
@@ -539,5 +544,5 @@ fn ended(item: &Item, sequence: &Sequence) -> SqlError {
     };
     let name = &item.name;
     let message = format!("nextval: reached {what} value of sequence \"{name}\" ({value})");
-    SqlError::new("2200H", message)
+    SqlError::new(SqlState::SEQUENCE_GENERATOR_LIMIT_EXCEEDED, message)
 }

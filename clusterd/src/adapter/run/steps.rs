@@ -9,9 +9,9 @@ use crate::adapter::run::sequence::Calls;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::Result;
 use plan::Finishing;
 use planner::statement::{RowRange, RowStep, RowSteps};
+use repr::error::Result;
 use repr::{Datum, Row, Timestamp};
 
 /// OFFSET and LIMIT, while rows come.

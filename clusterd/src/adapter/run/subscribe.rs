@@ -5,7 +5,6 @@ mod query;
 mod start;
 
 use crate::adapter::Adapter;
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::prepare::authorize::check_usage;
 use crate::adapter::prepare::params::Params;
 use crate::adapter::run::retain::indexes_to_skip;
@@ -14,19 +13,19 @@ use crate::adapter::session::rights::Admission;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::lease::SubscriptionLease;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use crate::lead::SubscribeHandle;
 use basis::{Basis, is_plain};
 use controller::desired::name_imports;
 use futures::FutureExt;
 use host::Clock;
+use plan::Dataflow;
 use plan::lir::ExportKind;
-use plan::{Dataflow, EvalError};
 use planner::optimize::{ExportSpec, bind_dataflow_settings, bind_mir};
 use planner::statement::SubscribePlan;
 use protocol::SubscribeBatch;
 use query::Query;
-use repr::{Datum, Diff, RelationDesc, Row, RowPacker, Timestamp};
+use repr::error::Result;
+use repr::{Datum, Diff, Notice, RelationDesc, Row, RowPacker, SqlError, SqlState, Timestamp};
 use start::{Kept, Start};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -160,7 +159,7 @@ impl Session {
             Some(expr) => {
                 let up_to = self.time(expr, params, point, "UP TO")?;
                 if up_to < as_of {
-                    return Err(SqlError::new("22023", format!("subscription lower bound (`AS OF`) is greater than its upper bound (`UP TO`): {as_of} > {up_to}")).into());
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("subscription lower bound (`AS OF`) is greater than its upper bound (`UP TO`): {as_of} > {up_to}")).into());
                 }
                 Some(up_to)
             }
@@ -311,7 +310,7 @@ impl Changes {
             };
             self.lease.raise(self.handle.needed_from());
             let batch = batch.unwrap_or_else(|| Err(SqlError::shutdown()))?;
-            let updates = batch.updates.as_ref().map_err(EvalError::clone)?;
+            let updates = batch.updates.as_ref().map_err(SqlError::clone)?;
             if !updates.is_empty() {
                 self.early_bytes += batch.byte_len();
             }

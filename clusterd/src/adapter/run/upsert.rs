@@ -12,12 +12,12 @@ use crate::adapter::run::dml::Changed;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use plan::mfp::MfpScratch;
 use planner::access::lookup::KEYS_MAX;
 use planner::optimize::bind_block;
 use planner::statement::PAIRS;
-use repr::{Datum, Diff, Row, ShardId, Timestamp};
+use repr::error::Result;
+use repr::{Datum, Diff, Row, ShardId, SqlError, SqlState, Timestamp};
 use state::shard::Shard;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -305,8 +305,8 @@ fn touch_all(
 
 fn affected_twice() -> SqlError {
     SqlError::new(
-        "21000",
+        SqlState::CARDINALITY_VIOLATION,
         "ON CONFLICT DO UPDATE command cannot affect row a second time",
     )
-    .hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
+    .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
 }

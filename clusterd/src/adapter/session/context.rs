@@ -3,15 +3,15 @@
 
 use crate::adapter::run::introspection::Watched;
 use crate::adapter::session::settings::Settings;
-use crate::error::{Result, SqlError};
 use plan::scalar::EvalCtx;
 use plan::scalar::catalog_fns::{CatalogFns, has_names};
 use planner::SessionView;
 use planner::builtin::CatalogFunctions;
 use planner::optimize::Execution;
 use planner::session::PG_TEMP;
+use repr::error::Result;
 use repr::format::{ByteaOutput, DateOrder, DateStyle, FormatCtx, IntervalStyle};
-use repr::{RelationDesc, RoleId, SchemaId, TimeZone, Timestamp};
+use repr::{RelationDesc, RoleId, SchemaId, SqlError, SqlState, TimeZone, Timestamp};
 use state::command::Session;
 use state::{Catalog, State};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -111,7 +111,8 @@ impl Context {
             true => Ok(()),
             false => {
                 let message = format!("role \"{name}\" was renamed or dropped");
-                Err(SqlError::new("42704", message).hint("Use RESET ROLE or SET ROLE."))
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+                    .with_hint("Use RESET ROLE or SET ROLE."))
             }
         }
     }
@@ -167,14 +168,14 @@ impl Context {
             Some((schema, _)) if state.catalog().schemas.contains_key(&schema) => Ok(()),
             None => Ok(()),
             Some((_, created)) if state.last_ts() < created => Err(SqlError::new(
-                "57P03",
+                SqlState::CANNOT_CONNECT_NOW,
                 "this node has not applied the session's last write yet",
             )),
             Some(_) => Err(SqlError::fatal(
-                "57P01",
+                SqlState::ADMIN_SHUTDOWN,
                 "terminating connection because its temporary tables were dropped",
             )
-            .detail("This node had no contact with the others for too long.")),
+            .with_detail("This node had no contact with the others for too long.")),
         }
     }
 

@@ -5,9 +5,10 @@
 //! retried. If too many are waiting, or if the node stops, some are not reported. This costs a
 //! little memory until the gateway's next start, which ends all its earlier sessions.
 
-use crate::error::{Kind, SqlError};
 use host::Clock;
 use host::metrics::{IntCounter, counter};
+use repr::SqlError;
+use repr::error::ErrorKind;
 use state::command::{Command, Gateway, Session};
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -66,7 +67,7 @@ pub async fn tell<P>(
         };
         // Ending a session twice has no effect, so an unknown outcome can be retried.
         while let Err(error) = propose(command.clone()).await {
-            if error.kind() == Kind::ShuttingDown {
+            if error.kind() == ErrorKind::ShuttingDown {
                 return;
             }
             tracing::debug!(%error, "reporting ended sessions to ENV failed; retrying");
@@ -80,7 +81,7 @@ pub async fn tell<P>(
 mod tests {
     use super::*;
     use parking_lot::Mutex;
-    use repr::NodeId;
+    use repr::{NodeId, SqlState};
     use std::collections::VecDeque;
     use std::sync::Arc;
 
@@ -90,9 +91,13 @@ mod tests {
     };
 
     /// What was proposed, in order. The first proposals fail with the SQLSTATEs in `failures`.
-    async fn told(ended: Ended, receiver: mpsc::Receiver<u64>, failures: &[&str]) -> Vec<Vec<u64>> {
+    async fn told(
+        ended: Ended,
+        receiver: mpsc::Receiver<u64>,
+        failures: &[SqlState],
+    ) -> Vec<Vec<u64>> {
         drop(ended);
-        let failures: VecDeque<&str> = failures.iter().copied().collect();
+        let failures: VecDeque<SqlState> = failures.iter().copied().collect();
         let (failures, proposed) = (Mutex::new(failures), Mutex::new(Vec::new()));
         let propose = |command| {
             let Command::EndSessions { sessions } = command else {
@@ -133,7 +138,15 @@ mod tests {
         (0..200).for_each(|number| ended.push(number));
         let first: Vec<u64> = (0..128).collect();
         let second: Vec<u64> = (128..200).collect();
-        let proposed = told(ended, receiver, &["57P03", "08007"]).await;
+        let proposed = told(
+            ended,
+            receiver,
+            &[
+                SqlState::CANNOT_CONNECT_NOW,
+                SqlState::TRANSACTION_RESOLUTION_UNKNOWN,
+            ],
+        )
+        .await;
         assert_eq!(proposed, [first.clone(), first.clone(), first, second]);
     }
 
@@ -143,6 +156,11 @@ mod tests {
         let before = ended.dropped.get();
         (0..WAITING_MAX as u64 + 3).for_each(|number| ended.push(number));
         assert_eq!(ended.dropped.get() - before, 3);
-        assert_eq!(told(ended, receiver, &["57P01"]).await.len(), 1);
+        assert_eq!(
+            told(ended, receiver, &[SqlState::ADMIN_SHUTDOWN])
+                .await
+                .len(),
+            1
+        );
     }
 }

@@ -4,7 +4,7 @@ use crate::adapter::run::output::RowSet;
 use crate::adapter::session::Session;
 use crate::adapter::session::registry::{CancelHandle, Running};
 use crate::adapter::transaction::Block;
-use crate::error::Result;
+use repr::error::Result;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;

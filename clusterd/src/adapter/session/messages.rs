@@ -1,8 +1,8 @@
 //! What the client is told besides results: notices, and settings that have changed. It is sent
 //! with the next result or error.
 
-use crate::adapter::pgwire::writer::Notice;
 use plan::memory::Charge;
+use repr::Notice;
 
 #[derive(Default)]
 pub struct Messages {
@@ -22,14 +22,8 @@ impl Messages {
     }
 
     /// Adds the notices of a plan.
-    pub fn planner_notices(&mut self, notices: &[planner::Notice]) {
-        for n in notices {
-            self.notice(Notice {
-                severity: n.severity,
-                sqlstate: n.sqlstate,
-                message: n.message.clone(),
-            });
-        }
+    pub fn planner_notices(&mut self, notices: &[Notice]) {
+        self.notices.extend_from_slice(notices);
     }
 
     pub fn notice_count(&self) -> usize {

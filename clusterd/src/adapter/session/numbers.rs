@@ -5,8 +5,7 @@
 //! no gaps.
 
 use crate::adapter::sequences::Numbers;
-use plan::EvalError;
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::grants::Privileges;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -144,13 +143,13 @@ impl SessionNumbers {
     ///
     /// # Errors
     /// 55000 if the session has not got a number of this sequence.
-    pub fn current(&self, sequence: GlobalId, catalog: &Catalog) -> Result<i64, EvalError> {
+    pub fn current(&self, sequence: GlobalId, catalog: &Catalog) -> Result<i64, SqlError> {
         self.current.get(&sequence).copied().ok_or_else(|| {
             let item = catalog.item(sequence);
             let name = item.map_or_else(|| sequence.to_string(), |item| item.name.clone());
             let message =
                 format!("currval of sequence \"{name}\" is not yet defined in this session");
-            EvalError::new("55000", message)
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
         })
     }
 
@@ -163,12 +162,15 @@ impl SessionNumbers {
     ///
     /// # Errors
     /// 55000 if the session has not got a number, or if its sequence was dropped.
-    pub fn last(&self, catalog: &Catalog) -> Result<i64, EvalError> {
+    pub fn last(&self, catalog: &Catalog) -> Result<i64, SqlError> {
         let last = self.last.filter(|id| catalog.item(*id).is_some());
         let number = last.and_then(|id| self.current.get(&id));
-        number
-            .copied()
-            .ok_or_else(|| EvalError::new("55000", "lastval is not yet defined in this session"))
+        number.copied().ok_or_else(|| {
+            SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "lastval is not yet defined in this session",
+            )
+        })
     }
 
     /// DISCARD SEQUENCES.
@@ -219,7 +221,7 @@ mod tests {
         assert_eq!(session.next(id), Some(11));
         assert_eq!(
             session.last(&Catalog::default()).map_err(|e| e.sqlstate),
-            Err("55000".into())
+            Err(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.into())
         );
     }
 }

@@ -4,14 +4,14 @@ use crate::adapter::SessionStart;
 use crate::adapter::login::Proof;
 use crate::adapter::session::activity::Activity;
 use crate::adapter::session::socket::{ClientSocket, Presence};
-use crate::error::{Result, SqlError};
 use crate::tls::Cipher;
 use futures::task::AtomicWaker;
 use host::metrics::{IntGauge, gauge};
 use host::{Clock, Instant, Rng};
 use parking_lot::Mutex;
 use plan::memory::Pool;
-use repr::NodeId;
+use repr::error::Result;
+use repr::{NodeId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::access::Verifier;
 use std::collections::BTreeMap;
@@ -323,12 +323,12 @@ impl CancelHandle {
 }
 
 impl plan::Interrupt for CancelHandle {
-    fn check(&self) -> Result<(), plan::EvalError> {
+    fn check(&self) -> Result<(), SqlError> {
         if self.is_committing() {
             return Ok(());
         }
         let ended = CancelHandle::check(self);
-        ended.map_err(|e| plan::EvalError::new(&e.sqlstate, e.message))
+        ended.map_err(|e| e.into_brief())
     }
 
     fn pool(&self) -> Option<&Arc<Pool>> {
@@ -459,7 +459,10 @@ impl Sessions {
         let password = role.and_then(|role| catalog.access.of(role.id).password.clone());
         let mut registry = self.entries.lock();
         if registry.by_pid.len() >= SESSIONS_MAX {
-            return Err(SqlError::fatal("53300", "sorry, too many clients already"));
+            return Err(SqlError::fatal(
+                SqlState::TOO_MANY_CONNECTIONS,
+                "sorry, too many clients already",
+            ));
         }
         let (number, pid) = loop {
             registry.next += 1;

@@ -4,11 +4,11 @@
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use host::Instant;
 use parking_lot::Mutex;
 use planner::statement::rights::{Guard, Needs};
-use repr::{GlobalId, Level};
+use repr::error::Result;
+use repr::{GlobalId, Level, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::Subject;
 use state::catalog::grants::Privileges;
@@ -91,14 +91,14 @@ impl Session {
         match age.is_some_and(|age| age < age_max) {
             true => Ok(()),
             false => Err(SqlError::new(
-                "57P03",
+                SqlState::CANNOT_CONNECT_NOW,
                 "this node does not know whether the role may still read",
             )
-            .detail(format!(
+            .with_detail(format!(
                 "It has had no contact with the other nodes for {} s.",
                 age.unwrap_or(age_max).as_secs()
             ))
-            .hint("Ask another node. --stale-rights-seconds sets the limit.")),
+            .with_hint("Ask another node. --stale-rights-seconds sets the limit.")),
         }
     }
 
@@ -223,7 +223,7 @@ impl Session {
                 "must be a member of the role whose query is being canceled or member of pg_signal_backend"
             }
         };
-        Err(SqlError::new("42501", message))
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 
     /// Whether the role may set `role` or `session_authorization` to this value.
@@ -256,7 +256,7 @@ pub(crate) fn may_set_role(
         true => Ok(()),
         false => {
             let message = format!("permission denied to set role \"{value}\"");
-            Err(SqlError::new("42501", message))
+            Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
         }
     }
 }
@@ -267,7 +267,7 @@ fn may_become(catalog: &Catalog, user: &str, value: &str) -> Result<()> {
     match value == user || role_named(catalog, user)?.superuser {
         true => Ok(()),
         false => Err(SqlError::new(
-            "42501",
+            SqlState::INSUFFICIENT_PRIVILEGE,
             format!("permission denied to set session authorization \"{value}\""),
         )),
     }
@@ -275,7 +275,12 @@ fn may_become(catalog: &Catalog, user: &str, value: &str) -> Result<()> {
 
 fn role_named<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a state::catalog::Role> {
     let role = catalog.role_by_name(name);
-    let missing = || SqlError::new("22023", format!("role \"{name}\" does not exist"));
+    let missing = || {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("role \"{name}\" does not exist"),
+        )
+    };
     role.map(|role| &**role).ok_or_else(missing)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! It goes by the text, because a statement with a mistake has no syntax tree. In doubt it hides more.
 
-use crate::error::SqlError;
+use repr::{SqlError, SqlState};
 
 const ROLES: [&str; 3] = ["role", "user", "group"];
 
@@ -28,11 +28,16 @@ pub(crate) fn stored(text: &str) -> &str {
 
 /// An error of the statements in `text`, without what it quotes of a password or secret.
 pub(crate) fn without_secrets(error: SqlError, text: &str) -> SqlError {
-    let is_of_role = error.sqlstate == "42601"
+    let is_of_role = error.sqlstate == SqlState::SYNTAX_ERROR
         && defined(text, &ROLES).is_some()
         && (error.message.contains("\"'") || ends_of("password", text).next().is_some());
-    let quotes_input = error.sqlstate.starts_with("22")
-        || ["42601", "42703", "42P01"].contains(&error.sqlstate.as_str());
+    let quotes_input = error.sqlstate.class() == SqlState::DATA_EXCEPTION
+        || [
+            SqlState::SYNTAX_ERROR,
+            SqlState::UNDEFINED_COLUMN,
+            SqlState::UNDEFINED_TABLE,
+        ]
+        .contains(&error.sqlstate);
     match is_of_role || quotes_input && defined(text, &["secret"]).is_some() {
         true => without_quoted(error),
         false => error,

@@ -4,12 +4,12 @@ mod missing;
 mod value;
 
 use crate::adapter::mail::Mail;
-use crate::error::{Result, SqlError};
 use parking_lot::Mutex;
 use plan::memory::{Account, Charge};
 use planner::session::display_name;
 use planner::similar::{closest_of_many, did_you_mean_setting};
-use repr::{Encoding, PgTimestamp};
+use repr::error::Result;
+use repr::{Encoding, PgTimestamp, SqlError, SqlState};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
@@ -1058,7 +1058,7 @@ impl planner::Settings for Settings {
         similar(name).map(str::to_owned)
     }
 
-    fn set_later(&self, name: &str, value: &str, local: bool) -> Result<bool, plan::EvalError> {
+    fn set_later(&self, name: &str, value: &str, local: bool) -> Result<bool, SqlError> {
         let asked = Asked {
             name: name.to_owned(),
             value: value.to_owned(),
@@ -1124,9 +1124,9 @@ pub fn unknown(name: &str) -> SqlError {
         return refusal;
     }
     let message = format!("unrecognized configuration parameter \"{name}\"");
-    let error = SqlError::new("42704", message);
+    let error = SqlError::new(SqlState::UNDEFINED_OBJECT, message);
     match similar(name) {
-        Some(similar) => error.hint(did_you_mean_setting(similar)),
+        Some(similar) => error.with_hint(did_you_mean_setting(similar)),
         None => error,
     }
 }
@@ -1162,10 +1162,10 @@ fn custom_name(name: &str) -> Result<Option<String>> {
     match lower.split('.').all(is_word) {
         true => Ok(Some(lower)),
         false => Err(SqlError::new(
-            "42602",
+            SqlState::INVALID_NAME,
             format!("invalid configuration parameter name \"{name}\""),
         )
-        .detail(
+        .with_detail(
             "Custom parameter names must be two or more simple identifiers separated by dots.",
         )),
     }
@@ -1178,14 +1178,14 @@ impl SettingDef {
 
     fn read_only(&self) -> SqlError {
         SqlError::new(
-            "55P02",
+            SqlState::CANT_CHANGE_RUNTIME_PARAM,
             format!("parameter \"{}\" cannot be changed", self.display_name()),
         )
     }
 
     fn invalid(&self, value: &str) -> SqlError {
         SqlError::new(
-            "22023",
+            SqlState::INVALID_PARAMETER_VALUE,
             format!(
                 "invalid value for parameter \"{}\": \"{value}\"",
                 self.display_name()
@@ -1201,18 +1201,18 @@ impl SettingDef {
             Kind::ReadOnly if value == current => Ok(value.to_owned()),
             Kind::ReadOnly => Err(self.read_only()),
             Kind::Bool => parse_bool(value).map(|b| if b { "on" } else { "off" }.to_owned()).ok_or_else(|| {
-                SqlError::new("22023", format!("parameter \"{}\" requires a Boolean value", self.display_name()))
+                SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("parameter \"{}\" requires a Boolean value", self.display_name()))
             }),
             Kind::Millis => parse_millis(value).map(show_millis).ok_or_else(|| {
-                self.invalid(value).hint("Valid units for this parameter are \"us\", \"ms\", \"s\", \"min\", \"h\", and \"d\".")
+                self.invalid(value).with_hint("Valid units for this parameter are \"us\", \"ms\", \"s\", \"min\", \"h\", and \"d\".")
             }),
             Kind::Memory => parse_kilobytes(value).map(show_kilobytes).ok_or_else(|| {
-                self.invalid(value).hint("Valid units for this parameter are \"B\", \"kB\", \"MB\", \"GB\", and \"TB\".")
+                self.invalid(value).with_hint("Valid units for this parameter are \"B\", \"kB\", \"MB\", \"GB\", and \"TB\".")
             }),
             Kind::Integer { min, max } => match value.trim().parse::<i64>() {
                 Ok(n) if (*min..=*max).contains(&n) => Ok(n.to_string()),
                 Ok(n) => Err(SqlError::new(
-                    "22023",
+                    SqlState::INVALID_PARAMETER_VALUE,
                     format!("{n} is outside the valid range for parameter \"{}\" ({min} .. {max})", self.display_name()),
                 )),
                 Err(_) => Err(self.invalid(value)),
@@ -1226,7 +1226,7 @@ impl SettingDef {
                 match number <= *max {
                     true => Ok(number.to_string()),
                     false => Err(SqlError::new(
-                        "22023",
+                        SqlState::INVALID_PARAMETER_VALUE,
                         format!("{number} is outside the valid range for parameter \"{}\" (0 .. {max})", self.display_name()),
                     )),
                 }
@@ -1236,19 +1236,19 @@ impl SettingDef {
                 words.iter().find(|(word, _)| *word == lower).map(|(_, canonical)| (*canonical).to_owned()).ok_or_else(|| {
                     let names: Vec<_> = words.iter().map(|(w, _)| *w).collect();
                     let error = match (self.name, lower.as_str()) {
-                        ("standard_conforming_strings", "off" | "false") => SqlError::new("0A000", self.invalid(value).message),
+                        ("standard_conforming_strings", "off" | "false") => SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, self.invalid(value).message.clone()),
                         _ => self.invalid(value),
                     };
-                    error.hint(format!("Available values: {}.", names.join(", ")))
+                    error.with_hint(format!("Available values: {}.", names.join(", ")))
                 })
             }
             Kind::TimeZone => check_time_zone(value).ok_or_else(|| self.invalid(value)),
-            Kind::DateStyle => check_date_style(value, current).map_err(|why| self.invalid(value).detail(why)),
+            Kind::DateStyle => check_date_style(value, current).map_err(|why| self.invalid(value).with_detail(why)),
             Kind::Encoding => match Encoding::by_name(value) {
                 Some(Ok(encoding)) => Ok(encoding.name().to_owned()),
                 Some(Err(name)) => {
-                    let error = SqlError::new("0A000", self.invalid(value).message);
-                    Err(error.detail(format!(
+                    let error = SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, self.invalid(value).message.clone());
+                    Err(error.with_detail(format!(
                         "Conversion between {name} and UTF8 is not supported."
                     )))
                 }
@@ -1519,7 +1519,7 @@ mod tests {
             ("tcp_user_timeout", "soon"),
         ] {
             let error = s.set(name, value, false).err().unwrap();
-            assert_eq!(error.sqlstate, "22023", "{name}");
+            assert_eq!(error.sqlstate, SqlState::INVALID_PARAMETER_VALUE, "{name}");
         }
         s.reset_all();
         assert_eq!(s.tcp(), system);
@@ -1543,7 +1543,11 @@ mod tests {
         }
         for unknown in ["", " utc", "nowhere"] {
             let error = s.set("timezone", unknown, false).err().unwrap();
-            assert_eq!(error.sqlstate, "22023", "{unknown}");
+            assert_eq!(
+                error.sqlstate,
+                SqlState::INVALID_PARAMETER_VALUE,
+                "{unknown}"
+            );
         }
     }
 
@@ -1566,7 +1570,10 @@ mod tests {
         assert_eq!(both(&s), [Some("7".into()), Some(String::new())]);
         s.reset("myapp.user_id").unwrap();
         assert_eq!(s.get("myapp.user_id"), Some(""));
-        for (name, sqlstate) in [("myapp.1a", "42602"), ("clusterd.nosuch", "42704")] {
+        for (name, sqlstate) in [
+            ("myapp.1a", SqlState::INVALID_NAME),
+            ("clusterd.nosuch", SqlState::UNDEFINED_OBJECT),
+        ] {
             let error = s.set(name, "1", false).err().unwrap();
             assert_eq!(error.sqlstate, sqlstate, "{name}");
         }
@@ -1595,25 +1602,28 @@ mod tests {
     #[test]
     fn bad_values_are_named() {
         let mut s = Settings::new("me");
-        assert_eq!(s.set("nosuch", "1", false).err().unwrap().sqlstate, "42704");
+        assert_eq!(
+            s.set("nosuch", "1", false).err().unwrap().sqlstate,
+            SqlState::UNDEFINED_OBJECT
+        );
         assert_eq!(
             s.set("WAL_Buffers", "1", false).err().unwrap().sqlstate,
-            "0A000"
+            SqlState::FEATURE_NOT_SUPPORTED
         );
         assert_eq!(
             s.set("statement_timeout", "5 parsecs", false)
                 .err()
                 .unwrap()
                 .sqlstate,
-            "22023"
+            SqlState::INVALID_PARAMETER_VALUE
         );
         assert_eq!(
             s.set("server_version", "9", false).err().unwrap().sqlstate,
-            "55P02"
+            SqlState::CANT_CHANGE_RUNTIME_PARAM
         );
         assert_eq!(
             s.set("datestyle", "klingon", false).err().unwrap().sqlstate,
-            "22023"
+            SqlState::INVALID_PARAMETER_VALUE
         );
     }
 }

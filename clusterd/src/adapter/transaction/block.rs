@@ -1,14 +1,14 @@
 //! The begin and the end of transactions: BEGIN, COMMIT, ROLLBACK, pipelines and failures.
 
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::{Block, Transaction};
-use crate::error::{Result, SqlError};
 use planner::ast::{
     IsolationLevel, ONE_PHASE, SnapshotId, Statement, TransactionMode, TransactionScope,
 };
+use repr::error::Result;
+use repr::{Notice, SqlError, SqlState};
 
 impl Session {
     pub(crate) fn reset_transaction(&mut self, block: Block) {
@@ -35,12 +35,15 @@ impl Session {
     fn import_snapshot(&mut self, id: SnapshotId) -> Result<()> {
         if self.txn.read_point.is_some() {
             let message = "SET TRANSACTION SNAPSHOT must be called before any query";
-            return Err(SqlError::new("25001", message));
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         }
         let point = self.adapter.exported.lock().get(&id).cloned();
         let point = point.ok_or_else(|| {
-            SqlError::new("22023", "there is no such snapshot")
-                .detail("The transaction that has exported it has ended, or runs on another node.")
+            SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "there is no such snapshot",
+            )
+            .with_detail("The transaction that has exported it has ended, or runs on another node.")
         })?;
         self.fix_read_point(point);
         Ok(())
@@ -121,7 +124,7 @@ impl Session {
         match self.txn.block {
             Block::Explicit => {
                 self.messages.notice(Notice::warning(
-                    "25001",
+                    SqlState::ACTIVE_SQL_TRANSACTION,
                     "there is already a transaction in progress",
                 ));
             }
@@ -157,7 +160,7 @@ impl Session {
     }
 
     fn set_read_only(&mut self, read_only: bool) -> Result<()> {
-        let error = |message| Err(SqlError::new("25001", message));
+        let error = |message| Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
         if self.txn.read_only && !read_only {
             if self.txn.savepoints.are_open() {
                 return error(
@@ -204,7 +207,7 @@ impl Session {
             }
             _ => return self.context.settings.set(name, &value, true),
         };
-        Err(SqlError::new("25001", refused))
+        Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, refused))
     }
 
     /// Reports COMMIT and ROLLBACK outside of a transaction block. They still end an implicit
@@ -215,10 +218,10 @@ impl Session {
         }
         if chain {
             let message = format!("{statement} AND CHAIN can only be used in transaction blocks");
-            return Err(SqlError::new("25P01", message));
+            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
         }
         self.messages.notice(Notice::warning(
-            "25P01",
+            SqlState::NO_ACTIVE_SQL_TRANSACTION,
             "there is no transaction in progress",
         ));
         Ok(())
@@ -297,7 +300,7 @@ impl Session {
         match scope {
             TransactionScope::Current if self.txn.block == Block::Auto => {
                 self.messages.notice(Notice::warning(
-                    "25P01",
+                    SqlState::NO_ACTIVE_SQL_TRANSACTION,
                     "SET TRANSACTION can only be used in transaction blocks",
                 ));
             }
@@ -351,7 +354,7 @@ pub(crate) fn is_end_of_transaction(statements: &[planner::Parsed]) -> bool {
 
 pub(crate) fn failed_transaction() -> SqlError {
     SqlError::new(
-        "25P02",
+        SqlState::IN_FAILED_SQL_TRANSACTION,
         "current transaction is aborted, commands ignored until end of transaction block",
     )
 }

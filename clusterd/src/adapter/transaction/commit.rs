@@ -7,8 +7,9 @@ use crate::adapter::transaction::fair::Contended;
 use crate::adapter::transaction::temporary::created_schema;
 use crate::adapter::transaction::{Block, Queued, ReadSet, SentAhead, Transaction};
 use crate::env::commit::txn_bytes;
-use crate::error::{Result, SqlError};
+use crate::error::unknown_outcome;
 use repr::GlobalId;
+use repr::error::Result;
 use state::catalog::ItemKind;
 use state::command::{CatalogOp, Token};
 use state::lock::{NotLocked, Unlock};
@@ -165,7 +166,7 @@ impl Session {
             Outcome::CatalogMoved if depends_on_catalog => Some(Failure::Conflict(Lost::CATALOG)),
             Outcome::CatalogMoved | Outcome::SequenceMoved { .. } => Some(Failure::CatalogMoved),
             Outcome::NotLocked(NotLocked::Lost) => Some(Failure::Final(lost_locks())),
-            Outcome::TokenExpired => Some(Failure::Final(SqlError::unknown_outcome())),
+            Outcome::TokenExpired => Some(Failure::Final(unknown_outcome())),
             other => {
                 let state = self.adapter.env.storage().view();
                 Some(Failure::Rejected(self.rejection(other, &state)))

@@ -2,8 +2,7 @@
 
 use crate::adapter::transaction::fair::Contended;
 use crate::adapter::transaction::locks::Unlocked;
-use crate::error::SqlError;
-use repr::ShardId;
+use repr::{ShardId, SqlError};
 
 /// Why one attempt at a statement ended.
 #[derive(Debug)]
@@ -87,7 +86,7 @@ impl Failure {
             | Failure::Unconfirmed
             | Failure::Unlocked(_) => SqlError::conflict(),
             Failure::Conflict(_) | Failure::CatalogMoved => SqlError::conflict()
-                .detail("An object was changed or dropped by another transaction."),
+                .with_detail("An object was changed or dropped by another transaction."),
         }
     }
 }

@@ -14,8 +14,9 @@ use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::fair::Contended;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{Block, Queued, consolidate};
-use crate::error::{Result, SqlError};
-use repr::{Diff, Row, ShardId};
+use crate::error::unknown_outcome;
+use repr::error::Result;
+use repr::{Diff, Row, ShardId, SqlError, SqlState};
 use state::command::{CatalogOp, Check, Write};
 use state::lock::{
     LockMode, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock,
@@ -100,10 +101,7 @@ impl Session {
         drop(committing);
         match outcome? {
             Outcome::NotLocked(NotLocked::Lost) => Err(lost_locks()),
-            Outcome::TokenExpired => Err(SqlError {
-                fatal: true,
-                ..SqlError::unknown_outcome()
-            }),
+            Outcome::TokenExpired => Err(unknown_outcome().into_fatal()),
             outcome => Ok(outcome),
         }
     }
@@ -182,7 +180,7 @@ impl Session {
                 error = self.cancel.ended_early() => return Err(error),
                 () = inbox.news() => {}
                 () = &mut late => return Err(SqlError::new(
-                    "55P03",
+                    SqlState::LOCK_NOT_AVAILABLE,
                     "canceling statement due to lock timeout",
                 )),
                 () = clock.sleep(CONTACT_EVERY) => {
@@ -388,10 +386,7 @@ impl Session {
         }
         let back = back.into_iter().map(CatalogOp::Unlock).collect();
         let done = Box::pin(self.change_locks(back, vec![])).await;
-        done.map_err(|error| SqlError {
-            fatal: true,
-            ..error
-        })?;
+        done.map_err(|error| error.into_fatal())?;
         (self.locks.asked, self.locks.waits) = (None, false);
         match ends {
             true => self.locks.end_transaction(),
@@ -408,10 +403,7 @@ impl Session {
         let done = self
             .change_locks(vec![CatalogOp::Unlock(what)], vec![])
             .await;
-        done.map_err(|error| SqlError {
-            fatal: true,
-            ..error
-        })?;
+        done.map_err(|error| error.into_fatal())?;
         self.locks.forget_since();
         Ok(())
     }
@@ -420,16 +412,19 @@ impl Session {
 /// The error for a request that was refused for another reason than that others have the lock.
 pub(crate) fn refused(why: NotLocked) -> SqlError {
     match why {
-        NotLocked::Deadlock => SqlError::new("40P01", "deadlock detected")
-            .detail("The session would wait for others that wait for locks of this session.")
-            .hint("Take locks in the same order everywhere, and run the transaction again."),
+        NotLocked::Deadlock => SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
+            .with_detail("The session would wait for others that wait for locks of this session.")
+            .with_hint("Take locks in the same order everywhere, and run the transaction again."),
         NotLocked::TooMany => {
             let most = state::state::LOCKS_MAX;
-            SqlError::new("53400", "the session has too many locks")
-                .detail(format!("A session may have {most} locks."))
-                .hint("Lock fewer rows at a time, for example with LIMIT.")
+            SqlError::new(
+                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                "the session has too many locks",
+            )
+            .with_detail(format!("A session may have {most} locks."))
+            .with_hint("Lock fewer rows at a time, for example with LIMIT.")
         }
-        NotLocked::Taken => SqlError::new("55P03", "could not obtain lock"),
+        NotLocked::Taken => SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "could not obtain lock"),
         NotLocked::Changed => SqlError::conflict(),
         NotLocked::Lost => lost_locks(),
     }

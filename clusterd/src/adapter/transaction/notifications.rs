@@ -1,7 +1,8 @@
 //! What a transaction does with channels when it commits: it sends notifications, and begins or ends
 //! to listen.
 
-use crate::error::{Result, SqlError};
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 use state::command::CatalogOp;
 use state::lock::Notification;
 use std::collections::BTreeSet;
@@ -35,10 +36,11 @@ impl Notifications {
         }
         let bytes = self.bytes + size(&sent);
         if bytes > SENT_BYTES_MAX {
-            return Err(
-                SqlError::new("54000", "too many notifications in one transaction")
-                    .detail(format!("Together they may have {SENT_BYTES_MAX} bytes.")),
-            );
+            return Err(SqlError::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                "too many notifications in one transaction",
+            )
+            .with_detail(format!("Together they may have {SENT_BYTES_MAX} bytes.")));
         }
         self.bytes = bytes;
         let sent = Arc::new(sent);
@@ -99,7 +101,7 @@ mod tests {
         assert_eq!(payloads(&all), ["1", "2", "3"]);
         let long = |n: usize| sent(&format!("{n}{}", "x".repeat(7_000)));
         let refused = (0..1_000).find_map(|n| all.add(long(n)).err());
-        assert_eq!(refused.unwrap().sqlstate, "54000");
+        assert_eq!(refused.unwrap().sqlstate, SqlState::PROGRAM_LIMIT_EXCEEDED);
         assert_eq!(all.count(), 3 + SENT_BYTES_MAX / 7_070);
         assert_eq!(all.take_ops().count(), 151);
         assert!(all.is_empty());

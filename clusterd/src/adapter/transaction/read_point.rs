@@ -7,10 +7,10 @@
 //! see.
 
 use crate::env::Env;
-use crate::error::{Result, SqlError};
 use host::metrics::{BusyMeter, COUNT_BUCKETS, Histogram, SECONDS_BUCKETS, histogram};
 use parking_lot::Mutex;
-use repr::Timestamp;
+use repr::error::Result;
+use repr::{SqlError, SqlState, Timestamp};
 use state::State;
 use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
@@ -65,7 +65,7 @@ impl ReadPoints {
             let mut waiting = self.waiting.lock();
             if waiting.len() >= WAITING_MAX {
                 return Err(SqlError::new(
-                    "53300",
+                    SqlState::TOO_MANY_CONNECTIONS,
                     "too many statements wait for a read point",
                 ));
             }

@@ -13,15 +13,14 @@ mod actions;
 mod link;
 mod noted;
 
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use link::{Link, Referred};
 use noted::Noted;
-use repr::{GlobalId, Row, ShardId, Timestamp};
+use repr::error::Result;
+use repr::{GlobalId, Notice, Row, ShardId, SqlError, SqlState, Timestamp};
 use state::Outcome;
 use state::catalog::rules::{Deferral, ForeignKey};
 use state::catalog::{Item, ItemKind};
@@ -336,7 +335,10 @@ impl Session {
     ) -> Result<Output> {
         if self.txn.block == Block::Auto {
             let message = "SET CONSTRAINTS can only be used in transaction blocks";
-            self.messages.notice(Notice::warning("25P01", message));
+            self.messages.notice(Notice::warning(
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
+                message,
+            ));
         }
         let may_be_undone = self.txn.savepoints.are_open();
         let references = &mut self.txn.references;
@@ -475,9 +477,8 @@ impl Session {
                 format!("Key {key} is still referenced from table \"{child}\"."),
             ),
         };
-        SqlError {
-            violated: Some(Box::new(link.violated())),
-            ..SqlError::new("23503", message).detail(detail)
-        }
+        SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
+            .with_detail(detail)
+            .with_violated(link.violated())
     }
 }

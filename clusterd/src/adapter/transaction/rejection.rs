@@ -2,9 +2,10 @@
 
 use crate::adapter::session::Session;
 use crate::adapter::transaction::locks::refused;
-use crate::error::{SqlError, Violated};
+use crate::error::unknown_outcome;
 use planner::statement::{broken_rule, key_parts};
-use repr::{Row, ShardId, SqlType};
+use repr::error::Violated;
+use repr::{Row, ShardId, SqlError, SqlState, SqlType};
 use state::catalog::rules::Rule;
 use state::catalog::{Item, ItemKind, KeyConstraint};
 use state::{Catalog, Outcome, State};
@@ -22,21 +23,28 @@ impl Session {
             Outcome::UniqueViolation { shard, space, key } => {
                 self.unique_violation(state, shard, space, &key)
             }
-            Outcome::NameTaken { name } => {
-                SqlError::new("42P07", format!("relation \"{name}\" already exists"))
-            }
-            Outcome::TokenExpired => SqlError::unknown_outcome(),
+            Outcome::NameTaken { name } => SqlError::new(
+                SqlState::DUPLICATE_TABLE,
+                format!("relation \"{name}\" already exists"),
+            ),
+            Outcome::TokenExpired => unknown_outcome(),
             Outcome::Invalid { reason } => SqlError::internal(reason),
             Outcome::TooLarge { limit_bytes } if limit_bytes != state::state::STORED_BYTES_MAX => {
-                SqlError::new("53400", "the transaction is too large").hint(format!(
+                SqlError::new(
+                    SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                    "the transaction is too large",
+                )
+                .with_hint(format!(
                     "One transaction may write {limit_bytes} bytes; split it."
                 ))
             }
             Outcome::NotLocked(why) => refused(why),
             Outcome::NoSpace => crate::env::leader_full(),
-            Outcome::TooLarge { limit_bytes } => SqlError::new("53100", "the environment is full")
-                .detail(format!("Tables may hold {limit_bytes} bytes."))
-                .hint("DELETE, TRUNCATE or DROP TABLE makes room."),
+            Outcome::TooLarge { limit_bytes } => {
+                SqlError::new(SqlState::DISK_FULL, "the environment is full")
+                    .with_detail(format!("Tables may hold {limit_bytes} bytes."))
+                    .with_hint("DELETE, TRUNCATE or DROP TABLE makes room.")
+            }
         }
     }
 
@@ -81,26 +89,29 @@ impl Session {
             _ => None,
         });
         let Some((item, table)) = found else {
-            return SqlError::new("23505", "duplicate key value violates unique constraint");
+            return SqlError::new(
+                SqlState::UNIQUE_VIOLATION,
+                "duplicate key value violates unique constraint",
+            );
         };
         let Some(constraint) = table.keys.get(space as usize) else {
             return SqlError::internal("a violated constraint is not in the catalog");
         };
         let mut error = SqlError::new(
-            "23505",
+            SqlState::UNIQUE_VIOLATION,
             format!(
                 "duplicate key value violates unique constraint \"{}\"",
                 constraint.name
             ),
         )
-        .detail(format!(
+        .with_detail(format!(
             "Key {} already exists.",
             self.key_text(catalog.rules.of(item.id), item, constraint, key)
         ));
-        error.violated = Some(Box::new(Violated {
+        error.violated = Some(Violated {
             constraint: Some(constraint.name.clone()),
             ..violated(catalog, item)
-        }));
+        });
         let copied = self.txn.copied.as_ref();
         error.context = copied.and_then(|copied| {
             let stored = state.shard(shard).map(|shard| &**shard);
@@ -125,7 +136,12 @@ pub(crate) fn violated(catalog: &Catalog, item: &Item) -> Violated {
 impl Session {
     /// Names the domain whose constraint a value has violated: the error was made while the value was computed, which knows only the message.
     pub fn with_domain(&self, error: SqlError) -> SqlError {
-        if error.violated.is_some() || !matches!(&*error.sqlstate, "23502" | "23514") {
+        if error.violated.is_some()
+            || !matches!(
+                error.sqlstate,
+                SqlState::NOT_NULL_VIOLATION | SqlState::CHECK_VIOLATION
+            )
+        {
             return error;
         }
         let state = self.adapter.env.storage().view();
@@ -142,9 +158,6 @@ impl Session {
             column: None,
             constraint: rule.constraint,
         };
-        SqlError {
-            violated: Some(Box::new(violated)),
-            ..error
-        }
+        error.with_violated(violated)
     }
 }

@@ -32,12 +32,12 @@ use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::savepoint::OwnCatalog;
 use crate::adapter::transaction::sequences::OwnSequences;
 use crate::adapter::transaction::{ShardWrites, Transaction};
-use crate::error::{Result, SqlError};
 use host::BoxFuture;
 use plan::scalar::catalog_fns::RegKind;
 use planner::Plan;
 use planner::statement::{CreateTableAsPlan, Effect, SequenceCalls, TypeStep};
-use repr::{ColumnType, GlobalId, Row, ShardId};
+use repr::error::Result;
+use repr::{ColumnType, GlobalId, Row, ShardId, SqlError};
 use state::Catalog;
 use state::catalog::{Item, ItemKind};
 use state::command::CatalogOp;
@@ -399,7 +399,7 @@ impl Session {
                 Err(Failure::Sql(error)) if error.kind().is_intervention() => {
                     return Err(error.into());
                 }
-                Err(failure) => failure.into_error().message,
+                Err(failure) => failure.into_error().message.clone(),
             };
             return Err(outdated(step.text(), &reason).into());
         }
@@ -433,7 +433,7 @@ impl Session {
             Ok(_) => Ok(false),
             Err(now) if now.kind().is_intervention() => Err(now.into()),
             Err(now) => Ok(self.context.hash == context
-                && (&now.sqlstate, &now.message) == (&error.sqlstate, &error.message)),
+                && (now.sqlstate, &now.message) == (error.sqlstate, &error.message)),
         }
     }
 
@@ -537,7 +537,7 @@ impl Step {
 /// The error (40001) for a block with a statement that another transaction has made invalid.
 fn outdated(statement: &str, reason: &str) -> SqlError {
     let start: String = statement.chars().take(STATEMENT_CHARS_SHOWN).collect();
-    SqlError::conflict().detail(format!(
+    SqlError::conflict().with_detail(format!(
         "Another transaction has changed the catalog since this statement ran: {start}. Now: {reason}."
     ))
 }

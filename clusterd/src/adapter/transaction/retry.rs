@@ -7,7 +7,7 @@ use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::{Failure, Lost};
 use crate::adapter::transaction::fair::{Contended, Place, Turn};
 use crate::adapter::transaction::{Block, Queued};
-use crate::error::Result;
+use repr::error::Result;
 use std::sync::Arc;
 
 /// How often a statement that was rejected without any effect is retried at a new read point before

@@ -15,9 +15,10 @@ use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::{Failure, Lost};
 use crate::adapter::transaction::fair::{Place, Turn};
 use crate::adapter::transaction::{Block, Queued, Transaction};
-use crate::error::{Result, SqlError};
+use crate::error::unknown_outcome;
 use host::{BoxFuture, Instant};
-use repr::{ShardId, Timestamp};
+use repr::error::Result;
+use repr::{ShardId, SqlError, Timestamp};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -148,7 +149,7 @@ impl Session {
             (Fate::Failed(error), _) => Err(Failure::Final(error)),
             (Fate::Refused, _) => Err(Failure::Apart(of)),
             (Fate::Conflict(table), _) => Err(Failure::Conflict(Lost { of, table })),
-            (Fate::Sent, Ok(_)) => Err(Failure::Final(SqlError::unknown_outcome())),
+            (Fate::Sent, Ok(_)) => Err(Failure::Final(unknown_outcome())),
             // Nothing was written, or at least not by this statement.
             (Fate::Open, _) | (Fate::Sent, Err(_)) => Err(Failure::Queued(of)),
         }

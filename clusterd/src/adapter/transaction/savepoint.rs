@@ -27,8 +27,8 @@ use crate::adapter::session::settings::SavedSettings;
 use crate::adapter::transaction::references::Modes;
 use crate::adapter::transaction::sequences::OwnSequences;
 use crate::adapter::transaction::{Block, ShardWrites, Transaction};
-use crate::error::{Result, SqlError};
-use repr::{Diff, GlobalId, Row, ShardId};
+use repr::error::Result;
+use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState};
 use state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -127,7 +127,12 @@ impl Savepoints {
     /// The position of the newest savepoint with this name.
     fn find(&self, name: &str) -> Result<usize> {
         let found = self.open.iter().rposition(|s| s.name == name);
-        found.ok_or_else(|| SqlError::new("3B001", format!("savepoint \"{name}\" does not exist")))
+        found.ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_SAVEPOINT_SPECIFICATION,
+                format!("savepoint \"{name}\" does not exist"),
+            )
+        })
     }
 }
 
@@ -161,7 +166,7 @@ impl Transaction {
         match self.block {
             Block::Explicit => Ok(()),
             Block::Auto | Block::Implicit => Err(SqlError::new(
-                "25P01",
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
                 format!("{statement} can only be used in transaction blocks"),
             )),
         }

@@ -5,8 +5,8 @@ use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{
     Block, TRANSACTION_BYTES_MAX, consolidate, transaction_too_large,
 };
-use crate::error::{Result, SqlError};
-use repr::{Diff, Level, NumericError, Row, ShardId};
+use repr::error::Result;
+use repr::{Diff, Level, NumericError, Row, ShardId, SqlError};
 use state::catalog::Item;
 use state::command::{Command, Token, Write};
 use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
@@ -190,7 +190,7 @@ pub(crate) fn check_level<'a>(
     let level = point.state.catalog().level;
     let newer = |row: &Row| row.iter().any(|datum| datum.level() > level);
     match level < Level::NEWEST && rows.into_iter().any(newer) {
-        true => Err(plan::EvalError::from(NumericError::Overflow).into()),
+        true => Err(SqlError::from(NumericError::Overflow).into()),
         false => Ok(()),
     }
 }

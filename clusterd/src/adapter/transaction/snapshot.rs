@@ -5,8 +5,9 @@ use crate::adapter::run::needs_read_point;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use planner::ast::Statement;
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 use std::time::Duration;
 
 /// How long a `serializable` read waits for this node to apply the session's own last commit.
@@ -47,10 +48,10 @@ impl Session {
             biased;
             heard = env.wait_for_time(self.last_commit) => heard,
             () = host.clock.sleep(OWN_COMMITS_WITHIN) => Err(SqlError::new(
-                "57P03",
+                SqlState::CANNOT_CONNECT_NOW,
                 "this node has not applied the session's last write yet",
             )
-            .hint("Try again, or reconnect to read this node's data.")),
+            .with_hint("Try again, or reconnect to read this node's data.")),
         }
     }
 

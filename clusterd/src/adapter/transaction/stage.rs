@@ -4,8 +4,8 @@
 use crate::adapter::session::Session;
 use crate::adapter::transaction::commit::CHUNK_BYTES;
 use crate::adapter::transaction::places::{ROW_BYTES, take_deletions};
-use crate::error::{Result, SqlError};
-use repr::{Diff, Level, Row, ShardId};
+use repr::error::Result;
+use repr::{Diff, Level, Row, ShardId, SqlError, SqlState};
 use state::command::{Command, Token, Write};
 use state::{Outcome, Txn};
 use std::collections::{BTreeMap, VecDeque};
@@ -123,13 +123,13 @@ impl Session {
             // This is only a warning. A transaction with checks may turn out to be in conflict with
             // the one that wrote the duplicate, so the commit decides which error it is.
             Some(Outcome::UniqueViolation { .. }) if !txn.checks.is_empty() => Ok(()),
-            Some(Outcome::TooLarge { limit_bytes }) => {
-                Err(
-                    SqlError::new("53400", "the transaction is too large").hint(format!(
-                        "Split it: at most {limit_bytes} bytes can be written before COMMIT."
-                    )),
-                )
-            }
+            Some(Outcome::TooLarge { limit_bytes }) => Err(SqlError::new(
+                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                "the transaction is too large",
+            )
+            .with_hint(format!(
+                "Split it: at most {limit_bytes} bytes can be written before COMMIT."
+            ))),
             Some(outcome) => {
                 let state = self.adapter.env.storage().view();
                 Err(self.rejection(outcome, &state))

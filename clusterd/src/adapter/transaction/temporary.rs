@@ -2,8 +2,8 @@
 
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
-use crate::error::{Result, SqlError};
-use repr::{GlobalId, SchemaId};
+use repr::error::Result;
+use repr::{GlobalId, SchemaId, SqlError};
 use state::catalog::Item;
 use state::catalog::temporary::OnCommit;
 use state::command::CatalogOp;

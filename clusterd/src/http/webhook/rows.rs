@@ -1,13 +1,12 @@
 //! Checks a request to a webhook, and turns it into rows.
 
 use super::Refusal;
-use crate::error::SqlError;
 use crate::upstream::Outside;
 use axum::http::{HeaderMap, StatusCode};
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use repr::json::{JsonValue, parse_jsonb};
-use repr::{Datum, PgTimestamp, Row, RowArena, SqlType};
+use repr::{Datum, PgTimestamp, Row, RowArena, SqlError, SqlState, SqlType};
 use serde::de::IgnoredAny;
 use state::catalog::Column;
 use state::catalog::webhook::{BodyFormat, Check, HeaderFilter, VariableValue, Webhook};
@@ -22,7 +21,7 @@ pub(super) struct Delivery<'a> {
     pub body: &'a [u8],
 }
 
-fn invalid(sqlstate: &'static str, message: String) -> Refusal {
+fn invalid(sqlstate: SqlState, message: String) -> Refusal {
     Refusal::new(StatusCode::BAD_REQUEST, sqlstate, message)
 }
 
@@ -30,7 +29,12 @@ fn text<'a>(bytes: &'a [u8], what: &str) -> Result<&'a str, Refusal> {
     let text = std::str::from_utf8(bytes)
         .ok()
         .filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| invalid("22021", format!("{what} is not text in UTF-8")))
+    text.ok_or_else(|| {
+        invalid(
+            SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+            format!("{what} is not text in UTF-8"),
+        )
+    })
 }
 
 impl Delivery<'_> {
@@ -46,7 +50,10 @@ impl Delivery<'_> {
         // The sender has proven nothing yet, and learns no names.
         let no_secret = |error: SqlError| {
             tracing::warn!(%error, "cannot check a request to a webhook");
-            SqlError::new("55000", "the webhook cannot read its secret")
+            SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "the webhook cannot read its secret",
+            )
         };
         for variable in &check.variables {
             values.push(match (variable.value, variable.is_bytes) {
@@ -69,7 +76,7 @@ impl Delivery<'_> {
             // An error could quote a secret.
             Ok(_) | Err(_) => Err(Refusal::new(
                 StatusCode::FORBIDDEN,
-                "23514",
+                SqlState::CHECK_VIOLATION,
                 "the request does not pass the CHECK of the webhook",
             )),
         }
@@ -94,8 +101,12 @@ impl Delivery<'_> {
         }
         if let Some(name) = &webhook.deduplicate_by {
             let id = self.header(name).filter(|id| !id.is_empty());
-            let id =
-                id.ok_or_else(|| invalid("23502", format!("the request needs the header {name}")))?;
+            let id = id.ok_or_else(|| {
+                invalid(
+                    SqlState::NOT_NULL_VIOLATION,
+                    format!("the request needs the header {name}"),
+                )
+            })?;
             shared.push(Datum::String(
                 arena.push_string(text(&id, name)?.to_owned()),
             ));
@@ -134,7 +145,12 @@ impl Delivery<'_> {
             BodyFormat::Text => return Ok(vec![Datum::String(text(self.body, "the body")?)]),
             BodyFormat::Json | BodyFormat::JsonArray => text(self.body, "the body")?,
         };
-        let not_json = |why: String| invalid("22P02", format!("the body is not JSON: {why}"));
+        let not_json = |why: String| {
+            invalid(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                format!("the body is not JSON: {why}"),
+            )
+        };
         // It only finds where values end: numbers keep all their digits.
         let mut values = serde_json::Deserializer::from_str(body).into_iter::<IgnoredAny>();
         let (mut bodies, mut start) = (vec![], 0);
@@ -142,8 +158,8 @@ impl Delivery<'_> {
             value.map_err(|error| not_json(error.to_string()))?;
             let text = &body[start..values.byte_offset()];
             let value = parse_jsonb(text, arena);
-            let value = value.map_err(|error| match error.sqlstate() {
-                "54000" => Refusal(StatusCode::PAYLOAD_TOO_LARGE, Box::new(error.into())),
+            let value = value.map_err(|error| match error.sqlstate {
+                SqlState::PROGRAM_LIMIT_EXCEEDED => Refusal(StatusCode::PAYLOAD_TOO_LARGE, error),
                 _ => not_json(error.to_string()),
             })?;
             start = values.byte_offset();
@@ -189,6 +205,6 @@ impl Delivery<'_> {
             .map(pair)
             .collect();
         let json = parse_jsonb(&serde_json::Value::Object(object).to_string(), arena);
-        json.map_err(|error| invalid("22P02", error.to_string()))
+        json.map_err(|error| invalid(SqlState::INVALID_TEXT_REPRESENTATION, error.to_string()))
     }
 }

@@ -1,7 +1,6 @@
 //! Peeks at the leader: from acquiring the hold to the answer or the cancellation.
 
 use super::{Lead, NOT_RUNNING};
-use crate::error::{self, SqlError};
 use crate::lead::driver::LeadEvent;
 use crate::lead::error::{LeaderError, LeaderResult};
 use crate::lead::link::Target;
@@ -15,7 +14,8 @@ use futures::stream::FuturesUnordered;
 use host::{BoxFuture, Instant};
 use protocol::cluster::PeekCall;
 use protocol::{PeekId, PeekResponse, Refusal};
-use repr::{GlobalId, Timestamp};
+use repr::error::ErrorKind;
+use repr::{GlobalId, SqlError, SqlState, Timestamp};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -67,11 +67,14 @@ impl Lead {
             Refusal::HoldLost => {
                 let ts = request.ts;
                 return Err(
-                    SqlError::forgotten(format!("timestamp {ts} has been compacted away")).into(),
+                    SqlError::compacted(format!("timestamp {ts} has been compacted away")).into(),
                 );
             }
             Refusal::Busy => {
-                let busy = SqlError::new("53400", "too many reads wait for this cluster");
+                let busy = SqlError::new(
+                    SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                    "too many reads wait for this cluster",
+                );
                 return Err(busy.into());
             }
             Refusal::UnknownId => self.not_running(request.export),
@@ -80,7 +83,7 @@ impl Lead {
                     NOT_RUNNING,
                     "the cluster's replicas do not answer at the moment",
                 )
-                .hint("Try again.")
+                .with_hint("Try again.")
             }
         };
         let now = self.shared.host.clock.now();
@@ -220,10 +223,12 @@ impl Lead {
         self.holds.acquire(export, ts).map_err(|error| match error {
             HoldError::Unknown { .. } if self.is_over() => LeaderError::NotLeader(None),
             HoldError::Unknown { .. } => self.not_running(export).into(),
-            HoldError::Lost { since, ts, .. } => SqlError::forgotten(format!(
+            HoldError::Lost { since, ts, .. } => SqlError::compacted(format!(
                 "timestamp {ts} is not valid: history has been compacted up to {since}"
             ))
-            .hint("Read AS OF a later time, or AS OF AT LEAST this one. RETAIN HISTORY keeps more.")
+            .with_hint(
+                "Read AS OF a later time, or AS OF AT LEAST this one. RETAIN HISTORY keeps more.",
+            )
             .into(),
         })
     }
@@ -233,7 +238,7 @@ impl Lead {
         let failure = failure.map(SqlError::from);
         // If a memory limit is the reason, return that error, because it says which limit.
         if let Some(limit) = &failure
-            && limit.kind() == error::Kind::OutOfMemory
+            && limit.kind() == ErrorKind::OutOfMemory
         {
             return limit.clone();
         }
@@ -241,9 +246,11 @@ impl Lead {
             NOT_RUNNING,
             format!("{export} is not running on its cluster"),
         )
-        .hint("It is restarted periodically, and whenever something is dropped on its cluster.");
+        .with_hint(
+            "It is restarted periodically, and whenever something is dropped on its cluster.",
+        );
         match failure {
-            Some(reason) => error.detail(reason.message),
+            Some(reason) => error.with_detail(&reason.message),
             None => error,
         }
     }

@@ -1,15 +1,14 @@
 //! Integers bit by bit.
 
 use super::eval::count;
-use crate::error::EvalError;
-use repr::{Datum, Diff};
+use repr::{Datum, Diff, SqlError};
 
 /// The fold of integers, which are all of one type, or NULL over none. The last argument of `step` says whether the value occurs an odd
 /// number of times.
 pub(super) fn fold<'a>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
     step: impl Fn(i64, i64, bool) -> i64,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let mut folded = None;
     for (value, diff) in values {
         let odd = count(diff)? % 2 == 1;

@@ -4,9 +4,10 @@
 //! that are equal but not identical) the order of [`AggregateFunc::compare`] is taken.
 
 use super::{AggregateExpr, AggregateFunc, bits, spread};
-use crate::error::EvalError;
 use repr::numeric::Precision;
-use repr::{Datum, Decimal, Diff, Interval, Numeric, Row, RowArena, SqlType, TimeError};
+use repr::{
+    Datum, Decimal, Diff, Interval, Numeric, Row, RowArena, SqlError, SqlState, SqlType, TimeError,
+};
 use std::cmp::Ordering;
 
 /// The most bytes that an aggregate collects into one value.
@@ -21,7 +22,7 @@ impl AggregateExpr {
         &self,
         values: impl IntoIterator<Item = (Datum<'a>, Diff)>,
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         let values = values.into_iter();
         if self.distinct || self.func.needs_order() {
             self.func.eval(self.ordered(values)?.into_iter(), arena)
@@ -34,7 +35,7 @@ impl AggregateExpr {
     fn ordered<'a>(
         &self,
         values: impl Iterator<Item = (Datum<'a>, Diff)>,
-    ) -> Result<Vec<(Datum<'a>, Diff)>, EvalError> {
+    ) -> Result<Vec<(Datum<'a>, Diff)>, SqlError> {
         let keeps_null = self.func.keeps_null();
         let mut ordered: Vec<(Datum<'a>, Diff)> =
             values.filter(|(d, _)| keeps_null || !d.is_null()).collect();
@@ -136,7 +137,7 @@ impl AggregateFunc {
         &self,
         values: impl Iterator<Item = (Datum<'a>, Diff)>,
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         let keeps_null = self.keeps_null();
         let values = values.filter(|(d, _)| keeps_null || !d.is_null());
         match self {
@@ -144,13 +145,13 @@ impl AggregateFunc {
                 let total = values.map(|(_, diff)| i128::from(diff)).sum::<i128>();
                 i64::try_from(total)
                     .map(Datum::Int64)
-                    .map_err(|_| EvalError::out_of_range("bigint"))
+                    .map_err(|_| SqlError::out_of_range("bigint"))
             }
             AggregateFunc::SumInt => match integer_sum(values)? {
                 None => Ok(Datum::Null),
                 Some(sum) => i64::try_from(sum)
                     .map(Datum::Int64)
-                    .map_err(|_| EvalError::out_of_range("bigint")),
+                    .map_err(|_| SqlError::out_of_range("bigint")),
             },
             AggregateFunc::SumInt8 => match integer_sum(values)? {
                 None => Ok(Datum::Null),
@@ -203,7 +204,7 @@ impl AggregateFunc {
         &self,
         values: impl Iterator<Item = (Datum<'a>, Diff)>,
         wanted: Ordering,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         let mut best = Datum::Null;
         for (value, diff) in values {
             count(diff)?;
@@ -215,12 +216,15 @@ impl AggregateFunc {
     }
 }
 
-pub(crate) fn overflow() -> EvalError {
-    EvalError::new("22003", "value out of range: overflow")
+pub(crate) fn overflow() -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        "value out of range: overflow",
+    )
 }
 
 /// Adds a value so many times.
-pub(crate) fn add_float32(sum: f32, value: f32, times: Diff) -> Result<f32, EvalError> {
+pub(crate) fn add_float32(sum: f32, value: f32, times: Diff) -> Result<f32, SqlError> {
     let next = value.mul_add(times as f32, sum);
     match next.is_infinite() && sum.is_finite() && value.is_finite() {
         true => Err(overflow()),
@@ -229,7 +233,7 @@ pub(crate) fn add_float32(sum: f32, value: f32, times: Diff) -> Result<f32, Eval
 }
 
 /// Adds a value so many times.
-pub(crate) fn add_float64(sum: f64, value: f64, times: Diff) -> Result<f64, EvalError> {
+pub(crate) fn add_float64(sum: f64, value: f64, times: Diff) -> Result<f64, SqlError> {
     let next = value.mul_add(times as f64, sum);
     match next.is_infinite() && sum.is_finite() && value.is_finite() {
         true => Err(overflow()),
@@ -238,14 +242,18 @@ pub(crate) fn add_float64(sum: f64, value: f64, times: Diff) -> Result<f64, Eval
 }
 
 /// The number of times a value occurs.
-pub(super) fn count(diff: Diff) -> Result<usize, EvalError> {
-    usize::try_from(diff)
-        .map_err(|_| EvalError::new("XX000", "an aggregated row has a negative multiplicity"))
+pub(super) fn count(diff: Diff) -> Result<usize, SqlError> {
+    usize::try_from(diff).map_err(|_| {
+        SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            "an aggregated row has a negative multiplicity",
+        )
+    })
 }
 
 fn integer_sum<'a>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
-) -> Result<Option<i128>, EvalError> {
+) -> Result<Option<i128>, SqlError> {
     let mut sum = None;
     for (value, diff) in values {
         let value = match value {
@@ -257,7 +265,7 @@ fn integer_sum<'a>(
         sum = Some(
             sum.unwrap_or(0i128)
                 .checked_add(added)
-                .ok_or_else(|| EvalError::out_of_range("bigint"))?,
+                .ok_or_else(|| SqlError::out_of_range("bigint"))?,
         );
     }
     Ok(sum)
@@ -267,7 +275,7 @@ fn integer_sum<'a>(
 fn decimal_sum<'a>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let mut sum: Option<Numeric> = None;
     // What does not fit 38 digits.
     let mut rest: Option<Decimal> = None;
@@ -322,8 +330,8 @@ impl Start for Interval {
 /// The fold of the values, or NULL over none.
 fn fold<'a, S: Start + Into<Datum<'a>>>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
-    mut step: impl FnMut(S, Datum<'a>, Diff) -> Result<S, EvalError>,
-) -> Result<Datum<'a>, EvalError> {
+    mut step: impl FnMut(S, Datum<'a>, Diff) -> Result<S, SqlError>,
+) -> Result<Datum<'a>, SqlError> {
     let mut sum = None;
     for (value, diff) in values {
         sum = Some(step(sum.unwrap_or(S::START), value, diff)?);
@@ -344,14 +352,17 @@ fn add_interval(sum: Interval, value: Interval, diff: Diff) -> Option<Interval> 
 }
 
 /// What collects more than [`COLLECTED_BYTES_MAX`] bytes ends with.
-pub fn too_large() -> EvalError {
-    EvalError::new("54000", "the aggregated value is too large")
+pub fn too_large() -> SqlError {
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
+        "the aggregated value is too large",
+    )
 }
 
 fn array_agg<'a>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let mut elements = vec![];
     let mut bytes = 0usize;
     for (value, diff) in values {
@@ -371,7 +382,7 @@ fn array_agg<'a>(
 fn string_agg<'a>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let mut text: Option<String> = None;
     for (pair, diff) in values {
         let mut fields = pair.unwrap_record().iter();

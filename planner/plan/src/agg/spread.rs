@@ -2,9 +2,8 @@
 
 use super::Spread;
 use super::eval::{count, overflow};
-use crate::error::EvalError;
 use repr::numeric::{Moments, Precision};
-use repr::{Datum, Decimal, Diff, Numeric, RowArena};
+use repr::{Datum, Decimal, Diff, Numeric, RowArena, SqlError};
 
 impl Spread {
     /// The measure of numbers of which these many are not finite, which makes it NaN.
@@ -18,7 +17,7 @@ impl Spread {
         infinite: i128,
         precision: Precision,
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         if count <= i128::from(self.sample) {
             return Ok(Datum::Null);
         }
@@ -42,7 +41,7 @@ pub(super) fn numeric<'a>(
     measure: Spread,
     precision: Precision,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let values: Vec<(Decimal, Diff)> = values.map(|(v, diff)| (v.to_decimal(), diff)).collect();
     let finite = || values.iter().filter(|(v, _)| v.is_finite());
     let mut moments = Moments::new(finite().map(|(v, _)| v.scale()).max().unwrap_or(0));
@@ -57,7 +56,7 @@ pub(super) fn numeric<'a>(
 pub(super) fn float<'a>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
     measure: Spread,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let mut state = Float::default();
     for (value, diff) in values {
         state.add(value.unwrap_float64(), count(diff)? as f64)?;
@@ -89,7 +88,7 @@ impl Float {
     }
 
     /// Adds copies of a value, which have no spread of their own.
-    pub(crate) fn add(&mut self, value: f64, copies: f64) -> Result<(), EvalError> {
+    pub(crate) fn add(&mut self, value: f64, copies: f64) -> Result<(), SqlError> {
         if copies == 0.0 {
             return Ok(());
         }

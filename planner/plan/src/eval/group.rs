@@ -2,11 +2,10 @@
 
 use super::{Interpreter, Rows};
 use crate::agg::AggregateExpr;
-use crate::error::EvalError;
 use crate::finishing::sorted;
 use crate::mir::ColumnOrder;
 use crate::scalar::ScalarExpr;
-use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker};
+use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, SqlError, SqlState};
 use std::collections::BTreeMap;
 
 impl Interpreter<'_> {
@@ -17,7 +16,7 @@ impl Interpreter<'_> {
         types: &[ColumnType],
         group_key: &[ScalarExpr],
         aggregates: &[AggregateExpr],
-    ) -> Result<Rows, EvalError> {
+    ) -> Result<Rows, SqlError> {
         let mut output = self.output(input.error.clone());
         let key_types: Vec<ColumnType> = group_key.iter().map(|e| e.typ(types)).collect();
         let mut groups: BTreeMap<Row, Group> = BTreeMap::new();
@@ -39,8 +38,8 @@ impl Interpreter<'_> {
             let total: i128 = group.rows.iter().map(|(_, diff)| i128::from(*diff)).sum();
             if total < 0 || (!aggregates.is_empty() && group.rows.iter().any(|(_, diff)| *diff < 0))
             {
-                output.fail(EvalError::new(
-                    "XX000",
+                output.fail(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
                     "an aggregated row has a negative multiplicity",
                 ));
                 continue;
@@ -49,7 +48,7 @@ impl Interpreter<'_> {
                 continue;
             }
             if i64::try_from(total).is_err() {
-                output.fail(EvalError::too_many_rows());
+                output.fail(SqlError::too_many_rows());
                 continue;
             }
             packer.extend_row(key.as_ref());
@@ -71,7 +70,7 @@ impl Interpreter<'_> {
         group_key: &[ScalarExpr],
         key_types: &[ColumnType],
         aggregates: &[AggregateExpr],
-    ) -> Result<(Row, Row), EvalError> {
+    ) -> Result<(Row, Row), SqlError> {
         let columns = row.unpack();
         let arena = RowArena::new();
         let mut packer = RowPacker::new();
@@ -99,7 +98,7 @@ impl Interpreter<'_> {
         order_key: &[ColumnOrder],
         limit: Option<&ScalarExpr>,
         offset: u64,
-    ) -> Result<Rows, EvalError> {
+    ) -> Result<Rows, SqlError> {
         let mut output = self.output(input.error.clone());
         let mut groups: BTreeMap<Row, Vec<(Row, Diff)>> = BTreeMap::new();
         let mut held = self.held();
@@ -113,8 +112,8 @@ impl Interpreter<'_> {
                     .map(|c| columns[*c].key_canonical(&types[*c].ty, &arena)),
             );
             if *diff < 0 {
-                output.fail(EvalError::new(
-                    "XX000",
+                output.fail(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
                     "a row to be limited has a negative multiplicity",
                 ));
                 continue;
@@ -149,7 +148,7 @@ impl Interpreter<'_> {
     }
 
     /// The limit of a group: an expression over the columns of its key.
-    fn limit_of(&self, key: &Row, limit: Option<&ScalarExpr>) -> Result<Option<u64>, EvalError> {
+    fn limit_of(&self, key: &Row, limit: Option<&ScalarExpr>) -> Result<Option<u64>, SqlError> {
         let Some(limit) = limit else { return Ok(None) };
         let arena = RowArena::new();
         let columns = key.unpack();
@@ -157,10 +156,13 @@ impl Interpreter<'_> {
             Datum::Null => Ok(None),
             Datum::Int64(n) => match u64::try_from(n) {
                 Ok(n) => Ok(Some(n)),
-                Err(_) => Err(EvalError::new("2201W", "LIMIT must not be negative")),
+                Err(_) => Err(SqlError::new(
+                    SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+                    "LIMIT must not be negative",
+                )),
             },
-            other => Err(EvalError::new(
-                "XX000",
+            other => Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
                 format!("a limit is not a bigint: {other:?}"),
             )),
         }
@@ -179,7 +181,7 @@ impl Group {
         &self,
         aggregates: &[AggregateExpr],
         packer: &mut RowPacker,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         let mut least_error = None;
         for (i, aggregate) in aggregates.iter().enumerate() {
             let arena = RowArena::new();

@@ -1,11 +1,10 @@
 //! Joins: one input after the other is looked up in a hash table by the expressions that tie it to those before.
 
 use super::{Interpreter, Rows};
-use crate::error::EvalError;
 use crate::memory::Held;
 use crate::mir::Mir;
 use crate::scalar::ScalarExpr;
-use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker};
+use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, SqlError};
 use std::collections::HashMap;
 use std::ops::Range;
 use std::rc::Rc;
@@ -47,7 +46,7 @@ impl Interpreter<'_> {
         &mut self,
         inputs: &[Mir],
         equivalences: &[Vec<ScalarExpr>],
-    ) -> Result<Rows, EvalError> {
+    ) -> Result<Rows, SqlError> {
         let types: Vec<ColumnType> = inputs.iter().flat_map(Mir::types).collect();
         let mut ranges: Vec<Range<usize>> = vec![];
         for input in inputs {
@@ -125,7 +124,7 @@ impl Interpreter<'_> {
         range: &Range<usize>,
         ties: &[Tie],
         errors: &mut super::Output,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         let key = |exprs: Vec<&ScalarExpr>| -> Vec<(ScalarExpr, ColumnType)> {
             exprs
                 .into_iter()
@@ -168,7 +167,7 @@ impl Interpreter<'_> {
                 let row = packer.finish_row();
                 match left_diff.checked_mul(*right_diff) {
                     Some(diff) => output.push(row, diff)?,
-                    None => errors.fail(EvalError::too_many_rows()),
+                    None => errors.fail(SqlError::too_many_rows()),
                 }
             }
         }
@@ -182,11 +181,7 @@ impl Interpreter<'_> {
     }
 
     /// The canonical key of a row; nothing if a part of it is NULL.
-    fn key_of(
-        &self,
-        row: &Row,
-        key: &[(ScalarExpr, ColumnType)],
-    ) -> Result<Option<Row>, EvalError> {
+    fn key_of(&self, row: &Row, key: &[(ScalarExpr, ColumnType)]) -> Result<Option<Row>, SqlError> {
         let columns = row.unpack();
         let arena = RowArena::new();
         let mut packer = RowPacker::new();
@@ -207,7 +202,7 @@ impl Interpreter<'_> {
         equivalences: &[Vec<ScalarExpr>],
         types: &[ColumnType],
         errors: &mut super::Output,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         let mut tests: Vec<Vec<(ScalarExpr, ColumnType)>> = vec![];
         for (class, members) in equivalences.iter().enumerate() {
             let known: Vec<usize> = (0..members.len())
@@ -245,7 +240,7 @@ impl Interpreter<'_> {
         &self,
         row: &Row,
         tests: &[Vec<(ScalarExpr, ColumnType)>],
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         let columns = row.unpack();
         let arena = RowArena::new();
         for class in tests {

@@ -2,9 +2,8 @@
 
 use super::Interpreter;
 use super::rows::Rows;
-use crate::error::EvalError;
 use crate::mir::Mir;
-use repr::{ColumnType, Diff, Row, RowArena};
+use repr::{ColumnType, Diff, Row, RowArena, SqlError};
 use std::collections::HashSet;
 
 impl Interpreter<'_> {
@@ -15,7 +14,7 @@ impl Interpreter<'_> {
         base: &Mir,
         step: &Mir,
         distinct: Option<&[ColumnType]>,
-    ) -> Result<Rows, EvalError> {
+    ) -> Result<Rows, SqlError> {
         let mut output = self.output(None);
         let (mut seen, mut held) = (HashSet::new(), self.held());
         let mut found = self.eval(base)?;

@@ -1,9 +1,8 @@
 //! A collection as the interpreter holds it.
 
-use crate::error::EvalError;
 use crate::memory::Held;
 use crate::scalar::eval::keep_least;
-use repr::{Diff, Row};
+use repr::{Diff, Row, SqlError};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -11,7 +10,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(super) struct Rows {
     pub rows: Arc<Vec<(Row, Diff)>>,
-    pub error: Option<EvalError>,
+    pub error: Option<SqlError>,
     /// Their bytes, unless the plan or the catalog has them.
     pub held: Option<Rc<Held>>,
 }
@@ -25,7 +24,7 @@ impl Rows {
         }
     }
 
-    pub fn failed(error: EvalError) -> Rows {
+    pub fn failed(error: SqlError) -> Rows {
         Rows {
             rows: Arc::new(vec![]),
             error: Some(error),
@@ -68,7 +67,7 @@ impl Rows {
                 new != 0
             }
             None => {
-                keep_least(&mut error, EvalError::too_many_rows());
+                keep_least(&mut error, SqlError::too_many_rows());
                 false
             }
         });
@@ -84,7 +83,7 @@ impl Rows {
 ///
 /// # Errors
 /// 22003 if a row occurs too often. The others are there.
-pub fn consolidate(rows: &mut Vec<(Row, Diff)>) -> Result<(), EvalError> {
+pub fn consolidate(rows: &mut Vec<(Row, Diff)>) -> Result<(), SqlError> {
     rows.sort_unstable_by(|(l, _), (r, _)| l.cmp(r));
     let mut result = Ok(());
     let (mut kept, mut next) = (0, 0);
@@ -102,7 +101,7 @@ pub fn consolidate(rows: &mut Vec<(Row, Diff)>) -> Result<(), EvalError> {
                 rows[kept].1 = sum;
                 kept += 1;
             }
-            Err(_) => result = Err(EvalError::too_many_rows()),
+            Err(_) => result = Err(SqlError::too_many_rows()),
         }
         next += count;
     }

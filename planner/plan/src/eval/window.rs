@@ -1,14 +1,13 @@
 //! Window functions, by definition: for each row, all rows of its partition are asked whether they are in its frame.
 
 use super::{Interpreter, Rows};
-use crate::error::EvalError;
 use crate::mir::ColumnOrder;
 use crate::window::{
     Bound, Exclude, Frame, FrameUnits, Operand, PARTITION_ROWS_MAX, WindowExpr, WindowFunc,
     aggregate, bucket, comparable, compare_keys, compare_rows, nth, offset, partition_order,
     partition_too_large,
 };
-use repr::{Datum, Diff, Row, RowArena, RowPacker, RowRef};
+use repr::{Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 use std::cmp::Ordering;
 
 /// A partition, each copy of a row by itself.
@@ -27,7 +26,7 @@ impl Interpreter<'_> {
         partition_key: &[usize],
         order_key: &[ColumnOrder],
         functions: &[WindowExpr],
-    ) -> Result<Rows, EvalError> {
+    ) -> Result<Rows, SqlError> {
         let mut output = self.output(input.error.clone());
         let partitions = partition_order(partition_key);
         let same_partition = |l: &(Row, Diff), r: &(Row, Diff)| {
@@ -40,8 +39,8 @@ impl Interpreter<'_> {
         let mut packer = RowPacker::new();
         for rows in rows.chunk_by(|l, r| same_partition(l, r).is_eq()) {
             if rows.iter().any(|(_, diff)| *diff < 0) {
-                output.fail(EvalError::new(
-                    "XX000",
+                output.fail(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
                     "a row of a window has a negative multiplicity",
                 ));
                 continue;
@@ -77,7 +76,7 @@ impl Interpreter<'_> {
         &mut self,
         partition: &Partition<'_>,
         functions: &[WindowExpr],
-    ) -> Result<Result<Vec<Row>, EvalError>, EvalError> {
+    ) -> Result<Result<Vec<Row>, SqlError>, SqlError> {
         let (mut values, mut packer) = (vec![], RowPacker::new());
         for position in 0..partition.rows.len() {
             for function in functions {
@@ -130,7 +129,7 @@ impl<'p> Partition<'p> {
         order.compare(key, self.operand(reach, current))
     }
 
-    fn is_in_frame(&self, frame: &Frame, current: usize, row: usize) -> Result<bool, EvalError> {
+    fn is_in_frame(&self, frame: &Frame, current: usize, row: usize) -> Result<bool, SqlError> {
         let place = |position: usize| match frame.units {
             FrameUnits::Rows => position as i128,
             FrameUnits::Range | FrameUnits::Groups => self.groups[position],
@@ -162,7 +161,7 @@ impl<'p> Partition<'p> {
         Ok(is_behind_start && is_before_end && !is_excluded)
     }
 
-    fn frame(&self, frame: &Frame, current: usize) -> Result<Vec<usize>, EvalError> {
+    fn frame(&self, frame: &Frame, current: usize) -> Result<Vec<usize>, SqlError> {
         let mut rows = vec![];
         for row in 0..self.rows.len() {
             if self.is_in_frame(frame, current, row)? {
@@ -177,7 +176,7 @@ impl<'p> Partition<'p> {
         function: &'a WindowExpr,
         position: usize,
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         let (count, group) = (self.rows.len(), self.groups[position]);
         let arg = |n: usize, position: usize| self.operand(&function.args[n], position);
         let rows_if = |is_counted: &dyn Fn(i128) -> bool| {

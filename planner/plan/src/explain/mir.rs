@@ -3,12 +3,11 @@
 use super::scalar::{aggregates_text, datum_text, scalar_text, scalars_text};
 use super::window::window_text;
 use super::{Columns, Printer, column, columns_text, order_text};
-use crate::error::EvalError;
 use crate::mir::{Id, JoinImplementation, Mir};
 use crate::scalar::ScalarExpr;
 use crate::scalar::func::JsonRows;
 use crate::table_func::TableFunc;
-use repr::{ColumnType, Diff, Row};
+use repr::{ColumnType, Diff, Row, SqlError};
 
 /// More rows of a constant are not printed.
 const CONSTANT_ROWS_MAX: usize = 20;
@@ -186,7 +185,7 @@ impl Printer<'_> {
 
     pub(super) fn constant(
         &mut self,
-        rows: &Result<Vec<(Row, Diff)>, EvalError>,
+        rows: &Result<Vec<(Row, Diff)>, SqlError>,
         types: Option<&[ColumnType]>,
     ) {
         let rows = match rows {

@@ -2,10 +2,9 @@
 
 use super::{Columns, column};
 use crate::agg::{AggregateExpr, AggregateFunc};
-use crate::error::EvalError;
 use crate::scalar::{Func, ScalarExpr, Unmaterializable};
 use repr::format::{FormatCtx, to_text};
-use repr::{ColumnType, Datum, Row, SqlType};
+use repr::{ColumnType, Datum, Row, SqlError, SqlType};
 
 /// Several expressions, separated by commas.
 pub(super) fn scalars_text(exprs: &[ScalarExpr], columns: &Columns) -> String {
@@ -34,7 +33,7 @@ pub(super) fn scalar_text(e: &ScalarExpr, columns: &Columns) -> String {
 }
 
 /// A constant, or the error that stands for it.
-pub fn literal_text(value: &Result<Row, EvalError>, ty: &ColumnType) -> String {
+pub fn literal_text(value: &Result<Row, SqlError>, ty: &ColumnType) -> String {
     match value {
         Ok(row) => datum_text(row.iter().next().unwrap_or(Datum::Null), &ty.ty),
         Err(error) => format!("error({:?})", error.message),

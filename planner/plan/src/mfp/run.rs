@@ -8,12 +8,11 @@ mod members;
 mod prepare;
 
 use super::{Interval, Mfp, TemporalBound};
-use crate::error::EvalError;
 use crate::guard::guarded;
 use crate::scalar::ScalarExpr;
 use crate::scalar::eval::EvalCtx;
 use members::ListTest;
-use repr::{Datum, DatumIter, Row, RowArena, RowPacker, RowRef, decode_columns};
+use repr::{Datum, DatumIter, Row, RowArena, RowPacker, RowRef, SqlError, decode_columns};
 use smallvec::SmallVec;
 
 /// Buffers that evaluation reuses from row to row.
@@ -79,7 +78,7 @@ impl Value {
         ctx: &EvalCtx,
         slots: &[Datum<'a>],
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         match self {
             Value::Expression(expression) => expression.eval(ctx, slots, arena),
             Value::InList(test) => test.eval(ctx, slots, arena),
@@ -167,7 +166,7 @@ impl MfpPlan {
         &self,
         row: RowRef<'_>,
         scratch: &mut MfpScratch,
-    ) -> Result<Option<Row>, EvalError> {
+    ) -> Result<Option<Row>, SqlError> {
         assert!(
             !self.is_temporal(),
             "a temporal block has no answer without a time"
@@ -182,7 +181,7 @@ impl MfpPlan {
         &self,
         parts: &[RowRef<'_>],
         scratch: &mut MfpScratch,
-    ) -> Result<Option<Row>, EvalError> {
+    ) -> Result<Option<Row>, SqlError> {
         if let [row] = parts {
             return self.evaluate(*row, scratch);
         }
@@ -209,7 +208,7 @@ impl MfpPlan {
         row: RowRef<'_>,
         scratch: &mut MfpScratch,
         output: &mut RowPacker,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         assert!(
             !self.is_temporal(),
             "a temporal block has no answer without a time"
@@ -224,7 +223,7 @@ impl MfpPlan {
         [left, right]: [RowRef<'_>; 2],
         scratch: &mut MfpScratch,
         output: &mut RowPacker,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         if right.is_empty() {
             return self.evaluate_into(left, scratch, output);
         }
@@ -246,7 +245,7 @@ impl MfpPlan {
         row: RowRef<'_>,
         scratch: &mut MfpScratch,
         f: impl FnOnce(Values<'_, '_>) -> R,
-    ) -> Result<Option<R>, EvalError> {
+    ) -> Result<Option<R>, SqlError> {
         let MfpScratch { output, arena, .. } = scratch;
         arena.clear();
         let mut slots: Slots<'_> = SmallVec::new();
@@ -277,7 +276,7 @@ impl MfpPlan {
         row: RowRef<'a>,
         slots: &mut Slots<'a>,
         arena: &'a RowArena,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         if !self.tests.is_empty() && !self.test(row, slots, arena)? {
             return Ok(false);
         }
@@ -296,7 +295,7 @@ impl MfpPlan {
         row: RowRef<'a>,
         slots: &mut Slots<'a>,
         arena: &'a RowArena,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         slots.resize(self.early.len(), Datum::Null);
         decode_columns(row, &self.early, slots);
         for step in &self.tests {
@@ -320,7 +319,7 @@ impl MfpPlan {
         &self,
         parts: &[RowRef<'_>],
         scratch: &mut MfpScratch,
-    ) -> Result<Option<(Row, Interval)>, EvalError> {
+    ) -> Result<Option<(Row, Interval)>, SqlError> {
         let MfpScratch {
             input,
             output,
@@ -345,7 +344,7 @@ impl MfpPlan {
         row: RowRef<'_>,
         output: &mut RowPacker,
         arena: &mut RowArena,
-    ) -> Result<Option<Interval>, EvalError> {
+    ) -> Result<Option<Interval>, SqlError> {
         arena.clear();
         match guarded(|| self.run_fast(row, output, arena)) {
             Ok(done) => Ok(done),
@@ -360,7 +359,7 @@ impl MfpPlan {
         row: RowRef<'a>,
         output: &mut RowPacker,
         arena: &'a RowArena,
-    ) -> Result<Option<Interval>, EvalError> {
+    ) -> Result<Option<Interval>, SqlError> {
         let mut slots: Slots<'a> = SmallVec::new();
         if !self.tests.is_empty() && !self.test(row, &mut slots, arena)? {
             return Ok(None);
@@ -437,7 +436,7 @@ impl MfpPlan {
         &self,
         row: RowRef<'_>,
         output: &mut RowPacker,
-    ) -> Result<Option<Interval>, EvalError> {
+    ) -> Result<Option<Interval>, SqlError> {
         let Some((row, interval)) = self.mfp.eval_temporal(&self.ctx, &row.unpack())? else {
             return Ok(None);
         };

@@ -1,16 +1,15 @@
 //! Conditions on `mz_now()`, which say when a row is present instead of whether.
 
 use super::{Mfp, TemporalBound};
-use crate::error::EvalError;
 use crate::scalar::{Func, ScalarExpr, Unmaterializable};
-use repr::{SqlType, Timestamp};
+use repr::{SqlError, SqlState, SqlType, Timestamp};
 
 impl Mfp {
     /// Turns the predicates that compare `mz_now()` with an expression of the row into temporal bounds.
     ///
     /// # Errors
     /// 0A000 if `mz_now()` occurs anywhere else.
-    pub fn extract_temporal(&mut self) -> Result<(), EvalError> {
+    pub fn extract_temporal(&mut self) -> Result<(), SqlError> {
         let predicates = std::mem::take(&mut self.predicates);
         for (known, predicate) in predicates {
             if predicate.contains_mz_now() {
@@ -42,9 +41,9 @@ impl Mfp {
     }
 }
 
-fn unsupported() -> EvalError {
-    let mut error = EvalError::new(
-        "0A000",
+fn unsupported() -> SqlError {
+    let mut error = SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
         "mz_now() is only supported in comparisons with an expression of the row",
     );
     error.hint = Some(
@@ -55,7 +54,7 @@ fn unsupported() -> EvalError {
 }
 
 /// The bounds that one predicate sets.
-fn bounds(predicate: ScalarExpr) -> Result<Vec<TemporalBound>, EvalError> {
+fn bounds(predicate: ScalarExpr) -> Result<Vec<TemporalBound>, SqlError> {
     let ScalarExpr::Call { func, args, .. } = predicate else {
         return Err(unsupported());
     };

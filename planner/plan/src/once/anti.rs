@@ -6,11 +6,10 @@ use super::group::canonical;
 use super::lookup::Lookup;
 use super::pipeline::{Pipeline, Source, Step};
 use super::{Index, Query};
-use crate::error::EvalError;
 use crate::mfp::{Mfp, MfpPlan};
 use crate::mir::{Id, Mir};
 use crate::scalar::ScalarExpr;
-use repr::GlobalId;
+use repr::{GlobalId, SqlError};
 use std::ops::Range;
 
 /// The rows of `base` that pass `block`, and for which `by` has no row with the same key.
@@ -136,7 +135,7 @@ pub(super) fn unarranged(plan: &Mir) -> &Mir {
 }
 
 impl<'q> Query<'q> {
-    pub fn anti_join(&mut self, of: Unmatched<'_>) -> Result<Pipeline<'q>, EvalError> {
+    pub fn anti_join(&mut self, of: Unmatched<'_>) -> Result<Pipeline<'q>, SqlError> {
         let Unmatched {
             base,
             block,
@@ -220,7 +219,7 @@ impl<'q> Query<'q> {
     }
 
     /// Whether it is worth looking each row up in an index of the relation, instead of reading all of that.
-    fn is_much_smaller(&self, input: &Pipeline<'_>, than: GlobalId) -> Result<bool, EvalError> {
+    fn is_much_smaller(&self, input: &Pipeline<'_>, than: GlobalId) -> Result<bool, SqlError> {
         let rows = match &input.source {
             Source::Relation(id) => self.env.relations.size(*id)?,
             Source::Rows(rows) => rows.rows.len() as u64,

@@ -3,19 +3,18 @@
 use super::keyed::Keyed;
 use super::pipeline::{Gathered, Pipeline};
 use super::{Next, Query};
-use crate::error::EvalError;
-use repr::Diff;
+use repr::{Diff, SqlError};
 
 impl Query<'_> {
     /// What comes out of the pipeline, each row once, in the order in which they first came.
-    pub fn consolidated(&self, input: &Pipeline<'_>) -> Result<Gathered, EvalError> {
+    pub fn consolidated(&self, input: &Pipeline<'_>) -> Result<Gathered, SqlError> {
         let (mut different, mut diffs) = (Keyed::default(), Vec::<Diff>::new());
         let mut held = self.ledger.held();
         self.run(input, &mut |row, diff| {
             match different.number(row) {
                 (at, false) => {
                     let sum = diffs[at].checked_add(diff);
-                    diffs[at] = sum.ok_or_else(EvalError::too_many_rows)?;
+                    diffs[at] = sum.ok_or_else(SqlError::too_many_rows)?;
                 }
                 (_, true) => {
                     held.add(row.byte_len() + Keyed::ROW_BYTES + size_of::<Diff>())?;

@@ -5,12 +5,11 @@ use super::pipeline::{Gathered, Pipeline, Step};
 use super::running::Running;
 use super::{Next, Query};
 use crate::agg::AggregateExpr;
-use crate::error::EvalError;
 use crate::memory::Held;
 use crate::mfp::{Mfp, MfpPlan, MfpScratch, Values};
 use crate::mir::Mir;
 use crate::scalar::{Func, ScalarExpr};
-use repr::{Datum, Diff, RowPacker, SqlType};
+use repr::{Datum, Diff, RowPacker, SqlError, SqlState, SqlType};
 
 /// How many groups are worked on between two looks whether the query is to go on.
 const CHECK_GROUPS: usize = 1 << 12;
@@ -51,7 +50,7 @@ impl<'q> Query<'q> {
         input: &Mir,
         group_key: &[ScalarExpr],
         aggregates: &[AggregateExpr],
-    ) -> Result<Pipeline<'q>, EvalError> {
+    ) -> Result<Pipeline<'q>, SqlError> {
         if group_key.is_empty()
             && let Some(extremes) = self.extremes(input, aggregates)?
         {
@@ -90,7 +89,7 @@ impl<'q> Query<'q> {
         &self,
         mut input: Pipeline<'_>,
         grouping: &Grouping<'_>,
-    ) -> Result<Gathered, EvalError> {
+    ) -> Result<Gathered, SqlError> {
         // The last block need not pack what is taken apart at once.
         let block = match input.steps.pop() {
             Some(Step::Block(block)) => block.mfp().clone(),
@@ -171,10 +170,10 @@ impl Grouping<'_> {
         keys: &mut Keyed,
         partials: &mut Vec<Running>,
         packer: &mut RowPacker,
-    ) -> Result<usize, EvalError> {
+    ) -> Result<usize, SqlError> {
         if diff < 0 {
-            return Err(EvalError::new(
-                "XX000",
+            return Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
                 "an aggregated row has a negative multiplicity",
             ));
         }
@@ -208,8 +207,8 @@ impl Grouping<'_> {
         &self,
         all: &mut Groups,
         more: Groups,
-        check: &dyn Fn() -> Result<(), EvalError>,
-    ) -> Result<(), EvalError> {
+        check: &dyn Fn() -> Result<(), SqlError>,
+    ) -> Result<(), SqlError> {
         let width = self.aggregates.len();
         all.added.push(more.held);
         let mut partials = more.partials.into_iter();

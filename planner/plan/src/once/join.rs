@@ -7,11 +7,10 @@ use super::join_order::{Order, Way, order};
 use super::lookup::Lookup;
 use super::pipeline::{Pipeline, Step};
 use super::side::{From, Input};
-use crate::error::EvalError;
 use crate::mfp::{Mfp, MfpPlan};
 use crate::mir::Mir;
 use crate::scalar::{Func, ScalarExpr};
-use repr::{ColumnType, SqlType};
+use repr::{ColumnType, SqlError, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -165,7 +164,7 @@ impl<'q> Query<'q> {
         inputs: &[Mir],
         equivalences: &[Vec<ScalarExpr>],
         then: Mfp,
-    ) -> Result<Pipeline<'q>, EvalError> {
+    ) -> Result<Pipeline<'q>, SqlError> {
         let classes = Classes {
             members: equivalences,
             types: inputs.iter().flat_map(Mir::types).collect(),
@@ -212,7 +211,7 @@ impl<'q> Query<'q> {
         types: &[ColumnType],
         inputs: &mut [Input],
         mut then: Mfp,
-    ) -> Result<Mfp, EvalError> {
+    ) -> Result<Mfp, SqlError> {
         let mut constants = BTreeMap::new();
         for input in &*inputs {
             if let From::Rows(rows) = &input.from
@@ -274,7 +273,7 @@ impl<'q> Query<'q> {
         input: Input,
         way: Option<Way>,
         layout: &mut Layout,
-    ) -> Result<Step<'q>, EvalError> {
+    ) -> Result<Step<'q>, SqlError> {
         let Input {
             columns,
             from,

@@ -1,8 +1,7 @@
 //! Gathered rows, found by their first columns.
 
 use super::pipeline::Gathered;
-use crate::error::EvalError;
-use repr::{Diff, RowRef};
+use repr::{Diff, RowRef, SqlError};
 
 /// How many rows are put into buckets between two looks whether the query is to go on.
 const CHECK_ROWS: usize = 1 << 16;
@@ -24,8 +23,8 @@ impl Lookup {
     pub fn new(
         mut rows: Gathered,
         key: usize,
-        check: &dyn Fn() -> Result<(), EvalError>,
-    ) -> Result<Lookup, EvalError> {
+        check: &dyn Fn() -> Result<(), SqlError>,
+    ) -> Result<Lookup, SqlError> {
         let count = rows.rows.len();
         if count >= END as usize {
             return Err(crate::memory::limit_exceeded(

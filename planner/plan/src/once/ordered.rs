@@ -4,11 +4,10 @@ use super::pipeline::{Gathered, Pipeline};
 use super::search::Known;
 use super::{Index, Next, Query};
 use crate::agg::{AggregateExpr, AggregateFunc};
-use crate::error::EvalError;
 use crate::mfp::{Mfp, MfpPlan, MfpScratch};
 use crate::mir::{ColumnOrder, Id, Mir};
 use crate::scalar::ScalarExpr;
-use repr::{GlobalId, Row, RowPacker};
+use repr::{GlobalId, Row, RowPacker, SqlError};
 
 /// Smaller relations are read in whole.
 const SMALL_ROWS: u64 = 256;
@@ -33,7 +32,7 @@ impl<'q> Query<'q> {
         order_key: &[ColumnOrder],
         limit: &Option<ScalarExpr>,
         offset: u64,
-    ) -> Result<Option<Pipeline<'q>>, EvalError> {
+    ) -> Result<Option<Pipeline<'q>>, SqlError> {
         let limit = limit.as_ref();
         let Some(rows) = self.limit_of(Row::empty().as_ref(), limit)? else {
             return Ok(None);
@@ -53,7 +52,7 @@ impl<'q> Query<'q> {
         &mut self,
         input: &Mir,
         aggregates: &[AggregateExpr],
-    ) -> Result<Option<Pipeline<'q>>, EvalError> {
+    ) -> Result<Option<Pipeline<'q>>, SqlError> {
         let mut packer = RowPacker::new();
         for aggregate in aggregates {
             let (desc, ty) = match &aggregate.func {
@@ -91,7 +90,7 @@ impl<'q> Query<'q> {
         order_key: &[ColumnOrder],
         wanted: u64,
         without_null: bool,
-    ) -> Result<Option<Gathered>, EvalError> {
+    ) -> Result<Option<Gathered>, SqlError> {
         let (block, base) = Mfp::extract_from(input);
         let Mir::Get {
             id: Id::Global(id), ..

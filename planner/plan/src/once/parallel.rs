@@ -2,8 +2,8 @@
 
 use super::Query;
 use crate::effort;
-use crate::error::EvalError;
 use crate::guard::guarded;
+use repr::SqlError;
 use std::cmp::Ordering as Order;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -20,8 +20,8 @@ impl Query<'_> {
     pub fn each<T: Send>(
         &self,
         pieces: usize,
-        work: &(dyn Fn(usize) -> Result<T, EvalError> + Sync),
-    ) -> Result<Vec<T>, EvalError> {
+        work: &(dyn Fn(usize) -> Result<T, SqlError> + Sync),
+    ) -> Result<Vec<T>, SqlError> {
         if pieces < 2 {
             return (0..pieces).map(work).collect();
         }
@@ -56,7 +56,7 @@ impl Query<'_> {
     }
 
     /// The positions up to `count` in order.
-    pub fn sorted(&self, count: u32, compare: Compare<'_>) -> Result<Vec<u32>, EvalError> {
+    pub fn sorted(&self, count: u32, compare: Compare<'_>) -> Result<Vec<u32>, SqlError> {
         let check = self.env.limits.check;
         let mut runs = self.each((count as usize).div_ceil(RUN), &|run| {
             check()?;
@@ -79,8 +79,8 @@ fn merge(
     mut left: &[u32],
     mut right: &[u32],
     compare: Compare<'_>,
-    check: &dyn Fn() -> Result<(), EvalError>,
-) -> Result<Vec<u32>, EvalError> {
+    check: &dyn Fn() -> Result<(), SqlError>,
+) -> Result<Vec<u32>, SqlError> {
     let mut merged = Vec::with_capacity(left.len() + right.len());
     while let ([l, left_rest @ ..], [r, right_rest @ ..]) = (left, right) {
         if merged.len().is_multiple_of(CHECK_POSITIONS) {

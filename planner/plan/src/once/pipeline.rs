@@ -4,14 +4,13 @@ use super::lookup::Lookup;
 use super::recursive::Recursion;
 use super::{Between, Next, OpenIndex, Query, See};
 use crate::effort;
-use crate::error::EvalError;
 use crate::guard::guarded;
 use crate::memory::{Held, Ledger};
 use crate::mfp::{MfpPlan, MfpScratch};
 use crate::scalar::ScalarExpr;
 use crate::scalar::eval::EvalCtx;
 use crate::table_func::TableFunc;
-use repr::{Diff, GlobalId, Row, RowArena, RowList, RowPacker, RowRef};
+use repr::{Diff, GlobalId, Row, RowArena, RowList, RowPacker, RowRef, SqlError};
 use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -120,7 +119,7 @@ impl Gathered {
         }
     }
 
-    pub fn of(rows: &[(Row, Diff)], ledger: &Ledger) -> Result<Gathered, EvalError> {
+    pub fn of(rows: &[(Row, Diff)], ledger: &Ledger) -> Result<Gathered, SqlError> {
         let mut gathered = Gathered::new(ledger);
         for (row, diff) in rows {
             gathered.push(row.as_ref(), *diff)?;
@@ -129,7 +128,7 @@ impl Gathered {
     }
 
     #[inline]
-    pub fn push(&mut self, row: RowRef<'_>, diff: Diff) -> Result<(), EvalError> {
+    pub fn push(&mut self, row: RowRef<'_>, diff: Diff) -> Result<(), SqlError> {
         self.held.add(row.byte_len() + size_of::<usize>())?;
         self.diffs.push(self.rows.len(), diff);
         self.rows.push(row);
@@ -137,12 +136,12 @@ impl Gathered {
     }
 
     /// For what is kept beside the rows.
-    pub fn hold(&mut self, bytes: usize) -> Result<(), EvalError> {
+    pub fn hold(&mut self, bytes: usize) -> Result<(), SqlError> {
         self.held.add(bytes)
     }
 
     /// Adds what another thread has gathered.
-    pub fn append(&mut self, more: Gathered) -> Result<(), EvalError> {
+    pub fn append(&mut self, more: Gathered) -> Result<(), SqlError> {
         self.held.add(more.rows.heap_bytes())?;
         for at in 0..more.rows.len() {
             self.diffs.push(self.rows.len() + at, more.diffs.get(at));
@@ -200,7 +199,7 @@ impl<'q> Pipeline<'q> {
 #[derive(Clone, Copy)]
 pub(super) struct Runner<'q> {
     pub ctx: &'q EvalCtx,
-    pub check: &'q (dyn Fn() -> Result<(), EvalError> + Sync),
+    pub check: &'q (dyn Fn() -> Result<(), SqlError> + Sync),
 }
 
 /// The way of rows through steps, on one thread.
@@ -224,7 +223,7 @@ impl<'r> Way<'r> {
     }
 
     #[inline]
-    fn take(&mut self, row: RowRef<'_>, diff: Diff, see: See<'_>) -> Result<Next, EvalError> {
+    fn take(&mut self, row: RowRef<'_>, diff: Diff, see: See<'_>) -> Result<Next, SqlError> {
         self.runner.tick(&self.until_check)?;
         let until_check = &self.until_check;
         self.runner
@@ -234,7 +233,7 @@ impl<'r> Way<'r> {
 
 impl Query<'_> {
     /// Shows `see` what comes out of a pipeline.
-    pub fn run(&self, pipeline: &Pipeline<'_>, see: See<'_>) -> Result<Next, EvalError> {
+    pub fn run(&self, pipeline: &Pipeline<'_>, see: See<'_>) -> Result<Next, SqlError> {
         let mut way = Way::new(self.runner, &pipeline.steps);
         let mut take = |row: RowRef<'_>, diff: Diff| way.take(row, diff, see);
         match &pipeline.source {
@@ -282,8 +281,8 @@ impl Query<'_> {
         &self,
         pipeline: &Pipeline<'_>,
         begin: &(dyn Fn() -> S + Sync),
-        see: &(dyn Fn(&mut S, RowRef<'_>, Diff) -> Result<Next, EvalError> + Sync),
-    ) -> Result<Vec<S>, EvalError> {
+        see: &(dyn Fn(&mut S, RowRef<'_>, Diff) -> Result<Next, SqlError> + Sync),
+    ) -> Result<Vec<S>, SqlError> {
         let parts = match &pipeline.source {
             Source::Relation(id) => self.env.relations.parts(*id)?,
             Source::Found { .. }
@@ -333,7 +332,7 @@ impl Query<'_> {
     }
 
     /// Gathers what comes out of a pipeline.
-    pub fn gather(&self, pipeline: &Pipeline<'_>) -> Result<Gathered, EvalError> {
+    pub fn gather(&self, pipeline: &Pipeline<'_>) -> Result<Gathered, SqlError> {
         let ledger = &self.ledger;
         let begin = || Gathered::new(ledger);
         if self.in_order {
@@ -358,7 +357,7 @@ impl Query<'_> {
 impl Runner<'_> {
     /// Counts a row; now and then asks whether to go on.
     #[inline]
-    fn tick(&self, until_check: &Cell<u32>) -> Result<(), EvalError> {
+    fn tick(&self, until_check: &Cell<u32>) -> Result<(), SqlError> {
         match until_check.get() {
             0 => {
                 until_check.set(CHECK_ROWS);
@@ -380,7 +379,7 @@ impl Runner<'_> {
         scratch: &mut [Scratch],
         until_check: &Cell<u32>,
         see: See<'_>,
-    ) -> Result<Next, EvalError> {
+    ) -> Result<Next, SqlError> {
         let (Some((step, steps)), Some((own, scratch))) =
             (steps.split_first(), scratch.split_first_mut())
         else {
@@ -398,7 +397,7 @@ impl Runner<'_> {
                 }
             }
             Step::Negate => {
-                let diff = diff.checked_neg().ok_or_else(EvalError::too_many_rows)?;
+                let diff = diff.checked_neg().ok_or_else(SqlError::too_many_rows)?;
                 self.push(steps, row, diff, scratch, until_check, see)
             }
             Step::FlatMap { func, args } => {
@@ -504,6 +503,6 @@ pub(super) fn split(row: RowRef<'_>, key: usize) -> (RowRef<'_>, RowRef<'_>) {
 }
 
 #[inline]
-fn times_both(left: Diff, right: Diff) -> Result<Diff, EvalError> {
-    left.checked_mul(right).ok_or_else(EvalError::too_many_rows)
+fn times_both(left: Diff, right: Diff) -> Result<Diff, SqlError> {
+    left.checked_mul(right).ok_or_else(SqlError::too_many_rows)
 }

@@ -3,12 +3,11 @@
 use super::keyed::Keyed;
 use super::pipeline::{Gathered, Pipeline, Source};
 use super::{Next, Query, See};
-use crate::error::EvalError;
 use crate::memory::Held;
 use crate::mfp::Mfp;
 use crate::mir::{Id, Mir};
 use hashbrown::HashMap;
-use repr::{ColumnType, Diff, RowArena, RowPacker, RowRef, SqlType};
+use repr::{ColumnType, Diff, RowArena, RowPacker, RowRef, SqlError, SqlType};
 use std::sync::Arc;
 
 pub(super) struct Recursion<'q> {
@@ -30,7 +29,7 @@ struct Seen<'r> {
 }
 
 impl Seen<'_> {
-    fn is_new(&mut self, row: RowRef<'_>) -> Result<bool, EvalError> {
+    fn is_new(&mut self, row: RowRef<'_>) -> Result<bool, SqlError> {
         let arena = RowArena::new();
         self.form.clear();
         for (value, ty) in row.iter().zip(self.types) {
@@ -52,7 +51,7 @@ impl<'q> Query<'q> {
         base: &Mir,
         step: &Mir,
         distinct: Option<&[ColumnType]>,
-    ) -> Result<Pipeline<'q>, EvalError> {
+    ) -> Result<Pipeline<'q>, SqlError> {
         let base = self.build(base)?;
         let base = self.settled(base)?;
         let types = |types: &[ColumnType]| types.iter().map(|t| t.ty.without_typmod()).collect();
@@ -66,11 +65,7 @@ impl<'q> Query<'q> {
     }
 
     /// Shows the rows of the base, then those of each step.
-    pub(super) fn repeat(
-        &self,
-        recursion: &Recursion<'_>,
-        see: See<'_>,
-    ) -> Result<Next, EvalError> {
+    pub(super) fn repeat(&self, recursion: &Recursion<'_>, see: See<'_>) -> Result<Next, SqlError> {
         let types = recursion.distinct.as_deref();
         let mut seen = types.map(|types| Seen {
             types,
@@ -111,7 +106,7 @@ impl<'q> Query<'q> {
         Ok(Next::More)
     }
 
-    fn steps(&self, recursion: &Recursion<'_>) -> Result<Steps<'q>, EvalError> {
+    fn steps(&self, recursion: &Recursion<'_>) -> Result<Steps<'q>, SqlError> {
         let mut query = Query {
             env: self.env,
             runner: self.runner,
@@ -171,7 +166,7 @@ struct Steps<'q> {
 
 impl<'q> Steps<'q> {
     /// The step that reads these rows.
-    fn next(&mut self, rows: Arc<Gathered>) -> Result<Pipeline<'q>, EvalError> {
+    fn next(&mut self, rows: Arc<Gathered>) -> Result<Pipeline<'q>, SqlError> {
         if let Some(built) = self.built.take() {
             return Ok(Pipeline {
                 source: Source::Rows(rows),

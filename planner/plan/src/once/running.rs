@@ -1,9 +1,8 @@
 //! Partial results of aggregates over rows that come one by one and never go: a query that runs once needs no more of a group.
 
 use crate::agg::{AggregateExpr, AggregateFunc};
-use crate::error::EvalError;
 use hashbrown::HashSet;
-use repr::{Datum, Diff, Numeric, Row, RowPacker};
+use repr::{Datum, Diff, Numeric, Row, RowPacker, SqlError};
 use std::cmp::Ordering;
 
 /// What is known of the values so far, enough for the aggregate over all of them.
@@ -143,11 +142,11 @@ impl Running {
     }
 
     /// Appends the aggregate: that of a few values that stand for all.
-    pub fn finish(&self, aggregate: &AggregateExpr, out: &mut RowPacker) -> Result<(), EvalError> {
+    pub fn finish(&self, aggregate: &AggregateExpr, out: &mut RowPacker) -> Result<(), SqlError> {
         let arena = repr::RowArena::new();
         let values: Vec<(Datum<'_>, Diff)> = match self {
             Running::Count(count) => {
-                let count = i64::try_from(*count).map_err(|_| EvalError::out_of_range("bigint"))?;
+                let count = i64::try_from(*count).map_err(|_| SqlError::out_of_range("bigint"))?;
                 vec![(Datum::TRUE, count)]
             }
             Running::Sum(None) | Running::Best(None) => vec![],

@@ -2,10 +2,9 @@
 
 use super::pipeline::{Pipeline, Source};
 use super::{Between, Index, Query};
-use crate::error::EvalError;
 use crate::mfp::Mfp;
 use crate::scalar::ScalarExpr;
-use repr::{Datum, GlobalId, Row, SqlType};
+use repr::{Datum, GlobalId, Row, SqlError, SqlType};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -181,7 +180,7 @@ fn pair<'a>(column: &ScalarExpr, value: &'a ScalarExpr) -> Option<(usize, Datum<
 
 impl<'q> Query<'q> {
     /// Rows that contain those which the block keeps, if an index says where few of them are.
-    pub fn search(&self, id: GlobalId, block: &Mfp) -> Result<Option<Pipeline<'q>>, EvalError> {
+    pub fn search(&self, id: GlobalId, block: &Mfp) -> Result<Option<Pipeline<'q>>, SqlError> {
         let known = Known::of(block);
         let relations = self.env.relations;
         let mut best: Option<(u64, Source<'q>)> = None;
@@ -223,7 +222,7 @@ impl<'q> Query<'q> {
         id: GlobalId,
         index: &Index,
         known: &Known<'_>,
-    ) -> Result<Option<(u64, Source<'q>)>, EvalError> {
+    ) -> Result<Option<(u64, Source<'q>)>, SqlError> {
         let [column] = &index.columns[..] else {
             return Ok(None);
         };

@@ -5,12 +5,11 @@ use super::join::Classes;
 use super::join_order::Side;
 use super::pipeline::{Gathered, Pipeline, Source};
 use super::{Index, Next, Query};
-use crate::error::EvalError;
 use crate::mfp::{Mfp, MfpPlan, MfpScratch};
 use crate::mir::{Id, Mir};
 use crate::scalar::ScalarExpr;
 use hashbrown::HashMap;
-use repr::{GlobalId, Row, RowArena, RowList, RowPacker};
+use repr::{GlobalId, Row, RowArena, RowList, RowPacker, SqlError};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
@@ -70,7 +69,7 @@ impl Query<'_> {
         plan: &Mir,
         first: usize,
         classes: &Classes<'_>,
-    ) -> Result<Input, EvalError> {
+    ) -> Result<Input, SqlError> {
         let columns = first..first + plan.arity();
         let from = self.from(plan)?;
         let sample = self.sample(&from)?;
@@ -112,7 +111,7 @@ impl Query<'_> {
         })
     }
 
-    fn from(&mut self, plan: &Mir) -> Result<From, EvalError> {
+    fn from(&mut self, plan: &Mir) -> Result<From, SqlError> {
         let (block, base) = Mfp::extract_from(plan);
         let block = self.at_this_time(block);
         if let Mir::Get {
@@ -135,7 +134,7 @@ impl Query<'_> {
         }))
     }
 
-    fn sample(&self, from: &From) -> Result<Sample, EvalError> {
+    fn sample(&self, from: &From) -> Result<Sample, SqlError> {
         let mut rows = RowList::new();
         match from {
             From::Relation(id, block) => {

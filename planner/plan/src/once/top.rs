@@ -3,12 +3,11 @@
 use super::keyed::Keyed;
 use super::pipeline::{Gathered, Pipeline};
 use super::{Next, Query};
-use crate::error::EvalError;
 use crate::finishing::sorted;
 use crate::memory::Held;
 use crate::mir::ColumnOrder;
 use crate::scalar::ScalarExpr;
-use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, RowRef};
+use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 
 /// Fewer rows than these are not worth looking which of them are the first.
 const UNSORTED_ROWS_MIN: usize = 1024;
@@ -31,13 +30,13 @@ impl<'q> Query<'q> {
         order_key: &[ColumnOrder],
         limit: Option<&ScalarExpr>,
         offset: u64,
-    ) -> Result<Pipeline<'q>, EvalError> {
+    ) -> Result<Pipeline<'q>, SqlError> {
         let (mut keys, mut groups) = (Keyed::default(), Vec::<Group>::new());
         let (mut held, mut packer) = (self.ledger.held(), RowPacker::new());
         self.run(input, &mut |row, diff| {
             if diff < 0 {
-                return Err(EvalError::new(
-                    "XX000",
+                return Err(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
                     "a row to be limited has a negative multiplicity",
                 ));
             }
@@ -87,17 +86,20 @@ impl<'q> Query<'q> {
         &self,
         key: RowRef<'_>,
         limit: Option<&ScalarExpr>,
-    ) -> Result<Option<u64>, EvalError> {
+    ) -> Result<Option<u64>, SqlError> {
         let Some(limit) = limit else { return Ok(None) };
         let (columns, arena) = (key.unpack(), RowArena::new());
         match limit.eval(self.env.ctx, &columns, &arena)? {
             Datum::Null => Ok(None),
             Datum::Int64(n) => match u64::try_from(n) {
                 Ok(n) => Ok(Some(n)),
-                Err(_) => Err(EvalError::new("2201W", "LIMIT must not be negative")),
+                Err(_) => Err(SqlError::new(
+                    SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+                    "LIMIT must not be negative",
+                )),
             },
-            other => Err(EvalError::new(
-                "XX000",
+            other => Err(SqlError::new(
+                SqlState::INTERNAL_ERROR,
                 format!("a limit is not a bigint: {other:?}"),
             )),
         }
@@ -111,7 +113,7 @@ impl Group {
         diff: Diff,
         order_key: &[ColumnOrder],
         held: &mut Held,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         let wanted = self.wanted.map(usize::try_from);
         if let Some(Ok(wanted)) = wanted
             && self.rows.len() >= UNSORTED_ROWS_MIN.max(wanted.saturating_mul(2))

@@ -2,14 +2,13 @@
 
 use super::Query;
 use super::pipeline::{Gathered, Pipeline};
-use crate::error::EvalError;
 use crate::memory::Held;
 use crate::mir::{ColumnOrder, Mir};
 use crate::window::{
     Evaluation, PARTITION_ROWS_MAX, Partition, Spec, WindowExpr, partition_order,
     partition_too_large,
 };
-use repr::{Datum, RowList, RowPacker, RowRef};
+use repr::{Datum, RowList, RowPacker, RowRef, SqlError, SqlState};
 use std::ops::Range;
 
 /// A thread takes partitions of about so many rows at a time.
@@ -41,7 +40,7 @@ impl<'q> Query<'q> {
         partition_key: &[usize],
         order_key: &[ColumnOrder],
         functions: &[WindowExpr],
-    ) -> Result<Pipeline<'q>, EvalError> {
+    ) -> Result<Pipeline<'q>, SqlError> {
         let input = self.build(input)?;
         let input = self.settled(input)?;
         let rows = self.gather(&input)?;
@@ -89,7 +88,7 @@ impl<'q> Query<'q> {
         partition_key: &[usize],
         order_key: &[ColumnOrder],
         held: &mut Held,
-    ) -> Result<(Vec<u32>, Vec<usize>), EvalError> {
+    ) -> Result<(Vec<u32>, Vec<usize>), SqlError> {
         let count = u32::try_from(rows.rows.len()).map_err(|_| partition_too_large())?;
         let keys = [&partition_order(partition_key), order_key].concat();
         let width = keys.len();
@@ -115,7 +114,10 @@ impl<'q> Query<'q> {
             let start = order.len();
             for row in partition {
                 let times = usize::try_from(rows.diffs.get(*row as usize)).map_err(|_| {
-                    EvalError::new("XX000", "a row of a window has a negative multiplicity")
+                    SqlError::new(
+                        SqlState::INTERNAL_ERROR,
+                        "a row of a window has a negative multiplicity",
+                    )
                 })?;
                 if times > PARTITION_ROWS_MAX - (order.len() - start) {
                     return Err(partition_too_large());

@@ -3,12 +3,11 @@
 //! An evaluation finds the catalog in its [`EvalCtx`]; dataflows have none, and there these functions raise 0A000. What they mean
 //! is PostgreSQL's; names are resolved and printed along the session's search path.
 
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::{EvalResult, FuncDef};
 use crate::scalar::pretty::pretty;
 use repr::format::{parse_datum, to_text as to_text_form};
-use repr::{ArrayDim, Datum, EnumType, FormatCtx, Level, RowArena, SqlType};
+use repr::{ArrayDim, Datum, EnumType, FormatCtx, Level, RowArena, SqlError, SqlState, SqlType};
 use std::fmt;
 use std::sync::Arc;
 
@@ -83,7 +82,7 @@ pub trait CatalogFns: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// If the text is not a name, or names nothing (42P01, 42704, 42883).
-    fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, EvalError>;
+    fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, SqlError>;
     /// The name as SQL would have to write it: quoted, and qualified where the search path does not lead to it.
     fn display(&self, kind: RegKind, oid: u32) -> Option<String>;
     fn is_visible(&self, kind: Visible, oid: u32) -> Option<bool>;
@@ -112,7 +111,7 @@ pub trait CatalogFns: fmt::Debug + Send + Sync {
         role: Option<Datum<'_>>,
         object: Datum<'_>,
         wanted: &str,
-    ) -> Result<Option<bool>, EvalError>;
+    ) -> Result<Option<bool>, SqlError>;
     /// The privileges on a new object of a role, by `acldefault`'s letter for its kind.
     fn default_privileges(&self, kind: &str, owner: u32) -> Option<Vec<String>>;
     /// The value of a session setting.
@@ -121,14 +120,14 @@ pub trait CatalogFns: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// If there is no such table or column.
-    fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>, EvalError>;
+    fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>, SqlError>;
     /// Asks the session to change a setting once the statement has its rows.
     ///
     /// # Errors
     /// There is no session.
-    fn set(&self, _name: &str, _value: &str, _local: bool) -> Result<(), EvalError> {
+    fn set(&self, _name: &str, _value: &str, _local: bool) -> Result<(), SqlError> {
         let message = "settings cannot be changed where there is no session";
-        Err(EvalError::new("0A000", message))
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
     }
 }
 
@@ -147,7 +146,7 @@ pub fn display(catalog: &dyn CatalogFns, kind: RegKind, oid: u32) -> String {
 ///
 /// # Errors
 /// Those of [`CatalogFns::lookup`]; 22003 if a number is too large.
-pub fn parse(catalog: &dyn CatalogFns, kind: RegKind, text: &str) -> Result<u32, EvalError> {
+pub fn parse(catalog: &dyn CatalogFns, kind: RegKind, text: &str) -> Result<u32, SqlError> {
     match number(text)? {
         Some(oid) => Ok(oid),
         None => catalog.lookup(kind, text),
@@ -214,14 +213,19 @@ pub fn parse_named<'a>(
     if ty.as_enum().is_some() {
         let mut current = ty.clone();
         for known in ty.enums() {
-            let missing = || EvalError::new("42704", format!("type {ty} does not exist"));
+            let missing = || {
+                SqlError::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("type {ty} does not exist"),
+                )
+            };
             let newer = catalog.enum_type(known.oid).ok_or_else(missing)?;
             current = current.with_definition(&SqlType::Enum(newer));
         }
         let ty = current;
         return Ok(parse_datum(&ty, text, &FormatCtx::default(), arena)?);
     }
-    let names_none = || EvalError::new("XX000", format!("type {ty} has no names"));
+    let names_none = || SqlError::new(SqlState::INTERNAL_ERROR, format!("type {ty} has no names"));
     let SqlType::Array(element) = ty else {
         let kind = RegKind::of(ty).ok_or_else(names_none)?;
         return parse(catalog, kind, text).map(Datum::Oid);
@@ -603,10 +607,10 @@ fn privilege<'a>(
 ///
 /// # Errors
 /// 0A000 if it has none.
-pub(crate) fn catalog(ctx: &EvalCtx) -> Result<&dyn CatalogFns, EvalError> {
+pub(crate) fn catalog(ctx: &EvalCtx) -> Result<&dyn CatalogFns, SqlError> {
     ctx.catalog.as_deref().ok_or_else(|| {
-        EvalError::new(
-            "0A000",
+        SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             "functions of the system catalog cannot be used in maintained views",
         )
     })
@@ -624,7 +628,7 @@ fn input<'a>(ctx: &EvalCtx, kind: RegKind, text: &str) -> EvalResult<'a> {
 }
 
 /// The OID that a text gives as a number, or `-` for none.
-fn number(text: &str) -> Result<Option<u32>, EvalError> {
+fn number(text: &str) -> Result<Option<u32>, SqlError> {
     let text = text.trim();
     if text == "-" {
         return Ok(Some(0));
@@ -634,8 +638,8 @@ fn number(text: &str) -> Result<Option<u32>, EvalError> {
     }
     let number = text.parse().map(Some);
     number.map_err(|_| {
-        EvalError::new(
-            "22003",
+        SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
             format!("value \"{text}\" is out of range for type oid"),
         )
     })
@@ -663,7 +667,10 @@ fn setting<'a>(ctx: &EvalCtx, _: &SqlType, a: &[Datum<'a>], arena: &'a RowArena)
 /// `set_config(name, value, is_local)` for a row of a query.
 fn set_config<'a>(ctx: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena) -> EvalResult<'a> {
     let Datum::String(name) = a[0] else {
-        return Err(EvalError::new("22004", "SET requires parameter name"));
+        return Err(SqlError::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "SET requires parameter name",
+        ));
     };
     let value = match a[1] {
         Datum::String(value) => value,
@@ -673,9 +680,9 @@ fn set_config<'a>(ctx: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena) 
     Ok(Datum::String(value))
 }
 
-fn no_setting(name: &str) -> EvalError {
-    EvalError::new(
-        "42704",
+fn no_setting(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::UNDEFINED_OBJECT,
         format!("unrecognized configuration parameter \"{name}\""),
     )
 }

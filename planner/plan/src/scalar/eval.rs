@@ -14,31 +14,30 @@ pub use context::EvalCtx;
 use super::func::{EvalFn, Func, Kind, LazyKind};
 use super::{ScalarExpr, Unmaterializable, operands};
 use crate::effort::hold_row;
-use crate::error::EvalError;
 use crate::guard::blaming;
-use repr::{Datum, RowArena, SqlType};
+use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 use smallvec::SmallVec;
 
 /// Where column references find their values.
 pub(crate) trait Columns<'a> {
-    fn column(&self, index: usize) -> Result<Datum<'a>, EvalError>;
+    fn column(&self, index: usize) -> Result<Datum<'a>, SqlError>;
 
     /// See [`operands`].
-    fn operand(&self, _index: usize) -> Result<Datum<'a>, EvalError> {
+    fn operand(&self, _index: usize) -> Result<Datum<'a>, SqlError> {
         Err(operands::unbound())
     }
 }
 
 impl<'a> Columns<'a> for [Datum<'a>] {
     #[inline]
-    fn column(&self, index: usize) -> Result<Datum<'a>, EvalError> {
+    fn column(&self, index: usize) -> Result<Datum<'a>, SqlError> {
         Ok(self[index])
     }
 }
 
 /// Columns that are themselves results of evaluation: an error is raised where the column is read.
-impl<'a> Columns<'a> for [Result<Datum<'a>, EvalError>] {
-    fn column(&self, index: usize) -> Result<Datum<'a>, EvalError> {
+impl<'a> Columns<'a> for [Result<Datum<'a>, SqlError>] {
+    fn column(&self, index: usize) -> Result<Datum<'a>, SqlError> {
         self[index].clone()
     }
 }
@@ -56,7 +55,7 @@ impl ScalarExpr {
         ctx: &EvalCtx,
         columns: &[Datum<'a>],
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         self.eval_in(ctx, columns, arena)
     }
 
@@ -65,7 +64,7 @@ impl ScalarExpr {
         ctx: &EvalCtx,
         columns: &C,
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         match self {
             ScalarExpr::Column(index) => columns.column(*index),
             ScalarExpr::Literal(Ok(row), _) => Ok(row.iter().next().unwrap_or(Datum::Null)),
@@ -95,16 +94,18 @@ impl ScalarExpr {
 
     /// The error of evaluating what should have been replaced before.
     #[cold]
-    fn unbound(&self) -> EvalError {
+    fn unbound(&self) -> SqlError {
         match self {
-            ScalarExpr::Param(n, _) => {
-                EvalError::new("08P01", format!("there is no parameter ${}", n + 1))
-            }
-            ScalarExpr::Unmaterializable(Unmaterializable::MzNow) => {
-                EvalError::new("0A000", "mz_now() cannot be used in this position")
-            }
-            other => EvalError::new(
-                "XX000",
+            ScalarExpr::Param(n, _) => SqlError::new(
+                SqlState::PROTOCOL_VIOLATION,
+                format!("there is no parameter ${}", n + 1),
+            ),
+            ScalarExpr::Unmaterializable(Unmaterializable::MzNow) => SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "mz_now() cannot be used in this position",
+            ),
+            other => SqlError::new(
+                SqlState::INTERNAL_ERROR,
                 format!("{other:?} was not replaced before evaluation"),
             ),
         }
@@ -122,7 +123,7 @@ fn call<'a, C: Columns<'a> + ?Sized>(
     ctx: &EvalCtx,
     columns: &C,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     match args {
         [x] => {
             let x = argument(x, ctx, columns, arena)?;
@@ -163,7 +164,7 @@ fn run<'a>(
     ty: &SqlType,
     values: &[Datum<'a>],
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let value = match func.settings() {
         None => blaming(func.name(), || f(ctx, ty, values, arena)),
         Some(settings) => {
@@ -191,9 +192,12 @@ const LONG_BYTES: usize = 4096;
 
 /// Calls within calls may each double a text, and a statement may have thousands of them side by side.
 #[cold]
-fn check_memory(bytes: usize, arena: &RowArena) -> Result<(), EvalError> {
+fn check_memory(bytes: usize, arena: &RowArena) -> Result<(), SqlError> {
     if bytes > TEXT_BYTES_MAX {
-        return Err(EvalError::new("54000", "requested length too large"));
+        return Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            "requested length too large",
+        ));
     }
     hold_row(arena.bytes())
 }
@@ -205,7 +209,7 @@ fn argument<'a, C: Columns<'a> + ?Sized>(
     ctx: &EvalCtx,
     columns: &C,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     match expr {
         ScalarExpr::Column(index) => columns.column(*index),
         other => other.eval_in(ctx, columns, arena),
@@ -219,15 +223,15 @@ fn connective<'a, C: Columns<'a> + ?Sized>(
     ctx: &EvalCtx,
     columns: &C,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let mut result = Datum::Bool(!decides);
-    let mut least_error: Option<EvalError> = None;
+    let mut least_error: Option<SqlError> = None;
     for arg in args {
         match arg.eval_in(ctx, columns, arena) {
             Ok(Datum::Bool(value)) if value == decides => return Ok(Datum::Bool(decides)),
             Ok(Datum::Null) => result = Datum::Null,
             Ok(_) => {}
-            Err(error) if error.is_out_of_memory() => return Err(error),
+            Err(error) if error.sqlstate == SqlState::OUT_OF_MEMORY => return Err(error),
             Err(error) => keep_least(&mut least_error, error),
         }
     }
@@ -235,7 +239,7 @@ fn connective<'a, C: Columns<'a> + ?Sized>(
 }
 
 /// Of several errors the least one is raised, so that it does not matter which is met first.
-pub(crate) fn keep_least(least: &mut Option<EvalError>, error: EvalError) {
+pub(crate) fn keep_least(least: &mut Option<SqlError>, error: SqlError) {
     if least.as_ref().is_none_or(|kept| error < *kept) {
         *least = Some(error);
     }
@@ -246,7 +250,7 @@ fn coalesce<'a, C: Columns<'a> + ?Sized>(
     ctx: &EvalCtx,
     columns: &C,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     for arg in args {
         let value = arg.eval_in(ctx, columns, arena)?;
         if !value.is_null() {

@@ -7,10 +7,9 @@
 //! What some functions return depends on settings such as the time zone. Those go by the settings of whoever evaluates them, until
 //! they are bound to some ([`Func::bound_to`]): then a plan means the same wherever it runs.
 
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use repr::format::FormatCtx;
-use repr::{Datum, Level, RowArena, SqlType};
+use repr::{Datum, Level, RowArena, SqlError, SqlType};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -79,7 +78,7 @@ pub use quote::{quote_ident, quote_literal};
 pub(crate) use regex::{Rules, regexp_matches};
 
 /// What an implementation returns.
-pub type EvalResult<'a> = Result<Datum<'a>, EvalError>;
+pub type EvalResult<'a> = Result<Datum<'a>, SqlError>;
 
 /// An implementation over evaluated arguments. `ty` is the result type of the call, typmod included; results that need memory
 /// borrow from the arena.

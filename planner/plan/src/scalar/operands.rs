@@ -13,8 +13,7 @@
 
 use super::ScalarExpr;
 use super::eval::{Columns, EvalCtx};
-use crate::error::EvalError;
-use repr::{Datum, RowArena};
+use repr::{Datum, RowArena, SqlError, SqlState};
 use smallvec::SmallVec;
 use std::cell::OnceCell;
 
@@ -63,18 +62,18 @@ impl ScalarExpr {
 /// What a body reads: the columns around it, and its operands.
 struct Scope<'s, 'a, C: ?Sized> {
     operands: &'a [ScalarExpr],
-    values: SmallVec<[OnceCell<Result<Datum<'a>, EvalError>>; 2]>,
+    values: SmallVec<[OnceCell<Result<Datum<'a>, SqlError>>; 2]>,
     ctx: &'s EvalCtx,
     outer: &'s C,
     arena: &'a RowArena,
 }
 
 impl<'a, C: Columns<'a> + ?Sized> Columns<'a> for Scope<'_, 'a, C> {
-    fn column(&self, index: usize) -> Result<Datum<'a>, EvalError> {
+    fn column(&self, index: usize) -> Result<Datum<'a>, SqlError> {
         self.outer.column(index)
     }
 
-    fn operand(&self, index: usize) -> Result<Datum<'a>, EvalError> {
+    fn operand(&self, index: usize) -> Result<Datum<'a>, SqlError> {
         let operand = self.operands.get(index).ok_or_else(unbound)?;
         let evaluate = || operand.eval_in(self.ctx, self.outer, self.arena);
         self.values[index].get_or_init(evaluate).clone()
@@ -88,7 +87,7 @@ pub(super) fn eval<'a, C: Columns<'a> + ?Sized>(
     ctx: &EvalCtx,
     outer: &C,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let (body, operands) = args.split_last().ok_or_else(unbound)?;
     let scope = Scope {
         operands,
@@ -103,6 +102,9 @@ pub(super) fn eval<'a, C: Columns<'a> + ?Sized>(
 }
 
 #[cold]
-pub(super) fn unbound() -> EvalError {
-    EvalError::new("XX000", "an operand is read outside of its expression")
+pub(super) fn unbound() -> SqlError {
+    SqlError::new(
+        SqlState::INTERNAL_ERROR,
+        "an operand is read outside of its expression",
+    )
 }

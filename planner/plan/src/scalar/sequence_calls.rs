@@ -3,7 +3,7 @@
 //! `nextval` may have to wait until numbers are reserved, and evaluation never waits. So an evaluation that meets such a call ends, and tells what was asked. The session finds
 //! the answer and evaluates the expression again, with all answers so far. Each call is asked once: an expression is a function of its row and the answers.
 
-use crate::error::EvalError;
+use repr::{SqlError, SqlState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// A call of such a function. Sequences are OIDs.
@@ -134,7 +134,7 @@ impl SequenceAnswers {
     }
 
     /// The answer to a call, or an error that ends the evaluation. AND and OR pass over errors, so there may be further calls until it ends.
-    pub(crate) fn ask(&self, call: SequenceCall) -> Result<Option<i64>, EvalError> {
+    pub(crate) fn ask(&self, call: SequenceCall) -> Result<Option<i64>, SqlError> {
         let mut asked = self.asked();
         let Asked {
             answers,
@@ -148,18 +148,16 @@ impl SequenceAnswers {
             }
             *open = Some(call);
         }
-        Err(EvalError::new("XX000", "a sequence was not asked yet"))
+        Err(SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            "a sequence was not asked yet",
+        ))
     }
 }
 
 /// The error for a call where the order or the number of evaluations would not be PostgreSQL's.
-pub fn misplaced(function: &str) -> EvalError {
-    EvalError {
-        hint: Some(
-            "Call it in the select list of the whole statement, in VALUES, in SET, or as the DEFAULT of a column.".to_owned(),
-        ),
-        ..EvalError::new("0A000", format!("{function}() cannot be used in this place"))
-    }
+pub fn misplaced(function: &str) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{function}() cannot be used in this place")).with_hint("Call it in the select list of the whole statement, in VALUES, in SET, or as the DEFAULT of a column.")
 }
 
 #[cfg(test)]
@@ -243,6 +241,9 @@ mod tests {
         let refused = last
             .eval(&EvalCtx::default(), &[], &RowArena::new())
             .map(drop);
-        assert_eq!(refused.unwrap_err().sqlstate, "0A000");
+        assert_eq!(
+            refused.unwrap_err().sqlstate,
+            SqlState::FEATURE_NOT_SUPPORTED
+        );
     }
 }

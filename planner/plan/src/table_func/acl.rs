@@ -1,11 +1,10 @@
 //! Access privileges, written as PostgreSQL does: `grantee=privileges/grantor`.
 
 use super::TableRows;
-use crate::error::EvalError;
 use crate::scalar::catalog_fns::{RegKind, catalog};
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::quote_ident;
-use repr::{Datum, Diff, Row};
+use repr::{Datum, Diff, Row, SqlError, SqlState};
 
 /// The letters of privileges (PostgreSQL 15, 5.7).
 const PRIVILEGES: [(char, &str); 14] = [
@@ -26,16 +25,21 @@ const PRIVILEGES: [(char, &str); 14] = [
 ];
 
 /// A row for each privilege of each element: grantor, grantee (0: everybody), privilege, whether it may be granted on.
-pub(super) fn exploded(ctx: &EvalCtx, items: Datum<'_>) -> Result<TableRows, EvalError> {
+pub(super) fn exploded(ctx: &EvalCtx, items: Datum<'_>) -> Result<TableRows, SqlError> {
     let mut rows: Vec<(Row, Diff)> = vec![];
     for item in items.unwrap_array().iter() {
         let Datum::String(text) = item else {
-            return Err(EvalError::new(
-                "22004",
+            return Err(SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
                 "ACL arrays must not contain null values",
             ));
         };
-        let refused = || EvalError::new("22P02", format!("invalid ACL item: \"{text}\""));
+        let refused = || {
+            SqlError::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                format!("invalid ACL item: \"{text}\""),
+            )
+        };
         let (grantee, rest) = name(text).ok_or_else(refused)?;
         let (letters, grantor) = rest
             .strip_prefix('=')
@@ -87,6 +91,6 @@ fn name(text: &str) -> Option<(String, &str)> {
     }
 }
 
-fn role_oid(ctx: &EvalCtx, name: &str) -> Result<u32, EvalError> {
+fn role_oid(ctx: &EvalCtx, name: &str) -> Result<u32, SqlError> {
     catalog(ctx)?.lookup(RegKind::Role, &quote_ident(name))
 }

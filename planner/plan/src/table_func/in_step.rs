@@ -1,9 +1,8 @@
 //! Functions that return their rows in step: `ROWS FROM (f(), g())`, and several in one select list.
 
 use super::{TableFunc, TableRows};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, Diff, Row, RowPacker};
+use repr::{Datum, Diff, Row, RowPacker, SqlError};
 use serde::{Deserialize, Serialize};
 
 /// One of several functions: it takes the next so many arguments.
@@ -18,7 +17,7 @@ pub(super) fn rows(
     ordinality: bool,
     ctx: &EvalCtx,
     mut args: &[Datum<'_>],
-) -> Result<TableRows, EvalError> {
+) -> Result<TableRows, SqlError> {
     let mut sets = vec![];
     for call in calls {
         let own;

@@ -4,9 +4,8 @@ use super::ORDERED_FLOATS_MAX;
 use super::exact::ExactSum;
 use super::frame::{Parts, Range};
 use crate::agg::{AggregateFunc, Float, Spread, add_float32, add_float64, overflow};
-use crate::error::EvalError;
 use repr::numeric::{Moments, Precision};
-use repr::{Datum, Decimal, Interval, Numeric, RowArena, SqlType, TimeError};
+use repr::{Datum, Decimal, Interval, Numeric, RowArena, SqlError, SqlState, SqlType, TimeError};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -77,7 +76,7 @@ pub(crate) fn aggregate<'a>(
     moves: bool,
     values: &[Datum<'a>],
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let is_exact = moves
         && values.len() > ORDERED_FLOATS_MAX
         && matches!(func, AggregateFunc::SumFloat32 | AggregateFunc::SumFloat64);
@@ -138,7 +137,7 @@ impl Accumulator {
         wanted: Parts,
         values: Values<'_, '_>,
         steps: &mut usize,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         let rows: usize = wanted.iter().map(|(start, end)| end - start).sum();
         if matches!(self, Accumulator::Reread) {
             *held = wanted;
@@ -164,7 +163,7 @@ impl Accumulator {
         wanted: Range,
         values: Values<'_, '_>,
         steps: &mut usize,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         let mut may_go_on = || match steps.checked_sub(1) {
             Some(left) => {
                 *steps = left;
@@ -205,7 +204,7 @@ impl Accumulator {
         position: usize,
         values: Values<'_, '_>,
         is_added: bool,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         let value = values(position);
         if value.is_null() {
             return Ok(());
@@ -284,7 +283,7 @@ impl Accumulator {
         parts: &Parts,
         values: Values<'_, 'a>,
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         let none_or = |count: i64, value: Datum<'a>| if count == 0 { Datum::Null } else { value };
         match self {
             Accumulator::Count(count) => Ok(Datum::Int64(*count)),
@@ -293,7 +292,7 @@ impl Accumulator {
                 AggregateFunc::SumInt8 => Ok(Datum::Numeric(Numeric::from_i128(*sum)?)),
                 _ => i64::try_from(*sum)
                     .map(Datum::Int64)
-                    .map_err(|_| EvalError::out_of_range("bigint")),
+                    .map_err(|_| SqlError::out_of_range("bigint")),
             },
             Accumulator::Truth { truths, falsehoods } => {
                 let is_true = match func {
@@ -365,7 +364,10 @@ impl Accumulator {
             Accumulator::Float64(sum) => Ok(Datum::from(*sum)),
             Accumulator::Spread(state) => match func {
                 AggregateFunc::SpreadFloat(measure) => Ok(state.measure(*measure)),
-                _ => Err(EvalError::new("XX000", "an aggregate has no measure")),
+                _ => Err(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
+                    "an aggregate has no measure",
+                )),
             },
             Accumulator::Reread => reread(func, parts, values, arena),
         }
@@ -377,7 +379,7 @@ fn reread<'a>(
     parts: &Parts,
     values: Values<'_, 'a>,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let positions = parts.iter().flat_map(|(start, end)| *start..*end);
     func.eval(positions.map(|position| (values(position), 1)), arena)
 }
@@ -447,7 +449,7 @@ impl Numbers {
         self.nans + self.infinities + self.neg_infinities
     }
 
-    fn sum<'a>(&self, arena: &'a RowArena) -> Result<Datum<'a>, EvalError> {
+    fn sum<'a>(&self, arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
         if self.infinite() > 0 {
             let sum = match (self.nans, self.infinities, self.neg_infinities) {
                 (0, 0, _) => Numeric::NEG_INFINITY,
@@ -467,7 +469,7 @@ impl Numbers {
         Ok(total.map_or(Datum::Null, |total| total.to_datum(arena)))
     }
 
-    fn spread<'a>(&self, measure: Spread, arena: &'a RowArena) -> Result<Datum<'a>, EvalError> {
+    fn spread<'a>(&self, measure: Spread, arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
         let finite = self.finite.iter().map(|(scale, sums)| {
             Moments::from_limbs(sums.count.into(), &sums.sum, &sums.squares, *scale)
         });
@@ -513,7 +515,7 @@ impl Floats {
         }
     }
 
-    fn value(&self, func: &AggregateFunc) -> Result<Datum<'static>, EvalError> {
+    fn value(&self, func: &AggregateFunc) -> Result<Datum<'static>, SqlError> {
         let (sum, is_finite) = match (self.nans, self.infinities, self.neg_infinities) {
             _ if self.count == 0 => return Ok(Datum::Null),
             (0, 0, 0) => (self.finite.value(), true),

@@ -2,8 +2,7 @@
 
 use super::run::View;
 use super::{Bound, Exclude, Frame, FrameUnits, Operand};
-use crate::error::EvalError;
-use repr::{Datum, Numeric, PgTimestamp};
+use repr::{Datum, Numeric, PgTimestamp, SqlError, SqlState};
 use std::cmp::Ordering;
 
 /// Positions, the last one exclusive.
@@ -27,7 +26,7 @@ impl Edges {
         view: View<'_>,
         position: usize,
         steps: &mut usize,
-    ) -> Result<Option<Range>, EvalError> {
+    ) -> Result<Option<Range>, SqlError> {
         let (units, start, end) = (frame.units, &frame.start, &frame.end);
         let is_found = find(&mut self.start, start, false, units, view, position, steps)?
             && find(&mut self.end, end, true, units, view, position, steps)?;
@@ -43,7 +42,7 @@ fn find(
     view: View<'_>,
     position: usize,
     steps: &mut usize,
-) -> Result<bool, EvalError> {
+) -> Result<bool, SqlError> {
     let (operand, is_following) = match bound {
         Bound::Reach(reach) => return search(edge, reach, is_end, view, position, steps),
         Bound::Unbounded => {
@@ -88,10 +87,10 @@ fn search(
     view: View<'_>,
     position: usize,
     steps: &mut usize,
-) -> Result<bool, EvalError> {
+) -> Result<bool, SqlError> {
     let Some(order) = view.order_key.first() else {
-        return Err(EvalError::new(
-            "XX000",
+        return Err(SqlError::new(
+            SqlState::INTERNAL_ERROR,
             "a window with a RANGE has no order",
         ));
     };
@@ -134,17 +133,20 @@ fn search(
 ///
 /// # Errors
 /// 22004 for NULL, 22013 for a negative number.
-pub fn offset(value: Datum<'_>, is_end: bool) -> Result<i128, EvalError> {
+pub fn offset(value: Datum<'_>, is_end: bool) -> Result<i128, SqlError> {
     let which = if is_end { "ending" } else { "starting" };
     match value {
         Datum::Null => {
             let message = format!("frame {which} offset must not be null");
-            Err(EvalError::new("22004", message))
+            Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
         }
         value => match value.unwrap_int64() {
             ..0 => {
                 let message = format!("frame {which} offset must not be negative");
-                Err(EvalError::new("22013", message))
+                Err(SqlError::new(
+                    SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE,
+                    message,
+                ))
             }
             rows => Ok(rows.into()),
         },

@@ -3,9 +3,8 @@
 use super::accumulate::Accumulator;
 use super::frame::{Edges, Parts, Range, parts};
 use super::{Exclude, FrameUnits, Operand, WindowExpr, WindowFunc, bucket, compare_keys, nth};
-use crate::error::EvalError;
 use crate::mir::ColumnOrder;
-use repr::{Datum, Row, RowArena, RowPacker, RowRef};
+use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
 
 /// The rows of a partition in the order of the window, as [`super::compare_rows`] has it.
 pub trait Partition {
@@ -142,7 +141,7 @@ impl Evaluation {
         rows: &dyn Partition,
         steps: &mut usize,
         out: &mut RowPacker,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         if *steps == 0 {
             return Ok(false);
         }
@@ -203,7 +202,7 @@ impl Function {
         view: View<'_>,
         position: usize,
         steps: &mut usize,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         let aggregate = match &expr.func {
             WindowFunc::RowNumber
             | WindowFunc::Rank
@@ -240,7 +239,7 @@ impl Function {
         view: View<'_>,
         position: usize,
         out: &mut RowPacker,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         let count = view.count();
         let peers = view.peers.range(view.peers.current).unwrap_or_default();
         let value = |n: usize, position: usize| {
@@ -323,8 +322,13 @@ impl Function {
     }
 }
 
-fn argument(expr: &WindowExpr, n: usize) -> Result<&Operand, EvalError> {
-    let missing = || EvalError::new("XX000", "a window function lacks an argument");
+fn argument(expr: &WindowExpr, n: usize) -> Result<&Operand, SqlError> {
+    let missing = || {
+        SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            "a window function lacks an argument",
+        )
+    };
     expr.args.get(n).ok_or_else(missing)
 }
 

@@ -11,11 +11,11 @@ use plan::scalar::Unmaterializable;
 use plan::scalar::func::{JsonRows, RecordColumn};
 use plan::table_func::StepCall;
 use plan::window::{Bound, Exclude, Frame, FrameUnits, Operand};
-use plan::{EvalError, Func, Mfp, ScalarExpr, TableFunc, WindowExpr, WindowFunc};
+use plan::{Func, Mfp, ScalarExpr, TableFunc, WindowExpr, WindowFunc};
 use repr::json::parse_jsonb;
 use repr::{
     CompositeType, Datum, EnumKey, EnumLabel, EnumType, EnumValue, GlobalId, NumericTypmod, Row,
-    RowArena, ShardId, SqlType,
+    RowArena, ShardId, SqlError, SqlState, SqlType,
 };
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ fn block() -> Mfp {
         scale: 2,
     }));
     let error = ScalarExpr::Literal(
-        Err(EvalError::division_by_zero()),
+        Err(SqlError::division_by_zero()),
         SqlType::Bool.nullable(false),
     );
     let mut block = Mfp::identity(3)
@@ -119,7 +119,7 @@ fn dataflow() -> Dataflow {
             rows: Ok(vec![(Row::pack_slice(&[Datum::Int32(1), Datum::Null]), 2)]),
         },
         Node::Constant {
-            rows: Err(EvalError::out_of_range("integer")),
+            rows: Err(SqlError::out_of_range("integer")),
         },
         Node::GetArrangement {
             id: Id::Global(GlobalId(7)),
@@ -528,6 +528,6 @@ fn plans_that_nest_too_deeply_are_refused() {
     );
     assert_eq!(
         nested(400).to_bytes().expect_err("too deep").sqlstate,
-        "54001"
+        SqlState::STATEMENT_TOO_COMPLEX
     );
 }

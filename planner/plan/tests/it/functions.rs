@@ -2,9 +2,8 @@
 //! the script says otherwise.
 
 use crate::term;
-use plan::EvalError;
 use plan::scalar::EvalCtx;
-use repr::{Datum, RowArena};
+use repr::{Datum, RowArena, SqlError};
 use std::error::Error;
 use std::path::Path;
 
@@ -40,7 +39,7 @@ impl goldenscript::Runner for Runner {
 }
 
 /// The value in its text form, or the error.
-pub fn show(ctx: &EvalCtx, result: &Result<Datum<'_>, EvalError>) -> String {
+pub fn show(ctx: &EvalCtx, result: &Result<Datum<'_>, SqlError>) -> String {
     match result {
         Ok(Datum::Null) => "NULL".to_owned(),
         Ok(datum) => {

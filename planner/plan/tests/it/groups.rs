@@ -4,14 +4,14 @@ use plan::agg::{AggregateExpr, AggregateFunc};
 use plan::eval::{Collections, Env, Limits, eval};
 use plan::mir::Id;
 use plan::scalar::eval::EvalCtx;
-use plan::{EvalError, Mir, ScalarExpr};
-use repr::{ColumnType, Datum, Diff, GlobalId, Row, SqlType};
+use plan::{Mir, ScalarExpr};
+use repr::{ColumnType, Datum, Diff, GlobalId, Row, SqlError, SqlType};
 use std::sync::Arc;
 
 struct Table(Arc<Vec<(Row, Diff)>>);
 
 impl Collections for Table {
-    fn rows(&self, _: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, EvalError> {
+    fn rows(&self, _: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
         Ok(Arc::clone(&self.0))
     }
 }

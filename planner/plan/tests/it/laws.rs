@@ -2,9 +2,9 @@
 
 use plan::mfp::{MfpPlan, MfpScratch};
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Func, Mfp, ScalarExpr};
+use plan::{Func, Mfp, ScalarExpr};
 use proptest::prelude::*;
-use repr::{ColumnType, Datum, Numeric, Row, RowArena, SqlType};
+use repr::{ColumnType, Datum, Numeric, Row, RowArena, SqlError, SqlType};
 
 /// The columns of the random rows: two int4, a bool, a text, a numeric; all nullable.
 const TYPES: [SqlType; 5] = [
@@ -118,7 +118,7 @@ fn mfp() -> impl Strategy<Value = Mfp> {
     })
 }
 
-fn eval(e: &ScalarExpr, row: &Row) -> Result<Row, EvalError> {
+fn eval(e: &ScalarExpr, row: &Row) -> Result<Row, SqlError> {
     let arena = RowArena::new();
     e.eval(&EvalCtx::default(), &row.unpack(), &arena)
         .map(|d| Row::pack_slice(&[d]))

@@ -1,25 +1,27 @@
 //! The interpreter stops where it is told to.
 
 use crate::term;
-use plan::EvalError;
 use plan::eval::{Collections, Env, Limits, eval};
 use plan::scalar::EvalCtx;
-use repr::{Diff, GlobalId, Row};
+use repr::{Diff, GlobalId, Row, SqlError, SqlState};
 use std::cell::Cell;
 use std::sync::Arc;
 
 struct Nothing;
 
 impl Collections for Nothing {
-    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, EvalError> {
-        Err(EvalError::new("42P01", format!("{id} does not exist")))
+    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
+        Err(SqlError::new(
+            SqlState::UNDEFINED_TABLE,
+            format!("{id} does not exist"),
+        ))
     }
 }
 
 /// A billion rows, if nobody stops it.
 const ENDLESS: &str = "flatmap(generate_series(1, 1000000000), const([1]))";
 
-fn run(plan: &str, limits: Limits<'_>) -> Result<Vec<(Row, Diff)>, EvalError> {
+fn run(plan: &str, limits: Limits<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
     let plan = term::mir(&term::parse(plan), &Default::default());
     eval(
         &plan,
@@ -42,7 +44,7 @@ fn rows_and_bytes_are_limited() {
         },
     )
     .expect_err("too many rows");
-    assert_eq!(error.sqlstate, "53200");
+    assert_eq!(error.sqlstate, SqlState::OUT_OF_MEMORY);
     let error = run(
         ENDLESS,
         Limits {
@@ -51,7 +53,7 @@ fn rows_and_bytes_are_limited() {
         },
     )
     .expect_err("too many bytes");
-    assert_eq!(error.sqlstate, "53200");
+    assert_eq!(error.sqlstate, SqlState::OUT_OF_MEMORY);
     let joined = format!("join([], {ENDLESS}, {ENDLESS})").replace("1000000000", "100");
     assert!(
         run(
@@ -85,8 +87,8 @@ fn work_without_output_can_be_cancelled() {
         if asked.get() < 3 {
             Ok(())
         } else {
-            Err(EvalError::new(
-                "57014",
+            Err(SqlError::new(
+                SqlState::QUERY_CANCELED,
                 "canceling statement due to user request",
             ))
         }
@@ -101,7 +103,7 @@ fn work_without_output_can_be_cancelled() {
         },
     )
     .expect_err("cancelled");
-    assert_eq!(error.sqlstate, "57014");
+    assert_eq!(error.sqlstate, SqlState::QUERY_CANCELED);
     assert_eq!(asked.get(), 3);
 }
 
@@ -133,5 +135,8 @@ fn missing_collections_are_errors() {
         limits: Limits::NONE,
         time: None,
     };
-    assert_eq!(eval(&plan, &env).expect_err("missing").sqlstate, "42P01");
+    assert_eq!(
+        eval(&plan, &env).expect_err("missing").sqlstate,
+        SqlState::UNDEFINED_TABLE
+    );
 }

@@ -5,8 +5,8 @@ use crate::term::{self, Tables};
 use plan::eval::{Collections, Env, Limits, eval};
 use plan::explain::{NoNames, explain_mir};
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Finishing, Mir};
-use repr::{Diff, GlobalId, Row};
+use plan::{Finishing, Mir};
+use repr::{Diff, GlobalId, Row, SqlError, SqlState};
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
@@ -26,16 +26,16 @@ struct Runner {
 struct Contents(BTreeMap<GlobalId, Arc<Vec<(Row, Diff)>>>);
 
 impl Collections for Contents {
-    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, EvalError> {
+    fn rows(&self, id: GlobalId) -> Result<Arc<Vec<(Row, Diff)>>, SqlError> {
         self.0
             .get(&id)
             .cloned()
-            .ok_or_else(|| EvalError::new("42P01", format!("{id} does not exist")))
+            .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, format!("{id} does not exist")))
     }
 }
 
 impl Runner {
-    fn eval(&self, plan: &Mir) -> Result<Vec<(Row, Diff)>, EvalError> {
+    fn eval(&self, plan: &Mir) -> Result<Vec<(Row, Diff)>, SqlError> {
         let env = Env {
             collections: &self.contents,
             ctx: &EvalCtx::default(),

@@ -1,14 +1,14 @@
 //! Conditions on `mz_now()`.
 
 use crate::term;
+use plan::Mfp;
 use plan::mfp::{Interval, MfpPlan, MfpScratch};
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Mfp};
 use proptest::prelude::*;
-use repr::{Datum, Row};
+use repr::{Datum, Row, SqlError, SqlState};
 
 /// A block over two `mz_timestamp` columns, with these predicates.
-fn block(predicates: &[&str]) -> Result<Mfp, EvalError> {
+fn block(predicates: &[&str]) -> Result<Mfp, SqlError> {
     let predicates = predicates
         .iter()
         .map(|text| term::scalar(&term::parse(text)));
@@ -104,7 +104,7 @@ fn other_uses_of_mz_now_are_refused() {
         "is_null(mz_now())",
     ] {
         let error = block(&[predicate]).expect_err(predicate);
-        assert_eq!(error.sqlstate, "0A000");
+        assert_eq!(error.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
     }
     let mut mapped = Mfp::identity(0).map([term::scalar(&term::parse("mz_now()"))]);
     assert!(mapped.extract_temporal().is_err());

@@ -5,7 +5,7 @@ use plan::mir::{ColumnOrder, Id, JoinImplementation, Mir};
 use plan::scalar::Unmaterializable;
 use plan::{Func, ScalarExpr, TableFunc};
 use repr::format::{FormatCtx, parse_datum};
-use repr::{ColumnType, Datum, GlobalId, Row, RowArena, SqlType};
+use repr::{ColumnType, Datum, GlobalId, Row, RowArena, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 
 /// One term.
@@ -254,7 +254,7 @@ pub fn mir(term: &Term, tables: &Tables) -> Mir {
         }
         ("const", rows) => constant(rows),
         ("error", [Term::Text(message)]) => Mir::Constant {
-            rows: Err(plan::EvalError::new("XX000", message.as_str())),
+            rows: Err(SqlError::new(SqlState::INTERNAL_ERROR, message.as_str())),
             types: vec![SqlType::Int32.nullable(true)],
         },
         ("let", [Term::Word(id), value, body]) => Mir::Let {

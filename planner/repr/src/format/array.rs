@@ -1,17 +1,16 @@
 //! Arrays as text: `{1,2,NULL}`, `[0:1]={1,2}`, `{{1,2},{3,4}}`; vectors: `1 2 3`.
 
-use std::fmt;
-
 use super::{FormatCtx, Rules, parse_datum, parse_datum_by, to_text, trim};
 use crate::arena::RowArena;
 use crate::array::{ARRAY_DIMS_MAX, ArrayDim, ArrayRef};
 use crate::datum::Datum;
-use crate::error::FormatError;
 use crate::types::SqlType;
+use crate::{SqlError, SqlState};
+use std::fmt;
 
-fn malformed(text: &str, detail: &str) -> FormatError {
+fn malformed(text: &str, detail: &str) -> SqlError {
     let message = format!("malformed array literal: \"{text}\"");
-    let error = FormatError::new("22P02", message);
+    let error = SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message);
     match detail {
         "" => error,
         detail => error.with_detail(detail),
@@ -21,9 +20,9 @@ fn malformed(text: &str, detail: &str) -> FormatError {
 /// The most elements that text may have: they are gathered before they are packed. More than functions make, so that each array can be read again.
 const ELEMENTS_MAX: usize = 1 << 24;
 
-fn too_many_elements() -> FormatError {
-    FormatError::new(
-        "54000",
+fn too_many_elements() -> SqlError {
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
         format!("array size exceeds the maximum allowed ({ELEMENTS_MAX})"),
     )
 }
@@ -34,7 +33,7 @@ pub(super) fn parse_vector<'a>(
     text: &'a str,
     ctx: &FormatCtx,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     if text.split_ascii_whitespace().nth(ELEMENTS_MAX).is_some() {
         return Err(too_many_elements());
     }
@@ -56,7 +55,7 @@ pub(super) fn parse<'a>(
     text: &'a str,
     ctx: &FormatCtx,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     let (declared, body) = split_dimensions(text)?;
     let mut parser = Parser {
         text,
@@ -94,7 +93,7 @@ pub(super) fn parse<'a>(
 }
 
 /// Takes `[1:2][0:3]=` off the front.
-fn split_dimensions(text: &str) -> Result<(Option<Vec<ArrayDim>>, &str), FormatError> {
+fn split_dimensions(text: &str) -> Result<(Option<Vec<ArrayDim>>, &str), SqlError> {
     let mut rest = text.trim_start();
     let mut dims = Vec::new();
     while let Some(open) = rest.strip_prefix('[') {
@@ -114,8 +113,8 @@ fn split_dimensions(text: &str) -> Result<(Option<Vec<ArrayDim>>, &str), FormatE
                 length,
             }),
             Ok(_) | Err(_) => {
-                return Err(FormatError::new(
-                    "2202E",
+                return Err(SqlError::new(
+                    SqlState::ARRAY_SUBSCRIPT_ERROR,
                     "upper bound cannot be less than lower bound",
                 ));
             }
@@ -153,11 +152,11 @@ struct Parser<'a, 'c> {
 }
 
 impl<'a> Parser<'a, '_> {
-    fn fail<T>(&self, detail: &str) -> Result<T, FormatError> {
+    fn fail<T>(&self, detail: &str) -> Result<T, SqlError> {
         Err(malformed(self.text, detail))
     }
 
-    fn peek(&mut self) -> Result<char, FormatError> {
+    fn peek(&mut self) -> Result<char, SqlError> {
         self.rest = self.rest.trim_start();
         match self.rest.chars().next() {
             Some(c) => Ok(c),
@@ -170,10 +169,10 @@ impl<'a> Parser<'a, '_> {
     }
 
     /// Reads from an opening to its closing brace.
-    fn array(&mut self, depth: usize) -> Result<(), FormatError> {
+    fn array(&mut self, depth: usize) -> Result<(), SqlError> {
         if depth >= ARRAY_DIMS_MAX {
-            return Err(FormatError::new(
-                "54000",
+            return Err(SqlError::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
                 format!(
                     "number of array dimensions ({}) exceeds the maximum allowed \
                      ({ARRAY_DIMS_MAX})",
@@ -223,7 +222,7 @@ impl<'a> Parser<'a, '_> {
         Ok(())
     }
 
-    fn element(&mut self) -> Result<(), FormatError> {
+    fn element(&mut self) -> Result<(), SqlError> {
         let datum = match self.peek()? {
             '"' => {
                 let text = self.quoted()?;
@@ -246,7 +245,7 @@ impl<'a> Parser<'a, '_> {
         Ok(())
     }
 
-    fn quoted(&mut self) -> Result<&'a str, FormatError> {
+    fn quoted(&mut self) -> Result<&'a str, SqlError> {
         self.bump('"');
         let mut escaped = false;
         for (at, c) in self.rest.char_indices() {
@@ -264,7 +263,7 @@ impl<'a> Parser<'a, '_> {
         self.fail("Unexpected end of input.")
     }
 
-    fn unquoted(&mut self) -> Result<&'a str, FormatError> {
+    fn unquoted(&mut self) -> Result<&'a str, SqlError> {
         let mut escaped = false;
         // Blanks at the end do not count, unless escaped.
         let mut end = 0;

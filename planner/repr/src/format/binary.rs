@@ -1,26 +1,26 @@
 //! Postgres's binary forms. Lengths are compared with what is there before anything is allocated.
 
-use std::fmt::Write;
-
-use bytes::{BufMut, BytesMut};
-
 use super::{name_fit, string};
 use crate::arena::RowArena;
 use crate::array::{ARRAY_DIMS_MAX, ArrayDim, ArrayRef, RecordRef};
 use crate::datum::{Datum, Uuid};
-use crate::error::FormatError;
 use crate::inet::Inet;
-use crate::json;
 use crate::numeric::{Decimal, Numeric, NumericBinaryError, NumericError, fit_typmod};
 use crate::time::{Date, Interval, PgTimestamp, Time};
 use crate::types::{CompositeType, SqlType};
+use crate::{SqlError, SqlState, json};
+use bytes::{BufMut, BytesMut};
+use std::fmt::Write;
 
-fn insufficient() -> FormatError {
-    FormatError::new("08P01", "insufficient data left in message")
+fn insufficient() -> SqlError {
+    SqlError::new(
+        SqlState::PROTOCOL_VIOLATION,
+        "insufficient data left in message",
+    )
 }
 
-fn malformed(message: impl Into<String>) -> FormatError {
-    FormatError::new("22P03", message)
+fn malformed(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, message)
 }
 
 /// What is left of a binary value.
@@ -29,7 +29,7 @@ struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, length: usize) -> Result<&'a [u8], FormatError> {
+    fn take(&mut self, length: usize) -> Result<&'a [u8], SqlError> {
         let (taken, rest) = self
             .rest
             .split_at_checked(length)
@@ -38,7 +38,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], FormatError> {
+    fn array<const N: usize>(&mut self) -> Result<[u8; N], SqlError> {
         let (taken, rest) = self
             .rest
             .split_first_chunk::<N>()
@@ -47,19 +47,19 @@ impl<'a> Reader<'a> {
         Ok(*taken)
     }
 
-    fn i32(&mut self) -> Result<i32, FormatError> {
+    fn i32(&mut self) -> Result<i32, SqlError> {
         self.array().map(i32::from_be_bytes)
     }
 
-    fn u32(&mut self) -> Result<u32, FormatError> {
+    fn u32(&mut self) -> Result<u32, SqlError> {
         self.array().map(u32::from_be_bytes)
     }
 
-    fn i64(&mut self) -> Result<i64, FormatError> {
+    fn i64(&mut self) -> Result<i64, SqlError> {
         self.array().map(i64::from_be_bytes)
     }
 
-    fn finish(&self) -> Result<(), FormatError> {
+    fn finish(&self) -> Result<(), SqlError> {
         match self.rest {
             [] => Ok(()),
             _ => Err(malformed("incorrect binary data format")),
@@ -75,7 +75,7 @@ pub fn parse_binary<'a>(
     ty: &SqlType,
     bytes: &'a [u8],
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     let mut reader = Reader { rest: bytes };
     let datum = read(ty, &mut reader, arena)?;
     reader.finish()?;
@@ -86,7 +86,7 @@ fn read<'a>(
     ty: &SqlType,
     reader: &mut Reader<'a>,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     Ok(match ty {
         SqlType::Bool => Datum::Bool(reader.array::<1>()? != [0]),
         SqlType::Int16 => Datum::Int16(i16::from_be_bytes(reader.array()?)),
@@ -157,39 +157,36 @@ fn read<'a>(
         SqlType::Composite(ty) => read_composite(ty, reader, arena)?,
         SqlType::Void => Datum::String(""),
         SqlType::Record(_) => {
-            return Err(FormatError::new(
-                "0A000",
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
                 "input of anonymous composite types is not implemented",
             ));
         }
         SqlType::AnyArray | SqlType::AnyElement | SqlType::Any => {
-            return Err(FormatError::new(
-                "0A000",
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
                 format!("cannot accept a value of type {}", ty.base_name()),
             ));
         }
     })
 }
 
-fn read_str<'a>(reader: &mut Reader<'a>) -> Result<&'a str, FormatError> {
+fn read_str<'a>(reader: &mut Reader<'a>) -> Result<&'a str, SqlError> {
     string::text_of(reader.take(reader.rest.len())?)
 }
 
 /// The byte before the text of `jsonb` and `jsonpath`.
-fn read_version(ty: &str, reader: &mut Reader<'_>) -> Result<(), FormatError> {
+fn read_version(ty: &str, reader: &mut Reader<'_>) -> Result<(), SqlError> {
     match reader.array()? {
         [json::BINARY_VERSION] => Ok(()),
         [version] => {
             let message = format!("unsupported {ty} version number {version}");
-            Err(FormatError::new("XX000", message))
+            Err(SqlError::new(SqlState::INTERNAL_ERROR, message))
         }
     }
 }
 
-fn read_numeric<'a>(
-    reader: &mut Reader<'_>,
-    arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+fn read_numeric<'a>(reader: &mut Reader<'_>, arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
     let bytes = reader.take(reader.rest.len())?;
     let number = match Numeric::parse_binary(bytes) {
         Err(NumericBinaryError::Overflow) => {
@@ -206,7 +203,7 @@ fn read_numeric<'a>(
     })
 }
 
-fn read_date(reader: &mut Reader<'_>) -> Result<Date, FormatError> {
+fn read_date(reader: &mut Reader<'_>) -> Result<Date, SqlError> {
     let date = Date(reader.i32()?);
     match date.is_finite() {
         false => Ok(date),
@@ -214,21 +211,24 @@ fn read_date(reader: &mut Reader<'_>) -> Result<Date, FormatError> {
     }
 }
 
-fn read_interval(reader: &mut Reader<'_>) -> Result<Interval, FormatError> {
+fn read_interval(reader: &mut Reader<'_>) -> Result<Interval, SqlError> {
     let micros = reader.i64()?;
     let days = reader.i32()?;
     Ok(Interval::new(reader.i32()?, days, micros))
 }
 
-fn read_time(reader: &mut Reader<'_>) -> Result<Time, FormatError> {
+fn read_time(reader: &mut Reader<'_>) -> Result<Time, SqlError> {
     let time = Time(reader.i64()?);
     if !(Time(0)..=Time::MAX).contains(&time) {
-        return Err(FormatError::new("22008", "time out of range"));
+        return Err(SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            "time out of range",
+        ));
     }
     Ok(time)
 }
 
-fn read_timestamp(reader: &mut Reader<'_>, digits: Option<u8>) -> Result<PgTimestamp, FormatError> {
+fn read_timestamp(reader: &mut Reader<'_>, digits: Option<u8>) -> Result<PgTimestamp, SqlError> {
     let ts = PgTimestamp(reader.i64()?);
     if !ts.is_finite() {
         return Ok(ts);
@@ -241,7 +241,7 @@ fn read_array<'a>(
     element: &SqlType,
     reader: &mut Reader<'a>,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     let ndims = reader.i32()?;
     let ndims = match usize::try_from(ndims) {
         Ok(n) if n <= ARRAY_DIMS_MAX => n,
@@ -253,8 +253,8 @@ fn read_array<'a>(
     }
     let oid = reader.u32()?;
     if oid != element.oid() {
-        return Err(FormatError::new(
-            "42804",
+        return Err(SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
             format!(
                 "binary data has array element type {oid} instead of expected {} ({})",
                 element.oid(),
@@ -291,7 +291,7 @@ fn read_element<'a>(
     ty: &SqlType,
     reader: &mut Reader<'a>,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     match reader.i32()? {
         -1 => Ok(Datum::Null),
         length => {
@@ -305,11 +305,11 @@ fn read_composite<'a>(
     ty: &CompositeType,
     reader: &mut Reader<'a>,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     let (count, expected) = (reader.i32()?, ty.types.len());
     if usize::try_from(count) != Ok(expected) {
         let message = format!("wrong number of columns: {count}, expected {expected}");
-        return Err(FormatError::new("42804", message));
+        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
     }
     let mut fields = Vec::with_capacity(expected);
     for (index, field) in ty.types.iter().enumerate() {
@@ -319,7 +319,7 @@ fn read_composite<'a>(
             let message = format!(
                 "binary data has type {oid} instead of expected {own} ({name}) in record column {place}"
             );
-            return Err(FormatError::new("42804", message));
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
         }
         fields.push(read_element(field, reader, arena)?);
     }

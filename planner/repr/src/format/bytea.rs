@@ -1,13 +1,12 @@
 //! `bytea`.
 
-use std::fmt;
-
 use super::ByteaOutput;
 use crate::arena::RowArena;
-use crate::error::FormatError;
+use crate::{SqlError, SqlState};
+use std::fmt;
 
 /// Reads the hex form, or the escape form where there is no `\x`.
-pub(super) fn parse<'a>(text: &str, arena: &'a RowArena) -> Result<&'a [u8], FormatError> {
+pub(super) fn parse<'a>(text: &str, arena: &'a RowArena) -> Result<&'a [u8], SqlError> {
     let bytes = match text.strip_prefix("\\x") {
         Some(hex) => parse_hex(hex)?,
         None => parse_escape(text)?,
@@ -15,7 +14,7 @@ pub(super) fn parse<'a>(text: &str, arena: &'a RowArena) -> Result<&'a [u8], For
     Ok(arena.push_bytes(&bytes))
 }
 
-fn parse_hex(hex: &str) -> Result<Vec<u8>, FormatError> {
+fn parse_hex(hex: &str) -> Result<Vec<u8>, SqlError> {
     let mut bytes = Vec::with_capacity(hex.len() / 2);
     let mut high = None;
     for c in hex.chars() {
@@ -23,8 +22,8 @@ fn parse_hex(hex: &str) -> Result<Vec<u8>, FormatError> {
             continue;
         }
         let Some(digit) = c.to_digit(16) else {
-            return Err(FormatError::new(
-                "22023",
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
                 format!("invalid hexadecimal digit: \"{c}\""),
             ));
         };
@@ -35,15 +34,20 @@ fn parse_hex(hex: &str) -> Result<Vec<u8>, FormatError> {
     }
     match high {
         None => Ok(bytes),
-        Some(_) => Err(FormatError::new(
-            "22023",
+        Some(_) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             "invalid hexadecimal data: odd number of digits",
         )),
     }
 }
 
-fn parse_escape(text: &str) -> Result<Vec<u8>, FormatError> {
-    let invalid = || FormatError::new("22P02", "invalid input syntax for type bytea");
+fn parse_escape(text: &str) -> Result<Vec<u8>, SqlError> {
+    let invalid = || {
+        SqlError::new(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            "invalid input syntax for type bytea",
+        )
+    };
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     loop {

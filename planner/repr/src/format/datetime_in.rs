@@ -11,17 +11,16 @@ mod time_only;
 mod word;
 
 use super::{FormatCtx, invalid_syntax};
-use crate::error::FormatError;
 use crate::time::{
     Date, PgTimestamp, Time, TimeError, TimeZone, UNIX_TO_PG_EPOCH_DAYS, UNIX_TO_PG_EPOCH_USECS,
     USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC,
 };
-
+use crate::{SqlError, SqlState};
 use reader::Reader;
 
-impl From<TimeError> for FormatError {
-    fn from(error: TimeError) -> FormatError {
-        let converted = FormatError::new(error.sqlstate(), error.to_string());
+impl From<TimeError> for SqlError {
+    fn from(error: TimeError) -> SqlError {
+        let converted = SqlError::new(error.sqlstate(), error.to_string());
         match &error {
             TimeError::UnsupportedUnit { unit, ty } if *ty == "interval" && unit == "week" => {
                 converted.with_detail("Months usually have fractional weeks.")
@@ -53,31 +52,34 @@ pub(crate) enum Problem {
 }
 
 impl Problem {
-    pub(crate) fn into_error(self, ty: &str, text: &str) -> FormatError {
+    pub(crate) fn into_error(self, ty: &str, text: &str) -> SqlError {
         let field_range = || {
-            FormatError::new(
-                "22008",
+            SqlError::new(
+                SqlState::DATETIME_FIELD_OVERFLOW,
                 format!("date/time field value out of range: \"{text}\""),
             )
         };
         match self {
-            Problem::Syntax => invalid_syntax("22007", ty, text),
+            Problem::Syntax => invalid_syntax(SqlState::INVALID_DATETIME_FORMAT, ty, text),
             Problem::FieldRange => field_range(),
             Problem::DateOrder => {
                 field_range().with_hint("Perhaps you need a different \"datestyle\" setting.")
             }
-            Problem::ZoneRange => FormatError::new(
-                "22009",
+            Problem::ZoneRange => SqlError::new(
+                SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
                 format!("time zone displacement out of range: \"{text}\""),
             ),
-            Problem::IntervalRange => FormatError::new(
-                "22015",
+            Problem::IntervalRange => SqlError::new(
+                SqlState::INTERVAL_FIELD_OVERFLOW,
                 format!("interval field value out of range: \"{text}\""),
             ),
-            Problem::IntervalTotal => FormatError::new("22008", "interval out of range"),
-            Problem::UnknownZone(zone) => {
-                FormatError::new("22023", format!("time zone \"{zone}\" not recognized"))
+            Problem::IntervalTotal => {
+                SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "interval out of range")
             }
+            Problem::UnknownZone(zone) => SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("time zone \"{zone}\" not recognized"),
+            ),
             Problem::Zone(error) => error.into(),
         }
     }
@@ -177,32 +179,36 @@ pub(crate) fn parse_iso_moment(text: &str) -> Option<(PgTimestamp, Option<i32>)>
     Some((PgTimestamp(midnight.0 + time), offset))
 }
 
-pub(super) fn parse_date(text: &str, ctx: &FormatCtx) -> Result<Date, FormatError> {
+pub(super) fn parse_date(text: &str, ctx: &FormatCtx) -> Result<Date, SqlError> {
     if let Some(date) = parse_iso_date(text.as_bytes()) {
         return Ok(date);
     }
     let reading = Reader::new(text, ctx).and_then(Reader::moment);
     match reading.map_err(|problem| problem.into_error("date", text))? {
-        Reading::Moment(moment) => Date::from_days(moment.days)
-            .map_err(|_| FormatError::new("22008", format!("date out of range: \"{text}\""))),
+        Reading::Moment(moment) => Date::from_days(moment.days).map_err(|_| {
+            SqlError::new(
+                SqlState::DATETIME_FIELD_OVERFLOW,
+                format!("date out of range: \"{text}\""),
+            )
+        }),
         Reading::Epoch => Ok(Date(-UNIX_TO_PG_EPOCH_DAYS)),
         Reading::Infinity => Ok(Date::INFINITY),
         Reading::NegInfinity => Ok(Date::NEG_INFINITY),
     }
 }
 
-pub(super) fn parse_time(text: &str, ctx: &FormatCtx) -> Result<Time, FormatError> {
+pub(super) fn parse_time(text: &str, ctx: &FormatCtx) -> Result<Time, SqlError> {
     let micros = Reader::new(text, ctx).and_then(Reader::time);
     micros
         .map(Time)
         .map_err(|problem| problem.into_error("time", text))
 }
 
-pub(super) fn parse_timestamp(text: &str, ctx: &FormatCtx) -> Result<PgTimestamp, FormatError> {
+pub(super) fn parse_timestamp(text: &str, ctx: &FormatCtx) -> Result<PgTimestamp, SqlError> {
     parse_moment(text, ctx, "timestamp", |local, _| Ok(local))
 }
 
-pub(super) fn parse_timestamptz(text: &str, ctx: &FormatCtx) -> Result<PgTimestamp, FormatError> {
+pub(super) fn parse_timestamptz(text: &str, ctx: &FormatCtx) -> Result<PgTimestamp, SqlError> {
     parse_moment(text, ctx, "timestamp with time zone", |local, zone| {
         zone.unwrap_or(ctx.timezone).to_utc(local)
     })
@@ -214,8 +220,13 @@ fn parse_moment(
     ctx: &FormatCtx,
     ty: &str,
     place: impl Fn(PgTimestamp, Option<TimeZone>) -> Result<PgTimestamp, TimeError>,
-) -> Result<PgTimestamp, FormatError> {
-    let out_of_range = || FormatError::new("22008", format!("timestamp out of range: \"{text}\""));
+) -> Result<PgTimestamp, SqlError> {
+    let out_of_range = || {
+        SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            format!("timestamp out of range: \"{text}\""),
+        )
+    };
     let (local, zone) = match parse_iso_moment(text) {
         Some((local, offset)) => (local, offset.map(TimeZone::Fixed)),
         None => {
@@ -239,17 +250,17 @@ fn parse_moment(
 ///
 /// # Errors
 /// No such zone.
-pub fn parse_zone(text: &str, local: PgTimestamp) -> Result<TimeZone, FormatError> {
+pub fn parse_zone(text: &str, local: PgTimestamp) -> Result<TimeZone, SqlError> {
     if text.starts_with(|c: char| c.is_ascii_digit()) {
-        let error = invalid_syntax("22023", "numeric time zone", text);
+        let error = invalid_syntax(SqlState::INVALID_PARAMETER_VALUE, "numeric time zone", text);
         return Err(
             error.with_hint("Numeric time zones must have \"-\" or \"+\" as first character.")
         );
     }
     match number::offset(text) {
         Ok(east) => Ok(TimeZone::Fixed(east)),
-        Err(Problem::ZoneRange) => Err(FormatError::new(
-            "22023",
+        Err(Problem::ZoneRange) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("numeric time zone \"{text}\" out of range"),
         )),
         Err(_) => Ok(TimeZone::parse_at_local(text, local)?),

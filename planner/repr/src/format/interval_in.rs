@@ -7,7 +7,7 @@ use super::datetime_in::lexer::{self, Field};
 use super::datetime_in::number::{fraction, leading_i32, leading_i64};
 use super::datetime_in::{Problem, clock, reader};
 use super::{FormatCtx, IntervalStyle};
-use crate::error::FormatError;
+use crate::SqlError;
 use crate::time::{Interval, USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC};
 use crate::types::{IntervalFields, IntervalTypmod};
 
@@ -15,7 +15,7 @@ pub(super) fn parse(
     text: &str,
     typmod: Option<IntervalTypmod>,
     ctx: &FormatCtx,
-) -> Result<Interval, FormatError> {
+) -> Result<Interval, SqlError> {
     let fields = typmod.map_or(IntervalFields::All, |typmod| typmod.fields);
     let sum = match read(text, fields, ctx.interval_style) {
         Err(Problem::Syntax) => iso::read(text),

@@ -1,17 +1,16 @@
 //! Numbers, booleans and UUIDs.
 
-use std::fmt;
-
 use super::{invalid_syntax, trim};
 use crate::arena::RowArena;
 use crate::datum::{Datum, Uuid};
-use crate::error::FormatError;
 use crate::numeric::{Decimal, Numeric, NumericError, NumericParseError, fit_typmod};
 use crate::types::NumericTypmod;
+use crate::{SqlError, SqlState};
+use std::fmt;
 
-impl From<NumericError> for FormatError {
-    fn from(error: NumericError) -> FormatError {
-        let converted = FormatError::new(error.sqlstate(), error.to_string());
+impl From<NumericError> for SqlError {
+    fn from(error: NumericError) -> SqlError {
+        let converted = SqlError::new(error.sqlstate(), error.to_string());
         match error.detail() {
             Some(detail) => converted.with_detail(detail),
             None => converted,
@@ -19,15 +18,15 @@ impl From<NumericError> for FormatError {
     }
 }
 
-fn out_of_range(text: &str, ty: &str) -> FormatError {
-    FormatError::new(
-        "22003",
+fn out_of_range(text: &str, ty: &str) -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
         format!("value \"{text}\" is out of range for type {ty}"),
     )
 }
 
 /// Reads any unique prefix of true, false, yes, no, on, off, and 1 and 0.
-pub(super) fn parse_bool(text: &str) -> Result<bool, FormatError> {
+pub(super) fn parse_bool(text: &str) -> Result<bool, SqlError> {
     let word = trim(text).to_ascii_lowercase();
     let is_prefix_of = |full: &str| !word.is_empty() && full.starts_with(&word);
     if is_prefix_of("true") || is_prefix_of("yes") || word == "on" || word == "1" {
@@ -40,7 +39,11 @@ pub(super) fn parse_bool(text: &str) -> Result<bool, FormatError> {
     {
         Ok(false)
     } else {
-        Err(invalid_syntax("22P02", "boolean", text))
+        Err(invalid_syntax(
+            SqlState::INVALID_TEXT_REPRESENTATION,
+            "boolean",
+            text,
+        ))
     }
 }
 
@@ -77,20 +80,22 @@ fn parse_digits(text: &str) -> Option<i128> {
 }
 
 /// Reads an integer of a Rust type, which is called `ty` in SQL.
-pub(super) fn parse_int<T: TryFrom<i128>>(text: &str, ty: &str) -> Result<T, FormatError> {
-    let value = parse_digits(trim(text)).ok_or_else(|| invalid_syntax("22P02", ty, text))?;
+pub(super) fn parse_int<T: TryFrom<i128>>(text: &str, ty: &str) -> Result<T, SqlError> {
+    let value = parse_digits(trim(text))
+        .ok_or_else(|| invalid_syntax(SqlState::INVALID_TEXT_REPRESENTATION, ty, text))?;
     T::try_from(value).map_err(|_| out_of_range(text, ty))
 }
 
 /// Reads an unsigned 32-bit number; negative ones wrap, as in C.
-pub(super) fn parse_oid(text: &str, ty: &str) -> Result<u32, FormatError> {
-    let value = parse_digits(trim(text)).ok_or_else(|| invalid_syntax("22P02", ty, text))?;
+pub(super) fn parse_oid(text: &str, ty: &str) -> Result<u32, SqlError> {
+    let value = parse_digits(trim(text))
+        .ok_or_else(|| invalid_syntax(SqlState::INVALID_TEXT_REPRESENTATION, ty, text))?;
     u32::try_from(value)
         .or_else(|_| i32::try_from(value).map(|negative| negative as u32))
         .map_err(|_| out_of_range(text, ty))
 }
 
-pub(super) fn parse_mz_timestamp(text: &str) -> Result<u64, FormatError> {
+pub(super) fn parse_mz_timestamp(text: &str) -> Result<u64, SqlError> {
     parse_int(text, "mz_timestamp")
 }
 
@@ -101,16 +106,16 @@ fn is_zero_text(text: &str) -> bool {
 
 macro_rules! parse_float {
     ($name:ident, $ty:ty, $sql:literal) => {
-        pub(super) fn $name(text: &str) -> Result<$ty, FormatError> {
+        pub(super) fn $name(text: &str) -> Result<$ty, SqlError> {
             let trimmed = trim(text);
             let value = trimmed
                 .parse::<$ty>()
-                .map_err(|_| invalid_syntax("22P02", $sql, text))?;
+                .map_err(|_| invalid_syntax(SqlState::INVALID_TEXT_REPRESENTATION, $sql, text))?;
             let has_digits = trimmed.bytes().any(|b| b.is_ascii_digit());
             let overflow = value.is_infinite() && has_digits;
             if overflow || (value == 0.0 && !is_zero_text(trimmed)) {
-                return Err(FormatError::new(
-                    "22003",
+                return Err(SqlError::new(
+                    SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
                     format!("\"{trimmed}\" is out of range for type {}", $sql),
                 ));
             }
@@ -126,17 +131,29 @@ pub(super) fn parse_numeric<'a>(
     text: &str,
     typmod: Option<NumericTypmod>,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     let datum = match Numeric::parse(text) {
         Ok(compact) => Datum::Numeric(compact),
-        Err(NumericParseError::Syntax) => return Err(invalid_syntax("22P02", "numeric", text)),
+        Err(NumericParseError::Syntax) => {
+            return Err(invalid_syntax(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                "numeric",
+                text,
+            ));
+        }
         Err(NumericParseError::Overflow) => match Decimal::parse(text) {
             Ok(large) => {
                 let words = (large.mantissa().bits() / 64) as usize;
                 crate::effort::report(words * words, arena.bytes())?;
                 large.to_datum(arena)
             }
-            Err(NumericParseError::Syntax) => return Err(invalid_syntax("22P02", "numeric", text)),
+            Err(NumericParseError::Syntax) => {
+                return Err(invalid_syntax(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
+                    "numeric",
+                    text,
+                ));
+            }
             Err(NumericParseError::Overflow) => return Err(NumericError::Overflow.into()),
         },
     };
@@ -147,10 +164,10 @@ pub(super) fn parse_numeric<'a>(
 }
 
 /// Reads 32 hex digits, with hyphens after every fourth where wanted, in braces or not.
-pub(super) fn parse_uuid(text: &str) -> Result<Uuid, FormatError> {
+pub(super) fn parse_uuid(text: &str) -> Result<Uuid, SqlError> {
     parse_uuid_bytes(text)
         .map(Uuid)
-        .ok_or_else(|| invalid_syntax("22P02", "uuid", text))
+        .ok_or_else(|| invalid_syntax(SqlState::INVALID_TEXT_REPRESENTATION, "uuid", text))
 }
 
 fn parse_uuid_bytes(text: &str) -> Option<[u8; 16]> {

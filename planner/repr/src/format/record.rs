@@ -1,13 +1,12 @@
 //! Records as text: `(1,"a b",)`.
 
-use std::fmt;
-
 use super::{FormatCtx, Rules, parse_datum_by, to_text};
 use crate::arena::RowArena;
 use crate::array::RecordRef;
 use crate::datum::Datum;
-use crate::error::FormatError;
 use crate::types::SqlType;
+use crate::{SqlError, SqlState};
+use std::fmt;
 
 fn is_blank(c: char) -> bool {
     c.is_ascii_whitespace() || c == '\x0b'
@@ -20,10 +19,10 @@ pub(super) fn parse<'a>(
     text: &'a str,
     ctx: &FormatCtx,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, FormatError> {
+) -> Result<Datum<'a>, SqlError> {
     let malformed = |detail: &str| {
         let message = format!("malformed record literal: \"{text}\"");
-        FormatError::new("22P02", message).with_detail(detail)
+        SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message).with_detail(detail)
     };
     let start = text.trim_start_matches(is_blank).strip_prefix('(');
     let mut rest = start.ok_or_else(|| malformed("Missing left parenthesis."))?;

@@ -1,16 +1,16 @@
 //! Strings and their length limits.
 
 use crate::arena::RowArena;
-use crate::error::FormatError;
+use crate::{SqlError, SqlState};
 
 /// The most bytes of a `name`.
 const NAME_BYTES_MAX: usize = 63;
 
 /// Text from a client, which may hold anything but the zero byte.
-pub(super) fn checked(text: &str) -> Result<&str, FormatError> {
+pub(super) fn checked(text: &str) -> Result<&str, SqlError> {
     if text.as_bytes().contains(&0) {
-        return Err(FormatError::new(
-            "22021",
+        return Err(SqlError::new(
+            SqlState::CHARACTER_NOT_IN_REPERTOIRE,
             "invalid byte sequence for encoding \"UTF8\": 0x00",
         ));
     }
@@ -21,7 +21,7 @@ pub(super) fn checked(text: &str) -> Result<&str, FormatError> {
 ///
 /// # Errors
 /// 22021 if it is not UTF-8 or holds a zero byte.
-pub fn text_of(bytes: &[u8]) -> Result<&str, FormatError> {
+pub fn text_of(bytes: &[u8]) -> Result<&str, SqlError> {
     match std::str::from_utf8(bytes) {
         Ok(text) => checked(text),
         Err(error) => Err(not_utf8(&bytes[error.valid_up_to()..])),
@@ -29,7 +29,7 @@ pub fn text_of(bytes: &[u8]) -> Result<&str, FormatError> {
 }
 
 /// Names as many bytes as the first of them says that the character has.
-fn not_utf8(bytes: &[u8]) -> FormatError {
+fn not_utf8(bytes: &[u8]) -> SqlError {
     let length = match bytes.first() {
         Some(0xc0..=0xdf) => 2,
         Some(0xe0..=0xef) => 3,
@@ -39,7 +39,7 @@ fn not_utf8(bytes: &[u8]) -> FormatError {
     let hex = bytes.iter().take(length).map(|b| format!(" 0x{b:02x}"));
     let hex: String = hex.collect();
     let message = format!("invalid byte sequence for encoding \"UTF8\":{hex}");
-    FormatError::new("22021", message)
+    SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, message)
 }
 
 /// The byte offset after `length` characters, if there are more.
@@ -51,13 +51,13 @@ fn cut_at(text: &str, length: u32) -> Option<usize> {
     text.char_indices().nth(length).map(|(at, _)| at)
 }
 
-fn cut(text: &str, at: usize, explicit: bool, ty: &str, n: u32) -> Result<usize, FormatError> {
+fn cut(text: &str, at: usize, explicit: bool, ty: &str, n: u32) -> Result<usize, SqlError> {
     // SQL lets blanks be cut off silently.
     if explicit || text[at..].bytes().all(|b| b == b' ') {
         return Ok(at);
     }
-    Err(FormatError::new(
-        "22001",
+    Err(SqlError::new(
+        SqlState::STRING_DATA_RIGHT_TRUNCATION,
         format!("value too long for type {ty}({n})"),
     ))
 }
@@ -67,7 +67,7 @@ fn cut(text: &str, at: usize, explicit: bool, ty: &str, n: u32) -> Result<usize,
 ///
 /// # Errors
 /// Too long (22001).
-pub fn varchar_fit(text: &str, length: Option<u32>, explicit: bool) -> Result<&str, FormatError> {
+pub fn varchar_fit(text: &str, length: Option<u32>, explicit: bool) -> Result<&str, SqlError> {
     let Some((n, at)) = length.and_then(|n| Some((n, cut_at(text, n)?))) else {
         return Ok(text);
     };
@@ -83,7 +83,7 @@ pub fn char_fit<'a>(
     length: Option<u32>,
     explicit: bool,
     arena: &'a RowArena,
-) -> Result<&'a str, FormatError> {
+) -> Result<&'a str, SqlError> {
     let Some(n) = length else { return Ok(text) };
     if let Some(at) = cut_at(text, n) {
         return Ok(&text[..cut(text, at, explicit, "character", n)?]);

@@ -1,24 +1,28 @@
 //! The text of `inet` and `cidr` values.
 
+use super::{HAS_HOST, Inet, name, number};
+use crate::format::invalid_syntax;
+use crate::{SqlError, SqlState};
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
-
-use super::{HAS_HOST, Inet, name, number};
-use crate::error::FormatError;
-use crate::format::invalid_syntax;
 
 impl Inet {
     /// Reads `address` or `address/bits`.
     ///
     /// # Errors
     /// 22P02, also for a `cidr` with bits set behind its prefix.
-    pub fn parse(text: &str, is_cidr: bool) -> Result<Inet, FormatError> {
+    pub fn parse(text: &str, is_cidr: bool) -> Result<Inet, SqlError> {
         let value = read(text, is_cidr);
-        let value = value.ok_or_else(|| invalid_syntax("22P02", name(is_cidr), text))?;
+        let value = value.ok_or_else(|| {
+            invalid_syntax(SqlState::INVALID_TEXT_REPRESENTATION, name(is_cidr), text)
+        })?;
         match is_cidr {
             true => value.as_cidr().ok_or_else(|| {
-                FormatError::new("22P02", format!("invalid cidr value: \"{text}\""))
-                    .with_detail(HAS_HOST)
+                SqlError::new(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
+                    format!("invalid cidr value: \"{text}\""),
+                )
+                .with_detail(HAS_HOST)
             }),
             false => Ok(value),
         }

@@ -1,10 +1,10 @@
 //! JSON text, read piece by piece.
 
+use crate::SqlError;
 use std::borrow::Cow;
 
 use super::lex::{Lexer, Problem, Token};
 use super::{JSON_DEPTH_MAX, too_deep};
-use crate::error::FormatError;
 
 /// A piece of a JSON text.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,7 +83,7 @@ impl<'a> Events<'a> {
     /// # Errors
     /// If the text is no JSON, or nests too deeply.
     #[allow(clippy::should_implement_trait)]
-    pub fn next(&mut self) -> Result<Option<Event<'a>>, FormatError> {
+    pub fn next(&mut self) -> Result<Option<Event<'a>>, SqlError> {
         loop {
             let token = match self.state {
                 State::Done => return Ok(None),
@@ -137,7 +137,7 @@ impl<'a> Events<'a> {
     ///
     /// # Errors
     /// As [`Events::next`].
-    pub fn skip_open(&mut self) -> Result<usize, FormatError> {
+    pub fn skip_open(&mut self) -> Result<usize, SqlError> {
         let outside = self.depth() - 1;
         while self.depth() > outside {
             self.next()?;
@@ -145,7 +145,7 @@ impl<'a> Events<'a> {
         Ok(self.end())
     }
 
-    fn value(&mut self, token: Token) -> Result<Event<'a>, FormatError> {
+    fn value(&mut self, token: Token) -> Result<Event<'a>, SqlError> {
         let (event, next) = match token {
             Token::Null => (Event::Null, State::AfterValue),
             Token::True => (Event::Bool(true), State::AfterValue),

@@ -3,10 +3,9 @@
 //! `jsonb` keeps all digits of a number, so `1e131000` is stored like a number of 131,001 digits.
 //! Without a limit, a short text would cost as much as one that is ten thousand times as long.
 
-use std::cell::Cell;
-
-use crate::error::FormatError;
 use crate::numeric::WHOLE_DIGITS_MAX;
+use crate::{SqlError, SqlState};
+use std::cell::Cell;
 
 /// Exponents up to this one are not counted. They include those of all floating-point numbers.
 const FREE_MAX: u64 = 400;
@@ -48,7 +47,7 @@ impl ExponentBudget {
     }
 
     /// Counts a number in JSON's syntax.
-    pub(super) fn add(&mut self, number: &str) -> Result<(), FormatError> {
+    pub(super) fn add(&mut self, number: &str) -> Result<(), SqlError> {
         let exponent = number.split_once(['e', 'E']);
         let exponent = exponent.and_then(|(_, exponent)| exponent.parse::<u64>().ok());
         let Some(exponent) = exponent.filter(|exponent| *exponent > FREE_MAX) else {
@@ -61,9 +60,11 @@ impl ExponentBudget {
             return Ok(());
         }
         let message = "the exponents of the numbers in a JSON text are too large together";
-        Err(FormatError::new("54000", message).with_detail(format!(
-            "Exponents above {FREE_MAX} may add up to {}.",
-            self.sum_max
-        )))
+        Err(
+            SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message).with_detail(format!(
+                "Exponents above {FREE_MAX} may add up to {}.",
+                self.sum_max
+            )),
+        )
     }
 }

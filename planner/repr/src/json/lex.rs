@@ -1,8 +1,7 @@
 //! Tokens of JSON text, and errors in PostgreSQL's words.
 
+use crate::{SqlError, SqlState};
 use std::borrow::Cow;
-
-use crate::error::FormatError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Token {
@@ -81,7 +80,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Reads the next token.
-    pub fn next(&mut self) -> Result<Token, FormatError> {
+    pub fn next(&mut self) -> Result<Token, SqlError> {
         let bytes = self.text.as_bytes();
         let mut at = self.end;
         while let Some(b' ' | b'\t' | b'\n' | b'\r') = bytes.get(at) {
@@ -110,7 +109,7 @@ impl<'a> Lexer<'a> {
         Ok(token)
     }
 
-    fn word(&mut self, start: usize) -> Result<(Token, usize), FormatError> {
+    fn word(&mut self, start: usize) -> Result<(Token, usize), SqlError> {
         let bytes = self.text.as_bytes();
         let length = bytes[start..].iter().take_while(|b| is_word(**b)).count();
         let end = start + length;
@@ -124,7 +123,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// The end of a number whose digits begin here.
-    fn number(&mut self, mut at: usize) -> Result<usize, FormatError> {
+    fn number(&mut self, mut at: usize) -> Result<usize, SqlError> {
         let bytes = self.text.as_bytes();
         let digits = |at: usize| {
             bytes[at..]
@@ -161,7 +160,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// The end of a string that begins here; its value goes to `self.string`.
-    fn string(&mut self, start: usize) -> Result<usize, FormatError> {
+    fn string(&mut self, start: usize) -> Result<usize, SqlError> {
         let text = self.text;
         let bytes = text.as_bytes();
         let mut value = String::new();
@@ -257,7 +256,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// Fails with the token read so far, which ends before `end`.
-    fn fail_to<T>(&mut self, problem: Problem, end: usize) -> Result<T, FormatError> {
+    fn fail_to<T>(&mut self, problem: Problem, end: usize) -> Result<T, SqlError> {
         // In the middle of a character beyond ASCII only if that is part of the token.
         self.end = (end..=self.text.len())
             .find(|at| self.text.is_char_boundary(*at))
@@ -266,13 +265,13 @@ impl<'a> Lexer<'a> {
     }
 
     /// Fails with the character at `at` as the last one of the token.
-    fn fail_after<T>(&mut self, problem: Problem, at: usize) -> Result<T, FormatError> {
+    fn fail_after<T>(&mut self, problem: Problem, at: usize) -> Result<T, SqlError> {
         self.fail_to(problem, at + 1)
     }
 
     /// The error of the last token.
     #[cold]
-    pub fn error(&self, problem: Problem) -> FormatError {
+    pub fn error(&self, problem: Problem) -> SqlError {
         let token = &self.text[self.start.min(self.end)..self.end];
         let expected = |what: &str| format!("Expected {what}, but found \"{token}\".");
         let detail = match problem {
@@ -312,10 +311,14 @@ impl<'a> Lexer<'a> {
             }
         };
         let error = match problem {
-            Problem::ZeroCharacter => {
-                FormatError::new("22P05", "unsupported Unicode escape sequence")
-            }
-            _ => FormatError::new("22P02", "invalid input syntax for type json"),
+            Problem::ZeroCharacter => SqlError::new(
+                SqlState::UNTRANSLATABLE_CHARACTER,
+                "unsupported Unicode escape sequence",
+            ),
+            _ => SqlError::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                "invalid input syntax for type json",
+            ),
         };
         error.with_detail(detail).with_context(self.context())
     }

@@ -1,5 +1,6 @@
 //! PostgreSQL's order of `jsonb`, and keys: Object > Array > Boolean > Number > String > null. Containers with more parts are greater.
 
+use crate::SqlError;
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
@@ -124,7 +125,7 @@ impl<'a> JsonbRef<'a> {
         }
     }
 
-    fn write_canonical(self, writer: &mut JsonbWriter) -> Result<(), crate::FormatError> {
+    fn write_canonical(self, writer: &mut JsonbWriter) -> Result<(), SqlError> {
         match self.value() {
             JsonValue::Null | JsonValue::Bool(_) | JsonValue::String(_) => writer.value(self),
             JsonValue::Number(Datum::Numeric(v)) => {

@@ -1,9 +1,9 @@
 //! The members or elements of a `json` value, each with its text.
 
+use crate::SqlError;
 use std::borrow::Cow;
 
 use super::events::{Event, Events};
-use crate::error::FormatError;
 
 /// What a JSON value is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub struct Parts<'a> {
 impl<'a> Parts<'a> {
     /// # Errors
     /// If the text is no JSON.
-    pub fn of(text: &'a str) -> Result<Parts<'a>, FormatError> {
+    pub fn of(text: &'a str) -> Result<Parts<'a>, SqlError> {
         Parts::with(Events::new(text))
     }
 
@@ -72,11 +72,11 @@ impl<'a> Parts<'a> {
     ///
     /// # Errors
     /// If the text is no JSON.
-    pub fn plain(text: &'a str) -> Result<Parts<'a>, FormatError> {
+    pub fn plain(text: &'a str) -> Result<Parts<'a>, SqlError> {
         Parts::with(Events::plain(text))
     }
 
-    fn with(mut events: Events<'a>) -> Result<Parts<'a>, FormatError> {
+    fn with(mut events: Events<'a>) -> Result<Parts<'a>, SqlError> {
         let text = events.text();
         let first = events.next()?;
         let (kind, string) = kind_of(first);
@@ -108,7 +108,7 @@ impl<'a> Parts<'a> {
     /// # Errors
     /// If a string has an escape that means no character.
     #[allow(clippy::should_implement_trait)]
-    pub fn next(&mut self) -> Result<Option<Part<'a>>, FormatError> {
+    pub fn next(&mut self) -> Result<Option<Part<'a>>, SqlError> {
         let mut key = Cow::Borrowed("");
         let mut event = self.events.next()?;
         if let Some(Event::Key(name)) = event {

@@ -6,7 +6,7 @@ mod lex;
 mod parse;
 mod print;
 
-use crate::error::FormatError;
+use crate::SqlError;
 use crate::row::Row;
 
 /// A parsed path.
@@ -166,6 +166,6 @@ impl PathItem {
 ///
 /// # Errors
 /// In PostgreSQL's words.
-pub fn parse_path(text: &str) -> Result<String, FormatError> {
+pub fn parse_path(text: &str) -> Result<String, SqlError> {
     JsonPath::parse(text).map(|path| path.to_string())
 }

@@ -5,10 +5,10 @@ use super::value::{ARRAY, FALSE, JsonValue, JsonbRef, NULL, OBJECT, STRING, TRUE
 use super::{JSON_DEPTH_MAX, JSONB_BYTES_MAX, too_deep};
 use crate::arena::RowArena;
 use crate::datum::Datum;
-use crate::error::FormatError;
 use crate::format::parse_datum;
 use crate::row::RowPacker;
 use crate::types::SqlType;
+use crate::{SqlError, SqlState};
 
 /// Builds a `jsonb` value piece by piece: a scalar, or what is between [`JsonbWriter::begin_array`] or
 /// [`JsonbWriter::begin_object`] and its [`JsonbWriter::end`]. In an object, each value comes after its key; of several with one key
@@ -43,7 +43,7 @@ impl JsonbWriter {
     ///
     /// # Errors
     /// 22003 for a number that no numeric can be; 54000, 54001 if the value is too large or nests too deeply.
-    pub fn event(&mut self, event: Event<'_>) -> Result<(), FormatError> {
+    pub fn event(&mut self, event: Event<'_>) -> Result<(), SqlError> {
         match event {
             Event::Null => self.null(),
             Event::Bool(value) => self.bool(value),
@@ -89,7 +89,7 @@ impl JsonbWriter {
 
     /// # Errors
     /// 54000 if the string is too long.
-    pub fn string(&mut self, text: &str) -> Result<(), FormatError> {
+    pub fn string(&mut self, text: &str) -> Result<(), SqlError> {
         check_length(text)?;
         self.out.push(STRING);
         self.part(text.as_bytes());
@@ -100,7 +100,7 @@ impl JsonbWriter {
     ///
     /// # Errors
     /// 54001 if it would be nested too deeply here.
-    pub fn value(&mut self, value: JsonbRef<'_>) -> Result<(), FormatError> {
+    pub fn value(&mut self, value: JsonbRef<'_>) -> Result<(), SqlError> {
         if !fits(value, JSON_DEPTH_MAX - self.open.len()) {
             return Err(too_deep());
         }
@@ -110,17 +110,17 @@ impl JsonbWriter {
 
     /// # Errors
     /// 54001 if it is nested too deeply.
-    pub fn begin_array(&mut self) -> Result<(), FormatError> {
+    pub fn begin_array(&mut self) -> Result<(), SqlError> {
         self.begin(false)
     }
 
     /// # Errors
     /// 54001 if it is nested too deeply.
-    pub fn begin_object(&mut self) -> Result<(), FormatError> {
+    pub fn begin_object(&mut self) -> Result<(), SqlError> {
         self.begin(true)
     }
 
-    fn begin(&mut self, is_object: bool) -> Result<(), FormatError> {
+    fn begin(&mut self, is_object: bool) -> Result<(), SqlError> {
         if self.open.len() == JSON_DEPTH_MAX {
             return Err(too_deep());
         }
@@ -139,7 +139,7 @@ impl JsonbWriter {
     ///
     /// # Errors
     /// 54000 if it is too long.
-    pub fn key(&mut self, key: &str) -> Result<(), FormatError> {
+    pub fn key(&mut self, key: &str) -> Result<(), SqlError> {
         check_length(key)?;
         let open = self.open.last_mut().expect("a key is inside of an object");
         let place = (self.out.len(), self.out.len() + key.len());
@@ -156,7 +156,7 @@ impl JsonbWriter {
     ///
     /// # Errors
     /// 54000 if it is too large.
-    pub fn end(&mut self) -> Result<(), FormatError> {
+    pub fn end(&mut self) -> Result<(), SqlError> {
         let open = self.open.pop().expect("an array or object is open");
         let length = self.out.len() - open.start;
         let width = match length {
@@ -199,7 +199,7 @@ impl JsonbWriter {
     ///
     /// # Panics
     /// If it is not complete.
-    pub fn finish(self, arena: &RowArena) -> Result<Datum<'_>, FormatError> {
+    pub fn finish(self, arena: &RowArena) -> Result<Datum<'_>, SqlError> {
         assert!(self.open.is_empty() && !self.out.is_empty(), "incomplete");
         let mut bytes = self.out;
         if self.disordered {
@@ -216,7 +216,7 @@ impl JsonbWriter {
     }
 
     /// Writes a value with the keys of all of its objects in order, each once.
-    fn put_sorted(&mut self, value: JsonbRef<'_>) -> Result<(), FormatError> {
+    fn put_sorted(&mut self, value: JsonbRef<'_>) -> Result<(), SqlError> {
         match value.value() {
             JsonValue::Array(array) => {
                 self.begin_array()?;
@@ -243,7 +243,7 @@ impl JsonbWriter {
     }
 }
 
-fn check_length(text: &str) -> Result<(), FormatError> {
+fn check_length(text: &str) -> Result<(), SqlError> {
     match text.len() <= JSONB_BYTES_MAX {
         true => Ok(()),
         false => Err(too_large(
@@ -252,8 +252,8 @@ fn check_length(text: &str) -> Result<(), FormatError> {
     }
 }
 
-fn too_large(message: String) -> FormatError {
-    FormatError::new("54000", message)
+fn too_large(message: String) -> SqlError {
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
 }
 
 /// Whether a value nests at most so deeply.

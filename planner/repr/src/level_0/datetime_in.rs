@@ -2,7 +2,6 @@
 
 mod decode;
 
-use crate::error::FormatError;
 use crate::format::FormatCtx;
 use crate::format::datetime_in::{Problem, parse_iso_date, parse_iso_moment};
 use crate::time::calendar::days_in_month;
@@ -10,7 +9,7 @@ use crate::time::{
     Date, PgTimestamp, Time, TimeError, TimeZone, USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE,
     USECS_PER_SEC,
 };
-
+use crate::{SqlError, SqlState};
 use decode::{Decoder, Special, Zone};
 
 pub(super) use decode::parse_clock;
@@ -124,7 +123,7 @@ impl Parsed {
     }
 }
 
-pub(super) fn parse_date(text: &str, ctx: &FormatCtx) -> Result<Date, FormatError> {
+pub(super) fn parse_date(text: &str, ctx: &FormatCtx) -> Result<Date, SqlError> {
     if let Some(date) = parse_iso_date(text.as_bytes()) {
         return Ok(date);
     }
@@ -141,11 +140,15 @@ pub(super) fn parse_date(text: &str, ctx: &FormatCtx) -> Result<Date, FormatErro
             parsed.date().map_err(fail)?
         }
     };
-    Date::from_days(date.0.into())
-        .map_err(|_| FormatError::new("22008", format!("date out of range: \"{text}\"")))
+    Date::from_days(date.0.into()).map_err(|_| {
+        SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            format!("date out of range: \"{text}\""),
+        )
+    })
 }
 
-pub(super) fn parse_time(text: &str, ctx: &FormatCtx) -> Result<Time, FormatError> {
+pub(super) fn parse_time(text: &str, ctx: &FormatCtx) -> Result<Time, SqlError> {
     let fail = |problem: Problem| problem.into_error("time", text);
     let parsed = Decoder::new(ctx).decode_time_only(text).map_err(fail)?;
     match parsed.special {
@@ -161,11 +164,11 @@ pub(super) fn parse_time(text: &str, ctx: &FormatCtx) -> Result<Time, FormatErro
     parsed.time_micros().map(Time).map_err(fail)
 }
 
-pub(super) fn parse_timestamp(text: &str, ctx: &FormatCtx) -> Result<PgTimestamp, FormatError> {
+pub(super) fn parse_timestamp(text: &str, ctx: &FormatCtx) -> Result<PgTimestamp, SqlError> {
     parse_moment(text, ctx, "timestamp", |local, _| Ok(local))
 }
 
-pub(super) fn parse_timestamptz(text: &str, ctx: &FormatCtx) -> Result<PgTimestamp, FormatError> {
+pub(super) fn parse_timestamptz(text: &str, ctx: &FormatCtx) -> Result<PgTimestamp, SqlError> {
     parse_moment(text, ctx, "timestamp with time zone", |local, zone| {
         zone.unwrap_or(ctx.timezone).to_utc(local)
     })
@@ -177,9 +180,14 @@ fn parse_moment(
     ctx: &FormatCtx,
     ty: &str,
     place: impl Fn(PgTimestamp, Option<TimeZone>) -> Result<PgTimestamp, TimeError>,
-) -> Result<PgTimestamp, FormatError> {
+) -> Result<PgTimestamp, SqlError> {
     let fail = |problem: Problem| problem.into_error(ty, text);
-    let out_of_range = || FormatError::new("22008", format!("timestamp out of range: \"{text}\""));
+    let out_of_range = || {
+        SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            format!("timestamp out of range: \"{text}\""),
+        )
+    };
     if let Some((local, offset)) = parse_iso_moment(text) {
         let placed = place(local, offset.map(TimeZone::Fixed)).map_err(|_| out_of_range())?;
         return PgTimestamp::from_micros(placed.0).map_err(|_| out_of_range());

@@ -1,7 +1,7 @@
 //! Intervals.
 
 use super::datetime_in::{ClockTime, parse_clock};
-use crate::error::FormatError;
+use crate::SqlError;
 use crate::format::datetime_in::Problem;
 use crate::format::datetime_in::lexer::{self, Field};
 use crate::format::{FormatCtx, IntervalStyle};
@@ -15,7 +15,7 @@ pub(super) fn parse(
     text: &str,
     typmod: Option<IntervalTypmod>,
     ctx: &FormatCtx,
-) -> Result<Interval, FormatError> {
+) -> Result<Interval, SqlError> {
     let fields = typmod.map_or(IntervalFields::All, |typmod| typmod.fields);
     let parsed = match text.trim_start().strip_prefix('P') {
         Some(rest) => parse_iso(rest.trim_end()),

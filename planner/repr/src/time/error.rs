@@ -1,5 +1,6 @@
 //! What can go wrong with dates and times.
 
+use crate::SqlState;
 use thiserror::Error;
 
 /// Why a date or time operation has no result.
@@ -62,7 +63,7 @@ pub enum TimeError {
 
 impl TimeError {
     /// The five-character SQLSTATE.
-    pub fn sqlstate(&self) -> &'static str {
+    pub fn sqlstate(&self) -> SqlState {
         match self {
             TimeError::TimestampOutOfRange
             | TimeError::DateOutOfRange
@@ -70,10 +71,14 @@ impl TimeError {
             | TimeError::IntervalOutOfRange
             | TimeError::InfiniteTimestamps
             | TimeError::InfiniteDates
-            | TimeError::InvalidDate { .. } => "22008",
-            TimeError::DivisionByZero => "22012",
-            TimeError::UnknownUnit { .. } | TimeError::UnknownZone(_) => "22023",
-            TimeError::UnsupportedUnit { .. } | TimeError::ZoneRules(_) => "0A000",
+            | TimeError::InvalidDate { .. } => SqlState::DATETIME_FIELD_OVERFLOW,
+            TimeError::DivisionByZero => SqlState::DIVISION_BY_ZERO,
+            TimeError::UnknownUnit { .. } | TimeError::UnknownZone(_) => {
+                SqlState::INVALID_PARAMETER_VALUE
+            }
+            TimeError::UnsupportedUnit { .. } | TimeError::ZoneRules(_) => {
+                SqlState::FEATURE_NOT_SUPPORTED
+            }
         }
     }
 }

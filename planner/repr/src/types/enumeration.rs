@@ -1,16 +1,14 @@
 //! Enum types.
 
-use std::cmp::Ordering;
-use std::hash::{Hash, Hasher};
-
-use serde::{Deserialize, Serialize};
-
 use super::SqlType;
 use crate::arena::RowArena;
 use crate::array::ArrayDim;
 use crate::datum::Datum;
 use crate::enumeration::EnumValue;
-use crate::error::FormatError;
+use crate::{SqlError, SqlState};
+use serde::{Deserialize, Serialize};
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
 
 /// An enum type with its labels. It stays the same type when it is renamed or gets more of them, so only the OID is compared.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -44,13 +42,16 @@ impl EnumType {
     ///
     /// # Errors
     /// 22P02 if there is no such label.
-    pub fn parse<'a>(&self, text: &str, arena: &'a RowArena) -> Result<Datum<'a>, FormatError> {
+    pub fn parse<'a>(&self, text: &str, arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
         match self.position(text) {
             Some(at) => Ok(Datum::Enum(self.labels[at].value.get().copied(arena))),
             None => {
                 let name = self.quoted_name();
                 let message = format!("invalid input value for enum {name}: \"{text}\"");
-                Err(FormatError::new("22P02", message))
+                Err(SqlError::new(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
+                    message,
+                ))
             }
         }
     }

@@ -2,9 +2,8 @@
 
 use super::CatalogFunctions;
 use crate::builtin::{BuiltinRelation, by_id, database_oid};
-use plan::EvalError;
 use plan::scalar::catalog_fns::{CatalogFns, PrivilegeOf, RegKind};
-use repr::{Datum, GlobalId, RoleId, SchemaId};
+use repr::{Datum, GlobalId, RoleId, SchemaId, SqlError, SqlState};
 use state::catalog::Subject;
 use state::catalog::access::DATABASE_OWNER;
 use state::catalog::grants::{Grant, Privileges, Rights};
@@ -19,7 +18,7 @@ pub(super) fn held(
     role: Option<Datum<'_>>,
     object: Datum<'_>,
     wanted: &str,
-) -> Result<Option<bool>, EvalError> {
+) -> Result<Option<bool>, SqlError> {
     let catalog = &functions.catalog;
     let role = match role {
         None => functions.lookup(RegKind::Role, &crate::names::quote(&functions.user))?,
@@ -52,12 +51,20 @@ pub(super) fn held(
         (PrivilegeOf::Database, name) => {
             let name = name.unwrap_str();
             let found = catalog.database_by_name(name);
-            Subject::Database(found.ok_or_else(|| missing("3D000", "database", name))?.id)
+            Subject::Database(
+                found
+                    .ok_or_else(|| missing(SqlState::INVALID_CATALOG_NAME, "database", name))?
+                    .id,
+            )
         }
         (PrivilegeOf::Cluster, name) => {
             let name = name.unwrap_str();
             let found = catalog.cluster_by_name(name);
-            Subject::Cluster(found.ok_or_else(|| missing("42704", "cluster", name))?.id)
+            Subject::Cluster(
+                found
+                    .ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "cluster", name))?
+                    .id,
+            )
         }
         (PrivilegeOf::System | PrivilegeOf::Role, _) => Subject::System,
     };
@@ -99,24 +106,24 @@ fn of_system(on: &Subject) -> Option<Privileges> {
     }
 }
 
-fn id(functions: &CatalogFunctions, kind: RegKind, object: Datum<'_>) -> Result<u32, EvalError> {
+fn id(functions: &CatalogFunctions, kind: RegKind, object: Datum<'_>) -> Result<u32, SqlError> {
     match object {
         Datum::Oid(oid) => Ok(oid),
         name => functions.lookup(kind, name.unwrap_str()),
     }
 }
 
-fn missing(sqlstate: &str, kind: &str, name: &str) -> EvalError {
-    EvalError::new(sqlstate, format!("{kind} \"{name}\" does not exist"))
+fn missing(sqlstate: SqlState, kind: &str, name: &str) -> SqlError {
+    SqlError::new(sqlstate, format!("{kind} \"{name}\" does not exist"))
 }
 
-fn unknown(privilege: &str) -> EvalError {
+fn unknown(privilege: &str) -> SqlError {
     let message = format!("unrecognized privilege type: \"{privilege}\"");
-    EvalError::new("22023", message)
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
 /// `SELECT, UPDATE WITH GRANT OPTION`
-fn parse(text: &str, all: Privileges) -> Result<Vec<Wanted>, EvalError> {
+fn parse(text: &str, all: Privileges) -> Result<Vec<Wanted>, SqlError> {
     let parts = text.split(',').map(str::trim);
     parts
         .map(|part| {
@@ -135,7 +142,7 @@ fn membership(
     role: RoleId,
     other: Datum<'_>,
     wanted: &str,
-) -> Result<Option<bool>, EvalError> {
+) -> Result<Option<bool>, SqlError> {
     let catalog = &functions.catalog;
     let other = match other {
         Datum::Oid(oid) => oid,

@@ -2,8 +2,9 @@
 
 use super::{Body, one};
 use crate::ast::{Declaration, VariableType};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::parse::Parse;
+use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
 impl Body<'_> {
@@ -18,7 +19,7 @@ impl Body<'_> {
             let declaration = self.declaration()?;
             if declared.iter().any(|other| other.name == declaration.name) {
                 let message = format!("duplicate declaration at or near \"{}\"", declaration.name);
-                return Err(PlanError::new("42601", message));
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
             declared.push(declaration);
         }
@@ -30,7 +31,7 @@ impl Body<'_> {
         let is_constant = self.accept("CONSTANT");
         for word in ["ALIAS", "CURSOR", "REFCURSOR", "NO", "SCROLL"] {
             if self.is(self.at, word) {
-                return Err(PlanError::unsupported(format!("{word} in DECLARE")));
+                return Err(unsupported_feature(format!("{word} in DECLARE")));
             }
         }
         let ty = self.variable_type()?;
@@ -54,7 +55,7 @@ impl Body<'_> {
             let message = format!(
                 "variable \"{name}\" must have a default value, since it's declared NOT NULL"
             );
-            return Err(PlanError::new("22004", message));
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
         Ok(Declaration {
             name,
@@ -91,7 +92,7 @@ impl Body<'_> {
             ))?)),
             Some((column, what)) if what == "type" => {
                 let Some((table, column)) = column.rsplit_once('.') else {
-                    return Err(PlanError::unsupported(
+                    return Err(unsupported_feature(
                         "the type of another variable in DECLARE",
                     ));
                 };

@@ -2,8 +2,9 @@
 
 use super::{Body, one};
 use crate::ast::{BlockStatement, Loop, LoopKind, Rows};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::parse::Parse;
+use repr::{SqlError, SqlState};
 
 impl Body<'_> {
     /// The beginning of a loop up to LOOP; `None` if there is none.
@@ -17,7 +18,7 @@ impl Body<'_> {
         if self.accept("FOREACH") {
             let targets = self.targets()?;
             if self.is(self.at, "SLICE") {
-                return Err(PlanError::unsupported("SLICE in FOREACH"));
+                return Err(unsupported_feature("SLICE in FOREACH"));
             }
             self.expect("IN")?;
             self.expect("ARRAY")?;
@@ -58,8 +59,8 @@ impl Body<'_> {
             None => (upper, None),
         };
         let [variable] = <[_; 1]>::try_from(targets).map_err(|_| {
-            PlanError::new(
-                "42601",
+            SqlError::new(
+                SqlState::SYNTAX_ERROR,
                 "integer FOR loop must have only one target variable",
             )
         })?;

@@ -1,8 +1,8 @@
 //! The tokens of a block.
 
 use super::{Body, one};
-use crate::error::PlanError;
 use crate::parse::{Parse, Parsed, fold};
+use repr::{SqlError, SqlState};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -28,10 +28,10 @@ impl Body<'_> {
         found
     }
 
-    pub(super) fn unexpected(&self) -> PlanError {
+    pub(super) fn unexpected(&self) -> SqlError {
         match self.peek() {
             Some(token) => self.source.syntax_error(token),
-            None => PlanError::syntax(None),
+            None => SqlError::syntax(None),
         }
     }
 
@@ -86,11 +86,11 @@ impl Body<'_> {
             Some(label) => {
                 let message =
                     format!("end label \"{again}\" differs from block's label \"{label}\"");
-                Err(PlanError::new("42601", message))
+                Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
             }
             None => {
                 let message = format!("end label \"{again}\" specified for unlabeled block");
-                Err(PlanError::new("42601", message))
+                Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
             }
         }
     }

@@ -8,7 +8,6 @@ use super::constraint::{depends, is_planned, still_needed};
 use super::names::Renaming;
 use crate::ast::sql::{ColumnDef, ColumnOption, ColumnOptionDef, Ident};
 use crate::ast::{ConstraintNotes, position};
-use crate::error::{Notice, PlanError};
 use crate::hir::HirScalar;
 use crate::parse::fold;
 use crate::query::QueryPlanner;
@@ -21,7 +20,7 @@ use crate::statement::table::COLUMNS_MAX;
 use crate::statement::types::domain::inherited_default;
 use crate::statement::{AddedColumn, ParamTypes, StatementPlanner};
 use crate::types::Declared;
-use repr::GlobalId;
+use repr::{GlobalId, Notice, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::rules::{Part, Rule};
 use state::catalog::{Column, Item, ItemKind, KeyConstraintKind};
@@ -35,7 +34,7 @@ impl StatementPlanner<'_> {
         if_not_exists: bool,
         equal_nulls: bool,
         notes: &ConstraintNotes,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let (name, at) = (fold(&def.name), position(def.name.span));
         if draft.table.columns.iter().any(|c| c.name == name) {
             let message = format!(
@@ -43,16 +42,16 @@ impl StatementPlanner<'_> {
                 draft.item.name
             );
             if !if_not_exists {
-                return Err(PlanError::new("42701", message).at(at));
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(at));
             }
-            let notice = Notice::info("42701", format!("{message}, skipping"));
+            let notice = Notice::info(SqlState::DUPLICATE_COLUMN, format!("{message}, skipping"));
             draft.notices.push(notice);
             return Ok(());
         }
         let index = draft.table.columns.len();
         if index >= COLUMNS_MAX {
             let message = format!("tables can have at most {COLUMNS_MAX} columns");
-            return Err(PlanError::new("54011", message).at(at));
+            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message).at(at));
         }
         let Declared { ty, domain } = match serial_type(&def.data_type) {
             Some(ty) => Declared { ty, domain: None },
@@ -110,9 +109,11 @@ impl StatementPlanner<'_> {
                 domain,
             };
             value = match planner.declared_value(value, &declared) {
-                Err(error) if error.sqlstate.starts_with("23") => {
+                Err(error)
+                    if error.sqlstate.class() == SqlState::INTEGRITY_CONSTRAINT_VIOLATION =>
+                {
                     fails = true;
-                    let error = plan::EvalError::new(error.sqlstate, error.message);
+                    let error = error.into_brief();
                     HirScalar::Literal(Err(error), ty.clone().nullable(true))
                 }
                 checked => checked?,
@@ -147,19 +148,19 @@ impl StatementPlanner<'_> {
         name: &Ident,
         if_exists: bool,
         cascade: bool,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         match draft.column(name) {
             Ok(at) => self.drop_column_at(draft, at, cascade),
             Err(error) if if_exists => {
                 let message = format!("{}, skipping", error.message);
-                draft.notices.push(Notice::info("00000", message));
+                draft.notices.push(Notice::plain(message));
                 Ok(())
             }
             Err(error) => Err(error),
         }
     }
 
-    fn drop_column_at(&self, draft: &mut Draft, at: usize, cascade: bool) -> Result<(), PlanError> {
+    fn drop_column_at(&self, draft: &mut Draft, at: usize, cascade: bool) -> Result<(), SqlError> {
         let part = format!("column {}", draft.table.columns[at].name);
         let mut computed = vec![];
         for column in self.computed_from(draft, at) {
@@ -168,7 +169,7 @@ impl StatementPlanner<'_> {
             match cascade {
                 true => {
                     let message = format!("drop cascades to {dependent}");
-                    draft.notices.push(Notice::info("00000", message));
+                    draft.notices.push(Notice::plain(message));
                     self.drop_column_at(draft, column, cascade)?;
                 }
                 false => computed.push(format!("{dependent} depends on {part} of table {table}")),
@@ -299,7 +300,7 @@ pub(super) fn uses_column(
 ) -> bool {
     let number = i16::try_from(column + 1).unwrap_or(i16::MAX);
     // Whatever cannot be planned is not known to do without the column.
-    let uses = |mentions: Result<Mentions, PlanError>| {
+    let uses = |mentions: Result<Mentions, SqlError>| {
         mentions.map_or(true, |mentions| mentions.use_column(relation, number))
     };
     match &item.kind {

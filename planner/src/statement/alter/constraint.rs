@@ -4,16 +4,14 @@ use super::Draft;
 use crate::ast::sql::{ConstraintUsingIndex, Ident, TableConstraint};
 use crate::ast::{ConstraintNotes, position};
 use crate::builtin::keys_of;
-use crate::error::{Notice, PlanError};
 use crate::parse::fold;
-use crate::statement::StatementPlanner;
 use crate::statement::other::item_kind;
-use crate::statement::plan_stored_query;
 use crate::statement::rules::key::remove_key;
 use crate::statement::rules::{RuleDrafts, deferral};
 use crate::statement::table::{KeyDraft, table_constraint};
+use crate::statement::{StatementPlanner, plan_stored_query};
 use crate::types::equality::check_index;
-use repr::GlobalId;
+use repr::{GlobalId, Notice, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::rules::{Deferral, Rule};
 use state::catalog::{Item, ItemKind, KeyConstraint, KeyConstraintKind};
@@ -26,7 +24,7 @@ impl StatementPlanner<'_> {
         constraint: &TableConstraint,
         is_valid: bool,
         notes: &ConstraintNotes,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         match constraint {
             TableConstraint::PrimaryKeyUsingIndex(using) => {
                 return self.use_index(draft, using, true);
@@ -49,7 +47,7 @@ impl StatementPlanner<'_> {
                 false => "UNIQUE",
             };
             let message = format!("{what} constraints cannot be marked NOT VALID");
-            return Err(PlanError::new("0A000", message));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         self.add_key(draft, key)
     }
@@ -59,7 +57,7 @@ impl StatementPlanner<'_> {
         &self,
         draft: &mut Draft,
         rules: &RuleDrafts<'_>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         if rules.is_empty() {
             return Ok(());
         }
@@ -83,7 +81,7 @@ impl StatementPlanner<'_> {
         &self,
         draft: &mut Draft,
         name: &Ident,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let wanted = fold(name);
         let table = &draft.item.name;
         let has_name = |rule: &&mut Rule| rule.constraint().is_some_and(|(_, name)| name == wanted);
@@ -95,12 +93,12 @@ impl StatementPlanner<'_> {
                     let message = format!(
                         "constraint \"{wanted}\" of relation \"{table}\" is not a foreign key or check constraint"
                     );
-                    PlanError::new("42809", message)
+                    SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
                 }
                 false => {
                     let message =
                         format!("constraint \"{wanted}\" of relation \"{table}\" does not exist");
-                    PlanError::new("42704", message)
+                    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
                 }
             };
             return Err(error.at(position(name.span)));
@@ -122,7 +120,7 @@ impl StatementPlanner<'_> {
     }
 
     /// Adds a PRIMARY KEY or UNIQUE constraint.
-    pub(super) fn add_key(&self, draft: &mut Draft, key: KeyDraft) -> Result<(), PlanError> {
+    pub(super) fn add_key(&self, draft: &mut Draft, key: KeyDraft) -> Result<(), SqlError> {
         let is_primary = key.kind.is_primary();
         if key.kind.is_deferrable() {
             self.check_rules_known("DEFERRABLE")?;
@@ -143,7 +141,7 @@ impl StatementPlanner<'_> {
         let name = match &key.name {
             Some(name) if taken.contains(name) => {
                 let message = format!("relation \"{name}\" already exists");
-                return Err(PlanError::new("42P07", message));
+                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
             }
             Some(name)
                 if draft
@@ -155,7 +153,7 @@ impl StatementPlanner<'_> {
                 let table = &draft.item.name;
                 let message =
                     format!("constraint \"{name}\" for relation \"{table}\" already exists");
-                return Err(PlanError::new("42710", message));
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
             Some(name) => name.clone(),
             None => key.default_name(&draft.item.name, &draft.table.columns, &taken),
@@ -179,31 +177,38 @@ impl StatementPlanner<'_> {
         draft: &mut Draft,
         using: &ConstraintUsingIndex,
         is_primary: bool,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let deferral = deferral(using.characteristics)?;
         if deferral != Deferral::NotDeferrable {
             self.check_rules_known("DEFERRABLE")?;
         }
         let index = fold(&using.index_name);
         let refused = |sqlstate, message| {
-            Err(PlanError::new(sqlstate, message).at(position(using.index_name.span)))
+            Err(SqlError::new(sqlstate, message).at(position(using.index_name.span)))
         };
         let Some(at) = draft.table.keys.iter().position(|key| key.name == index) else {
             let mut others = self.session.catalog.indexes_on(draft.item.id);
             return match others.any(|(item, _)| item.name == index) {
-                true => refused("42809", format!("\"{index}\" is not a unique index")),
-                false => refused("42704", format!("index \"{index}\" does not exist")),
+                true => refused(
+                    SqlState::WRONG_OBJECT_TYPE,
+                    format!("\"{index}\" is not a unique index"),
+                ),
+                false => refused(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("index \"{index}\" does not exist"),
+                ),
             };
         };
         let KeyConstraint { kind, columns, .. } = draft.table.keys[at].clone();
         if kind.is_constraint() {
             let message = format!("index \"{index}\" is already associated with a constraint");
-            return refused("55000", message);
+            return refused(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
         }
         if columns.iter().any(|c| draft.table.columns[*c].is_hidden()) {
             let message = format!("index \"{index}\" contains expressions or a WHERE clause");
             let detail = "Cannot create a primary key or unique constraint using such an index.";
-            return refused("42809", message).map_err(|error| error.with_detail(detail));
+            return refused(SqlState::WRONG_OBJECT_TYPE, message)
+                .map_err(|error| error.with_detail(detail));
         }
         let kind = match (kind, is_primary) {
             (KeyConstraintKind::IndexNulls, false) => KeyConstraintKind::UniqueNulls,
@@ -216,12 +221,15 @@ impl StatementPlanner<'_> {
         }
         if let Some(name) = using.name.as_ref().map(fold).filter(|name| *name != index) {
             if self.taken_names(draft.item.schema).contains(&name) {
-                return refused("42P07", format!("relation \"{name}\" already exists"));
+                return refused(
+                    SqlState::DUPLICATE_TABLE,
+                    format!("relation \"{name}\" already exists"),
+                );
             }
             let message = format!(
                 "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index}\" to \"{name}\""
             );
-            draft.notices.push(Notice::info("00000", message));
+            draft.notices.push(Notice::plain(message));
             draft.table.keys[at].name = name;
         }
         draft.table.keys[at].kind = kind.checked(deferral);
@@ -237,7 +245,7 @@ impl StatementPlanner<'_> {
         name: &Ident,
         if_exists: bool,
         cascade: bool,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let wanted = fold(name);
         let has_name = |rule: &Rule| rule.constraint().is_some_and(|(_, name)| name == wanted);
         if let Some(at) = draft.rules.iter().position(has_name) {
@@ -252,9 +260,11 @@ impl StatementPlanner<'_> {
                 draft.item.name
             );
             if !if_exists {
-                return Err(PlanError::new("42704", message).at(position(name.span)));
+                return Err(
+                    SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span))
+                );
             }
-            let notice = Notice::info("00000", format!("{message}, skipping"));
+            let notice = Notice::plain(format!("{message}, skipping"));
             draft.notices.push(notice);
             return Ok(());
         };
@@ -302,7 +312,7 @@ impl StatementPlanner<'_> {
         dropped: &str,
         cascade: bool,
         mut needed: Vec<String>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let before = self.session.catalog;
         let after = draft.catalog(before);
         let broken: Vec<&Arc<Item>> = before
@@ -374,19 +384,19 @@ pub(super) fn depends(view: &Item, part: &str, table: &Item) -> String {
     format!("{kind} {name} depends on {part} of table {}", table.name)
 }
 
-fn second_primary_key(draft: &Draft) -> PlanError {
+fn second_primary_key(draft: &Draft) -> SqlError {
     let table = &draft.item.name;
     let message = format!("multiple primary keys for table \"{table}\" are not allowed");
-    PlanError::new("42P16", message)
+    SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
 }
 
 /// 2BP01: a part of a table cannot be dropped.
-pub(super) fn still_needed(part: &str, table: &Item, details: &[String]) -> PlanError {
+pub(super) fn still_needed(part: &str, table: &Item, details: &[String]) -> SqlError {
     let message = format!(
         "cannot drop {part} of table {} because other objects depend on it",
         table.name
     );
-    PlanError::new("2BP01", message)
+    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
         .with_detail(details.join("\n"))
         .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
 }

@@ -3,10 +3,10 @@
 use super::Draft;
 use crate::ast::position;
 use crate::ast::sql::{Expr, Ident};
-use crate::error::{Notice, PlanError};
 use crate::statement::StatementPlanner;
 use crate::statement::rules::generation_of;
 use crate::statement::sequence::text::identity_of;
+use repr::{Notice, SqlError, SqlState};
 use state::catalog::ColumnDefault;
 use state::catalog::rules::Rule;
 
@@ -17,7 +17,7 @@ impl StatementPlanner<'_> {
         draft: &mut Draft,
         column: &Ident,
         value: Option<&Expr>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let at = draft.column(column)?;
         self.check_has_default(draft, at, value.is_none())?;
         let mut domains = draft.rules.iter().filter_map(Rule::domain);
@@ -39,7 +39,7 @@ impl StatementPlanner<'_> {
         draft: &Draft,
         column: usize,
         is_drop: bool,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let default = draft.default_of(column);
         let (what, instead) = if generation_of(&draft.rules, column).is_some() {
             ("a generated column", "DROP EXPRESSION")
@@ -52,7 +52,7 @@ impl StatementPlanner<'_> {
             "column \"{}\" of relation \"{}\" is {what}",
             draft.table.columns[column].name, draft.item.name
         );
-        let error = PlanError::new("42601", message);
+        let error = SqlError::new(SqlState::SYNTAX_ERROR, message);
         Err(match is_drop {
             true => error.with_hint(format!(
                 "Use ALTER TABLE ... ALTER COLUMN ... {instead} instead."
@@ -67,7 +67,7 @@ impl StatementPlanner<'_> {
         draft: &mut Draft,
         column: &Ident,
         if_exists: bool,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let at = draft.column(column)?;
         if generation_of(&draft.rules, at).is_none() {
             let message = format!(
@@ -75,9 +75,12 @@ impl StatementPlanner<'_> {
                 draft.table.columns[at].name, draft.item.name
             );
             if !if_exists {
-                return Err(PlanError::new("55000", message).at(position(column.span)));
+                return Err(
+                    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                        .at(position(column.span)),
+                );
             }
-            let notice = Notice::info("00000", format!("{message}, skipping"));
+            let notice = Notice::plain(format!("{message}, skipping"));
             draft.notices.push(notice);
             return Ok(());
         }
@@ -92,7 +95,7 @@ impl StatementPlanner<'_> {
         draft: &mut Draft,
         column: &Ident,
         not_null: bool,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let at = draft.column(column)?;
         if not_null {
             self.forbid_null(draft, at);
@@ -103,14 +106,15 @@ impl StatementPlanner<'_> {
                 "column \"{}\" of relation \"{}\" is an identity column",
                 draft.table.columns[at].name, draft.item.name
             );
-            return Err(PlanError::new("42601", message));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
         let primary = |key: &&state::catalog::KeyConstraint| key.kind.is_primary();
         let mut primary = draft.table.keys.iter().filter(primary);
         if primary.any(|key| key.columns.contains(&at)) {
             let name = &draft.table.columns[at].name;
             let message = format!("column \"{name}\" is in a primary key");
-            return Err(PlanError::new("42P16", message).at(position(column.span)));
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message)
+                .at(position(column.span)));
         }
         draft.table.columns[at].nullable = true;
         draft.not_null.remove(&at);

@@ -3,7 +3,7 @@
 use super::Draft;
 use crate::ast::sql::{ColumnDef, Ident};
 use crate::ast::{SequenceOption, position};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::query::QueryPlanner;
@@ -14,7 +14,7 @@ use crate::statement::sequence::text::{default_of, identity_of, relations_in, se
 use crate::statement::{AddedColumn, AlterSequencePlan, ParamTypes, StatementPlanner};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
-use repr::{Datum, GlobalId, SqlType};
+use repr::{Datum, GlobalId, Notice, SqlError, SqlState, SqlType};
 use state::catalog::{ColumnDefault, Identity, Item, ItemKind, Sequence};
 
 impl StatementPlanner<'_> {
@@ -25,18 +25,21 @@ impl StatementPlanner<'_> {
         ident: &Ident,
         identity: Identity,
         options: &[SequenceOption],
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         self.check_rules_known("an identity column")?;
         let at = draft.column(ident)?;
         let column = &draft.table.columns[at];
         let refused = |what: &str| {
             let (column, table) = (&column.name, &draft.item.name);
             let message = format!("column \"{column}\" of relation \"{table}\" {what}");
-            PlanError::new("55000", message).at(position(ident.span))
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .at(position(ident.span))
         };
         if range(&column.ty).is_none() {
             let message = "identity column type must be smallint, integer, or bigint";
-            return Err(PlanError::new("22023", message).at(position(ident.span)));
+            return Err(
+                SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(position(ident.span))
+            );
         }
         if column.nullable {
             return Err(refused(
@@ -62,13 +65,13 @@ impl StatementPlanner<'_> {
         ident: &Ident,
         identity: Option<Identity>,
         options: &[SequenceOption],
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let at = draft.column(ident)?;
         let own = draft.default_of(at).and_then(sequence_of);
         let mut created = draft.sequences.created.iter();
         if created.any(|sequence| Some(sequence.id) == own) {
             let what = "changing an identity in the statement that adds it";
-            return Err(PlanError::unsupported(what)
+            return Err(unsupported_feature(what)
                 .with_hint("Give the options where the identity is added.")
                 .at(position(ident.span)));
         }
@@ -92,7 +95,7 @@ impl StatementPlanner<'_> {
         });
         if let Some(option) = refused {
             let message = format!("sequence option \"{option}\" not supported here");
-            return Err(PlanError::new("42601", message).at(position(ident.span)));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position(ident.span)));
         }
         let options = Options::new(options)?;
         let mut plan = AlterSequencePlan::new(
@@ -122,7 +125,7 @@ impl StatementPlanner<'_> {
         draft: &mut Draft,
         ident: &Ident,
         if_exists: bool,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let at = draft.column(ident)?;
         let Some(sequence) = self.own_identity(draft, at).map(|item| item.id) else {
             let error = no_identity(draft, ident, at);
@@ -130,7 +133,7 @@ impl StatementPlanner<'_> {
                 return Err(error);
             }
             let message = format!("{}, skipping", error.message);
-            draft.notices.push(Notice::info("00000", message));
+            draft.notices.push(Notice::plain(message));
             return Ok(());
         };
         draft.table.defaults.retain(|default| default.column != at);
@@ -151,7 +154,7 @@ impl StatementPlanner<'_> {
         draft: &mut Draft,
         def: &ColumnDef,
         at: usize,
-    ) -> Result<Option<AddedColumn>, PlanError> {
+    ) -> Result<Option<AddedColumn>, SqlError> {
         let has_default = draft.default_of(at).is_some();
         let table = draft.item.name.clone();
         let column = &mut draft.table.columns[at];
@@ -205,7 +208,7 @@ impl StatementPlanner<'_> {
         &self,
         draft: &mut Draft,
         column: usize,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let catalog = self.session.catalog;
         let own = catalog.sequences_of(draft.item.id);
         let own = own.filter(|(_, _, owner)| owner.column == column);
@@ -221,10 +224,11 @@ impl StatementPlanner<'_> {
                     "cannot drop column {name} of table {} because other objects depend on it",
                     draft.item.name
                 );
-                return Err(PlanError::new("2BP01", message).with_detail(format!(
-                    "A default of table {} uses its sequence.",
-                    item.name
-                )));
+                return Err(
+                    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_detail(
+                        format!("A default of table {} uses its sequence.", item.name),
+                    ),
+                );
             }
         }
         draft.sequences.dropped.extend(own);
@@ -232,10 +236,10 @@ impl StatementPlanner<'_> {
     }
 }
 
-fn no_identity(draft: &Draft, ident: &Ident, at: usize) -> PlanError {
+fn no_identity(draft: &Draft, ident: &Ident, at: usize) -> SqlError {
     let message = format!(
         "column \"{}\" of relation \"{}\" is not an identity column",
         draft.table.columns[at].name, draft.item.name
     );
-    PlanError::new("55000", message).at(position(ident.span))
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message).at(position(ident.span))
 }

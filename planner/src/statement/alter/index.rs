@@ -2,14 +2,14 @@
 
 use super::Draft;
 use crate::ast::CreateIndex;
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::item_desc;
 use crate::statement::rules::is_immutable;
 use crate::statement::rules::key::mark;
 use crate::statement::table::COLUMNS_MAX;
 use crate::statement::{AddedColumn, Plan, StatementPlanner};
 use plan::ScalarExpr;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 use state::catalog::rules::{GeneratedColumn, Rule};
 use state::catalog::{Column, IndexKey, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use std::sync::Arc;
@@ -23,16 +23,16 @@ impl StatementPlanner<'_> {
         name: String,
         keys: &[IndexKey],
         exprs: &[ScalarExpr],
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let ItemKind::Table(table) = &on.kind else {
             let what = "a UNIQUE index on anything but a table";
-            return Err(PlanError::unsupported(what)
+            return Err(unsupported_feature(what)
                 .with_hint("An index that is not UNIQUE serves the same queries."));
         };
         self.check_rules_known("CREATE UNIQUE INDEX")?;
         crate::statement::ingest::check_not_upstream(self.session.catalog, on)?;
         if create.cluster.is_some() {
-            return Err(PlanError::unsupported("a CLUSTER for a UNIQUE index")
+            return Err(unsupported_feature("a CLUSTER for a UNIQUE index")
                 .with_hint("Every node has it, because writes need it."));
         }
         let mut draft = self.draft(on, table);
@@ -46,14 +46,14 @@ impl StatementPlanner<'_> {
             }
             if !is_immutable(expr, &types) {
                 let message = "functions in index expression must be marked IMMUTABLE";
-                return Err(PlanError::new("42P17", message));
+                return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
             }
             columns.push(draft.hide(expr.typ(&types).ty, key.sql.clone())?);
         }
         if let Some(predicate) = &create.predicate {
             if !create.nulls_distinct {
                 let what = "NULLS NOT DISTINCT with a WHERE clause";
-                return Err(PlanError::unsupported(what).with_hint(
+                return Err(unsupported_feature(what).with_hint(
                     "An expression such as coalesce(a, 0) in place of the column a makes NULLs equal.",
                 ));
             }
@@ -80,13 +80,13 @@ impl StatementPlanner<'_> {
 
 impl Draft {
     /// Adds a hidden column with the values of an expression. Returns its position.
-    fn hide(&mut self, ty: SqlType, sql: String) -> Result<usize, PlanError> {
+    fn hide(&mut self, ty: SqlType, sql: String) -> Result<usize, SqlError> {
         let column = self.table.columns.len();
         if column >= COLUMNS_MAX {
             let message = format!(
                 "tables can have at most {COLUMNS_MAX} columns, including those for the expressions and the WHERE clauses of UNIQUE indexes"
             );
-            return Err(PlanError::new("54011", message));
+            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
         }
         self.added.push(AddedColumn {
             differs: false,

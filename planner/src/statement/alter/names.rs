@@ -6,7 +6,6 @@
 //! new name is that of something else in the query, the relation becomes a subquery in which
 //! what the query uses has its old name.
 
-use crate::error::PlanError;
 use crate::names::quote;
 use crate::parse::token_places;
 use crate::query::mentions::{
@@ -22,7 +21,7 @@ use crate::statement::types::usage::{text_of_rule, texts_of, texts_of_type};
 use crate::types::declared::full_name;
 use plan::scalar::func::quote_literal;
 use repr::format::to_text;
-use repr::{FormatCtx, GlobalId, RowArena};
+use repr::{FormatCtx, GlobalId, RowArena, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::rules::{CheckRule, GeneratedColumn, Rule};
 use state::catalog::types::UserType;
@@ -46,7 +45,7 @@ pub(super) fn with_new_texts(
     before: &Catalog,
     after: &Catalog,
     changed: &BTreeSet<GlobalId>,
-) -> Result<Vec<Item>, PlanError> {
+) -> Result<Vec<Item>, SqlError> {
     let renaming = Renaming { before, after };
     let mut updates = vec![];
     for item in after.items.values() {
@@ -72,7 +71,7 @@ pub(in crate::statement) fn after_type_change(
     after: &Catalog,
     word: &str,
     is_meant: impl Fn(&UserType) -> bool,
-) -> Result<Retold, PlanError> {
+) -> Result<Retold, SqlError> {
     let renaming = Renaming { before, after };
     let (mut updates, mut rules) = (vec![], vec![]);
     for item in after.items.values() {
@@ -93,7 +92,7 @@ pub(in crate::statement) fn after_type_change(
     for ty in before.types.iter().filter(|ty| is_meant(ty)) {
         if texts_of_type(ty).iter().any(|text| text.contains(word)) {
             let message = format!("cannot change the names that domain {} uses", ty.name);
-            return Err(PlanError::new("0A000", message));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
     }
     Ok((updates, rules))
@@ -104,7 +103,7 @@ pub(super) fn rules_with_new_texts(
     before: &Catalog,
     after: &Catalog,
     table: GlobalId,
-) -> Result<Option<Vec<Rule>>, PlanError> {
+) -> Result<Option<Vec<Rule>>, SqlError> {
     let renaming = Renaming { before, after };
     let old = before.rules.of(table);
     let mut rules = old.to_vec();
@@ -123,15 +122,15 @@ pub(super) fn rules_with_new_texts(
 }
 
 /// A definition that cannot be written with the new names.
-fn cannot_follow(item: &Item, error: &PlanError) -> PlanError {
+fn cannot_follow(item: &Item, error: &SqlError) -> SqlError {
     let kind = item_kind(item).name();
     let message = format!("cannot change the names that {kind} {} uses", item.name);
-    PlanError::new("0A000", message).with_detail(error.message.clone())
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(error.message.clone())
 }
 
 impl<'a> Renaming<'a> {
     /// The item with its texts in the new names.
-    pub fn retold(self, item: &Arc<Item>) -> Result<Item, PlanError> {
+    pub fn retold(self, item: &Arc<Item>) -> Result<Item, SqlError> {
         let mut item = Item::clone(item);
         match &mut item.kind {
             ItemKind::View(view) => view.query_sql = self.query(item.id, &view.query_sql)?,
@@ -157,7 +156,7 @@ impl<'a> Renaming<'a> {
     }
 
     /// The text of a view's query.
-    pub fn query(self, id: GlobalId, sql: &str) -> Result<String, PlanError> {
+    pub fn query(self, id: GlobalId, sql: &str) -> Result<String, SqlError> {
         let lasting = lasting_query(self.before, id, sql)?;
         let mentions = mentions_of_query(self.before, id, &lasting)?;
         let means_the_same = |text: &str| {
@@ -174,7 +173,7 @@ impl<'a> Renaming<'a> {
     }
 
     /// The text of an expression over the columns of a relation.
-    pub fn expr(self, on: GlobalId, sql: &str) -> Result<String, PlanError> {
+    pub fn expr(self, on: GlobalId, sql: &str) -> Result<String, SqlError> {
         let mentions = mentions_of_expr(self.before, on, sql)?;
         let text = written(sql, self.new_names(sql, &mentions));
         mentions_of_expr(self.after, on, &text)?;
@@ -182,7 +181,7 @@ impl<'a> Renaming<'a> {
     }
 
     /// The text of a default. Only types have names in it.
-    fn default(self, table: GlobalId, column: usize, sql: &str) -> Result<String, PlanError> {
+    fn default(self, table: GlobalId, column: usize, sql: &str) -> Result<String, SqlError> {
         let types = |catalog: &Catalog| Arc::as_ptr(&catalog.types);
         let stays =
             types(self.before) == types(self.after) && self.before.schemas == self.after.schemas;

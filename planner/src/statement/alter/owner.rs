@@ -3,14 +3,13 @@
 use super::names::with_new_texts;
 use crate::ast::sql::Ident;
 use crate::ast::{AlterAction, ObjectKind, position};
-use crate::error::PlanError;
 use crate::names::{Name, is_system_schema};
 use crate::parse::fold;
 use crate::statement::other::item_kind;
 use crate::statement::role::{RolePlan, predefined_too_early};
 use crate::statement::temporary::{check_lasting, check_move};
 use crate::statement::{AlterPlan, Plan, StatementPlanner};
-use repr::{GlobalId, RoleId};
+use repr::{GlobalId, RoleId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::grants::Privileges;
 use state::catalog::{Item, ItemKind, Schema};
@@ -19,7 +18,7 @@ use std::sync::Arc;
 
 impl StatementPlanner<'_> {
     /// The role of this name; CURRENT_USER and the like mean the session's.
-    pub(in crate::statement) fn role_named(&self, ident: &Ident) -> Result<RoleId, PlanError> {
+    pub(in crate::statement) fn role_named(&self, ident: &Ident) -> Result<RoleId, SqlError> {
         let name = fold(ident);
         let name = match (ident.quote_style, name.as_str()) {
             (None, "current_user" | "current_role") => self.session.current_user.to_owned(),
@@ -29,12 +28,12 @@ impl StatementPlanner<'_> {
         let role = self.session.catalog.role_by_name(&name);
         role.map(|role| role.id).ok_or_else(|| {
             let message = format!("role \"{name}\" does not exist");
-            PlanError::new("42704", message).at(position(ident.span))
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(ident.span))
         })
     }
 
     /// The role of this name, which is to own something.
-    pub(in crate::statement) fn owner_named(&self, ident: &Ident) -> Result<RoleId, PlanError> {
+    pub(in crate::statement) fn owner_named(&self, ident: &Ident) -> Result<RoleId, SqlError> {
         let role = self.role_named(ident)?;
         match self.session.catalog.can_own(role) {
             true => Ok(role),
@@ -42,7 +41,7 @@ impl StatementPlanner<'_> {
         }
     }
 
-    fn owner_among(&self, actions: &[AlterAction]) -> Result<Option<RoleId>, PlanError> {
+    fn owner_among(&self, actions: &[AlterAction]) -> Result<Option<RoleId>, SqlError> {
         let mut owners = actions.iter().filter_map(|action| match action {
             AlterAction::Owner(owner) => Some(self.owner_named(owner)),
             _ => None,
@@ -55,7 +54,7 @@ impl StatementPlanner<'_> {
         &self,
         name: &Name,
         actions: &[AlterAction],
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let schema = self.session.schema(&name.name)?;
         check_lasting(schema)?;
         let owner = self.owner_among(actions)?.unwrap_or(schema.owner);
@@ -74,7 +73,7 @@ impl StatementPlanner<'_> {
         kind: ObjectKind,
         name: &Name,
         actions: &[AlterAction],
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let owner = self.owner_among(actions)?;
         let on = self.object(kind, name)?;
         let guard = self.session.guard()?;
@@ -91,7 +90,7 @@ impl StatementPlanner<'_> {
             guard.check_member(owner)?;
             if kind == ObjectKind::Database && !guard.may(Privileges::CREATE_DATABASE) {
                 let message = "permission denied to change owner of database";
-                return Err(PlanError::new("42501", message));
+                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
             }
             plan.owners.push((on, owner));
         }
@@ -104,15 +103,18 @@ impl StatementPlanner<'_> {
         item: &Arc<Item>,
         kind: ObjectKind,
         to: &Ident,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let name = fold(to);
         if is_system_schema(&name) {
             let message = format!("permission denied for schema {name}");
-            return Err(PlanError::new("42501", message).at(position(to.span)));
+            return Err(
+                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(position(to.span))
+            );
         }
         if let ItemKind::Index(_) = &item.kind {
             let message = format!("cannot move index \"{}\" to another schema", item.name);
-            return Err(PlanError::new("42809", message).with_hint("It moves with its table."));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .with_hint("It moves with its table."));
         }
         let schema = self.session.schema(&name)?;
         check_move(self.session.catalog, item, schema)?;
@@ -135,7 +137,7 @@ impl StatementPlanner<'_> {
         let mut names = names.chain(keys.iter().map(|key| &key.name));
         if let Some(there) = names.find(|name| taken.contains(name)) {
             let message = format!("relation \"{there}\" already exists in schema \"{name}\"");
-            return Err(PlanError::new("42P07", message));
+            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
         }
         let mut after = Catalog::clone(catalog);
         for item in &moved {

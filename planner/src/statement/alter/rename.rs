@@ -4,21 +4,21 @@ use super::names::{rules_with_new_texts, with_new_texts};
 use super::{AlterPlan, skipped};
 use crate::ast::sql::Ident;
 use crate::ast::{ObjectKind, Rename, position};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::{Name, PathEntry, is_system_schema, quote};
 use crate::parse::fold;
 use crate::statement::drop::skipping;
 use crate::statement::temporary::check_lasting;
 use crate::statement::types::usage::{text_of_rule, texts_of, texts_of_type};
 use crate::statement::{Plan, StatementPlanner, create_sql};
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::{Database, Item, ItemKind, Schema};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 impl<'a> StatementPlanner<'a> {
-    pub(in crate::statement) fn rename(&self, rename: &Rename) -> Result<Plan, PlanError> {
+    pub(in crate::statement) fn rename(&self, rename: &Rename) -> Result<Plan, SqlError> {
         let name = Name::new(&rename.name)?;
         let to = fold(&rename.to);
         match rename.kind {
@@ -36,11 +36,11 @@ impl<'a> StatementPlanner<'a> {
             ObjectKind::Database => self.rename_database(&name, to),
             ObjectKind::Role => {
                 let from = rename.name.0.last().and_then(|part| part.as_ident());
-                let from = from.ok_or_else(|| PlanError::syntax(None))?;
+                let from = from.ok_or_else(|| SqlError::syntax(None))?;
                 self.rename_role(from, &rename.to)
             }
             // Statements of their own.
-            ObjectKind::Secret | ObjectKind::Connection => Err(PlanError::syntax(None)),
+            ObjectKind::Secret | ObjectKind::Connection => Err(SqlError::syntax(None)),
             ObjectKind::Table
             | ObjectKind::View
             | ObjectKind::MaterializedView
@@ -51,7 +51,7 @@ impl<'a> StatementPlanner<'a> {
         }
     }
 
-    fn rename_relation(&self, name: &Name, rename: &Rename, to: String) -> Result<Plan, PlanError> {
+    fn rename_relation(&self, name: &Name, rename: &Rename, to: String) -> Result<Plan, SqlError> {
         let kind = rename.kind;
         let item = match self.altered(name, kind, rename.if_exists) {
             Ok(Some(item)) => item,
@@ -72,10 +72,10 @@ impl<'a> StatementPlanner<'a> {
         self.redefined(item, renamed, kind)
     }
 
-    fn check_name_free(&self, item: &Item, to: &str) -> Result<(), PlanError> {
+    fn check_name_free(&self, item: &Item, to: &str) -> Result<(), SqlError> {
         match self.taken_names(item.schema).contains(to) {
-            true => Err(PlanError::new(
-                "42P07",
+            true => Err(SqlError::new(
+                SqlState::DUPLICATE_TABLE,
                 format!("relation \"{to}\" already exists"),
             )),
             false => Ok(()),
@@ -112,7 +112,7 @@ impl<'a> StatementPlanner<'a> {
         kind: ObjectKind,
         from: &Ident,
         to: &Ident,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let name = fold(from);
         let has_it = match &item.kind {
             ItemKind::Table(table) => table.keys.iter().any(|key| key.name == name),
@@ -131,7 +131,7 @@ impl<'a> StatementPlanner<'a> {
                 "constraint \"{name}\" for table \"{}\" does not exist",
                 item.name
             );
-            return Err(PlanError::new("42704", message).at(position(from.span)));
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(from.span)));
         }
         self.rename_key(item, kind, &name, fold(to))
     }
@@ -142,7 +142,7 @@ impl<'a> StatementPlanner<'a> {
         kind: ObjectKind,
         from: &str,
         to: String,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         self.check_name_free(item, &to)?;
         let mut renamed = Item::clone(item);
         if let ItemKind::Table(table) = &mut renamed.kind
@@ -161,7 +161,7 @@ impl<'a> StatementPlanner<'a> {
         kind: ObjectKind,
         from: &Ident,
         to: &Ident,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let (old, new) = (fold(from), fold(to));
         let mut renamed = Item::clone(item);
         let columns = match &mut renamed.kind {
@@ -173,26 +173,26 @@ impl<'a> StatementPlanner<'a> {
             | ItemKind::Index(_)
             | ItemKind::Sequence(_) => {
                 let message = format!("cannot rename columns of \"{}\"", item.name);
-                return Err(PlanError::new("42809", message));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
         };
         let Some(at) = columns.iter().position(|c| c.name == old) else {
             let message = format!("column \"{old}\" does not exist");
-            return Err(PlanError::new("42703", message).at(position(from.span)));
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(from.span)));
         };
         if columns.iter().any(|c| c.name == new) {
             let message = format!(
                 "column \"{new}\" of relation \"{}\" already exists",
                 item.name
             );
-            return Err(PlanError::new("42701", message).at(position(to.span)));
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(to.span)));
         }
         columns[at].name = new;
         self.redefined(item, renamed, kind)
     }
 
     /// Gives an item another definition, and new texts to everything that names it.
-    fn redefined(&self, old: &Item, new: Item, kind: ObjectKind) -> Result<Plan, PlanError> {
+    fn redefined(&self, old: &Item, new: Item, kind: ObjectKind) -> Result<Plan, SqlError> {
         let before = self.session.catalog;
         let mut after = Catalog::clone(before);
         let id = new.id;
@@ -206,20 +206,20 @@ impl<'a> StatementPlanner<'a> {
         }))
     }
 
-    fn rename_schema(&self, name: &Name, to: &Ident) -> Result<Plan, PlanError> {
+    fn rename_schema(&self, name: &Name, to: &Ident) -> Result<Plan, SqlError> {
         let schema = self.session.schema(&name.name)?;
         check_lasting(schema)?;
         let (new, at) = (fold(to), position(to.span));
         if is_system_schema(&new) || new.starts_with("pg_") {
             let message = format!("unacceptable schema name \"{new}\"");
-            return Err(PlanError::new("42939", message)
+            return Err(SqlError::new(SqlState::RESERVED_NAME, message)
                 .at(at)
                 .with_detail("The prefix \"pg_\" is reserved for system schemas."));
         }
         let before = self.session.catalog;
         if before.schema_by_name(schema.database, &new).is_some() {
             let message = format!("schema \"{new}\" already exists");
-            return Err(PlanError::new("42P06", message));
+            return Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
         }
         let renamed = Schema {
             name: new,
@@ -237,7 +237,7 @@ impl<'a> StatementPlanner<'a> {
     }
 
     /// The items that name types of a schema.
-    fn users_of_types_in(&self, schema: &Schema) -> Result<Vec<GlobalId>, PlanError> {
+    fn users_of_types_in(&self, schema: &Schema) -> Result<Vec<GlobalId>, SqlError> {
         let catalog = self.session.catalog;
         if catalog.types.iter().all(|ty| ty.schema != schema.id) {
             return Ok(vec![]);
@@ -248,28 +248,28 @@ impl<'a> StatementPlanner<'a> {
         let types = catalog.types.iter().flat_map(|ty| texts_of_type(ty));
         if rules.filter_map(text_of_rule).chain(types).any(has_it) {
             let what = "RENAME of a schema while a constraint or a domain names a type in it";
-            return Err(PlanError::unsupported(what));
+            return Err(unsupported_feature(what));
         }
         let items = catalog.items.values();
         let items = items.filter(|item| texts_of(item).into_iter().any(has_it));
         Ok(items.map(|item| item.id).collect())
     }
 
-    fn rename_database(&self, name: &Name, to: String) -> Result<Plan, PlanError> {
+    fn rename_database(&self, name: &Name, to: String) -> Result<Plan, SqlError> {
         let catalog = self.session.catalog;
         let Some(database) = catalog.database_by_name(&name.name) else {
             let message = format!("database \"{}\" does not exist", name.name);
-            return Err(PlanError::new("3D000", message));
+            return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
         };
         if name.name == self.session.database {
-            return Err(PlanError::new(
-                "0A000",
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
                 "current database cannot be renamed",
             ));
         }
         if catalog.database_by_name(&to).is_some() {
             let message = format!("database \"{to}\" already exists");
-            return Err(PlanError::new("42P04", message));
+            return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
         }
         Ok(Plan::AlterDatabase(Database {
             name: to,

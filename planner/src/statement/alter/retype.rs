@@ -7,7 +7,6 @@ use super::Draft;
 use super::column::uses_column;
 use crate::ast::position;
 use crate::ast::sql::{DataType, Expr, Ident, ObjectName, Spanned};
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::names::Relation;
@@ -25,7 +24,7 @@ use crate::types::Declared;
 use crate::types::cast::{CastContext, is_string};
 use crate::types::coerce::{CoerceError, Typed};
 use crate::types::declared::type_sql;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::ItemKind;
 use state::catalog::rules::{GeneratedColumn, Part, Rule};
@@ -37,7 +36,7 @@ impl StatementPlanner<'_> {
         column: &Ident,
         ty: &DataType,
         using: Option<&Expr>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let at = draft.column(column)?;
         let place = position(column.span);
         let declared = self.session.declared_type(ty);
@@ -46,12 +45,12 @@ impl StatementPlanner<'_> {
         let name = draft.table.columns[at].name.clone();
         if !draft.typed.insert(at) {
             let message = format!("cannot alter type of column \"{name}\" twice");
-            return Err(PlanError::new("0A000", message).at(place));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(place));
         }
         self.check_type_is_free(draft, at)?;
         if self.own_identity(draft, at).is_some() && !is_integer(&new) {
             let message = "identity column type must be smallint, integer, or bigint";
-            return Err(PlanError::new("22023", message).at(place));
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(place));
         }
         let old = draft.table.columns[at].ty.clone();
         // Constraints hold on if the values mean the same.
@@ -76,7 +75,7 @@ impl StatementPlanner<'_> {
         let is_referenced = references.any(|(_, key)| key.referenced.contains(&at));
         if is_in_rule || is_referenced && !keeps_meaning {
             let message = "cannot alter type of a column that a foreign key, an index expression or a generated column uses";
-            return Err(PlanError::new("0A000", message)
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                 .at(place)
                 .with_hint("Drop what uses it, and make it again."));
         }
@@ -108,7 +107,7 @@ impl StatementPlanner<'_> {
     }
 
     /// Expressions of indexes must have a meaning for the new type.
-    fn check_index_keys(&self, draft: &Draft, column: usize) -> Result<(), PlanError> {
+    fn check_index_keys(&self, draft: &Draft, column: usize) -> Result<(), SqlError> {
         let (before, table) = (self.session.catalog, draft.item.id);
         let after = draft.catalog(before);
         for (item, index) in before.indexes_on(table) {
@@ -121,7 +120,7 @@ impl StatementPlanner<'_> {
     }
 
     /// Views have columns of the type that they were made with.
-    fn check_type_is_free(&self, draft: &Draft, column: usize) -> Result<(), PlanError> {
+    fn check_type_is_free(&self, draft: &Draft, column: usize) -> Result<(), SqlError> {
         let catalog = self.session.catalog;
         let mut dependents = catalog.dependents_of(draft.item.id);
         let user = dependents.find(|item| {
@@ -132,12 +131,14 @@ impl StatementPlanner<'_> {
             return Ok(());
         };
         let message = "cannot alter type of a column used by a view or rule";
-        Err(PlanError::new("0A000", message).with_detail(format!(
-            "rule _RETURN on {} {} depends on column \"{}\"",
-            item_kind(view).name(),
-            view.name,
-            draft.table.columns[column].name
-        )))
+        Err(
+            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_detail(format!(
+                "rule _RETURN on {} {} depends on column \"{}\"",
+                item_kind(view).name(),
+                view.name,
+                draft.table.columns[column].name
+            )),
+        )
     }
 
     /// The new value of a column over the columns that the table has.
@@ -147,10 +148,10 @@ impl StatementPlanner<'_> {
         column: usize,
         new: &Declared,
         using: Option<&Expr>,
-    ) -> Result<plan::ScalarExpr, PlanError> {
+    ) -> Result<plan::ScalarExpr, SqlError> {
         let ty = &new.ty;
         let Some(table) = self.session.catalog.item(draft.item.id) else {
-            return Err(PlanError::relation_not_found(&draft.item.name));
+            return Err(SqlError::relation_not_found(&draft.item.name));
         };
         let (_, scope) = stored_hir(&Relation::Item(table), "")?;
         let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
@@ -162,7 +163,7 @@ impl StatementPlanner<'_> {
         if typed.expr.has_subquery() {
             let message = "cannot use subquery in transform expression";
             let at = using.map_or(0, |expr| position(expr.span()));
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         let value = planner.coercer();
         let value = value.try_coerce(typed, ty, CastContext::Assignment);
@@ -180,7 +181,7 @@ impl StatementPlanner<'_> {
         draft: &mut Draft,
         column: usize,
         ty: &SqlType,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let old = draft.table.columns[column].clone();
         let mut defaults = draft.table.defaults.iter_mut();
         let Some(default) = defaults.find(|default| default.column == column) else {
@@ -202,7 +203,7 @@ impl StatementPlanner<'_> {
                     old.name,
                     ty.base_name()
                 );
-                PlanError::new("42804", message)
+                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
             }
             CoerceError::Other(error) => error,
         })?;
@@ -228,7 +229,7 @@ impl StatementPlanner<'_> {
     }
 }
 
-fn no_cast(column: &str, ty: &SqlType, has_using: bool) -> PlanError {
+fn no_cast(column: &str, ty: &SqlType, has_using: bool) -> SqlError {
     let ty = ty.base_name();
     let (what, hint) = match has_using {
         true => (
@@ -244,7 +245,7 @@ fn no_cast(column: &str, ty: &SqlType, has_using: bool) -> PlanError {
         ),
     };
     let message = format!("{what} cannot be cast automatically to type {ty}");
-    PlanError::new("42804", message).with_hint(hint)
+    SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(hint)
 }
 
 /// A number means the same as a default of any type that it can be.
@@ -265,7 +266,7 @@ impl Draft {
         &mut self,
         column: &Ident,
         collation: Option<&ObjectName>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let at = self.column(column)?;
         self.rules.retain(|rule| match rule {
             Rule::Declared(declared) => declared.part != Part::Column(at),
@@ -284,7 +285,7 @@ impl Draft {
     }
 
     /// After all changes of types: CHECK constraints must have a meaning for the new types, and hold for the new values.
-    pub(super) fn recheck(&mut self, after: &Catalog) -> Result<(), PlanError> {
+    pub(super) fn recheck(&mut self, after: &Catalog) -> Result<(), SqlError> {
         let names_one = |rule: &&Rule| match rule {
             Rule::Check(check) => check.columns.iter().any(|c| self.typed.contains(c)),
             Rule::Generated(_)

@@ -1,6 +1,7 @@
 //! The options that each kind of connection has.
 
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
+use repr::{SqlError, SqlState};
 use state::catalog::external::{Connection, ConnectionValue, System};
 
 /// What an option of a connection may be.
@@ -107,16 +108,16 @@ pub(super) fn system_words(system: System) -> String {
     system_name(system).replace('-', " ").to_uppercase()
 }
 
-pub(super) fn system(name: &str) -> Result<System, PlanError> {
+pub(super) fn system(name: &str) -> Result<System, SqlError> {
     let words = name.to_uppercase();
     let found = SYSTEMS
         .into_iter()
         .find(|system| system_words(*system) == words);
     found.ok_or_else(|| {
         let error = match name {
-            "ssh" | "iceberg" => PlanError::unsupported(format!("CREATE CONNECTION TO {words}")),
-            _ => PlanError::new(
-                "42601",
+            "ssh" | "iceberg" => unsupported_feature(format!("CREATE CONNECTION TO {words}")),
+            _ => SqlError::new(
+                SqlState::SYNTAX_ERROR,
                 format!("unrecognized kind of connection \"{name}\""),
             ),
         };
@@ -127,14 +128,14 @@ pub(super) fn system(name: &str) -> Result<System, PlanError> {
     })
 }
 
-pub(super) fn known_option(system: System, name: &str) -> Result<Allowed, PlanError> {
+pub(super) fn known_option(system: System, name: &str) -> Result<Allowed, SqlError> {
     let known = options_of(system).find(|(known, _)| *known == name);
     let unknown = || {
         let names: Vec<String> = options_of(system)
             .map(|(name, _)| name.to_uppercase())
             .collect();
-        PlanError::new(
-            "42601",
+        SqlError::new(
+            SqlState::SYNTAX_ERROR,
             format!("unrecognized {} option \"{name}\"", system_words(system)),
         )
         .with_hint(format!("The options are {}.", names.join(", ")))
@@ -147,10 +148,10 @@ pub(super) fn checked_value(
     name: &str,
     allowed: Allowed,
     value: ConnectionValue,
-) -> Result<ConnectionValue, PlanError> {
+) -> Result<ConnectionValue, SqlError> {
     let invalid = |hint: &str| {
         let message = format!("invalid value for the option {name}");
-        Err(PlanError::new("22023", message).with_hint(hint))
+        Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint(hint))
     };
     let ConnectionValue::Text(text) = &value else {
         return match matches!(allowed, Allowed::Text | Allowed::Secret) {
@@ -197,7 +198,7 @@ fn is_url(text: &str) -> bool {
 }
 
 /// Whether the connection has all options that it needs, and none that contradict each other.
-pub(super) fn check_complete(connection: &Connection) -> Result<(), PlanError> {
+pub(super) fn check_complete(connection: &Connection) -> Result<(), SqlError> {
     let has = |name: &str| connection.options.contains_key(name);
     let required: &[&str] = match connection.to {
         System::Postgres => &["host", "user", "database"],
@@ -210,24 +211,24 @@ pub(super) fn check_complete(connection: &Connection) -> Result<(), PlanError> {
     check_has(connection, required)
 }
 
-fn check_has(connection: &Connection, required: &[&str]) -> Result<(), PlanError> {
+fn check_has(connection: &Connection, required: &[&str]) -> Result<(), SqlError> {
     match required
         .iter()
         .find(|name| !connection.options.contains_key(**name))
     {
         None => Ok(()),
-        Some(name) => Err(PlanError::new(
-            "42601",
+        Some(name) => Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
             format!("{} option is required", name.to_uppercase()),
         )),
     }
 }
 
-fn check_kafka(connection: &Connection) -> Result<(), PlanError> {
+fn check_kafka(connection: &Connection) -> Result<(), SqlError> {
     let options = &connection.options;
     if options.contains_key("broker") == options.contains_key("brokers") {
-        return Err(PlanError::new(
-            "42601",
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
             "one of the options BROKER and BROKERS is required",
         ));
     }
@@ -244,7 +245,7 @@ fn check_kafka(connection: &Connection) -> Result<(), PlanError> {
                 "this SECURITY PROTOCOL does not use the {}options",
                 kind.to_uppercase()
             );
-            return Err(PlanError::new("42601", message));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
     }
     match uses_sasl {

@@ -2,10 +2,10 @@
 
 use super::webhook::webhook_sql;
 use crate::ast::{OptionValue, SourceFrom, WithOption};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::statement::StatementPlanner;
 use crate::statement::external::{external_sql, literal};
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::external::System;
 use state::catalog::source::{Generator, GeneratorKind, KafkaSource, PostgresSource};
@@ -18,10 +18,7 @@ const TOPIC_BYTES_MAX: usize = 249;
 
 impl StatementPlanner<'_> {
     /// The origin, and the connection that it uses.
-    pub(super) fn origin(
-        &self,
-        from: &SourceFrom,
-    ) -> Result<(Origin, Option<GlobalId>), PlanError> {
+    pub(super) fn origin(&self, from: &SourceFrom) -> Result<(Origin, Option<GlobalId>), SqlError> {
         Ok(match from {
             SourceFrom::Postgres {
                 connection,
@@ -55,17 +52,16 @@ impl StatementPlanner<'_> {
         })
     }
 
-    fn generator(&self, name: &str, options: &[WithOption]) -> Result<Generator, PlanError> {
+    fn generator(&self, name: &str, options: &[WithOption]) -> Result<Generator, SqlError> {
         let kind = match name {
             "auction" => GeneratorKind::Auction,
             "nexmark" => GeneratorKind::Nexmark,
             "tpch" => GeneratorKind::Tpch { scale_factor: 0.01 },
             _ => {
-                return Err(PlanError::unsupported(format!(
-                    "LOAD GENERATOR {}",
-                    name.to_uppercase()
-                ))
-                .with_hint("The load generators are COUNTER, AUCTION, TPCH and NEXMARK."));
+                return Err(
+                    unsupported_feature(format!("LOAD GENERATOR {}", name.to_uppercase()))
+                        .with_hint("The load generators are COUNTER, AUCTION, TPCH and NEXMARK."),
+                );
             }
         };
         let mut generator = Generator {
@@ -96,14 +92,14 @@ impl StatementPlanner<'_> {
     }
 }
 
-fn kafka(connection: GlobalId, options: &[WithOption]) -> Result<KafkaSource, PlanError> {
+fn kafka(connection: GlobalId, options: &[WithOption]) -> Result<KafkaSource, SqlError> {
     let mut start = Start::Earliest;
     for option in options {
         match option.name.as_str() {
             "topic" => {}
             "start offset" | "start timestamp" if start != Start::Earliest => {
-                return Err(PlanError::new(
-                    "42601",
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
                     "a source has only one START OFFSET or START TIMESTAMP",
                 ));
             }
@@ -128,7 +124,7 @@ fn kafka(connection: GlobalId, options: &[WithOption]) -> Result<KafkaSource, Pl
     })
 }
 
-fn offsets(option: &WithOption) -> Result<Vec<i64>, PlanError> {
+fn offsets(option: &WithOption) -> Result<Vec<i64>, SqlError> {
     let values = match &option.value {
         Some(OptionValue::List(values)) => values.iter().cloned().map(Some).collect(),
         other => vec![other.clone()],
@@ -145,24 +141,27 @@ fn offsets(option: &WithOption) -> Result<Vec<i64>, PlanError> {
 }
 
 /// The value of the option TOPIC.
-pub(in crate::statement) fn topic_name(options: &[WithOption]) -> Result<String, PlanError> {
+pub(in crate::statement) fn topic_name(options: &[WithOption]) -> Result<String, SqlError> {
     let Some(name) = options
         .iter()
         .rfind(|option| option.name == "topic")
         .map(text)
     else {
-        return Err(PlanError::new("42601", "TOPIC option is required"));
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "TOPIC option is required",
+        ));
     };
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     match (1..=TOPIC_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
         true => Ok(name.to_owned()),
-        false => Err(
-            PlanError::new("22023", format!("invalid name of a topic: \"{name}\"")).with_hint(
-                format!(
-                    "It has up to {TOPIC_BYTES_MAX} letters, digits, dots, underscores and hyphens."
-                ),
-            ),
-        ),
+        false => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("invalid name of a topic: \"{name}\""),
+        )
+        .with_hint(format!(
+            "It has up to {TOPIC_BYTES_MAX} letters, digits, dots, underscores and hyphens."
+        ))),
     }
 }
 
@@ -175,23 +174,19 @@ pub(in crate::statement) fn number<T: FromStr>(
     option: &WithOption,
     fits: impl Fn(&T) -> bool,
     what: &str,
-) -> Result<T, PlanError> {
+) -> Result<T, SqlError> {
     let wrong = || {
-        PlanError::new(
-            "22023",
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("{} must be {what}", option.name.to_uppercase()),
         )
     };
     text(option).parse().ok().filter(fits).ok_or_else(wrong)
 }
 
-pub(in crate::statement) fn unknown_option(
-    of: &str,
-    option: &WithOption,
-    known: &str,
-) -> PlanError {
+pub(in crate::statement) fn unknown_option(of: &str, option: &WithOption, known: &str) -> SqlError {
     let message = format!("unrecognized {of} option \"{}\"", option.name);
-    PlanError::new("42601", message).with_hint(format!("The options are {known}."))
+    SqlError::new(SqlState::SYNTAX_ERROR, message).with_hint(format!("The options are {known}."))
 }
 
 /// As SHOW CREATE SOURCE has it.

@@ -3,11 +3,10 @@
 use super::WantedTables;
 use crate::ast::sql::ObjectName;
 use crate::ast::{FormatClause, MessageClauses};
-use crate::error::PlanError;
 use crate::names::Name;
 use crate::statement::StatementPlanner;
 use crate::statement::temporary::check_lasting;
-use repr::{GlobalId, SchemaId};
+use repr::{GlobalId, SchemaId, SqlError};
 use state::catalog::external::System;
 use state::catalog::topic::{Envelope, Included};
 
@@ -35,7 +34,7 @@ impl StatementPlanner<'_> {
         &self,
         into: (SchemaId, String),
         clauses: &MessageClauses,
-    ) -> Result<WantedTables, PlanError> {
+    ) -> Result<WantedTables, SqlError> {
         let MessageClauses {
             key,
             value,
@@ -61,7 +60,7 @@ impl StatementPlanner<'_> {
     fn format(
         &self,
         format: &FormatClause<ObjectName>,
-    ) -> Result<FormatClause<GlobalId>, PlanError> {
+    ) -> Result<FormatClause<GlobalId>, SqlError> {
         let registry = |name| {
             self.connection_to(System::SchemaRegistry, name)
                 .map(|found| found.id)

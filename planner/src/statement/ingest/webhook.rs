@@ -2,7 +2,6 @@
 
 use super::Connector;
 use crate::ast::{CheckValue, CheckVariable, ObjectKind, WebhookClauses};
-use crate::error::{Notice, PlanError};
 use crate::lower::lower_scalar;
 use crate::names::{Name, quote};
 use crate::parse::stored::has_subquery;
@@ -14,7 +13,7 @@ use crate::statement::{CreateItemPlan, Plan, StatementPlanner};
 use crate::types::cast::CastContext;
 use plan::ScalarExpr;
 use plan::scalar::Unmaterializable;
-use repr::{ColumnType, RelationDesc, ShardId, SqlType};
+use repr::{ColumnType, Notice, RelationDesc, ShardId, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::webhook::{BodyFormat, Check, Variable, VariableValue, Webhook};
 use state::catalog::{Column, ItemKind, Origin, Source};
@@ -25,7 +24,7 @@ impl StatementPlanner<'_> {
         &self,
         new: Connector,
         clauses: &WebhookClauses,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         check_header_names(clauses)?;
         let check = clauses.check.as_ref();
         let check = check
@@ -38,9 +37,7 @@ impl StatementPlanner<'_> {
         });
         let secrets = secrets.collect();
         let open = "the webhook has no CHECK: everybody who can reach the HTTP port can add rows";
-        let notices = check
-            .is_none()
-            .then(|| Notice::info("00000", open.to_owned()));
+        let notices = check.is_none().then(|| Notice::plain(open.to_owned()));
         let webhook = Webhook {
             body: clauses.body,
             headers: clauses.headers.clone(),
@@ -68,7 +65,7 @@ impl StatementPlanner<'_> {
         }))
     }
 
-    fn webhook_check(&self, variables: &[CheckVariable], sql: &str) -> Result<Check, PlanError> {
+    fn webhook_check(&self, variables: &[CheckVariable], sql: &str) -> Result<Check, SqlError> {
         check_distinct(variables.iter().map(|variable| variable.name.as_str()))?;
         let variable = |CheckVariable {
                             name,
@@ -93,7 +90,7 @@ impl StatementPlanner<'_> {
             variables: variables
                 .iter()
                 .map(variable)
-                .collect::<Result<_, PlanError>>()?,
+                .collect::<Result<_, SqlError>>()?,
             sql: sql.to_owned(),
         };
         plan_webhook_check(self.session.catalog, &check)?;
@@ -102,7 +99,7 @@ impl StatementPlanner<'_> {
 }
 
 /// No request could have a header with another name.
-fn check_header_names(clauses: &WebhookClauses) -> Result<(), PlanError> {
+fn check_header_names(clauses: &WebhookClauses) -> Result<(), SqlError> {
     let filtered = clauses
         .headers
         .iter()
@@ -112,8 +109,8 @@ fn check_header_names(clauses: &WebhookClauses) -> Result<(), PlanError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     match names.find(|name| name.is_empty() || !name.bytes().all(is_allowed)) {
         None => Ok(()),
-        Some(name) => Err(PlanError::new(
-            "22023",
+        Some(name) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("invalid name of a header: \"{name}\""),
         )),
     }
@@ -126,7 +123,7 @@ fn text_or_bytes(is_bytes: bool) -> SqlType {
     }
 }
 
-fn columns(clauses: &WebhookClauses) -> Result<Vec<Column>, PlanError> {
+fn columns(clauses: &WebhookClauses) -> Result<Vec<Column>, SqlError> {
     let column = |name: &str, ty, nullable| Column {
         name: name.to_owned(),
         ty,
@@ -152,22 +149,22 @@ fn columns(clauses: &WebhookClauses) -> Result<Vec<Column>, PlanError> {
     Ok(columns)
 }
 
-fn check_distinct<'a>(mut names: impl Iterator<Item = &'a str>) -> Result<(), PlanError> {
+fn check_distinct<'a>(mut names: impl Iterator<Item = &'a str>) -> Result<(), SqlError> {
     let mut seen = BTreeSet::new();
     match names.find(|name| !seen.insert(*name)) {
         None => Ok(()),
-        Some(name) => Err(PlanError::new(
-            "42701",
+        Some(name) => Err(SqlError::new(
+            SqlState::DUPLICATE_COLUMN,
             format!("column \"{name}\" specified more than once"),
         )),
     }
 }
 
 /// The condition of a webhook. Its columns are the variables, and then the time of the request.
-pub fn plan_webhook_check(catalog: &Catalog, check: &Check) -> Result<ScalarExpr, PlanError> {
+pub fn plan_webhook_check(catalog: &Catalog, check: &Check) -> Result<ScalarExpr, SqlError> {
     let refused = |what: &str| {
-        PlanError::new(
-            "0A000",
+        SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             format!("cannot use {what} in the CHECK of a webhook"),
         )
     };

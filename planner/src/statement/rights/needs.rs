@@ -16,12 +16,11 @@
 //! The list is complete for its plan, so that it can be checked again against a later catalog in
 //! which the views have other definitions.
 
-use crate::error::PlanError;
 use crate::statement::{
     CopyToSource, DeclareSource, MergeKind, Plan, SelectPlan, is_given, plan_ordered_query,
 };
 use plan::Mir;
-use repr::{GlobalId, RoleId};
+use repr::{GlobalId, RoleId, SqlError};
 use state::Catalog;
 use state::catalog::grants::Privileges;
 use state::catalog::{Item, ItemKind};
@@ -82,7 +81,7 @@ impl Needs {
     pub fn of_reading(
         relations: impl IntoIterator<Item = GlobalId>,
         catalog: &Catalog,
-    ) -> Result<Needs, PlanError> {
+    ) -> Result<Needs, SqlError> {
         let mut needs = Needs::default();
         relations.into_iter().for_each(|id| needs.read(id));
         needs.add_inputs(catalog)?;
@@ -253,7 +252,7 @@ impl Needs {
     }
 
     /// Adds what the views that are read or locked need, down to the tables.
-    pub(super) fn add_inputs(&mut self, catalog: &Catalog) -> Result<(), PlanError> {
+    pub(super) fn add_inputs(&mut self, catalog: &Catalog) -> Result<(), SqlError> {
         let mut waiting: Vec<Need> = self.0.iter().copied().collect();
         let mut seen = BTreeSet::new();
         while let Some(need) = waiting.pop() {
@@ -292,7 +291,7 @@ impl Needs {
 
 /// The relations that a view reads. The catalog does not list the system relations among them: only
 /// its text tells. A materialized view has none, and a superuser may read them all.
-fn inputs_of(view: &Item, catalog: &Catalog) -> Result<BTreeSet<GlobalId>, PlanError> {
+fn inputs_of(view: &Item, catalog: &Catalog) -> Result<BTreeSet<GlobalId>, SqlError> {
     let has_rows = |id: &GlobalId| catalog.item(*id).is_some_and(|i| i.columns().is_some());
     let mut inputs: BTreeSet<GlobalId> = view.depends_on.iter().copied().filter(has_rows).collect();
     let is_superuser = catalog.role(view.owner).is_some_and(|role| role.superuser);

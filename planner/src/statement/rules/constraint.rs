@@ -1,9 +1,8 @@
 //! Names of constraints, as PostgreSQL chooses them.
 
 use crate::builtin::keys_of;
-use crate::error::PlanError;
 use crate::statement::taken::free_name;
-use repr::SchemaId;
+use repr::{SchemaId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::Item;
 use std::collections::BTreeSet;
@@ -48,7 +47,7 @@ impl<'a> Names<'a> {
         &mut self,
         given: Option<String>,
         about: Option<&str>,
-    ) -> Result<String, PlanError> {
+    ) -> Result<String, SqlError> {
         self.choose(given, about, "check")
     }
 
@@ -57,7 +56,7 @@ impl<'a> Names<'a> {
         &mut self,
         given: Option<String>,
         columns: &str,
-    ) -> Result<String, PlanError> {
+    ) -> Result<String, SqlError> {
         let about = start(columns, NAME_BYTES_MAX);
         self.choose(given, Some(about), "fkey")
     }
@@ -67,7 +66,7 @@ impl<'a> Names<'a> {
         given: Option<String>,
         about: Option<&str>,
         label: &str,
-    ) -> Result<String, PlanError> {
+    ) -> Result<String, SqlError> {
         let name = match given {
             Some(name) if self.own.contains(&name) => {
                 let message = match self.made.contains(&name) && label == "check" {
@@ -77,7 +76,7 @@ impl<'a> Names<'a> {
                         self.table
                     ),
                 };
-                return Err(PlanError::new("42710", message));
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
             Some(name) => name,
             None => free_name(&self.table, about, label, |name| self.is_taken(name)),

@@ -3,10 +3,9 @@
 use super::key::remove_key;
 use crate::ast::sql::ObjectName;
 use crate::ast::{Drop, ObjectKind};
-use crate::error::{Notice, PlanError};
 use crate::names::{Name, PathEntry};
 use crate::statement::{StatementPlanner, TableLoss, create_sql};
-use repr::GlobalId;
+use repr::{GlobalId, Notice, SqlError, SqlState};
 use state::catalog::rules::{Deferral, ForeignKey};
 use state::catalog::{Item, ItemKind, KeyConstraint, Schema};
 use std::sync::Arc;
@@ -46,7 +45,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         drop: &Drop,
         name: &Name,
-    ) -> Result<Option<GlobalId>, PlanError> {
+    ) -> Result<Option<GlobalId>, SqlError> {
         let found = match drop.kind {
             ObjectKind::Index => self.key_named(name),
             _ => None,
@@ -66,8 +65,10 @@ impl<'a> StatementPlanner<'a> {
                     "cannot drop index {} because {constraint} requires it",
                     key.name
                 );
-                Err(PlanError::new("2BP01", message)
-                    .with_hint(format!("You can drop {constraint} instead.")))
+                Err(
+                    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                        .with_hint(format!("You can drop {constraint} instead.")),
+                )
             }
         }
     }
@@ -137,7 +138,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         tables: &mut Vec<GlobalId>,
         cascade: bool,
-    ) -> Result<Vec<Notice>, PlanError> {
+    ) -> Result<Vec<Notice>, SqlError> {
         let catalog = self.session.catalog;
         let (mut notices, mut next) = (vec![], 0);
         while let Some(table) = tables.get(next).copied() {
@@ -150,14 +151,14 @@ impl<'a> StatementPlanner<'a> {
                 let (from_name, name) = (name(from), name(table));
                 if !cascade {
                     let message = "cannot truncate a table referenced in a foreign key constraint";
-                    return Err(PlanError::new("0A000", message)
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
                         .with_detail(format!("Table \"{from_name}\" references \"{name}\"."))
                         .with_hint(format!(
                             "Truncate table \"{from_name}\" at the same time, or use TRUNCATE ... CASCADE."
                         )));
                 }
                 let message = format!("truncate cascades to table \"{from_name}\"");
-                notices.push(Notice::info("00000", message));
+                notices.push(Notice::plain(message));
                 tables.push(from);
             }
         }
@@ -168,7 +169,7 @@ impl<'a> StatementPlanner<'a> {
     pub(in crate::statement) fn deferrable_keys(
         &self,
         names: &[ObjectName],
-    ) -> Result<Vec<GlobalId>, PlanError> {
+    ) -> Result<Vec<GlobalId>, SqlError> {
         let catalog = self.session.catalog;
         let mut ids = vec![];
         for name in names {
@@ -203,11 +204,11 @@ impl<'a> StatementPlanner<'a> {
                 }
                 None if !is_constraint => {
                     let message = format!("constraint \"{}\" does not exist", name.name);
-                    return Err(PlanError::new("42704", message));
+                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
                 }
                 Some(_) | None => format!("constraint \"{}\" is not deferrable", name.name),
             };
-            return Err(PlanError::new("42809", message));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
         }
         Ok(ids)
     }

@@ -1,17 +1,18 @@
 //! FOREIGN KEY constraints.
 
-use super::{Subject, constraint::Names};
+use super::Subject;
+use super::constraint::Names;
 use crate::ast::position;
 use crate::ast::sql::{
     ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
     ForeignKeyConstraint, Ident, ObjectName, ReferentialAction,
 };
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::{Name, Relation, quote};
 use crate::parse::fold;
 use crate::statement::StatementPlanner;
 use crate::types::cast::{CastContext, cast_context, is_string};
-use repr::{GlobalId, SqlType};
+use repr::{GlobalId, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::rules::{Action, Deferral, ForeignKey};
 use state::catalog::{Item, ItemKind, KeyConstraint, Table};
@@ -53,7 +54,7 @@ impl StatementPlanner<'_> {
         draft: &ForeignKeyDraft<'_>,
         names: &mut Names,
         id: GlobalId,
-    ) -> Result<ForeignKey, PlanError> {
+    ) -> Result<ForeignKey, SqlError> {
         self.check_rules_known("a FOREIGN KEY constraint")?;
         let syntax = draft.syntax;
         let columns = match draft.column {
@@ -76,7 +77,7 @@ impl StatementPlanner<'_> {
         let (key, key_columns) = find_key(&referenced, key_columns)?;
         if columns.len() != key_columns.len() {
             let message = "number of referencing and referenced columns for foreign key disagree";
-            return Err(PlanError::new("42830", message));
+            return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
         }
         let parts: Vec<&str> = columns
             .iter()
@@ -112,7 +113,7 @@ impl StatementPlanner<'_> {
                 "column \"{}\" referenced in ON DELETE SET action must be part of foreign key",
                 subject.desc.names[*other]
             );
-            return Err(PlanError::new("42P10", message));
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
         }
         Ok(ForeignKey {
             id,
@@ -135,7 +136,7 @@ impl StatementPlanner<'_> {
         &'t self,
         name: &ObjectName,
         item: &'t Item,
-    ) -> Result<Referenced<'t>, PlanError> {
+    ) -> Result<Referenced<'t>, SqlError> {
         let name = Name::new(name)?;
         let catalog = self.session.catalog;
         let schema = catalog.schemas.get(&item.schema);
@@ -150,7 +151,9 @@ impl StatementPlanner<'_> {
                         "permission denied: \"{}\" is a system catalog",
                         builtin.name
                     );
-                    return Err(PlanError::new("42501", message).at(name.position));
+                    return Err(
+                        SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(name.position)
+                    );
                 }
             },
         };
@@ -161,11 +164,11 @@ impl StatementPlanner<'_> {
                 false => "permanent",
             };
             let message = format!("constraints on {kind} tables may reference only {kind} tables");
-            return Err(PlanError::new("42P16", message));
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
         if catalog.rules.upstream_of(found.id).is_some() {
             let what = format!("a foreign key to \"{}\", which a source writes", found.name);
-            return Err(PlanError::unsupported(what)
+            return Err(unsupported_feature(what)
                 .with_hint("Leave it out: the other system deletes rows without asking."));
         }
         match &found.kind {
@@ -181,7 +184,7 @@ impl StatementPlanner<'_> {
             | ItemKind::Index(_)
             | ItemKind::Sequence(_) => {
                 let message = format!("referenced relation \"{}\" is not a table", found.name);
-                Err(PlanError::new("42809", message))
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
         }
     }
@@ -193,7 +196,7 @@ impl StatementPlanner<'_> {
         columns: &[usize],
         on_delete: Action,
         on_update: Action,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         if !columns.iter().any(|c| subject.generated.contains(c)) {
             return Ok(());
         }
@@ -209,17 +212,17 @@ impl StatementPlanner<'_> {
         let message = format!(
             "invalid {clause} action for foreign key constraint containing generated column"
         );
-        Err(PlanError::new("42601", message))
+        Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
     }
 }
 
-fn columns_of(idents: &[Ident], names: &[String]) -> Result<Vec<usize>, PlanError> {
+fn columns_of(idents: &[Ident], names: &[String]) -> Result<Vec<usize>, SqlError> {
     let find = |ident: &Ident| {
         let name = fold(ident);
         names.iter().position(|n| *n == name).ok_or_else(|| {
             let message =
                 format!("column \"{name}\" referenced in foreign key constraint does not exist");
-            PlanError::new("42703", message)
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
         })
     };
     idents.iter().map(find).collect()
@@ -229,7 +232,7 @@ fn columns_of(idents: &[Ident], names: &[String]) -> Result<Vec<usize>, PlanErro
 fn find_key(
     referenced: &Referenced<'_>,
     columns: Vec<usize>,
-) -> Result<(GlobalId, Vec<usize>), PlanError> {
+) -> Result<(GlobalId, Vec<usize>), SqlError> {
     let Referenced { name, table, .. } = referenced;
     if columns.is_empty() {
         let mut keys = table.keys.iter();
@@ -239,13 +242,13 @@ fn find_key(
             Some(key) => Ok((key.id, key.columns.clone())),
             None => {
                 let message = format!("there is no primary key for referenced table \"{name}\"");
-                Err(PlanError::new("42704", message))
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
             }
         };
     }
     if (1..columns.len()).any(|i| columns[..i].contains(&columns[i])) {
         let message = "foreign key referenced-columns list must not contain duplicates";
-        return Err(PlanError::new("42830", message));
+        return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
     }
     let is_it = |key: &&KeyConstraint| {
         key.columns.len() == columns.len() && key.columns.iter().all(|c| columns.contains(c))
@@ -259,22 +262,22 @@ fn find_key(
             let message = format!(
                 "there is no unique constraint matching given keys for referenced table \"{name}\""
             );
-            Err(PlanError::new("42830", message))
+            Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message))
         }
     }
 }
 
-fn deferrable(what: &str, table: &str) -> PlanError {
+fn deferrable(what: &str, table: &str) -> SqlError {
     let message = format!("cannot use a deferrable {what} for referenced table \"{table}\"");
-    PlanError::new("55000", message)
+    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
 }
 
 /// Values of both types must be comparable as keys. `{}` in the message stands for the constraint.
 fn check_types(
     from: &SqlType,
     to: &SqlType,
-    explain: impl FnOnce(PlanError) -> PlanError,
-) -> Result<(), PlanError> {
+    explain: impl FnOnce(SqlError) -> SqlError,
+) -> Result<(), SqlError> {
     let is_integer = |ty: &SqlType| matches!(ty, SqlType::Int16 | SqlType::Int32 | SqlType::Int64);
     // In other texts, blanks at the end count. Without a length, equal values have different ones.
     let is_padded = |ty: &SqlType| matches!(ty, SqlType::Char(_));
@@ -287,19 +290,20 @@ fn check_types(
         return Ok(());
     }
     let error = match cast_context(from, to) {
-        _ if from.same_base(to) => PlanError::new(
-            "0A000",
+        _ if from.same_base(to) => SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             "foreign key constraint {} on character without a length is not supported",
         )
         .with_hint("Give both columns a length, or the type text."),
-        Some(CastContext::Implicit) => PlanError::new(
-            "0A000",
+        Some(CastContext::Implicit) => SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             "foreign key constraint {} between columns of these types is not supported",
         )
         .with_hint("Give the column the type of the one that it refers to."),
-        Some(CastContext::Assignment | CastContext::Explicit) | None => {
-            PlanError::new("42804", "foreign key constraint {} cannot be implemented")
-        }
+        Some(CastContext::Assignment | CastContext::Explicit) | None => SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
+            "foreign key constraint {} cannot be implemented",
+        ),
     };
     Err(explain(error))
 }
@@ -314,31 +318,32 @@ fn action(syntax: Option<ReferentialAction>) -> Action {
     }
 }
 
-fn match_full(kind: Option<ConstraintReferenceMatchKind>) -> Result<bool, PlanError> {
+fn match_full(kind: Option<ConstraintReferenceMatchKind>) -> Result<bool, SqlError> {
     match kind {
         None | Some(ConstraintReferenceMatchKind::Simple) => Ok(false),
         Some(ConstraintReferenceMatchKind::Full) => Ok(true),
-        Some(ConstraintReferenceMatchKind::Partial) => {
-            Err(PlanError::new("0A000", "MATCH PARTIAL not yet implemented"))
-        }
+        Some(ConstraintReferenceMatchKind::Partial) => Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "MATCH PARTIAL not yet implemented",
+        )),
     }
 }
 
 /// When a constraint is checked.
 pub(in crate::statement) fn deferral(
     syntax: Option<ConstraintCharacteristics>,
-) -> Result<Deferral, PlanError> {
+) -> Result<Deferral, SqlError> {
     let ConstraintCharacteristics {
         deferrable,
         initially,
         enforced,
     } = syntax.unwrap_or_default();
     if enforced.is_some() {
-        return Err(PlanError::syntax(Some("ENFORCED")));
+        return Err(SqlError::syntax(Some("ENFORCED")));
     }
     match (deferrable, initially) {
-        (Some(false), Some(DeferrableInitial::Deferred)) => Err(PlanError::new(
-            "42601",
+        (Some(false), Some(DeferrableInitial::Deferred)) => Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
             "constraint declared INITIALLY DEFERRED must be DEFERRABLE",
         )),
         (_, Some(DeferrableInitial::Deferred)) => Ok(Deferral::InitiallyDeferred),

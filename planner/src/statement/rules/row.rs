@@ -1,7 +1,7 @@
 //! What every new row of a table passes, whatever writes it.
 
 use super::{boolean, generation};
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::names::item_desc;
@@ -13,9 +13,9 @@ use crate::statement::stored::{plan_default, stored_planner};
 use crate::statement::types::DomainRule;
 use crate::statement::types::domain::{conditions, field_conditions};
 use crate::types::cast::CastContext;
+use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
-use plan::{EvalError, ScalarExpr};
-use repr::{Row, RowArena, SqlType};
+use repr::{Row, RowArena, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::rules::Rule;
 use state::catalog::{Item, ItemKind};
@@ -48,7 +48,7 @@ const SHOWN_BYTES_MAX: usize = 64;
 
 impl Broken<'_> {
     /// 23502 or 23514. `row` has the failing row's values as text, NULL as `None`.
-    pub fn error(self, table: &Item, row: &[Option<String>]) -> PlanError {
+    pub fn error(self, table: &Item, row: &[Option<String>]) -> SqlError {
         let name = &table.name;
         let (sqlstate, message) = match self {
             Broken::NotNull(column) => {
@@ -57,19 +57,19 @@ impl Broken<'_> {
                 let message = format!(
                     "null value in column \"{column}\" of relation \"{name}\" violates not-null constraint"
                 );
-                ("23502", message)
+                (SqlState::NOT_NULL_VIOLATION, message)
             }
             Broken::Check(check) => {
                 let message = format!(
                     "new row for relation \"{name}\" violates check constraint \"{check}\""
                 );
-                ("23514", message)
+                (SqlState::CHECK_VIOLATION, message)
             }
             // It says nothing about the row.
-            Broken::Domain(rule) => return rule.plan_error(),
+            Broken::Domain(rule) => return rule.error(),
         };
         let values: Vec<String> = row.iter().map(|value| shown(value.as_deref())).collect();
-        PlanError::new(sqlstate, message)
+        SqlError::new(sqlstate, message)
             .with_detail(format!("Failing row contains ({}).", values.join(", ")))
     }
 }
@@ -105,7 +105,7 @@ pub fn default_value(
     session: &SessionView<'_>,
     table: &Item,
     column: usize,
-) -> Result<ScalarExpr, PlanError> {
+) -> Result<ScalarExpr, SqlError> {
     let columns = table.columns().unwrap_or_default();
     let ty = columns.get(column).map_or(SqlType::Text, |c| c.ty.clone());
     let defaults = match &table.kind {
@@ -122,7 +122,7 @@ pub fn default_value(
     };
     if relations_in(&default.sql).next().is_some() {
         let what = "SET DEFAULT for a column whose default calls a sequence";
-        return Err(PlanError::unsupported(what));
+        return Err(unsupported_feature(what));
     }
     let planner = QueryPlanner::new(session, ParamTypes::forbidden());
     lower_scalar(plan_default(&planner, session, &default.sql, &ty)?, &[])
@@ -134,7 +134,7 @@ impl RowRules {
         catalog: &Catalog,
         table: &Item,
         is_new: impl Fn(usize) -> bool,
-    ) -> Result<RowRules, PlanError> {
+    ) -> Result<RowRules, SqlError> {
         RowRules::planned(catalog, table, catalog.rules.of(table.id), is_new)
     }
 
@@ -144,7 +144,7 @@ impl RowRules {
         table: &Item,
         rules: &[Rule],
         is_new: impl Fn(usize) -> bool,
-    ) -> Result<RowRules, PlanError> {
+    ) -> Result<RowRules, SqlError> {
         let desc = item_desc(table).unwrap_or_default();
         let (mut generated, mut checks, mut domains) = (vec![], vec![], vec![]);
         let computed = generated_columns(catalog, table);
@@ -246,7 +246,7 @@ impl RowRules {
     ///
     /// # Errors
     /// Those of the expressions.
-    pub fn complete(&self, row: Row, ctx: &EvalCtx) -> Result<Row, EvalError> {
+    pub fn complete(&self, row: Row, ctx: &EvalCtx) -> Result<Row, SqlError> {
         if self.generated.is_empty() {
             return Ok(row);
         }
@@ -266,7 +266,7 @@ impl RowRules {
     ///
     /// # Errors
     /// Those of the conditions.
-    pub fn broken(&self, row: &Row, ctx: &EvalCtx) -> Result<Option<Broken<'_>>, EvalError> {
+    pub fn broken(&self, row: &Row, ctx: &EvalCtx) -> Result<Option<Broken<'_>>, SqlError> {
         let domain = self.domains.iter();
         let domain = domain.map(|(rule, condition)| (Broken::Domain(rule), condition));
         if let Some(broken) = first_violated(domain, row, ctx)? {
@@ -287,7 +287,7 @@ fn first_violated<'r>(
     mut conditions: impl ExactSizeIterator<Item = (Broken<'r>, &'r ScalarExpr)>,
     row: &Row,
     ctx: &EvalCtx,
-) -> Result<Option<Broken<'r>>, EvalError> {
+) -> Result<Option<Broken<'r>>, SqlError> {
     if conditions.len() == 0 {
         return Ok(None);
     }

@@ -5,14 +5,14 @@
 //!
 //! That is only the same as in PostgreSQL for columns of the statement's own rows. Whatever else calls such a function is refused: each planned call has to be found here.
 
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
 use crate::query::{QueryParts, QueryPlanner, SequenceUse};
 use crate::statement::Effect;
 use plan::scalar::sequence_calls::misplaced;
 use plan::{Finishing, Mir, ScalarExpr};
-use repr::{ColumnType, Datum, GlobalId, Row, SqlType};
+use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Values of rows that call sequence functions.
@@ -146,7 +146,7 @@ type Called = BTreeMap<usize, HirScalar>;
 pub(in crate::statement) fn take_calls(
     hir: Hir,
     planned: SequenceUse,
-) -> Result<(Hir, Option<Draft>), PlanError> {
+) -> Result<(Hir, Option<Draft>), SqlError> {
     if !planned.by_row {
         return Ok((hir, None));
     }
@@ -177,14 +177,14 @@ fn is_single(hir: &Hir) -> bool {
     }
 }
 
-pub(super) fn refused() -> PlanError {
+pub(super) fn refused() -> SqlError {
     let functions = "nextval(), setval(), pg_notify() or pg_advisory_lock";
-    PlanError::from_eval(misplaced(functions))
+    misplaced(functions)
 }
 
 impl Draft {
     /// Over rows of these types.
-    pub fn lower(self, types: &[ColumnType]) -> Result<SequenceCalls, PlanError> {
+    pub fn lower(self, types: &[ColumnType]) -> Result<SequenceCalls, SqlError> {
         let mut columns = vec![];
         for draft in self.columns {
             let values = draft.values.into_iter();
@@ -206,7 +206,7 @@ impl Draft {
         self,
         types: &[ColumnType],
         finishing: &mut Finishing,
-    ) -> Result<SequenceCalls, PlanError> {
+    ) -> Result<SequenceCalls, SqlError> {
         let arity = finishing.project.len();
         let is_called = |c: usize| self.columns.iter().any(|called| called.column == c);
         let is_sorted = finishing
@@ -229,7 +229,7 @@ impl Draft {
 pub(in crate::statement) fn lower_parts(
     planner: &QueryPlanner<'_>,
     parts: &mut QueryParts,
-) -> Result<(Mir, Option<Effect>), PlanError> {
+) -> Result<(Mir, Option<Effect>), SqlError> {
     let hir = std::mem::replace(&mut parts.hir, Hir::unit());
     let (hir, draft) = take_calls(hir, planner.sequence_use())?;
     let mir = planner.lower(hir)?;
@@ -248,7 +248,7 @@ pub(in crate::statement) fn lower_rows(
     planner: &QueryPlanner<'_>,
     hir: Hir,
     arity: usize,
-) -> Result<(Mir, Option<SequenceCalls>), PlanError> {
+) -> Result<(Mir, Option<SequenceCalls>), SqlError> {
     let (hir, draft) = take_calls(hir, planner.sequence_use())?;
     let mir = planner.lower(hir)?;
     let calls = match draft {
@@ -265,7 +265,7 @@ pub(in crate::statement) fn lower_rows(
 pub(in crate::statement) fn of_defaults(
     defaults: Vec<(usize, HirScalar)>,
     types: &[ColumnType],
-) -> Result<Option<SequenceCalls>, PlanError> {
+) -> Result<Option<SequenceCalls>, SqlError> {
     if defaults.is_empty() {
         return Ok(None);
     }
@@ -276,10 +276,10 @@ pub(in crate::statement) fn of_defaults(
     draft.lower(types).map(Some)
 }
 
-fn called_value(value: HirScalar, types: &[ColumnType]) -> Result<CalledValue, PlanError> {
+fn called_value(value: HirScalar, types: &[ColumnType]) -> Result<CalledValue, SqlError> {
     if value.is_drawn() {
         let message = "random() and nextval() cannot be used in one expression";
-        return Err(PlanError::new("0A000", message));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let ty = match &value {
         HirScalar::Call { func, args, ty } if func.name().starts_with("cast_int8_to_int") => {
@@ -318,7 +318,7 @@ fn calls_in(scalar: &HirScalar) -> usize {
     usize::from(own) + below
 }
 
-fn take(hir: Hir) -> Result<(Hir, Called), PlanError> {
+fn take(hir: Hir) -> Result<(Hir, Called), SqlError> {
     match hir {
         Hir::Let { id, value, body } => {
             let (body, called) = take(*body)?;
@@ -364,7 +364,7 @@ fn map(
     arity: usize,
     inner: Called,
     scalars: Vec<HirScalar>,
-) -> Result<(Hir, Called), PlanError> {
+) -> Result<(Hir, Called), SqlError> {
     let (width, count) = (input.arity(), scalars.len());
     let (mut kept, mut subqueries) = (vec![], vec![]);
     let mut called = inner.clone();
@@ -453,7 +453,7 @@ fn type_of(scalar: &HirScalar) -> Option<SqlType> {
 const NEAR: usize = 8;
 
 /// A list of VALUES: each row may have calls of its own. A further column for each column with several says which one a row has.
-fn rows(inputs: Vec<Hir>) -> Result<(Hir, Vec<DraftColumn>), PlanError> {
+fn rows(inputs: Vec<Hir>) -> Result<(Hir, Vec<DraftColumn>), SqlError> {
     let mut taken = vec![];
     for input in inputs {
         let Hir::Map { input, scalars } = input else {
@@ -466,7 +466,7 @@ fn rows(inputs: Vec<Hir>) -> Result<(Hir, Vec<DraftColumn>), PlanError> {
         let (row, called) = map(*input, 0, Called::new(), scalars)?;
         if row.arity() > arity {
             let message = "a subquery beside nextval() in a list of VALUES";
-            return Err(PlanError::unsupported(message)
+            return Err(unsupported_feature(message)
                 .with_hint("Insert the rows one by one, or with INSERT ... SELECT."));
         }
         taken.push((row, called));

@@ -4,7 +4,6 @@ use super::options::{Options, range};
 use super::{StatementPlanner, check_level, item, text};
 use crate::ast::sql::{ColumnDef, ColumnOption, DataType, GeneratedAs};
 use crate::ast::{Overriding, SequenceOption, position};
-use crate::error::PlanError;
 use crate::hir::HirScalar;
 use crate::names::Name;
 use crate::parse::identity_options;
@@ -12,7 +11,7 @@ use crate::query::QueryPlanner;
 use crate::statement::taken::{TakenNames, free_name};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
-use repr::{Datum, GlobalId, SqlType};
+use repr::{Datum, GlobalId, SqlError, SqlState, SqlType};
 use state::catalog::{Column, Identity, Item, Sequence, SequenceOwner};
 
 /// A sequence that is made together with its column.
@@ -30,7 +29,7 @@ impl ColumnSequence {
         ty: &SqlType,
         identity: Option<Identity>,
         options: &[SequenceOption],
-    ) -> Result<ColumnSequence, PlanError> {
+    ) -> Result<ColumnSequence, SqlError> {
         let options = Options::new(options)?;
         let name = options.name.as_ref().map(Name::new).transpose()?;
         Ok(ColumnSequence {
@@ -54,7 +53,7 @@ pub(in crate::statement) fn next_number(
     statement: &QueryPlanner<'_>,
     sequence: GlobalId,
     ty: &SqlType,
-) -> Result<HirScalar, PlanError> {
+) -> Result<HirScalar, SqlError> {
     statement.count_sequence_call(true);
     let sequence = HirScalar::literal(Datum::Oid(sequence.oid()), SqlType::RegClass);
     let number = HirScalar::call("nextval_oid", vec![sequence], SqlType::Int64);
@@ -103,11 +102,11 @@ impl StatementPlanner<'_> {
         index: usize,
         column: &mut Column,
         has_default: bool,
-    ) -> Result<Option<ColumnSequence>, PlanError> {
+    ) -> Result<Option<ColumnSequence>, SqlError> {
         let at = position(def.name.span);
         let error = |what: &str| {
             let message = format!("{what} for column \"{}\" of table \"{table}\"", column.name);
-            PlanError::new("42601", message).at(at)
+            SqlError::new(SqlState::SYNTAX_ERROR, message).at(at)
         };
         let options = || def.options.iter().map(|option| &option.option);
         let serial = serial_type(&def.data_type);
@@ -133,7 +132,7 @@ impl StatementPlanner<'_> {
         check_level(self.session.catalog).map_err(|e| e.at(at))?;
         if range(&column.ty).is_none() {
             let message = "identity column type must be smallint, integer, or bigint";
-            return Err(PlanError::new("22023", message).at(at));
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(at));
         }
         column.nullable = false;
         ColumnSequence::new(index, &column.ty, identity, &given).map(Some)
@@ -186,7 +185,7 @@ impl StatementPlanner<'_> {
         table: &Item,
         column: &str,
         default: Option<&str>,
-    ) -> Result<bool, PlanError> {
+    ) -> Result<bool, SqlError> {
         let identity = text::identity_of(self.session.catalog, table.id, default);
         match (identity, self.overriding) {
             (None, _) | (Some(_), Some(Overriding::System)) => Ok(false),
@@ -205,7 +204,7 @@ impl StatementPlanner<'_> {
         table: &Item,
         column: &str,
         default: Option<&str>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         match text::identity_of(self.session.catalog, table.id, default) {
             Some((_, Identity::Always)) => {
                 let message = format!("column \"{column}\" can only be updated to DEFAULT");
@@ -216,8 +215,8 @@ impl StatementPlanner<'_> {
     }
 }
 
-fn always(message: &str, column: &str) -> PlanError {
-    PlanError::new("428C9", message).with_detail(format!(
+fn always(message: &str, column: &str) -> SqlError {
+    SqlError::new(SqlState::GENERATED_ALWAYS, message).with_detail(format!(
         "Column \"{column}\" is an identity column defined as GENERATED ALWAYS."
     ))
 }

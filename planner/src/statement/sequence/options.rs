@@ -2,9 +2,8 @@
 
 use crate::ast::SequenceOption;
 use crate::ast::sql::ObjectName;
-use crate::error::PlanError;
 use crate::types::resolve_type;
-use repr::SqlType;
+use repr::{SqlError, SqlState, SqlType};
 use state::catalog::Sequence;
 
 /// What is given, each at most once. `Some(None)` stands for NO MINVALUE and the like.
@@ -24,7 +23,7 @@ pub(in crate::statement) struct Options {
 }
 
 impl Options {
-    pub fn new(given: &[SequenceOption]) -> Result<Options, PlanError> {
+    pub fn new(given: &[SequenceOption]) -> Result<Options, SqlError> {
         let mut options = Options::default();
         let optional = |text: &Option<String>| text.as_deref().map(number).transpose();
         for option in given {
@@ -45,11 +44,11 @@ impl Options {
     }
 
     /// The same for a statement that names the sequence itself.
-    pub fn without_name(given: &[SequenceOption]) -> Result<Options, PlanError> {
+    pub fn without_name(given: &[SequenceOption]) -> Result<Options, SqlError> {
         let options = Options::new(given)?;
         match options.name {
-            Some(_) => Err(PlanError::new(
-                "42601",
+            Some(_) => Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
                 "invalid sequence option SEQUENCE NAME",
             )),
             None => Ok(options),
@@ -89,8 +88,9 @@ impl Options {
     }
 
     /// The definition of a new sequence, or of one that is changed. The owner stays.
-    pub fn define(&self, old: Option<&Sequence>) -> Result<Sequence, PlanError> {
-        let invalid = |message: String| Err(PlanError::new("22023", message));
+    pub fn define(&self, old: Option<&Sequence>) -> Result<Sequence, SqlError> {
+        let invalid =
+            |message: String| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         let ty = match (&self.ty, old) {
             (Some(ty), _) => ty.clone(),
             (None, Some(old)) => old.ty.clone(),
@@ -160,11 +160,11 @@ impl Options {
 }
 
 /// 22023 if a sequence cannot continue from this value.
-pub fn check_restart(sequence: &Sequence, value: i64) -> Result<(), PlanError> {
+pub fn check_restart(sequence: &Sequence, value: i64) -> Result<(), SqlError> {
     check_within("RESTART", value, sequence.min, sequence.max)
 }
 
-fn check_within(what: &str, value: i64, min: i64, max: i64) -> Result<(), PlanError> {
+fn check_within(what: &str, value: i64, min: i64, max: i64) -> Result<(), SqlError> {
     let message = if value < min {
         format!("{what} value ({value}) cannot be less than MINVALUE ({min})")
     } else if value > max {
@@ -172,7 +172,7 @@ fn check_within(what: &str, value: i64, min: i64, max: i64) -> Result<(), PlanEr
     } else {
         return Ok(());
     };
-    Err(PlanError::new("22023", message))
+    Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
 }
 
 /// The values of an integer type.
@@ -185,24 +185,27 @@ pub(in crate::statement) fn range(ty: &SqlType) -> Option<(i64, i64)> {
     }
 }
 
-fn once<T>(slot: &mut Option<T>, value: T) -> Result<(), PlanError> {
+fn once<T>(slot: &mut Option<T>, value: T) -> Result<(), SqlError> {
     match slot.replace(value) {
         None => Ok(()),
-        Some(_) => Err(PlanError::new("42601", "conflicting or redundant options")),
+        Some(_) => Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "conflicting or redundant options",
+        )),
     }
 }
 
-fn number(text: &str) -> Result<i64, PlanError> {
+fn number(text: &str) -> Result<i64, SqlError> {
     let is_integer = !text
         .trim_start_matches('-')
         .contains(|c: char| !c.is_ascii_digit());
     text.parse().map_err(|_| match is_integer {
-        true => PlanError::new(
-            "22003",
+        true => SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
             format!("value \"{text}\" is out of range for type bigint"),
         ),
-        false => PlanError::new(
-            "22P02",
+        false => SqlError::new(
+            SqlState::INVALID_TEXT_REPRESENTATION,
             format!("invalid input syntax for type bigint: \"{text}\""),
         ),
     })
@@ -213,8 +216,8 @@ mod tests {
     use super::*;
 
     fn define(old: Option<&Sequence>, options: &[SequenceOption]) -> Result<Sequence, String> {
-        let options = Options::new(options).map_err(|e| e.message)?;
-        options.define(old).map_err(|e| e.message)
+        let options = Options::new(options).map_err(|e| e.message.clone())?;
+        options.define(old).map_err(|e| e.message.clone())
     }
 
     /// PostgreSQL 15, `init_params` in `commands/sequence.c`.

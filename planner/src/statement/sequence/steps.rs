@@ -6,13 +6,12 @@
 //! Only operators that look at one row at a time can be done so. A WITH query that is read once is done in place, as PostgreSQL reads it row by row.
 
 use super::calls::{asks, refused, take_subqueries};
-use crate::error::PlanError;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
 use crate::query::{QueryParts, QueryPlanner};
 use plan::mir::ColumnOrder;
 use plan::{Finishing, Mir, ScalarExpr};
-use repr::{ColumnType, Datum, SqlType};
+use repr::{ColumnType, Datum, SqlError, SqlType};
 
 /// What the session does with the rows of a query.
 #[derive(Clone, Debug, PartialEq)]
@@ -97,7 +96,7 @@ enum DraftStep {
 pub(in crate::statement) fn lower_in_steps(
     planner: &QueryPlanner<'_>,
     parts: &mut QueryParts,
-) -> Result<(Mir, RowSteps), PlanError> {
+) -> Result<(Mir, RowSteps), SqlError> {
     let hir = std::mem::replace(&mut parts.hir, Hir::unit());
     let mut draft = Draft::of(hir)?;
     let Finishing {
@@ -154,7 +153,7 @@ pub(in crate::statement) fn lower_in_steps(
 }
 
 impl Draft {
-    fn of(hir: Hir) -> Result<Draft, PlanError> {
+    fn of(hir: Hir) -> Result<Draft, SqlError> {
         if !calls(&hir) {
             let width = hir.arity();
             return Ok(Draft {
@@ -219,7 +218,7 @@ impl Draft {
         self.steps.push(DraftStep::Project(outputs));
     }
 
-    fn map(&mut self, mut scalars: Vec<HirScalar>) -> Result<(), PlanError> {
+    fn map(&mut self, mut scalars: Vec<HirScalar>) -> Result<(), SqlError> {
         check_functions(&scalars)?;
         let (arity, count) = (self.known.len(), scalars.len());
         let further = self.take_subqueries(&mut scalars)?;
@@ -234,7 +233,7 @@ impl Draft {
         Ok(())
     }
 
-    fn filter(&mut self, predicates: Vec<HirScalar>) -> Result<(), PlanError> {
+    fn filter(&mut self, predicates: Vec<HirScalar>) -> Result<(), SqlError> {
         // PostgreSQL begins with the conditions that an index can check.
         let (mut calling, others): (Vec<_>, Vec<_>) = predicates.into_iter().partition(asks);
         if self.steps.is_empty() {
@@ -254,7 +253,7 @@ impl Draft {
     }
 
     /// Subqueries become columns of the base. Returns how many there are.
-    fn take_subqueries(&mut self, scalars: &mut [HirScalar]) -> Result<usize, PlanError> {
+    fn take_subqueries(&mut self, scalars: &mut [HirScalar]) -> Result<usize, SqlError> {
         let mut taken = vec![];
         for scalar in scalars {
             take_subqueries(scalar, self.known.len(), &mut taken);
@@ -315,7 +314,7 @@ impl Draft {
 
 impl DraftStep {
     /// `types` are those of the columns before the step, and then of those after it.
-    fn lower(self, types: &mut Vec<ColumnType>) -> Result<RowStep, PlanError> {
+    fn lower(self, types: &mut Vec<ColumnType>) -> Result<RowStep, SqlError> {
         let lower = |scalars: Vec<HirScalar>, types: &[ColumnType]| {
             let lowered = scalars.into_iter().map(|s| lower_scalar(s, types));
             lowered.collect::<Result<Vec<_>, _>>()
@@ -358,7 +357,7 @@ fn calls_anywhere(scalar: &HirScalar) -> bool {
 }
 
 /// The numbers of a sequence would depend on how far the session goes.
-fn check_functions(scalars: &[HirScalar]) -> Result<(), PlanError> {
+fn check_functions(scalars: &[HirScalar]) -> Result<(), SqlError> {
     let is_numbered = |scalar: &HirScalar| {
         scalar.any(&mut |s| {
             matches!(s, HirScalar::Call { func, .. } if func.is("nextval_oid") || func.name().starts_with("setval"))

@@ -3,8 +3,8 @@
 use super::super::{ParamTypes, Plan, StatementPlanner};
 use crate::ast::sql::SetExpr;
 use crate::ast::{QueryStatement, ShowFilter, ShowKind};
-use crate::error::PlanError;
 use crate::parse::parse_query;
+use repr::SqlError;
 
 /// The query behind a list. Rows are ordered by its first two columns.
 pub(super) struct Listing {
@@ -53,7 +53,7 @@ impl StatementPlanner<'_> {
         listing: &Listing,
         filter: Option<&ShowFilter>,
         params: &mut ParamTypes,
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let Listing { query, like } = listing;
         let rows = match filter {
             Some(ShowFilter::Like(pattern)) => {

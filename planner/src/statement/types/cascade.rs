@@ -3,11 +3,11 @@
 use super::usage::{has_name, is_of_type, text_of_rule, texts_of};
 use crate::ast::sql::Ident;
 use crate::ast::{AlterAction, ConstraintNotes, ObjectKind};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::names::quote;
 use crate::statement::{AlterPlan, Plan, StatementPlanner};
 use crate::types::declared::full_name;
-use repr::GlobalId;
+use repr::{GlobalId, Notice, SqlError};
 use state::catalog::ItemKind;
 use state::catalog::types::UserType;
 use std::collections::BTreeSet;
@@ -27,11 +27,11 @@ impl StatementPlanner<'_> {
         &self,
         types: &mut Vec<GlobalId>,
         notices: &mut Vec<Notice>,
-    ) -> Result<Cascade, PlanError> {
+    ) -> Result<Cascade, SqlError> {
         let catalog = self.session.catalog;
         let mut tell = |what: String| {
             let message = format!("drop cascades to {what}");
-            notices.push(Notice::info("00000", message));
+            notices.push(Notice::plain(message));
         };
         let is_made_of =
             |ty: &UserType, types: &[GlobalId]| types.iter().any(|below| ty.is_made_of(*below));
@@ -43,7 +43,7 @@ impl StatementPlanner<'_> {
             // PostgreSQL would take the attribute away.
             if ty.as_composite().is_some() {
                 let name = quote(&ty.name);
-                return Err(PlanError::unsupported(format!(
+                return Err(unsupported_feature(format!(
                     "dropping a type together with the attributes of composite type {name}"
                 ))
                 .with_hint(
@@ -89,7 +89,7 @@ impl StatementPlanner<'_> {
             let mut all = changed.chain(views.iter().copied());
             if !all.all(|id| touched.insert(id)) {
                 return Err(
-                    PlanError::unsupported("dropping columns of tables that a view joins")
+                    unsupported_feature("dropping columns of tables that a view joins")
                         .with_hint("Drop the view first."),
                 );
             }

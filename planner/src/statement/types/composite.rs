@@ -6,7 +6,7 @@ use super::usage::{has_name, texts_of_type, users};
 use super::{AlterTypePlan, TypePlan};
 use crate::ast::sql::{DataType, Ident, ObjectName};
 use crate::ast::{Attribute, AttributeChange, TypeChange, position};
-use crate::error::{Notice, PlanError};
+use crate::error::unsupported_feature;
 use crate::names::quote;
 use crate::parse::fold;
 use crate::statement::create_as::is_pseudo;
@@ -17,7 +17,7 @@ use crate::statement::{Plan, StatementPlanner};
 use crate::types::Declared;
 use crate::types::declared::full_name;
 use plan::scalar::catalog_fns::has_names;
-use repr::{CompositeType, GlobalId, SqlType};
+use repr::{CompositeType, GlobalId, Notice, SqlError, SqlState, SqlType};
 use state::catalog::types::{TypeKind, UserType};
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl StatementPlanner<'_> {
         &self,
         name: &ObjectName,
         attributes: &[Attribute],
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let (schema, name) = self.new_type(name)?;
         let first = self.session.catalog.next_id;
         let [id, array, relation] = [0, 1, 2].map(|n| GlobalId(first + n));
@@ -70,7 +70,9 @@ impl StatementPlanner<'_> {
             let field = fold(name);
             if ty.position(&field).is_some() {
                 let message = format!("column \"{field}\" specified more than once");
-                return Err(PlanError::new("42701", message).at(position(name.span)));
+                return Err(
+                    SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(name.span))
+                );
             }
             self.add_attribute(&mut ty, name, data_type)?;
         }
@@ -90,11 +92,11 @@ impl StatementPlanner<'_> {
         ty: &mut CompositeType,
         name: &Ident,
         data_type: &DataType,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let Declared { ty: field, domain } = self.attribute_type(name, data_type)?;
         if ty.names.len() == COLUMNS_MAX {
             let message = format!("tables can have at most {COLUMNS_MAX} columns");
-            return Err(PlanError::new("54011", message));
+            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
         }
         ty.names.push(fold(name));
         ty.types.push(field);
@@ -102,11 +104,11 @@ impl StatementPlanner<'_> {
         Ok(())
     }
 
-    fn attribute_type(&self, name: &Ident, data_type: &DataType) -> Result<Declared, PlanError> {
+    fn attribute_type(&self, name: &Ident, data_type: &DataType) -> Result<Declared, SqlError> {
         let at = position(name.span);
         if serial_type(data_type).is_some() {
             let ty = data_type.to_string().to_lowercase();
-            return Err(PlanError::type_not_found(&ty).at(at));
+            return Err(SqlError::type_not_found(&ty).at(at));
         }
         let declared = self.session.declared_type(data_type);
         let declared = declared.map_err(|e| e.at(at))?;
@@ -115,22 +117,22 @@ impl StatementPlanner<'_> {
         if is_pseudo(ty) {
             let (name, ty) = (fold(name), ty.base_name());
             let message = format!("column \"{name}\" has pseudo-type {ty}");
-            return Err(PlanError::new("42P16", message));
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
         }
         // They are read and written with the names in the catalog.
         if has_names(ty) {
             let what = format!("an attribute of type {ty}");
-            return Err(PlanError::unsupported(what)
+            return Err(unsupported_feature(what)
                 .at(at)
                 .with_hint("Use the type oid or text, and cast the attribute."));
         }
         if nested_fields(ty) > NESTED_FIELDS_MAX {
             let message = format!("an attribute has more than {NESTED_FIELDS_MAX} nested fields");
-            return Err(PlanError::new("54001", message).at(at));
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message).at(at));
         }
         if depth(ty) >= DEPTH_MAX {
             let message = format!("composite types nest deeper than {DEPTH_MAX} levels");
-            return Err(PlanError::new("54001", message).at(at));
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message).at(at));
         }
         Ok(declared)
     }
@@ -141,7 +143,7 @@ impl StatementPlanner<'_> {
         old: &CompositeType,
         change: &TypeChange,
         notices: &mut Vec<Notice>,
-    ) -> Result<AlterTypePlan, PlanError> {
+    ) -> Result<AlterTypePlan, SqlError> {
         let changed = match change {
             TypeChange::RenameAttribute { from, to } => {
                 return self.renamed_attribute(ty, old, from, to);
@@ -160,7 +162,7 @@ impl StatementPlanner<'_> {
             TypeChange::Rename(_) | TypeChange::Owner(_) | TypeChange::SetSchema(_) => old.clone(),
             TypeChange::AddValue { .. } | TypeChange::RenameValue { .. } => {
                 let message = format!("{} is not an enum", quote(&ty.name));
-                return Err(PlanError::new("42809", message));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
             TypeChange::AddConstraint { .. }
             | TypeChange::DropConstraint { .. }
@@ -169,7 +171,7 @@ impl StatementPlanner<'_> {
             | TypeChange::SetDefault(_)
             | TypeChange::SetNotNull(_) => {
                 let message = format!("\"{}\" is not a domain", ty.name);
-                return Err(PlanError::new("42809", message));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
         };
         Ok(AlterTypePlan::of(UserType {
@@ -183,13 +185,13 @@ impl StatementPlanner<'_> {
         ty: &mut CompositeType,
         change: &AttributeChange,
         notices: &mut Vec<Notice>,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let missing = |name: &str| {
             let message = format!(
                 "column \"{name}\" of relation \"{}\" does not exist",
                 ty.name
             );
-            PlanError::new("42703", message)
+            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
         };
         match change {
             AttributeChange::Add(Attribute { name, data_type }) => {
@@ -209,7 +211,7 @@ impl StatementPlanner<'_> {
                     }
                     None if *if_exists => {
                         let message = format!("{}, skipping", missing(&name).message);
-                        notices.push(Notice::info("00000", message));
+                        notices.push(Notice::plain(message));
                     }
                     None => return Err(missing(&name)),
                 }
@@ -229,14 +231,14 @@ impl StatementPlanner<'_> {
                     "composite type {} cannot be made a member of itself",
                     quote(&ty.name)
                 );
-                Err(PlanError::new("42P16", message))
+                Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
             }
             false => Ok(()),
         }
     }
 
     /// Refuses to change what values consist of while something may contain some.
-    fn check_unstored(&self, ty: &UserType) -> Result<(), PlanError> {
+    fn check_unstored(&self, ty: &UserType) -> Result<(), SqlError> {
         let catalog = self.session.catalog;
         let Some((user, _)) = users(catalog, ty).into_iter().next() else {
             return Ok(());
@@ -255,7 +257,7 @@ impl StatementPlanner<'_> {
             (None, None) => "another object".to_owned(),
         };
         let message = format!("cannot alter type {name} because {what} uses it");
-        Err(PlanError::new("0A000", message).with_hint(
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
             "Create another type with the attributes, and change the column by ALTER COLUMN ... TYPE ... USING ROW(...).",
         ))
     }
@@ -266,11 +268,11 @@ impl StatementPlanner<'_> {
         old: &CompositeType,
         from: &Ident,
         to: &Ident,
-    ) -> Result<AlterTypePlan, PlanError> {
+    ) -> Result<AlterTypePlan, SqlError> {
         let (from, to) = (fold(from), fold(to));
         let Some(at) = old.position(&from) else {
             let message = format!("column \"{from}\" does not exist");
-            return Err(PlanError::new("42703", message));
+            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
         };
         if old.position(&to).is_some() {
             return Err(attribute_exists(old, &to));
@@ -293,10 +295,10 @@ impl StatementPlanner<'_> {
     }
 }
 
-fn attribute_exists(ty: &CompositeType, name: &str) -> PlanError {
+fn attribute_exists(ty: &CompositeType, name: &str) -> SqlError {
     let message = format!(
         "column \"{name}\" of relation \"{}\" already exists",
         ty.name
     );
-    PlanError::new("42701", message)
+    SqlError::new(SqlState::DUPLICATE_COLUMN, message)
 }

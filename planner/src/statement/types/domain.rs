@@ -6,7 +6,6 @@
 use super::{AlterTypePlan, TypePlan};
 use crate::ast::sql::{ColumnOption, DataType, Expr, ObjectName, Spanned};
 use crate::ast::{DomainOption, TypeChange, position};
-use crate::error::{Notice, PlanError};
 use crate::hir::{ColumnRef, HirScalar};
 use crate::lower::lower_scalar;
 use crate::names::quote;
@@ -20,8 +19,8 @@ use crate::statement::taken::free_name;
 use crate::statement::{ParamTypes, Plan, StatementPlanner};
 use crate::types::declared::type_sql;
 use crate::types::{Declared, cast};
-use plan::{EvalError, ScalarExpr};
-use repr::{Datum, GlobalId, RelationDesc, SqlType};
+use plan::ScalarExpr;
+use repr::{Datum, GlobalId, Notice, RelationDesc, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::Column;
 use state::catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
@@ -37,22 +36,15 @@ pub struct DomainRule {
 
 impl DomainRule {
     /// The error of a value that breaks it.
-    pub fn error(&self) -> EvalError {
-        let PlanError {
-            sqlstate, message, ..
-        } = self.plan_error();
-        EvalError::new(sqlstate, message)
-    }
-
-    pub fn plan_error(&self) -> PlanError {
+    pub fn error(&self) -> SqlError {
         let DomainRule { domain, constraint } = self;
         match constraint {
-            None => PlanError::new(
-                "23502",
+            None => SqlError::new(
+                SqlState::NOT_NULL_VIOLATION,
                 format!("domain {domain} does not allow null values"),
             ),
-            Some(constraint) => PlanError::new(
-                "23514",
+            Some(constraint) => SqlError::new(
+                SqlState::CHECK_VIOLATION,
                 format!("value for domain {domain} violates check constraint \"{constraint}\""),
             ),
         }
@@ -72,7 +64,7 @@ pub fn broken_rule<'a>(catalog: &'a Catalog, message: &str) -> Option<(&'a UserT
                 domain: ty.name.clone(),
                 constraint,
             });
-        let mut broken = rules.filter(|rule| rule.plan_error().message == message);
+        let mut broken = rules.filter(|rule| rule.error().message == message);
         Some((&**ty, broken.next()?))
     })
 }
@@ -119,7 +111,7 @@ fn put(expr: &mut HirScalar, value: &HirScalar) {
 }
 
 /// What a value of the domain has to satisfy, in PostgreSQL's order: first NOT NULL, then what the domains below demand.
-pub(crate) fn conditions(catalog: &Catalog, id: GlobalId) -> Result<Vec<Condition>, PlanError> {
+pub(crate) fn conditions(catalog: &Catalog, id: GlobalId) -> Result<Vec<Condition>, SqlError> {
     let (mut required, mut checks) = (vec![], vec![]);
     let base = catalog.types.get(id).and_then(|ty| ty.as_domain());
     if let Some(domain) = base {
@@ -146,7 +138,7 @@ pub(crate) fn conditions(catalog: &Catalog, id: GlobalId) -> Result<Vec<Conditio
 pub(crate) fn field_conditions(
     catalog: &Catalog,
     ty: &SqlType,
-) -> Result<Vec<Condition>, PlanError> {
+) -> Result<Vec<Condition>, SqlError> {
     let SqlType::Composite(composite) = ty else {
         return Ok(vec![]);
     };
@@ -188,7 +180,7 @@ fn condition(
     ty: &UserType,
     domain: &DomainType,
     check: &DomainCheck,
-) -> Result<Condition, PlanError> {
+) -> Result<Condition, SqlError> {
     let expr = crate::parse::parse_expr(&check.sql)?;
     let scope = value_scope(&domain.base);
     let expr = schema_planner(catalog, ty.schema, |planner| {
@@ -209,7 +201,7 @@ fn value_scope(base: &SqlType) -> Scope {
     desc_scope(&RelationDesc::from_columns([column]), None, "")
 }
 
-fn boolean(planner: &QueryPlanner<'_>, expr: &Expr, scope: &Scope) -> Result<HirScalar, PlanError> {
+fn boolean(planner: &QueryPlanner<'_>, expr: &Expr, scope: &Scope) -> Result<HirScalar, SqlError> {
     let typed = planner.scalar(expr, scope, "check constraints")?;
     planner.coercer().boolean(typed, "CHECK")
 }
@@ -242,7 +234,7 @@ impl StatementPlanner<'_> {
         name: &ObjectName,
         base: &DataType,
         options: &[DomainOption],
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let (schema, name) = self.new_type(name)?;
         let Declared { ty, domain: over } = self.session.declared_type(base)?;
         let mut next_id = self.session.catalog.next_id;
@@ -267,7 +259,10 @@ impl StatementPlanner<'_> {
                 ColumnOption::Null | ColumnOption::Collation(_) => {}
                 ColumnOption::NotNull => domain.not_null = true,
                 ColumnOption::Default(_) if domain.default.is_some() => {
-                    return Err(PlanError::new("42601", "multiple default expressions"));
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
+                        "multiple default expressions",
+                    ));
                 }
                 ColumnOption::Default(expr) => {
                     domain.default = self.domain_default(&name, &domain, expr)?;
@@ -299,7 +294,7 @@ impl StatementPlanner<'_> {
         name: &str,
         domain: &DomainType,
         expr: &Expr,
-    ) -> Result<Option<String>, PlanError> {
+    ) -> Result<Option<String>, SqlError> {
         let column = Column {
             name: name.to_owned(),
             ty: domain.base.clone(),
@@ -316,13 +311,13 @@ impl StatementPlanner<'_> {
         given: Option<String>,
         expr: &Expr,
         id: GlobalId,
-    ) -> Result<DomainCheck, PlanError> {
+    ) -> Result<DomainCheck, SqlError> {
         let taken: BTreeSet<String> = domain.checks.iter().map(|c| c.name.clone()).collect();
         let constraint = match given {
             Some(given) if taken.contains(&given) => {
                 let message =
                     format!("constraint \"{given}\" for domain \"{name}\" already exists");
-                return Err(PlanError::new("42710", message));
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
             Some(given) => given,
             None => free_name(name, None, "check", |name| taken.contains(name)),
@@ -334,11 +329,11 @@ impl StatementPlanner<'_> {
         let at = position(expr.span());
         if has_subquery(&text)? {
             let message = "cannot use subquery in check constraint";
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         if planner.is_random() {
             let message = "cannot use random() in a check constraint";
-            return Err(PlanError::new("0A000", message).at(at));
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
         }
         let sql = independent_expr(self.session, text, |planner, expr| {
             boolean(planner, expr, &scope).map(drop)
@@ -357,14 +352,14 @@ impl StatementPlanner<'_> {
         domain: &DomainType,
         change: &TypeChange,
         notices: &mut Vec<Notice>,
-    ) -> Result<AlterTypePlan, PlanError> {
+    ) -> Result<AlterTypePlan, SqlError> {
         let (mut domain, mut scan) = (domain.clone(), None);
         let no_constraint = |name: &str| {
             let message = format!(
                 "constraint \"{name}\" of domain \"{}\" does not exist",
                 ty.name
             );
-            PlanError::new("42704", message)
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
         };
         match change {
             TypeChange::SetDefault(None) => {
@@ -421,7 +416,7 @@ impl StatementPlanner<'_> {
                         return Err(error);
                     }
                     let message = format!("{}, skipping", error.message);
-                    notices.push(Notice::info("00000", message));
+                    notices.push(Notice::plain(message));
                 }
             }
             TypeChange::RenameConstraint { from, to } => {
@@ -431,7 +426,7 @@ impl StatementPlanner<'_> {
                         "constraint \"{to}\" for domain \"{}\" already exists",
                         ty.name
                     );
-                    return Err(PlanError::new("42710", message));
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                 }
                 let mut checks = domain.checks.iter_mut();
                 let check = checks.find(|check| check.name == from);
@@ -442,7 +437,7 @@ impl StatementPlanner<'_> {
             }
             TypeChange::AddValue { .. } | TypeChange::RenameValue { .. } => {
                 let message = format!("{} is not an enum", ty.name);
-                return Err(PlanError::new("42809", message));
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
             TypeChange::Rename(_) | TypeChange::Owner(_) | TypeChange::SetSchema(_) => {}
         }
@@ -461,7 +456,7 @@ impl StatementPlanner<'_> {
         ty: &UserType,
         domain: &DomainType,
         condition: &Condition,
-    ) -> Result<DomainScan, PlanError> {
+    ) -> Result<DomainScan, SqlError> {
         let catalog = self.session.catalog;
         let is_of = |id: GlobalId| catalog.domain_chain(id).iter().any(|over| over.id == ty.id);
         let domains = catalog.types.iter().filter(|ty| is_of(ty.id));
@@ -475,7 +470,7 @@ impl StatementPlanner<'_> {
                 let (name, place) = (quote(&ty.name), format!("{}.{}", item.name, column.name));
                 let message =
                     format!("cannot alter type {name} because column \"{place}\" uses it");
-                return Err(PlanError::new("0A000", message));
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
         }
         let tables = catalog.rules.iter();
@@ -496,17 +491,23 @@ impl StatementPlanner<'_> {
 }
 
 /// The error of a change of attributes for another type.
-pub(super) fn not_composite(ty: &UserType) -> PlanError {
-    PlanError::new("42809", format!("\"{}\" is not a composite type", ty.name))
+pub(super) fn not_composite(ty: &UserType) -> SqlError {
+    SqlError::new(
+        SqlState::WRONG_OBJECT_TYPE,
+        format!("\"{}\" is not a composite type", ty.name),
+    )
 }
 
 /// A constraint that only columns can have.
-fn not_for_domains(option: &ColumnOption) -> PlanError {
+fn not_for_domains(option: &ColumnOption) -> SqlError {
     let what = match option {
         ColumnOption::PrimaryKey(_) => "primary key constraints",
         ColumnOption::Unique(_) => "unique constraints",
         ColumnOption::ForeignKey(_) => "foreign key constraints",
         _ => "these constraints",
     };
-    PlanError::new("42601", format!("{what} not possible for domains"))
+    SqlError::new(
+        SqlState::SYNTAX_ERROR,
+        format!("{what} not possible for domains"),
+    )
 }

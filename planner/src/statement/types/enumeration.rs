@@ -7,35 +7,35 @@ use super::usage::texts_of_type;
 use super::{AlterTypePlan, TypePlan};
 use crate::ast::sql::ObjectName;
 use crate::ast::{LabelPlace, TypeChange};
-use crate::error::{Notice, PlanError};
 use crate::statement::{Plan, StatementPlanner};
 use crate::types::declared::full_name;
 use repr::enumeration::LABEL_BYTES_MAX;
-use repr::{EnumKey, EnumLabel, EnumType, EnumValue, GlobalId};
+use repr::{EnumKey, EnumLabel, EnumType, EnumValue, GlobalId, Notice, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::types::{TypeKind, UserType};
 use std::sync::Arc;
 
-fn check_label(label: &str) -> Result<(), PlanError> {
+fn check_label(label: &str) -> Result<(), SqlError> {
     if label.len() <= LABEL_BYTES_MAX {
         return Ok(());
     }
-    Err(
-        PlanError::new("42602", format!("invalid enum label \"{label}\""))
-            .with_detail(format!("Labels must be {LABEL_BYTES_MAX} bytes or less.")),
+    Err(SqlError::new(
+        SqlState::INVALID_NAME,
+        format!("invalid enum label \"{label}\""),
     )
+    .with_detail(format!("Labels must be {LABEL_BYTES_MAX} bytes or less.")))
 }
 
-fn too_many() -> PlanError {
-    PlanError::new(
-        "54000",
+fn too_many() -> SqlError {
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
         "an enum type cannot have so many labels at this place",
     )
 }
 
-fn no_label(label: &str) -> PlanError {
-    PlanError::new(
-        "22023",
+fn no_label(label: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_PARAMETER_VALUE,
         format!("\"{label}\" is not an existing enum label"),
     )
 }
@@ -49,7 +49,7 @@ impl StatementPlanner<'_> {
         &self,
         name: &ObjectName,
         names: &[String],
-    ) -> Result<Plan, PlanError> {
+    ) -> Result<Plan, SqlError> {
         let (schema, name) = self.new_type(name)?;
         let first = self.session.catalog.next_id;
         let oid = |n: usize| GlobalId(first + n as u64);
@@ -59,7 +59,7 @@ impl StatementPlanner<'_> {
             if names[..n].contains(label) {
                 let message =
                     "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";
-                return Err(PlanError::new("23505", message)
+                return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, message)
                     .with_detail(format!("The label \"{label}\" is given twice.")));
             }
             let key = EnumKey::numbered(n).ok_or_else(too_many)?;
@@ -92,7 +92,7 @@ impl StatementPlanner<'_> {
         labels: &EnumType,
         change: &TypeChange,
         notices: &mut Vec<Notice>,
-    ) -> Result<Option<AlterTypePlan>, PlanError> {
+    ) -> Result<Option<AlterTypePlan>, SqlError> {
         let with = |labels: EnumType| UserType {
             kind: TypeKind::Enum(Arc::new(labels)),
             ..ty.clone()
@@ -107,9 +107,12 @@ impl StatementPlanner<'_> {
                 if labels.position(label).is_some() {
                     let message = label_exists(label);
                     if !if_not_exists {
-                        return Err(PlanError::new("42710", message));
+                        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                     }
-                    notices.push(Notice::info("42710", format!("{message}, skipping")));
+                    notices.push(Notice::info(
+                        SqlState::DUPLICATE_OBJECT,
+                        format!("{message}, skipping"),
+                    ));
                     return Ok(None);
                 }
                 let oid = GlobalId(self.session.catalog.next_id).oid();
@@ -120,7 +123,7 @@ impl StatementPlanner<'_> {
                 check_label(to)?;
                 let at = labels.position(from).ok_or_else(|| no_label(from))?;
                 if labels.position(to).is_some() {
-                    return Err(PlanError::new("42710", label_exists(to)));
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, label_exists(to)));
                 }
                 let mut labels = labels.clone();
                 let old = labels.labels[at].value.clone();
@@ -145,7 +148,7 @@ impl StatementPlanner<'_> {
             | TypeChange::SetDefault(_)
             | TypeChange::SetNotNull(_) => {
                 let message = format!("\"{}\" is not a domain", ty.name);
-                Err(PlanError::new("42809", message))
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
             }
         }
     }
@@ -168,7 +171,7 @@ fn with_label(
     label: &str,
     oid: u32,
     place: &LabelPlace,
-) -> Result<EnumType, PlanError> {
+) -> Result<EnumType, SqlError> {
     let position = |label: &String| ty.position(label).ok_or_else(|| no_label(label));
     let at = match place {
         LabelPlace::Last => ty.labels.len(),

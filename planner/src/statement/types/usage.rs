@@ -1,12 +1,12 @@
 //! What uses a type, so that it cannot be dropped.
 
-use crate::error::PlanError;
+use crate::error::unsupported_feature;
 use crate::names::quote;
 use crate::parse::token_places;
 use crate::statement::StatementPlanner;
 use crate::statement::other::item_kind;
 use crate::types::declared::full_name;
-use repr::GlobalId;
+use repr::{GlobalId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::rules::{CheckRule, GeneratedColumn, Rule};
 use state::catalog::types::UserType;
@@ -127,7 +127,7 @@ impl StatementPlanner<'_> {
         types: &[GlobalId],
         dropped: &[GlobalId],
         cascade: bool,
-    ) -> Result<(), PlanError> {
+    ) -> Result<(), SqlError> {
         let catalog = self.session.catalog;
         for ty in types.iter().filter_map(|id| catalog.types.get(*id)) {
             let users = users(catalog, ty);
@@ -141,11 +141,11 @@ impl StatementPlanner<'_> {
                 continue;
             }
             let error = match cascade {
-                true => PlanError::unsupported("dropping a type together with these objects")
+                true => unsupported_feature("dropping a type together with these objects")
                     .with_hint("Drop what uses it, and then the type."),
                 false => {
                     let message = format!("cannot drop {what} because other objects depend on it");
-                    PlanError::new("2BP01", message)
+                    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                         .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
                 }
             };

@@ -10,8 +10,8 @@ use crate::render::row_mfp::RowMfp;
 use crate::types::*;
 use plan::agg::{AggregateFunc, ReductionKind};
 use plan::lir::ReducePlan;
-use plan::{AggregateExpr, EvalError, Mfp, ScalarExpr, guarded};
-use repr::{Datum, Row, RowArena, RowPacker, SqlType};
+use plan::{AggregateExpr, Mfp, ScalarExpr, guarded};
+use repr::{Datum, Row, RowArena, RowPacker, SqlError, SqlType};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -224,10 +224,10 @@ impl Sets {
         }
     }
 
-    fn finish(&mut self, state: &State) -> Result<Row, EvalError> {
+    fn finish(&mut self, state: &State) -> Result<Row, SqlError> {
         let packer = &mut self.output.packer;
         packer.clear();
-        let mut least: Option<EvalError> = None;
+        let mut least: Option<SqlError> = None;
         for (part, kept) in self.parts.iter().zip(&state.parts) {
             if let Err(error) = Self::finish_part(part, kept, packer)
                 && least.as_ref().is_none_or(|l| error < *l)
@@ -238,7 +238,7 @@ impl Sets {
         least.map_or_else(|| Ok(packer.finish_row()), Err)
     }
 
-    fn finish_part(part: &Part, kept: &Kept, packer: &mut RowPacker) -> Result<(), EvalError> {
+    fn finish_part(part: &Part, kept: &Kept, packer: &mut RowPacker) -> Result<(), SqlError> {
         match (part, kept) {
             (Part::Sum { plan, .. }, Kept::Sum(accum)) => plan.finish(accum, packer)?,
             (Part::DistinctSum { plan, .. }, Kept::Values(values)) => {
@@ -268,7 +268,7 @@ impl Sets {
                 let values = values.iter();
                 let values: Vec<(Datum<'_>, repr::Diff)> = values
                     .map(|(value, count)| Ok((value.datum(), count.count()?)))
-                    .collect::<Result<_, EvalError>>()?;
+                    .collect::<Result<_, SqlError>>()?;
                 packer.push(guarded(|| aggregate.eval(values, &arena))?);
             }
             (Part::List { .. }, Kept::TooMuch) => return Err(plan::agg::too_large()),

@@ -4,10 +4,10 @@ use super::variables::Slot;
 use super::{Flow, Frame};
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
-use crate::error::{Result, SqlError};
 use planner::Parsed;
 use planner::ast::{Loop, LoopKind, Rows};
-use repr::{Datum, Row, SqlType};
+use repr::error::Result;
+use repr::{Datum, Row, SqlError, SqlState, SqlType};
 
 impl Session {
     pub(super) async fn run_loop(&mut self, of: &Loop, frame: &mut Frame) -> Result<Flow> {
@@ -52,7 +52,7 @@ impl Session {
         };
         if by <= 0 {
             let message = "BY value of FOR loop must be greater than zero";
-            return Err(SqlError::new("22023", message));
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
         let mut found = false;
         let mut done = Flow::Next;
@@ -95,7 +95,7 @@ impl Session {
         };
         let Output::Rows(mut rows) = output else {
             return Err(SqlError::new(
-                "42P11",
+                SqlState::INVALID_CURSOR_DEFINITION,
                 "cannot open a query without rows as cursor",
             ));
         };
@@ -134,7 +134,7 @@ impl Session {
         match value.column(0) {
             Datum::Int32(value) => Ok(value),
             _ => Err(SqlError::new(
-                "22004",
+                SqlState::NULL_VALUE_NOT_ALLOWED,
                 format!("{what} of FOR loop cannot be null"),
             )),
         }

@@ -1,15 +1,14 @@
 //! RAISE.
 
 use super::Frame;
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::session::Session;
-use crate::error::{Result, SqlError};
 use planner::ast::{Raise, RaiseOption, Severity};
-use planner::parse::sqlstate_of;
+use repr::error::Result;
+use repr::{Notice, SqlError, SqlState};
 
 impl Session {
     pub(super) async fn raise(&mut self, raise: &Raise, frame: &Frame) -> Result<()> {
-        let mut sqlstate = raise.condition.as_ref().map(|(_, code)| code.clone());
+        let mut sqlstate = raise.condition.as_ref().map(|(_, code)| *code);
         let mut message = match &raise.format {
             Some(format) => Some(self.raised_message(format, raise, frame).await?),
             None => None,
@@ -18,34 +17,32 @@ impl Session {
         for (option, value) in &raise.options {
             let Some(text) = self.text_value(value, frame).await? else {
                 let message = "RAISE statement option cannot be null";
-                return Err(SqlError::new("22004", message));
+                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
             };
-            let slot = match option {
-                RaiseOption::Errcode => &mut sqlstate,
-                RaiseOption::Message => &mut message,
-                RaiseOption::Detail => &mut detail,
-                RaiseOption::Hint => &mut hint,
+            let is_repeated = match option {
+                RaiseOption::Errcode => sqlstate.replace(code_of(&text)?).is_some(),
+                RaiseOption::Message => message.replace(text).is_some(),
+                RaiseOption::Detail => detail.replace(text).is_some(),
+                RaiseOption::Hint => hint.replace(text).is_some(),
             };
-            let text = match option {
-                RaiseOption::Errcode => code_of(&text)?,
-                RaiseOption::Message | RaiseOption::Detail | RaiseOption::Hint => text,
-            };
-            if slot.replace(text).is_some() {
-                return Err(SqlError::new("42601", "RAISE option already specified"));
+            if is_repeated {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "RAISE option already specified",
+                ));
             }
         }
         let named = raise.condition.as_ref().map(|(name, _)| name.clone());
-        let message = message.or(named).or_else(|| sqlstate.clone());
+        let message = message
+            .or(named)
+            .or_else(|| sqlstate.map(|code| code.to_string()));
         let message = message.unwrap_or_else(|| "unspecified error".to_owned());
         let severity = match raise.severity {
             Severity::Exception => {
-                let sqlstate = sqlstate.unwrap_or_else(|| "P0001".to_owned());
-                return Err(SqlError {
-                    sqlstate,
-                    detail,
-                    hint,
-                    ..SqlError::new("P0001", message)
-                });
+                let sqlstate = sqlstate.unwrap_or(SqlState::RAISE_EXCEPTION);
+                return Err(SqlError::new(sqlstate, message)
+                    .with_optional_detail(detail)
+                    .with_optional_hint(hint));
             }
             Severity::Warning => "WARNING",
             Severity::Notice => "NOTICE",
@@ -58,11 +55,12 @@ impl Session {
         self.messages.notice(Notice {
             severity,
             sqlstate: if severity == "WARNING" {
-                "01000"
+                SqlState::WARNING
             } else {
-                "00000"
+                SqlState::SUCCESSFUL_COMPLETION
             },
             message,
+            detail: None,
         });
         Ok(())
     }
@@ -98,16 +96,11 @@ impl Session {
 }
 
 /// The SQLSTATE that ERRCODE gives, by itself or by its name.
-fn code_of(text: &str) -> Result<String> {
-    let is_code = text.len() == 5
-        && text
-            .bytes()
-            .all(|byte| byte.is_ascii_digit() || byte.is_ascii_uppercase());
-    if is_code {
-        return Ok(text.to_owned());
-    }
-    sqlstate_of(text).map(str::to_owned).ok_or_else(|| {
-        let message = format!("unrecognized exception condition \"{text}\"");
-        SqlError::new("42704", message)
-    })
+fn code_of(text: &str) -> Result<SqlState> {
+    SqlState::parse(text)
+        .or_else(|| SqlState::of_condition(text))
+        .ok_or_else(|| {
+            let message = format!("unrecognized exception condition \"{text}\"");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+        })
 }

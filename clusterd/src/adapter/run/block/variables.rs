@@ -3,11 +3,11 @@
 use super::Frame;
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
-use crate::error::{Result, SqlError};
 use planner::Variable;
 use planner::ast::{Declaration, Target, VariableType};
+use repr::error::Result;
 use repr::format::FormatCtx;
-use repr::{Datum, Row, RowArena, SqlType};
+use repr::{Datum, Row, RowArena, SqlError, SqlState, SqlType};
 use std::sync::Arc;
 
 /// Whether the last statement has found or changed rows.
@@ -136,11 +136,15 @@ impl Variables {
     fn of(&mut self, target: &Target) -> Result<&mut Slot> {
         let name = &target.name;
         let slot = self.0.iter_mut().rfind(|slot| slot.name == *name);
-        let slot = slot
-            .ok_or_else(|| SqlError::new("42601", format!("\"{name}\" is not a known variable")))?;
+        let slot = slot.ok_or_else(|| {
+            SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                format!("\"{name}\" is not a known variable"),
+            )
+        })?;
         if slot.is_constant {
             let message = format!("variable \"{name}\" is declared CONSTANT");
-            return Err(SqlError::new("22005", message));
+            return Err(SqlError::new(SqlState::ERROR_IN_ASSIGNMENT, message));
         }
         Ok(slot)
     }
@@ -156,7 +160,7 @@ impl Variables {
                 let found = fields.iter_mut().find(|(name, ..)| name == field);
                 let (_, value, ty) = found.ok_or_else(|| {
                     let message = format!("record \"{}\" has no field \"{field}\"", target.name);
-                    SqlError::new("42703", message)
+                    SqlError::new(SqlState::UNDEFINED_COLUMN, message)
                 })?;
                 let kind = Kind::plain(ty.clone());
                 Ok((value, kind))
@@ -167,7 +171,7 @@ impl Variables {
             )),
             (Value::Scalar { .. }, Some(_)) => {
                 let message = format!("\"{}\" is not a record variable", target.name);
-                Err(SqlError::new("42601", message))
+                Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
             }
         }
     }
@@ -263,7 +267,7 @@ impl Session {
             let name = &target.name;
             let message =
                 format!("null value cannot be assigned to variable \"{name}\" declared NOT NULL");
-            return Err(SqlError::new("22004", message));
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
         let (place, _) = frame.variables.place(target)?;
         *place = value;

@@ -3,8 +3,7 @@
 use super::{Bulk, ROW_BYTES, Walk};
 use crate::adapter::prepare::compile::DmlKind;
 use host::turn::block_in_place;
-use plan::EvalError;
-use repr::{Diff, Row};
+use repr::{Diff, Row, SqlError};
 use state::command::Write;
 
 /// Which rows are computed.
@@ -49,7 +48,7 @@ impl<'a> Chunks<'a> {
     }
 
     /// The next chunk; `None` after the last one.
-    pub fn next(&mut self) -> Result<Option<Write>, EvalError> {
+    pub fn next(&mut self) -> Result<Option<Write>, SqlError> {
         let Chunks {
             bulk,
             part,

@@ -5,9 +5,8 @@
 
 use super::ROW_BYTES;
 use crate::adapter::prepare::compile::DmlKind;
-use plan::EvalError;
 use plan::memory::{Pool, Share};
-use repr::{Datum, Diff, Row, RowPacker, RowRef};
+use repr::{Datum, Diff, Row, RowPacker, RowRef, SqlError};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -62,7 +61,7 @@ impl Found {
     ///
     /// # Errors
     /// 53200 if the memory for queries does not suffice.
-    pub fn add(&mut self, found: RowRef<'_>, copies: Diff) -> Result<(), EvalError> {
+    pub fn add(&mut self, found: RowRef<'_>, copies: Diff) -> Result<(), SqlError> {
         let mut columns = found.iter();
         let old = columns.take_packed(self.arity);
         let hash = self.hash(old);

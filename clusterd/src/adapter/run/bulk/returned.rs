@@ -4,11 +4,12 @@ use super::{Walk, found::held_bytes};
 use crate::adapter::prepare::compile::DmlKind;
 use crate::adapter::run::new_rows::NewRows;
 use crate::adapter::run::query::read::{RESULT_BYTES_MAX, result_too_large};
-use crate::error::Result;
 use host::turn::block_in_place;
+use plan::ScalarExpr;
 use plan::memory::{Pool, Share};
 use plan::scalar::EvalCtx;
-use plan::{EvalError, ScalarExpr};
+use repr::SqlError;
+use repr::error::Result;
 use repr::{Diff, Row, RowArena};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ pub(crate) struct ReturningRows {
 
 impl ReturningRows {
     /// `row`: the columns of the table, followed by those of the other relations.
-    pub fn evaluate(&self, row: &Row) -> Result<Row, EvalError> {
+    pub fn evaluate(&self, row: &Row) -> Result<Row, SqlError> {
         let arena = RowArena::new();
         let columns = row.unpack();
         let values = || {
@@ -48,7 +49,7 @@ pub(super) fn returned_row(
     arity: usize,
     changed: Row,
     new_rows: &NewRows,
-) -> Result<Row, EvalError> {
+) -> Result<Row, SqlError> {
     if kind != DmlKind::Update {
         return Ok(changed);
     }
@@ -157,14 +158,14 @@ impl ReturnedRows {
             is_over,
         } = self;
         let mut bytes = 0;
-        let mut see = |diff, changed: Result<Option<Row>, EvalError>| {
+        let mut see = |diff, changed: Result<Option<Row>, SqlError>| {
             if let Some(changed) = changed? {
                 let row = returned_row(*kind, *arity, changed, new_rows)?;
                 let row = returning.evaluate(&row)?;
                 bytes += held_bytes(row.as_ref());
                 ready.push_back((row, diff));
             }
-            Ok::<bool, EvalError>(bytes < READY_BYTES)
+            Ok::<bool, SqlError>(bytes < READY_BYTES)
         };
         *is_over = !block_in_place(|| {
             walk.go_on(|_, diff, changed| {

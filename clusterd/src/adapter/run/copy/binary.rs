@@ -1,6 +1,6 @@
 //! Finds rows and fields in the binary format (PostgreSQL 15, COPY, "Binary Format").
 
-use crate::error::SqlError;
+use repr::{SqlError, SqlState};
 
 const SIGNATURE: [u8; 11] = *b"PGCOPY\n\xff\r\n\0";
 /// The signature, no flags, and no extension.
@@ -11,7 +11,7 @@ pub const TRAILER: [u8; 2] = (-1i16).to_be_bytes();
 const CRITICAL_FLAGS: u32 = 16;
 
 fn bad(message: impl Into<String>) -> SqlError {
-    SqlError::new("22P04", message)
+    SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
 /// The length of the header. `None` if it is incomplete; `complete` says that no data follows.
@@ -151,7 +151,7 @@ mod tests {
     fn broken_rows_name_their_column() {
         let told = |bytes: &[u8]| {
             let (column, error) = RowScan::default().next(bytes, 2, true).unwrap_err();
-            (column, error.message)
+            (column, error.to_string())
         };
         let eof = "unexpected EOF in COPY data".to_owned();
         assert_eq!(told(&ROW[..8]), (Some(0), eof.clone()));

@@ -1,8 +1,9 @@
 //! Reading and writing records in CSV format.
 
 use super::line_end::{Found, LineEnds, Stray};
-use crate::error::{Result, SqlError};
 use planner::statement::CopyOptions;
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 
 /// A field of a CSV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,7 +111,12 @@ pub fn split_as(
     let mut at = 0;
     loop {
         match bytes.get(at).copied() {
-            None if quoted => return Err(SqlError::new("22P04", "unterminated CSV quoted field")),
+            None if quoted => {
+                return Err(SqlError::new(
+                    SqlState::BAD_COPY_FILE_FORMAT,
+                    "unterminated CSV quoted field",
+                ));
+            }
             Some(b) if quoted => {
                 let next = bytes.get(at + 1).copied();
                 if b == escape && matches!(next, Some(n) if n == quote || n == escape) {
@@ -136,7 +142,10 @@ pub fn split_as(
                 while is_lenient && value.len() > kept && value.pop_if(|b| *b == b' ').is_some() {}
                 (kept, has_text) = (0, false);
                 let text = String::from_utf8(std::mem::take(&mut value)).map_err(|_| {
-                    SqlError::new("22021", "invalid byte sequence for encoding \"UTF8\"")
+                    SqlError::new(
+                        SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+                        "invalid byte sequence for encoding \"UTF8\"",
+                    )
                 })?;
                 fields.push(Field {
                     value: text,

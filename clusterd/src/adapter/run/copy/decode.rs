@@ -6,18 +6,18 @@ use super::json_array::{self, Elements, JsonFraming, Next};
 use super::line_end::{Found, LineEnds, Stray};
 use super::origins::Origins;
 use super::{binary, csv, header, json, text};
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::prepare::params::is_text;
 use crate::adapter::transaction::{TRANSACTION_BYTES_MAX, transaction_too_large};
-use crate::error::{Result, SqlError};
 use plan::ScalarExpr;
 use plan::memory::{Pool, Share};
-use plan::scalar::EvalCtx;
-use plan::scalar::catalog_fns;
+use plan::scalar::{EvalCtx, catalog_fns};
 use planner::statement::{CopyFormat, CopyFromPlan, CopyHeader, CopyOptions};
 use repr::encoding::Reader;
+use repr::error::Result;
 use repr::format::{parse_binary, read_datum, text_of};
-use repr::{Datum, Encoding, RelationDesc, Row, RowArena, RowPacker, SqlType};
+use repr::{
+    Datum, Encoding, Notice, RelationDesc, Row, RowArena, RowPacker, SqlError, SqlState, SqlType,
+};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -239,7 +239,10 @@ impl LineDecoder {
         };
         if self.ended && self.origins.has_files() && used < buffer.len() {
             self.line += 1;
-            let error = SqlError::new("22P04", "data after the end-of-data marker");
+            let error = SqlError::new(
+                SqlState::BAD_COPY_FILE_FORMAT,
+                "data after the end-of-data marker",
+            );
             return Err(self.locate(error, None));
         }
         if self.ended {
@@ -251,7 +254,7 @@ impl LineDecoder {
             self.line += 1;
             return Err(self.locate(
                 SqlError::new(
-                    "54000",
+                    SqlState::PROGRAM_LIMIT_EXCEEDED,
                     format!("a line is longer than {LINE_BYTES_MAX} bytes"),
                 ),
                 None,
@@ -340,8 +343,8 @@ impl LineDecoder {
             is_first_line,
             is_first_row: !self.has_rows,
         };
-        if error.sqlstate.starts_with("22") {
-            error.hint = line.hint().or(error.hint);
+        if error.sqlstate.class() == SqlState::DATA_EXCEPTION {
+            error.hint = line.hint().or(error.hint.clone());
         }
         error
     }
@@ -379,7 +382,10 @@ impl LineDecoder {
         }
         if start < buffer.len() {
             self.line += 1;
-            let error = SqlError::new("22P04", "received copy data after EOF marker");
+            let error = SqlError::new(
+                SqlState::BAD_COPY_FILE_FORMAT,
+                "received copy data after EOF marker",
+            );
             return Err(self.locate(error, None));
         }
         Ok(start)
@@ -563,7 +569,7 @@ impl LineDecoder {
             .find_map(|(text, column)| hints::ambiguous_date(text.as_deref()?, &column.ty, order));
         self.checks_dates = found.is_none();
         self.notices
-            .extend(found.map(|message| Notice::warning("01000", message)));
+            .extend(found.map(|message| Notice::warning(SqlState::WARNING, message)));
     }
 
     /// Whether a CSV field is a value and not NULL.
@@ -583,12 +589,12 @@ impl LineDecoder {
         if self.options.header != CopyHeader::Match {
             let warning = header::other_order(line, &self.options, &self.desc.names);
             self.notices
-                .extend(warning.map(|message| Notice::warning("01000", message)));
+                .extend(warning.map(|message| Notice::warning(SqlState::WARNING, message)));
             return Ok(());
         }
         let refuse = |message: String| {
             let shown: String = line.chars().take(100).collect();
-            let error = SqlError::new("22P04", message);
+            let error = SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message);
             Err(self.locate(error, Some(format!(": \"{shown}\""))))
         };
         let names: Vec<Option<String>> = match self.options.format {
@@ -665,7 +671,8 @@ impl LineDecoder {
             Err((column, mut error)) => {
                 if let Some(text) = fields.get(column).and_then(Field::text) {
                     let (ty, order) = (&self.desc.types[column].ty, self.ctx.format.date_order);
-                    error.hint = hints::of_value(text, ty, order, &self.options).or(error.hint);
+                    error.hint =
+                        hints::of_value(text, ty, order, &self.options).or(error.hint.clone());
                 }
                 let shown = fields.get(column).and_then(Field::shown);
                 let place = shown.map(|shown| self.column_place(column) + &shown);
@@ -713,7 +720,7 @@ impl LineDecoder {
     fn locate(&self, mut error: SqlError, place: Option<String>) -> SqlError {
         let mut context = self.origins.context(self.line);
         context.push_str(&place.unwrap_or_default());
-        error.context = Some(match error.context {
+        error.context = Some(match error.context.clone() {
             Some(inner) => format!("{inner}\n{context}"),
             None => context,
         });
@@ -728,7 +735,7 @@ fn count_fits(count: usize, names: &[String]) -> Result<()> {
         None if count > names.len() => "extra data after last expected column".to_owned(),
         None => return Ok(()),
     };
-    Err(SqlError::new("22P04", message))
+    Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message))
 }
 
 /// Whether the empty text is a value of the type.

@@ -6,9 +6,9 @@
 //! because a title cannot be told from a damaged row.
 
 use super::header::{self, BYTE_ORDER_MARK};
-use crate::adapter::pgwire::writer::Notice;
-use crate::error::{Result, SqlError};
 use planner::statement::{CopyFormat, CopyHeader, CopyOptions};
+use repr::error::Result;
+use repr::{Notice, SqlError, SqlState};
 use std::borrow::Cow;
 
 /// How much of a file is looked at.
@@ -83,7 +83,7 @@ impl Detector<'_> {
             Some(best) if is_likely(&best) => Err(self.incomplete(&best)),
             _ if first.is_some() && self.options.header == CopyHeader::Present => {
                 let message = format!("none of the first {SAMPLE_LINES} lines names the columns");
-                Err(SqlError::new("22P04", message).hint(format!(
+                Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).with_hint(format!(
                     "Expected a header with: {}. Without DETECT, HEADER skips the first line, whatever it says.",
                     listed(self.columns)
                 )))
@@ -135,7 +135,7 @@ impl Detector<'_> {
         let others: Vec<String> = others.map(|at| names[at].clone()).collect();
         if let Some(at) = places.iter().find(|at| others.contains(&names[**at])) {
             let message = format!("the header has several fields \"{}\"", names[*at]);
-            return Err(SqlError::new("42702", message));
+            return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message));
         }
         let is_row = |above: &Line<'_>| {
             let fields = header::fields(&above.text, delimiter, self.options);
@@ -153,9 +153,8 @@ impl Detector<'_> {
                 row + 1,
                 line + 1
             );
-            return Err(
-                SqlError::new("22P04", message).hint("Remove it, or move it below the header.")
-            );
+            return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
+                .with_hint("Remove it, or move it below the header."));
         }
         if above.iter().any(|line| !is_blank(&line.text, delimiter)) {
             let message = format!(
@@ -169,7 +168,7 @@ impl Detector<'_> {
                 "fields that are not among the columns are ignored: {}",
                 listed(&others)
             );
-            notices.push(Notice::warning("01000", message));
+            notices.push(Notice::warning(SqlState::WARNING, message));
         }
         Ok(Layout {
             delimiter,
@@ -192,7 +191,7 @@ impl Detector<'_> {
             header.line + 1,
             with(false)[0]
         );
-        SqlError::new("42703", message).hint(format!(
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message).with_hint(format!(
             "List the columns to load, and the others get their defaults: COPY ... ({}) FROM ... The header has: {}.",
             listed(&with(true)),
             listed(&header.fields)
@@ -231,7 +230,8 @@ impl Detector<'_> {
         {
             let [first, second] = [first, second].map(|d| char::from(d).escape_default());
             let message = format!("the delimiter may be '{first}' or '{second}'");
-            return Err(SqlError::new("22P04", message).hint("Name it with DELIMITER."));
+            return Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
+                .with_hint("Name it with DELIMITER."));
         }
         Ok(Layout {
             delimiter: ranked.first().map_or(self.options.delimiter, |best| best.1),

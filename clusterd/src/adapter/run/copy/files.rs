@@ -4,11 +4,12 @@
 
 use super::store::{Export, Input, Store};
 use crate::config::Config;
-use crate::error::{Result, SqlError};
 use bytes::Bytes;
 use host::turn::block_in_place;
 use host::{BoxFuture, Host};
 use planner::statement::{CopyOptions, CopyPlace};
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, renameat, statat, unlinkat};
 use std::ffi::{OsStr, OsString};
 use std::fs::{File, Metadata};
@@ -36,8 +37,11 @@ struct Root {
 impl Files {
     pub fn of(config: &Config, host: &Host) -> Result<Files> {
         let Some(dir) = &config.files_dir else {
-            let error = SqlError::new("55000", "this node has no directory for the files of COPY");
-            return Err(error.hint("Start it with --files-dir, or use psql's \\copy."));
+            let error = SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "this node has no directory for the files of COPY",
+            );
+            return Err(error.with_hint("Start it with --files-dir, or use psql's \\copy."));
         };
         let failed = |error| failure("open", dir, &error);
         let (given, real) = (std::path::absolute(dir), dir.canonicalize());
@@ -128,7 +132,8 @@ fn list(dir: &File, path: &Path, place: &CopyPlace) -> Result<Vec<PathBuf>> {
     for (count, entry) in Dir::read_from(dir).map_err(failed)?.enumerate() {
         if count >= ENTRIES_MAX {
             let message = format!("\"{}\" has more than {ENTRIES_MAX} entries", path.display());
-            return Err(SqlError::new("54000", message).hint("Name the files with FILES."));
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+                .with_hint("Name the files with FILES."));
         }
         let entry = entry.map_err(failed)?;
         let name = OsStr::from_bytes(entry.file_name().to_bytes());
@@ -141,7 +146,7 @@ fn list(dir: &File, path: &Path, place: &CopyPlace) -> Result<Vec<PathBuf>> {
     paths.sort();
     match paths.is_empty() {
         true => Err(SqlError::new(
-            "58P01",
+            SqlState::UNDEFINED_FILE,
             format!("no file in \"{}\" matches", path.display()),
         )),
         false => Ok(paths),
@@ -160,7 +165,7 @@ impl Root {
                 "Give a path below {}, without \"..\".",
                 self.paths[0].display()
             );
-            denied(path, "is outside of --files-dir").hint(hint)
+            denied(path, "is outside of --files-dir").with_hint(hint)
         };
         let mut below = self
             .paths
@@ -229,8 +234,8 @@ impl Input for Selected {
             let version = |m: &Metadata| (identity(m), m.len(), m.mtime(), m.mtime_nsec());
             if version(&file.metadata().map_err(failed)?) != version(&self.meta) {
                 let message = format!("file \"{}\" changed while it was read", self.name);
-                return Err(SqlError::new("55006", message)
-                    .hint("Nothing was loaded. Try again when nobody writes to it."));
+                return Err(SqlError::new(SqlState::OBJECT_IN_USE, message)
+                    .with_hint("Nothing was loaded. Try again when nobody writes to it."));
             }
             read.map(|()| bytes.into()).map_err(failed)
         })
@@ -314,16 +319,20 @@ fn type_of(dir: &File, name: &OsStr) -> Option<FileType> {
 }
 
 fn denied(path: &Path, why: &str) -> SqlError {
-    SqlError::new("42501", format!("\"{}\" {why}", path.display()))
+    SqlError::new(
+        SqlState::INSUFFICIENT_PRIVILEGE,
+        format!("\"{}\" {why}", path.display()),
+    )
 }
 
 fn link(path: &Path) -> SqlError {
-    denied(path, "goes through a symbolic link").hint("COPY follows no links below --files-dir.")
+    denied(path, "goes through a symbolic link")
+        .with_hint("COPY follows no links below --files-dir.")
 }
 
 fn not_a_file(path: &Path) -> SqlError {
     SqlError::new(
-        "42809",
+        SqlState::WRONG_OBJECT_TYPE,
         format!("\"{}\" is not a regular file", path.display()),
     )
 }
@@ -331,11 +340,12 @@ fn not_a_file(path: &Path) -> SqlError {
 fn failure(deed: &str, path: &Path, error: &io::Error) -> SqlError {
     let message = format!("could not {deed} \"{}\": {error}", path.display());
     match error.kind() {
-        io::ErrorKind::NotFound => SqlError::new("58P01", message)
-            .hint("COPY uses the files of the session's node. psql's \\copy uses the client's."),
-        io::ErrorKind::PermissionDenied => SqlError::new("42501", message),
-        io::ErrorKind::NotADirectory => SqlError::new("42809", message),
-        io::ErrorKind::StorageFull => SqlError::new("53100", message),
-        _ => SqlError::new("58030", message),
+        io::ErrorKind::NotFound => SqlError::new(SqlState::UNDEFINED_FILE, message).with_hint(
+            "COPY uses the files of the session's node. psql's \\copy uses the client's.",
+        ),
+        io::ErrorKind::PermissionDenied => SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message),
+        io::ErrorKind::NotADirectory => SqlError::new(SqlState::WRONG_OBJECT_TYPE, message),
+        io::ErrorKind::StorageFull => SqlError::new(SqlState::DISK_FULL, message),
+        _ => SqlError::new(SqlState::IO_ERROR, message),
     }
 }

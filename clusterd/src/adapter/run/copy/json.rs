@@ -1,10 +1,10 @@
 //! JSON: each row is an object whose keys are the names of columns.
 
 use super::RowEncoder;
-use crate::error::{Result, SqlError};
 use repr::array::ARRAY_DIMS_MAX;
+use repr::error::Result;
 use repr::json::{Part, PartKind, Parts, check_text, escape_into};
-use repr::{CompositeType, Datum, Row, SqlType};
+use repr::{CompositeType, Datum, Row, SqlError, SqlState, SqlType};
 use std::borrow::Cow;
 
 /// A value of a format that has nested ones.
@@ -28,8 +28,11 @@ pub(super) fn split<'a>(line: &'a str, names: &[String]) -> Result<Option<Vec<Va
         return Ok(None);
     }
     if PartKind::of(check_text(line)?) != PartKind::Object {
-        return Err(SqlError::new("22P04", "a line is not a JSON object")
-            .hint("FORMAT json reads one object from each line, or one array of objects."));
+        return Err(SqlError::new(
+            SqlState::BAD_COPY_FILE_FORMAT,
+            "a line is not a JSON object",
+        )
+        .with_hint("FORMAT json reads one object from each line, or one array of objects."));
     }
     members(line, names).map(Some)
 }
@@ -58,10 +61,11 @@ fn members<'a>(object: &'a str, names: &[String]) -> Result<Vec<Value<'a>>> {
         }
     }
     if keys > 0 && known == 0 && !names.is_empty() {
-        return Err(
-            SqlError::new("22P04", "no key of the JSON object is the name of a column")
-                .hint(format!("Expected any of: {}.", names.join(", "))),
-        );
+        return Err(SqlError::new(
+            SqlState::BAD_COPY_FILE_FORMAT,
+            "no key of the JSON object is the name of a column",
+        )
+        .with_hint(format!("Expected any of: {}.", names.join(", "))));
     }
     Ok(values)
 }
@@ -98,7 +102,7 @@ impl<'a> Value<'a> {
 fn array_text(json: &str, element: &SqlType, dimension: usize) -> Result<String> {
     if dimension > ARRAY_DIMS_MAX {
         let message = format!("an array has more than {ARRAY_DIMS_MAX} dimensions");
-        return Err(SqlError::new("54000", message));
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
     let has_dimensions = !matches!(element, SqlType::Json | SqlType::Jsonb);
     let (mut parts, mut texts) = (Parts::of(json)?, vec![]);

@@ -3,7 +3,8 @@
 //! It only counts braces outside of strings. `json.rs` checks each object.
 
 use super::header::BYTE_ORDER_MARK;
-use crate::error::{Result, SqlError};
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 use std::ops::Range;
 
 /// Data that begins with more white space is read as lines.
@@ -62,7 +63,7 @@ impl Elements {
     pub fn next(&mut self, bytes: &[u8], complete: bool) -> Result<Next> {
         let malformed = |message: &str| {
             let hint = "FORMAT json reads an array of objects, or one object from each line.";
-            Err(SqlError::new("22P04", message).hint(hint))
+            Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message).with_hint(hint))
         };
         let mut start = 0;
         for (at, byte) in bytes

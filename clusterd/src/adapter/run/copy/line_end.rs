@@ -2,8 +2,8 @@
 //! other line end must be escaped or quoted. Accepting it silently could split values or merge rows
 //! (PostgreSQL 15, COPY, "File Formats").
 
-use crate::error::SqlError;
 use planner::statement::CopyFormat;
+use repr::{SqlError, SqlState};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Style {
@@ -82,8 +82,11 @@ impl Stray {
                 ("literal", format!("Use \"{escape}\" to represent {name}."))
             }
         };
-        SqlError::new("22P04", format!("{how} {name} found in data"))
-            .hint(hint + " If the lines end in different ways, add the option DETECT.")
+        SqlError::new(
+            SqlState::BAD_COPY_FILE_FORMAT,
+            format!("{how} {name} found in data"),
+        )
+        .with_hint(hint + " If the lines end in different ways, add the option DETECT.")
     }
 }
 

@@ -3,7 +3,6 @@
 use super::RowEncoder;
 use super::json::Value;
 use super::store::{Export, FileEncoder, GroupRows, Input, Parquet, ParquetFile, Store};
-use crate::error::{Result, SqlError};
 use crate::upstream::{Options, aws};
 use bytes::Bytes;
 use futures::{FutureExt, TryFutureExt};
@@ -12,7 +11,8 @@ use host::{BoxFuture, Host};
 use objects::parquet::{Cell, Reader, TAIL_BYTES, Writer};
 use objects::s3::{self, Bucket, Layout, Login, Object, Selection};
 use planner::statement::{CopyHeader, CopyOptions, CopyPlace};
-use repr::{Datum, RelationDesc, Row, SqlType};
+use repr::error::Result;
+use repr::{Datum, RelationDesc, Row, SqlError, SqlType};
 use std::ops::Range;
 use std::sync::Arc;
 

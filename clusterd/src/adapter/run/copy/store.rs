@@ -2,10 +2,10 @@
 
 use super::RowEncoder;
 use super::json::Value;
-use crate::error::Result;
 use bytes::Bytes;
 use host::BoxFuture;
 use planner::statement::{CopyOptions, CopyPlace};
+use repr::error::Result;
 use repr::{RelationDesc, Row};
 use std::ops::Range;
 

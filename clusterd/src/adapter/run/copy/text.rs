@@ -1,6 +1,7 @@
 //! Reading and writing lines in text format.
 
-use crate::error::{Result, SqlError};
+use repr::error::Result;
+use repr::{SqlError, SqlState};
 
 /// Splits a line (without its line end) into fields and resolves escapes. NULL is returned as
 /// `None`.
@@ -23,9 +24,12 @@ pub fn split<'a>(
             }
             Some(b) if *b != delimiter => at += 1,
             end => {
-                let raw = line
-                    .get(start..at.min(line.len()))
-                    .ok_or_else(|| SqlError::new("22021", "a multi-byte character is escaped"))?;
+                let raw = line.get(start..at.min(line.len())).ok_or_else(|| {
+                    SqlError::new(
+                        SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+                        "a multi-byte character is escaped",
+                    )
+                })?;
                 fields.push(if raw == null {
                     None
                 } else if escaped {

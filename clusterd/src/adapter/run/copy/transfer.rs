@@ -11,12 +11,12 @@ use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use crate::upstream::Options;
 use host::turn::block_in_place;
 use planner::ast::{Copy, CopySource};
 use planner::statement::{CopyFormat, CopyOptions, CopyPlace};
-use repr::Row;
+use repr::error::Result;
+use repr::{Row, SqlError};
 use std::pin::pin;
 use std::sync::Arc;
 

@@ -3,10 +3,10 @@
 use crate::adapter::run::output::RowSet;
 use crate::adapter::run::query::read::gather;
 use crate::adapter::session::registry::CancelHandle;
-use crate::error::Result;
 use plan::memory::{Pool, Share};
 use plan::scalar::catalog_fns::CatalogFns;
 use planner::ast::FetchDirection;
+use repr::error::Result;
 use repr::{RelationDesc, Row};
 use std::sync::Arc;
 

@@ -14,11 +14,11 @@ use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use checks::RowChecks;
 use host::turn::block_in_place;
 use planner::statement::{AlterPlan, SequenceChanges};
-use repr::{Datum, GlobalId, Level, Row, RowArena};
+use repr::error::Result;
+use repr::{Datum, GlobalId, Level, Row, RowArena, SqlError, SqlState};
 use rewrite::Rewrite;
 use state::Catalog;
 use state::catalog::replan::{BY_STATEMENT, Replans};
@@ -96,9 +96,12 @@ impl Session {
                 .all(|key| is_null(&plan, &columns, key, catalog))
             {
                 let what = "a foreign key in an ALTER TABLE that gives rows new values";
-                return Err(SqlError::new("0A000", format!("{what} is not supported"))
-                    .hint("Add the foreign key in a statement of its own.")
-                    .into());
+                return Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    format!("{what} is not supported"),
+                )
+                .with_hint("Add the foreign key in a statement of its own.")
+                .into());
             }
             let rewrite = Rewrite::new(self, &plan, &columns.added, checks, point, catalog)?;
             if self.txn.block == Block::Auto && rewrite.is_large() {

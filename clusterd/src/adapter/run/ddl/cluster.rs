@@ -1,12 +1,11 @@
 //! CREATE CLUSTER and ALTER CLUSTER. ENV's leader decides which node runs a replica
 //! (`controller::placement`), not this module.
 
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::run::nodes::present;
 use crate::adapter::session::Session;
-use crate::error::{Result, SqlError};
 use planner::statement::{AlterClusterPlan, CreateClusterPlan};
-use repr::{ClusterId, Level, NodeId, ReplicaId};
+use repr::error::Result;
+use repr::{ClusterId, Level, NodeId, Notice, ReplicaId, SqlError};
 use state::catalog::{Cluster, Item, Subject};
 use state::command::CatalogOp;
 use state::state::DEFAULT_ROLE;

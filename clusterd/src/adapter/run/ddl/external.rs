@@ -4,9 +4,9 @@
 use crate::adapter::prepare::compile::evaluate_constant;
 use crate::adapter::session::{Session, secrecy};
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::{Result, SqlError};
 use planner::statement::{ExternalPlan, SecretValue};
-use repr::Datum;
+use repr::error::Result;
+use repr::{Datum, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::external::{External, ExternalKind};
 use state::command::CatalogOp;
@@ -33,7 +33,7 @@ impl Session {
             let keys = self.adapter.keys.get().ok_or_else(no_key)?;
             let state = self.adapter.env.storage().view();
             let sealed = keys.seal(&state, &external.purpose(), &value);
-            let sealed = sealed.map_err(|error| no_key().detail(error.to_string()))?;
+            let sealed = sealed.map_err(|error| no_key().with_detail(error.to_string()))?;
             external.kind = ExternalKind::Secret(sealed);
         }
         if plan.is_tried {
@@ -54,9 +54,12 @@ impl Session {
             Datum::Bytes(bytes) if bytes.len() <= VALUE_BYTES_MAX => Ok(bytes.to_vec()),
             Datum::Bytes(_) => {
                 let message = format!("a secret can have at most {VALUE_BYTES_MAX} bytes");
-                Err(SqlError::new("54000", message))
+                Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
             }
-            _ => Err(SqlError::new("22004", "a secret cannot be null")),
+            _ => Err(SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "a secret cannot be null",
+            )),
         })
     }
 
@@ -76,6 +79,9 @@ impl Session {
 }
 
 fn no_key() -> SqlError {
-    SqlError::new("55000", "this node has no key for secrets yet")
-        .hint("It gets one when more than half of the nodes can be reached.")
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "this node has no key for secrets yet",
+    )
+    .with_hint("It gets one when more than half of the nodes can be reached.")
 }

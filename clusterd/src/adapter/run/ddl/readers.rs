@@ -5,10 +5,10 @@
 //! its replica starts again.
 
 use super::{Maker, plan_again};
-use crate::error::{Result, SqlError};
 use plan::Dataflow;
 use plan::lir::ExportKind;
-use repr::{ColumnType, GlobalId, SqlType};
+use repr::error::Result;
+use repr::{ColumnType, GlobalId, SqlError, SqlType};
 use state::Catalog;
 use state::catalog::{Item, ItemKind, Plan};
 use state::command::CatalogOp;

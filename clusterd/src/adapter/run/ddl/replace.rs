@@ -2,7 +2,7 @@
 
 use super::readers::update_ops;
 use super::{Maker, plan_again};
-use crate::error::Result;
+use repr::error::Result;
 use repr::{GlobalId, SqlType};
 use state::Catalog;
 use state::catalog::{Item, ItemKind};

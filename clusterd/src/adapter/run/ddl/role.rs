@@ -2,16 +2,15 @@
 
 use super::{check_level, drop_ops};
 use crate::adapter::login;
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
 use crate::adapter::session::settings::setting_text;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::Result;
 use planner::ast::{RoleSetting, SetValue};
 use planner::statement::{LoginChange, RoleChange, RolePlan};
-use repr::{Datum, RelationDesc, RoleId, Row};
+use repr::error::Result;
+use repr::{Datum, Notice, RelationDesc, RoleId, Row, SqlState};
 use state::Catalog;
 use state::catalog::access::RoleDetails;
 use state::catalog::external::External;
@@ -145,8 +144,10 @@ impl Session {
         let advice = format!(
             "ALTER ROLE {first} PASSWORD '...' gives it one, in this session or through a node's Unix socket"
         );
-        self.messages
-            .notice(Notice::warning("01000", format!("{message}: {advice}")));
+        self.messages.notice(Notice::warning(
+            SqlState::WARNING,
+            format!("{message}: {advice}"),
+        ));
     }
 
     fn role_details(&self, change: &RoleChange, catalog: &Catalog) -> Result<RoleDetails> {

@@ -8,13 +8,12 @@ use super::readers::{update_ops, with_old_dataflow};
 use super::replace::dependents;
 use super::{Maker, has_other_dataflow, plan_again};
 use crate::adapter::session::Session;
-use crate::adapter::transaction::TRANSACTION_BYTES_MAX;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::adapter::transaction::transaction_too_large;
-use crate::error::{Result, SqlError};
+use crate::adapter::transaction::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use host::turn::block_in_place;
 use planner::statement::{AlterTypePlan, DomainScan, TypePlan, TypeStep};
-use repr::{Datum, Diff, EnumType, GlobalId, Row, RowArena, SqlType};
+use repr::error::Result;
+use repr::{Datum, Diff, EnumType, GlobalId, Row, RowArena, SqlError, SqlState, SqlType};
 use state::Catalog;
 use state::catalog::{Item, ItemKind};
 use state::command::CatalogOp;
@@ -202,8 +201,11 @@ fn violated(scan: &DomainScan, item: &Item, column: usize) -> SqlError {
     let columns = item.columns().unwrap_or_default();
     let column = columns.get(column).map_or("", |column| &column.name);
     let (sqlstate, problem) = match scan.is_not_null {
-        true => ("23502", "null values"),
-        false => ("23514", "values that violate the new constraint"),
+        true => (SqlState::NOT_NULL_VIOLATION, "null values"),
+        false => (
+            SqlState::CHECK_VIOLATION,
+            "values that violate the new constraint",
+        ),
     };
     let table = &item.name;
     let message = format!("column \"{column}\" of table \"{table}\" contains {problem}");

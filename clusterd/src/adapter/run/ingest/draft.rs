@@ -1,9 +1,9 @@
 //! The changes of the catalog that a statement about a source makes, whatever its kind.
 
-use crate::error::{Result, SqlError};
 use crate::upstream;
 use planner::statement::{IngestPlan, NewTable, WantedTable, WantedTables, create_sql, name_taken};
-use repr::{GlobalId, PgTimestamp, RoleId, SqlType};
+use repr::error::Result;
+use repr::{GlobalId, PgTimestamp, RoleId, SqlError, SqlState, SqlType};
 use state::catalog::rules::{Attribute, Declared, Rule};
 use state::catalog::source::{KafkaSource, TableOrigin};
 use state::catalog::topic::Start;
@@ -143,7 +143,7 @@ impl<'a> Draft<'a> {
             .find(|schema| wanted.iter().all(|w| w.schema != **schema))
         {
             Some(empty) => Err(SqlError::new(
-                "55000",
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 format!("the source can have no table of schema \"{empty}\""),
             )),
             None => self.with_their_columns(wanted),
@@ -159,7 +159,7 @@ impl<'a> Draft<'a> {
             {
                 let message =
                     format!("column {schema}.{table}.{column} belongs to no table of the source");
-                return Err(SqlError::new("42703", message));
+                return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
             }
         }
         Ok(wanted)
@@ -192,19 +192,19 @@ impl<'a> Draft<'a> {
 
 pub(super) fn twice(schema: &str, name: &str) -> SqlError {
     SqlError::new(
-        "42710",
+        SqlState::DUPLICATE_OBJECT,
         format!("the source already has a table for {schema}.{name}"),
     )
-    .hint("Drop that table first, or make a view of it.")
+    .with_hint("Drop that table first, or make a view of it.")
 }
 
 /// REFRESH cannot keep the table.
 pub(super) fn changed(schema: &str, name: &str, what: &str) -> SqlError {
     SqlError::new(
-        "55000",
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
         format!("table {schema}.{name} has changed upstream: {what}"),
     )
-    .hint("Drop the table here and create it again.")
+    .with_hint("Drop the table here and create it again.")
 }
 
 /// The columns of a copy of a database's table. NOT NULL can be dropped upstream without a message.

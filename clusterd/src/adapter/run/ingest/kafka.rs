@@ -1,14 +1,13 @@
 //! The tables of sources that read Kafka, and what is checked of a new sink.
 
 use super::draft::Draft;
-use crate::adapter::pgwire::writer::Notice;
-use crate::error::{Result, SqlError};
 use crate::upstream::kafka::{brokers, progress_topic, registry, unfit};
 use crate::upstream::{Options, Outside, refused};
 use formats::{Encoder, Registered};
 use planner::ast::FormatClause;
 use planner::statement::{IngestPlan, NewTable, WantedTables};
-use repr::{GlobalId, Level};
+use repr::error::Result;
+use repr::{GlobalId, Level, Notice, SqlError, SqlState};
 use state::catalog::Item;
 use state::catalog::source::{KafkaSource, TableOrigin, TopicTable};
 use state::catalog::topic::{Decoding, Format, Start};
@@ -27,7 +26,7 @@ pub(super) async fn add_tables(
             "START OFFSET has {} offsets, but the topic has {partitions} partitions",
             offsets.len()
         );
-        return Err(SqlError::new("22023", message));
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     draft.copy_all_again();
     let WantedTables::Topic(wanted) = &draft.plan.tables else {
@@ -127,7 +126,7 @@ pub(super) async fn check_sink(outside: Outside<'_>, item: &Item) -> Result<()> 
     let (topic, progress) = (&sink.topic.name, progress_topic(options, sink)?);
     if *topic == progress {
         return Err(SqlError::new(
-            "22023",
+            SqlState::INVALID_PARAMETER_VALUE,
             "a sink cannot write to its PROGRESS TOPIC",
         ));
     }
@@ -143,8 +142,8 @@ pub(super) async fn check_sink(outside: Outside<'_>, item: &Item) -> Result<()> 
         };
         if let Some(taken) = taken {
             let message = format!("sink {} already writes to the topic \"{taken}\"", user.name);
-            return Err(SqlError::new("42710", message)
-                .hint("Drop that sink first, or choose another topic."));
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message)
+                .with_hint("Drop that sink first, or choose another topic."));
         }
     }
     brokers(options)?.try_login().await.map_err(refused)

@@ -1,13 +1,13 @@
 //! The tables of sources that follow MySQL.
 
 use super::draft::{Draft, changed, copied_columns};
-use crate::error::{Result, SqlError};
 use crate::upstream::mysql::{source, stored};
 use crate::upstream::{Outside, refused};
 use host::Clock;
 use mysql::{Found, FoundTable, Source, Table, check_copy, inspect};
 use planner::statement::NewTable;
-use repr::{GlobalId, Level, SqlType};
+use repr::error::Result;
+use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
 use state::catalog::source::TableOrigin;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,10 +73,10 @@ fn find<'a>(found: &'a Found, schema: &str, name: &str) -> Result<&'a FoundTable
         .find(|table| table.schema == schema && table.name == name);
     table.ok_or_else(|| {
         SqlError::new(
-            "55000",
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             format!("table {schema}.{name} does not exist upstream"),
         )
-        .hint("The user needs SELECT on it. Put names with capital letters in double quotes.")
+        .with_hint("The user needs SELECT on it. Put names with capital letters in double quotes.")
     })
 }
 

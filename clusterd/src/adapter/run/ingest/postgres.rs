@@ -1,16 +1,15 @@
 //! The tables and the slots of sources that follow PostgreSQL.
 
 use super::draft::{Draft, changed, copied_columns, twice};
-use crate::adapter::pgwire::writer::Notice;
 use crate::adapter::session::Session;
-use crate::error::{Result, SqlError};
 use crate::upstream::postgres::{parts, server, slot, source, stored};
 use crate::upstream::{Outside, refused};
 use connect::postgres::{FoundTable, Source, Table, Upstream, check_copy, drop_slot, inspect};
 use futures::future::join_all;
 use host::Clock;
 use planner::statement::NewTable;
-use repr::SqlType;
+use repr::error::Result;
+use repr::{Notice, SqlError, SqlState, SqlType};
 use state::command::CatalogOp;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,10 +30,9 @@ pub(super) async fn add_tables(
     let found = inspect(&source.upstream, &source.publication, clock).await;
     let found = found.map_err(|error| match error {
         // A runner waits for the setting, but the server is not out of reach.
-        connect::Error::WalLevel(_) => SqlError {
-            sqlstate: "55000".to_owned(),
-            ..refused(error)
-        },
+        connect::Error::WalLevel(_) => {
+            refused(error).with_sqlstate(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE)
+        }
         error => refused(error),
     })?;
     let level = outside.state.catalog().level;
@@ -151,7 +149,7 @@ impl Session {
         let clock = &self.adapter.host.clock;
         let drop_one = async |(slot, upstream): Slot| {
             let why = match upstream {
-                Err(error) => error.message,
+                Err(error) => error.message.clone(),
                 Ok(upstream) => tokio::select! {
                     biased;
                     dropped = drop_slot(&upstream, &slot, clock) => dropped.err()?.with_causes(),
@@ -165,7 +163,8 @@ impl Session {
         let warnings = join_all(slots.into_iter().map(drop_one)).await;
         for warning in warnings.into_iter().flatten() {
             tracing::warn!("{warning}");
-            self.messages.notice(Notice::warning("01000", warning));
+            self.messages
+                .notice(Notice::warning(SqlState::WARNING, warning));
         }
     }
 }

@@ -1,9 +1,8 @@
 //! Rows of system relations that follow from the catalog alone. They are computed once for each version of the catalog, and queries find them by OID or name.
 
-use plan::EvalError;
 use plan::once::{Between, Index, Next, OpenIndex, See};
 use planner::builtin;
-use repr::{Datum, Diff, GlobalId, Row, RowRef, SqlType};
+use repr::{Datum, Diff, GlobalId, Row, RowRef, SqlError, SqlType};
 use state::Catalog;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -162,7 +161,7 @@ impl SystemIndex {
         &self,
         rows: impl Iterator<Item = &'a u32>,
         see: See<'_>,
-    ) -> Result<Next, EvalError> {
+    ) -> Result<Next, SqlError> {
         for row in rows {
             let (row, diff) = &self.relation.rows[*row as usize];
             if see(row.as_ref(), *diff)? == Next::Enough {
@@ -174,16 +173,16 @@ impl SystemIndex {
 }
 
 impl OpenIndex for SystemIndex {
-    fn find(&self, key: RowRef<'_>, see: See<'_>) -> Result<Next, EvalError> {
+    fn find(&self, key: RowRef<'_>, see: See<'_>) -> Result<Next, SqlError> {
         let places = self.first(key, false)..self.first(key, true);
         self.show(self.order()[places].iter(), see)
     }
 
-    fn count(&self, between: &Between) -> Result<u64, EvalError> {
+    fn count(&self, between: &Between) -> Result<u64, SqlError> {
         Ok(self.places(between).len() as u64)
     }
 
-    fn scan(&self, between: &Between, backwards: bool, see: See<'_>) -> Result<Next, EvalError> {
+    fn scan(&self, between: &Between, backwards: bool, see: See<'_>) -> Result<Next, SqlError> {
         let rows = self.order()[self.places(between)].iter();
         match backwards {
             true => self.show(rows.rev(), see),

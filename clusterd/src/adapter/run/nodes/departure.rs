@@ -5,11 +5,12 @@
 
 use crate::adapter::Adapter;
 use crate::adapter::session::registry::CancelHandle;
-use crate::error::{Result, SqlError};
 use controller::placement::PATIENCE;
 use host::Instant;
 use protocol::cluster::LedCluster;
-use repr::{ClusterId, NodeId};
+use repr::SqlState;
+use repr::error::Result;
+use repr::{ClusterId, NodeId, SqlError};
 use state::catalog::Cluster;
 use state::{NodeStatus, Placement, State};
 use std::collections::BTreeMap;
@@ -47,11 +48,11 @@ impl Departure<'_> {
             if let Err(ended) = self.go_on_waiting(started, HANDOVER_WITHIN, late) {
                 let clusters = serves.join(", ");
                 return Err(ended
-                    .detail(format!(
+                    .with_detail(format!(
                         "Node {} was not removed. It is draining, and its replicas of {clusters} are needed until others have taken over.",
                         id.0
                     ))
-                    .hint("SHOW CLUSTER REPLICAS shows the progress. The node continues to drain."));
+                    .with_hint("SHOW CLUSTER REPLICAS shows the progress. The node continues to drain."));
             }
             drop(state);
             self.adapter.host.clock.sleep(LOOK_EVERY).await;
@@ -121,12 +122,12 @@ impl Departure<'_> {
             let late = "timed out waiting for Raft groups to remove the node";
             if let Err(ended) = self.go_on_waiting(started, GROUPS_WITHIN, late) {
                 return Err(ended
-                    .detail(format!(
+                    .with_detail(format!(
                         "Node {} was removed from the environment, but is still a member of {}.",
                         id.0,
                         holders.join(", ")
                     ))
-                    .hint(format!(
+                    .with_hint(format!(
                         "Do not stop another node yet. A group removes the node as soon as a majority of its voters answers. DROP NODE IF EXISTS {} waits for that.",
                         id.0
                     )));
@@ -143,7 +144,10 @@ impl Departure<'_> {
         }
         self.cancel.check()?;
         match self.adapter.host.clock.now().since(started) >= longest {
-            true => Err(SqlError::new(super::NOT_IN_PREREQUISITE_STATE, late)),
+            true => Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                late,
+            )),
             false => Ok(()),
         }
     }

@@ -6,12 +6,12 @@
 
 use crate::adapter::run::query::Rows;
 use crate::adapter::session::Session;
-use crate::error::{Result, SqlError};
 use crate::lead::PeekRequest;
 use host::turn::block_in_place;
 use plan::mir::ColumnOrder;
 use plan::{Finishing, Func, Mfp, ScalarExpr};
-use repr::{ClusterId, ColumnType, Datum, Row, SqlType};
+use repr::error::Result;
+use repr::{ClusterId, ColumnType, Datum, Row, SqlError, SqlType};
 use std::sync::Arc;
 
 /// Number of columns that are compared. Rows that differ only in later ones are read as well.

@@ -15,11 +15,10 @@ use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::locks::{Asked, Unlocked, refused};
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{Block, ReadSet};
-use crate::error::SqlError;
 use plan::Finishing;
 use planner::optimize::SelectExec;
 use planner::statement::{LockWait, LockedKey, LockedRows, LockedTable};
-use repr::{Datum, Row, RowArena, ShardId, SqlType, Timestamp};
+use repr::{Datum, Row, RowArena, ShardId, SqlError, SqlState, SqlType, Timestamp};
 use state::State;
 use state::catalog::ItemKind;
 use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, ReadRow};
@@ -307,7 +306,7 @@ impl Session {
         let table = tables.iter().find(|table| Some(table.shard) == shard);
         let name = table.map_or("", |table| &table.name);
         let message = format!("could not obtain lock on row in relation \"{name}\"");
-        SqlError::new("55P03", message)
+        SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message)
     }
 
     /// Replaces what the query has read of the locked tables by the rows that the client gets.

@@ -3,11 +3,11 @@
 use crate::adapter::run::query::Rows;
 use crate::adapter::run::query::view::TableView;
 use crate::adapter::session::registry::CancelHandle;
-use crate::error::{Result, SqlError};
+use plan::Finishing;
 use plan::memory::{Pool, Share};
 use plan::mfp::{MfpPlan, MfpScratch};
-use plan::{EvalError, Finishing};
-use repr::{Diff, Row, ShardId};
+use repr::error::Result;
+use repr::{Diff, Row, ShardId, SqlError, SqlState};
 use std::sync::Arc;
 
 /// Maximum size of an answer that is buffered before it is sent; larger ones fail with 53400.
@@ -79,7 +79,7 @@ pub(super) struct RowReader<'a> {
     full: (usize, u64),
     pool: &'a Arc<Pool>,
     share: Option<Share>,
-    error: Option<EvalError>,
+    error: Option<SqlError>,
 }
 
 /// With fewer rows than this, it is not worth sorting them to drop those beyond the LIMIT.
@@ -188,10 +188,10 @@ pub(crate) fn gather(
         bytes += (row.byte_len() + size_of::<Row>()) as u64;
         if bytes > RESULT_BYTES_MAX {
             return Err(SqlError::new(
-                "53400",
+                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
                 format!("result is larger than {RESULT_BYTES_MAX} bytes"),
             )
-            .hint("Add a filter, or use LIMIT."));
+            .with_hint("Add a filter, or use LIMIT."));
         }
         gathered.push(row);
         if gathered.len() % ROWS_PER_CHECK == 0 || bytes >= check_at {
@@ -205,8 +205,8 @@ pub(crate) fn gather(
 
 pub(crate) fn result_too_large() -> SqlError {
     SqlError::new(
-        "53400",
+        SqlState::CONFIGURATION_LIMIT_EXCEEDED,
         format!("the answer is larger than {RESULT_BYTES_MAX} bytes"),
     )
-    .hint("Read it in parts: add a filter, such as a range of the key, or use LIMIT.")
+    .with_hint("Read it in parts: add a filter, such as a range of the key, or use LIMIT.")
 }

@@ -9,11 +9,10 @@ use crate::adapter::run::query::Budget;
 use crate::adapter::run::query::view::TableView;
 use crate::adapter::session::Session;
 use crate::adapter::session::registry::CancelHandle;
-use crate::error::{Result, SqlError};
-use plan::EvalError;
 use plan::eval::Collections;
 use plan::once::{self, Between, Index, Next, OpenIndex, See};
-use repr::{Datum, Diff, GlobalId, Row, RowRef, ShardId, Timestamp};
+use repr::error::Result;
+use repr::{Datum, Diff, GlobalId, Row, RowRef, ShardId, SqlError, SqlState, Timestamp};
 use state::Catalog;
 use state::catalog::ItemKind;
 use state::shard::{Ordered, Shard};
@@ -99,38 +98,38 @@ impl<'a> GatewayRelations<'a> {
 }
 
 fn too_large(detail: String) -> SqlError {
-    SqlError::new("53200", "out of memory").detail(detail)
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(detail)
 }
 
 impl Collections for GatewayRelations<'_> {
-    fn rows(&self, id: GlobalId) -> std::result::Result<Arc<Rows>, EvalError> {
+    fn rows(&self, id: GlobalId) -> std::result::Result<Arc<Rows>, SqlError> {
         let found = match id.is_system() {
             true => self.system_rows(id),
             false => self.table(id).map(Arc::new),
         };
-        found.map_err(of_query)
+        found
     }
 }
 
 impl once::Relations for GatewayRelations<'_> {
-    fn size(&self, id: GlobalId) -> std::result::Result<u64, EvalError> {
+    fn size(&self, id: GlobalId) -> std::result::Result<u64, SqlError> {
         let size = match id.is_system() {
             true => self.system_rows(id).map(|rows| rows.len() as u64),
             false => self.shard(id).map(|shard| shard.rows()),
         };
-        size.map_err(of_query)
+        size
     }
 
-    fn scan(&self, id: GlobalId, see: See<'_>) -> std::result::Result<Next, EvalError> {
+    fn scan(&self, id: GlobalId, see: See<'_>) -> std::result::Result<Next, SqlError> {
         if id.is_system() {
-            for (row, diff) in self.system_rows(id).map_err(of_query)?.iter() {
+            for (row, diff) in self.system_rows(id)?.iter() {
                 if see(row.as_ref(), *diff)? == Next::Enough {
                     return Ok(Next::Enough);
                 }
             }
             return Ok(Next::More);
         }
-        let mut cursor = self.shard(id).map_err(of_query)?.cursor(self.view.ts);
+        let mut cursor = self.shard(id)?.cursor(self.view.ts);
         while let Some((row, diff)) = cursor.next() {
             if see(row, diff)? == Next::Enough {
                 return Ok(Next::Enough);
@@ -142,20 +141,15 @@ impl once::Relations for GatewayRelations<'_> {
     fn parts<'a>(
         &'a self,
         id: GlobalId,
-    ) -> std::result::Result<Option<Box<dyn once::Parts + 'a>>, EvalError> {
+    ) -> std::result::Result<Option<Box<dyn once::Parts + 'a>>, SqlError> {
         if id.is_system() {
             return Ok(None);
         }
-        let parts = self.shard(id).map_err(of_query)?.parts(self.view.ts);
+        let parts = self.shard(id)?.parts(self.view.ts);
         Ok(parts.map(|parts| Box::new(TableParts(parts)) as Box<dyn once::Parts>))
     }
 
-    fn sample(
-        &self,
-        id: GlobalId,
-        rows: usize,
-        see: See<'_>,
-    ) -> std::result::Result<(), EvalError> {
+    fn sample(&self, id: GlobalId, rows: usize, see: See<'_>) -> std::result::Result<(), SqlError> {
         let mut result = Ok(());
         let mut take = |row: RowRef<'_>, diff: Diff| {
             if result.is_ok() {
@@ -164,13 +158,13 @@ impl once::Relations for GatewayRelations<'_> {
         };
         match id.is_system() {
             true => {
-                let all = self.system_rows(id).map_err(of_query)?;
+                let all = self.system_rows(id)?;
                 let every = all.len().div_ceil(rows.max(1)).max(1);
                 let taken = all.iter().step_by(every);
                 taken.for_each(|(row, diff)| take(row.as_ref(), *diff));
             }
             false => {
-                let shard = self.shard(id).map_err(of_query)?;
+                let shard = self.shard(id)?;
                 shard.sample(self.view.ts, rows, take);
             }
         }
@@ -202,13 +196,13 @@ impl once::Relations for GatewayRelations<'_> {
         &'a self,
         id: GlobalId,
         index: &Index,
-    ) -> std::result::Result<Box<dyn OpenIndex + 'a>, EvalError> {
+    ) -> std::result::Result<Box<dyn OpenIndex + 'a>, SqlError> {
         if id.is_system() {
-            let relation = self.system_relation(id).map_err(of_query)?;
+            let relation = self.system_relation(id)?;
             let column = index.columns[0];
             return Ok(Box::new(SystemIndex { relation, column }));
         }
-        let shard = self.shard(id).map_err(of_query)?;
+        let shard = self.shard(id)?;
         let spaces = match self.catalog.item(id).map(|item| &item.kind) {
             Some(ItemKind::Table(table)) => table.keys.as_slice(),
             _ => &[],
@@ -232,7 +226,7 @@ impl once::Parts for TableParts {
         self.0.len()
     }
 
-    fn scan(&self, numbers: Range<usize>, see: See<'_>) -> std::result::Result<Next, EvalError> {
+    fn scan(&self, numbers: Range<usize>, see: See<'_>) -> std::result::Result<Next, SqlError> {
         let mut result = Ok(Next::More);
         self.0.scan(numbers, |row, diff| {
             result = see(row, diff);
@@ -255,7 +249,7 @@ struct TableIndex<'a> {
 
 impl TableIndex<'_> {
     /// Returns the rows in order. They may have to be sorted first.
-    fn ordered(&self) -> std::result::Result<&Ordered, EvalError> {
+    fn ordered(&self) -> std::result::Result<&Ordered, SqlError> {
         if let Some(ordered) = self.ordered.get() {
             return Ok(ordered);
         }
@@ -264,14 +258,14 @@ impl TableIndex<'_> {
             Some(ordered) => Ok(self.ordered.get_or_init(|| ordered)),
             None => {
                 let ended = self.cancel.check().err();
-                Err(of_query(ended.unwrap_or_else(SqlError::cancelled)))
+                Err(ended.unwrap_or_else(SqlError::cancelled))
             }
         }
     }
 }
 
 impl OpenIndex for TableIndex<'_> {
-    fn find(&self, key: RowRef<'_>, see: See<'_>) -> std::result::Result<Next, EvalError> {
+    fn find(&self, key: RowRef<'_>, see: See<'_>) -> std::result::Result<Next, SqlError> {
         let mut result = Ok(Next::More);
         let mut take = |row: RowRef<'_>, diff: Diff| {
             if let Ok(Next::More) = result {
@@ -290,7 +284,7 @@ impl OpenIndex for TableIndex<'_> {
         result
     }
 
-    fn count(&self, between: &Between) -> std::result::Result<u64, EvalError> {
+    fn count(&self, between: &Between) -> std::result::Result<u64, SqlError> {
         let (from, to) = (unpacked(&between.from), unpacked(&between.to));
         Ok(self.ordered()?.count(&(slice(&from), slice(&to))) as u64)
     }
@@ -300,7 +294,7 @@ impl OpenIndex for TableIndex<'_> {
         between: &Between,
         backwards: bool,
         see: See<'_>,
-    ) -> std::result::Result<Next, EvalError> {
+    ) -> std::result::Result<Next, SqlError> {
         let (from, to) = (unpacked(&between.from), unpacked(&between.to));
         let mut result = Ok(Next::More);
         let range = (slice(&from), slice(&to));
@@ -310,7 +304,7 @@ impl OpenIndex for TableIndex<'_> {
                 result = see(row, diff);
                 matches!(result, Ok(Next::More))
             });
-        self.cancel.check().map_err(of_query)?;
+        self.cancel.check()?;
         result
     }
 }
@@ -321,14 +315,4 @@ fn unpacked(bound: &Bound<Row>) -> Bound<Vec<Datum<'_>>> {
 
 fn slice<'a>(bound: &'a Bound<Vec<Datum<'a>>>) -> Bound<&'a [Datum<'a>]> {
     bound.as_ref().map(Vec::as_slice)
-}
-
-/// Converts an error into one that ends the query.
-pub(crate) fn of_query(error: SqlError) -> EvalError {
-    EvalError {
-        sqlstate: error.sqlstate,
-        message: error.message,
-        detail: error.detail,
-        hint: error.hint,
-    }
 }

@@ -4,11 +4,11 @@
 //! ends.
 
 use crate::adapter::session::registry::CancelHandle;
-use crate::error::Result as SqlResult;
+use plan::Mfp;
 use plan::mfp::{MfpPlan, MfpScratch};
 use plan::scalar::EvalCtx;
-use plan::{EvalError, Mfp};
-use repr::{Diff, Row, ShardId, Timestamp};
+use repr::error::Result as SqlResult;
+use repr::{Diff, Row, ShardId, SqlError, Timestamp};
 use state::shard::SnapshotCursor;
 use state::{ReadError, State};
 use std::collections::VecDeque;
@@ -53,7 +53,7 @@ impl TableScan {
         &mut self,
         rows_max: usize,
         mut take: impl FnMut(Row, Diff),
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         let mut scratch = MfpScratch::new();
         let mut bytes = 0;
         for _ in 0..rows_max {

@@ -1,7 +1,7 @@
 //! A snapshot of all tables, as read by a statement.
 
-use crate::error::{Result, SqlError};
-use repr::{Diff, Row, ShardId, Timestamp};
+use repr::error::Result;
+use repr::{Diff, Row, ShardId, SqlError, SqlState, Timestamp};
 use state::State;
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl TableView {
         let found = self
             .state
             .shard(shard)
-            .ok_or_else(|| SqlError::new("42P01", "the table was dropped"))?;
+            .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, "the table was dropped"))?;
         let since = self.state.since(shard).unwrap_or(0);
         if self.check_since && self.ts < since {
             return Err(too_old(self.ts, since));
@@ -47,16 +47,16 @@ impl TableView {
 
 /// The error for a timestamp at which columns of a table had other types or values.
 pub(super) fn columns_changed(ts: Timestamp, since: Timestamp) -> SqlError {
-    SqlError::forgotten(format!(
+    SqlError::compacted(format!(
         "timestamp {ts} is not valid: columns of a table have changed at {since}"
     ))
-    .hint("Read AS OF a later time, or AS OF AT LEAST this one.")
+    .with_hint("Read AS OF a later time, or AS OF AT LEAST this one.")
 }
 
 /// The error for a timestamp whose history has been compacted.
 pub(crate) fn too_old(ts: Timestamp, since: Timestamp) -> SqlError {
-    SqlError::forgotten(format!(
+    SqlError::compacted(format!(
         "timestamp {ts} is not valid: history has been compacted up to {since}"
     ))
-    .hint("Read AS OF a later time, or AS OF AT LEAST this one. RETAIN HISTORY keeps more.")
+    .with_hint("Read AS OF a later time, or AS OF AT LEAST this one. RETAIN HISTORY keeps more.")
 }

@@ -3,9 +3,9 @@
 
 use crate::adapter::run::ddl::alter::guarantees_less;
 use crate::adapter::transaction::replay::keeps_labels;
-use crate::error::{Result, SqlError};
 use plan::{Dataflow, Mir};
-use repr::GlobalId;
+use repr::error::Result;
+use repr::{GlobalId, SqlError, SqlState};
 use state::Catalog;
 use state::catalog::{Column, Item, ItemKind, Table};
 use std::collections::{BTreeMap, BTreeSet};
@@ -68,7 +68,10 @@ impl Basis {
         if catalog.version <= self.version {
             return Ok(());
         }
-        let ended = |message| SqlError::new("0A000", message).hint("Start the subscription again.");
+        let ended = |message| {
+            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Start the subscription again.")
+        };
         let (mut weaker, mut redefined, mut is_replaced) = (None, None, false);
         for old in &self.items {
             let Some(new) = catalog.item(old.id) else {

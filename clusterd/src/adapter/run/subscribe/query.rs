@@ -2,9 +2,9 @@
 
 use crate::adapter::prepare::compile::{StatementValues, ViewDefinitions, plan_check};
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::Result;
 use plan::{Dataflow, Mir};
 use planner::optimize::{CatalogOracle, DataflowExec, ExportSpec, optimize_dataflow};
+use repr::error::Result;
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
 use state::Catalog;
 use std::collections::BTreeSet;

@@ -6,15 +6,15 @@ use crate::adapter::Adapter;
 use crate::adapter::run::query::named;
 use crate::adapter::run::query::read::RESULT_BYTES_MAX;
 use crate::adapter::run::query::scan::TableScan;
-use crate::error::{Result, SqlError};
 use crate::lead::{PeekRequest, Rows};
 use host::TaskHandle;
 use plan::lir::Node;
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
-use plan::{Dataflow, EvalError, Mfp};
+use plan::{Dataflow, Mfp};
 use planner::optimize::DataflowExec;
-use repr::{ClusterId, Diff, GlobalId, Row, ShardId, Timestamp};
+use repr::error::Result;
+use repr::{ClusterId, Diff, GlobalId, Row, ShardId, SqlError, Timestamp};
 use state::{Catalog, State};
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -166,7 +166,7 @@ impl Start {
         &mut self,
         rows_max: usize,
         mut take: impl FnMut(Row, Diff),
-    ) -> std::result::Result<bool, EvalError> {
+    ) -> std::result::Result<bool, SqlError> {
         match self {
             Start::Scanned(scan) => scan.read(rows_max, take),
             Start::Asked(_) => Ok(true),

@@ -1,6 +1,6 @@
 //! The settings of PostgreSQL 15 that have no meaning here. Most configure its processes and files.
 
-use crate::error::SqlError;
+use repr::SqlError;
 
 const NAMES: &str = "
     allow_in_place_tablespaces allow_system_table_mods archive_cleanup_command archive_command archive_library

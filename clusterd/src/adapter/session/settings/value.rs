@@ -1,7 +1,7 @@
 //! The value of a setting, and the memory that it takes.
 
-use crate::error::Result;
 use plan::memory::{Account, Charge};
+use repr::error::Result;
 use std::ops::Deref;
 use std::sync::Arc;
 

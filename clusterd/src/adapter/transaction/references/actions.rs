@@ -5,10 +5,10 @@ use super::noted::RemovedKey;
 use super::{KEYS_LISTED_MAX, Name, Side};
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::error::Result;
 use planner::optimize::looks_into_catalog;
 use planner::statement::{RowRules, default_value};
-use repr::{Datum, Diff, Row, RowArena};
+use repr::error::Result;
+use repr::{Datum, Diff, Row, RowArena, SqlError};
 use state::Catalog;
 use state::catalog::rules::Action;
 use state::shard::KeySpace;
@@ -138,7 +138,7 @@ impl Session {
                 value.fix_time(point.ts);
                 defaults.push(value);
             }
-            Ok::<_, planner::PlanError>(defaults)
+            Ok::<_, SqlError>(defaults)
         });
         let (planned, arena) = (planned?, RowArena::new());
         let ctx = self.context.eval_context(catalog);

@@ -3,9 +3,11 @@
 use super::{Name, Side};
 use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::transaction::rejection::violated;
-use crate::error::{Result, SqlError, Violated};
 use planner::optimize::key_datum;
-use repr::{Datum, Diff, GlobalId, Row, RowArena, RowRef, ShardId, SqlType, Timestamp};
+use repr::error::{Result, Violated};
+use repr::{
+    Datum, Diff, GlobalId, Row, RowArena, RowRef, ShardId, SqlError, SqlState, SqlType, Timestamp,
+};
 use state::catalog::rules::ForeignKey;
 use state::catalog::{Item, ItemKind, Table};
 use state::shard::KeySpace;
@@ -154,10 +156,14 @@ impl<'c> Link<'c> {
             return Ok(value);
         }
         converted(value, from, to, arena).ok_or_else(|| match value {
-            Datum::String(_) => {
-                SqlError::new("22001", format!("value too long for type {}", to.pg_name()))
-            }
-            _ => SqlError::new("22003", format!("{} out of range", to.base_name())),
+            Datum::String(_) => SqlError::new(
+                SqlState::STRING_DATA_RIGHT_TRUNCATION,
+                format!("value too long for type {}", to.pg_name()),
+            ),
+            _ => SqlError::new(
+                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                format!("{} out of range", to.base_name()),
+            ),
         })
     }
 
@@ -253,11 +259,9 @@ impl<'c> Link<'c> {
             "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
             self.child.name, self.key.name
         );
-        SqlError {
-            violated: Some(Box::new(self.violated())),
-            ..SqlError::new("23503", message)
-                .detail("MATCH FULL does not allow mixing of null and nonnull key values.")
-        }
+        SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
+            .with_detail("MATCH FULL does not allow mixing of null and nonnull key values.")
+            .with_violated(self.violated())
     }
 
     pub fn violated(&self) -> Violated {

@@ -3,7 +3,7 @@
 use super::Name;
 use super::link::{Link, Referred};
 use crate::adapter::transaction::Transaction;
-use crate::error::Result;
+use repr::error::Result;
 use repr::{Diff, Row, Timestamp};
 use state::Catalog;
 use state::catalog::Item;

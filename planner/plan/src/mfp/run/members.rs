@@ -1,11 +1,10 @@
 //! Tests whether a value is in a list that is known, `= ANY` and `<> ALL`: the elements are hashed once, not compared with each row.
 
-use crate::error::EvalError;
 use crate::mfp::{Mfp, TemporalBound};
 use crate::scalar::ScalarExpr;
 use crate::scalar::eval::EvalCtx;
 use hashbrown::{DefaultHashBuilder, HashTable};
-use repr::{ArrayRef, Datum, Row, RowArena};
+use repr::{ArrayRef, Datum, Row, RowArena, SqlError};
 use std::borrow::Cow;
 use std::hash::BuildHasher;
 use std::sync::Arc;
@@ -38,7 +37,7 @@ impl ListTest {
         ctx: &EvalCtx,
         columns: &[Datum<'a>],
         arena: &'a RowArena,
-    ) -> Result<Datum<'a>, EvalError> {
+    ) -> Result<Datum<'a>, SqlError> {
         let value = self.value.eval(ctx, columns, arena)?;
         if value.is_null() {
             return Ok(Datum::Null);

@@ -1,9 +1,8 @@
 //! Arrays: making, taking apart, measuring.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{ArrayDim, ArrayRef, Datum, RowArena, SqlType};
+use repr::{ArrayDim, ArrayRef, Datum, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // ARRAY[...]: arrays as arguments make one more dimension.
@@ -83,7 +82,7 @@ pub(super) static TABLE: &[FuncDef] = &[
 /// Fails if a value of these parts would be longer than a text may be.
 pub(super) fn check_size<'d, 'a: 'd>(
     parts: impl IntoIterator<Item = &'d Datum<'a>>,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     let bytes = parts.into_iter().map(Datum::packed_bytes_max).sum();
     check_bytes(bytes)
 }
@@ -109,18 +108,18 @@ fn quoting_bytes(parts: &mut dyn Iterator<Item = Datum<'_>>, times: usize) -> us
     bytes.fold(0, usize::saturating_add)
 }
 
-pub(super) fn check_bytes(bytes: usize) -> Result<(), EvalError> {
+pub(super) fn check_bytes(bytes: usize) -> Result<(), SqlError> {
     match bytes <= super::text::TEXT_BYTES_MAX {
         true => crate::effort::hold_row(bytes),
-        false => Err(EvalError::new(
-            "54000",
+        false => Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
             "array or record size exceeds the maximum allowed",
         )),
     }
 }
 
 /// Fails if a list of so many elements, which have so many bytes together, would be larger than a value may be. To be asked while they are gathered: each takes some bytes, too.
-pub(super) fn check_elements(count: usize, bytes: usize) -> Result<(), EvalError> {
+pub(super) fn check_elements(count: usize, bytes: usize) -> Result<(), SqlError> {
     check_bytes(bytes.saturating_add(count.saturating_mul(size_of::<Datum<'_>>())))
 }
 
@@ -159,14 +158,14 @@ pub(super) fn make_array<'a>(a: &[Datum<'a>], arena: &'a RowArena) -> EvalResult
     {
         let message =
             "multidimensional arrays must have array expressions with matching dimensions";
-        return Err(EvalError::new("2202E", message));
+        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
     }
     if inner.is_empty() {
         return Ok(list(&[], arena));
     }
     if inner.len() >= repr::array::ARRAY_DIMS_MAX {
-        return Err(EvalError::new(
-            "54000",
+        return Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
             "number of array dimensions exceeds the maximum allowed (6)",
         ));
     }
@@ -236,8 +235,8 @@ fn extend<'a>(
         array.unwrap_array()
     };
     if array.ndims() > 1 {
-        return Err(EvalError::new(
-            "22000",
+        return Err(SqlError::new(
+            SqlState::DATA_EXCEPTION,
             "argument must be empty or one-dimensional array",
         ));
     }
@@ -267,15 +266,16 @@ fn array_cat<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], arena: &'a RowArena)
     Ok(arena.make_datum(|packer| packer.push_array(&outer, x.iter().chain(y.iter()))))
 }
 
-fn incompatible(detail: String) -> EvalError {
-    EvalError {
-        detail: Some(detail),
-        ..EvalError::new("2202E", "cannot concatenate incompatible arrays")
-    }
+fn incompatible(detail: String) -> SqlError {
+    SqlError::new(
+        SqlState::ARRAY_SUBSCRIPT_ERROR,
+        "cannot concatenate incompatible arrays",
+    )
+    .with_detail(detail)
 }
 
 /// The dimensions of `x || y`: of the same rank, or one is an element of the other.
-fn cat_dims(x: ArrayRef<'_>, y: ArrayRef<'_>) -> Result<(Vec<ArrayDim>, Vec<ArrayDim>), EvalError> {
+fn cat_dims(x: ArrayRef<'_>, y: ArrayRef<'_>) -> Result<(Vec<ArrayDim>, Vec<ArrayDim>), SqlError> {
     let (xs, ys): (Vec<_>, Vec<_>) = (x.dims().collect(), y.dims().collect());
     let (first, x_inner, y_inner, length) = if xs.len() == ys.len() {
         (xs[0], &xs[1..], &ys[1..], xs[0].length + ys[0].length)
@@ -312,8 +312,8 @@ fn trim_array<'a>(
     let length = array.dims().next().map_or(0, |d| d.length as usize);
     let keep = usize::try_from(n).ok().and_then(|n| length.checked_sub(n));
     let Some(keep) = keep.filter(|_| array.ndims() <= 1) else {
-        return Err(EvalError::new(
-            "2202E",
+        return Err(SqlError::new(
+            SqlState::ARRAY_SUBSCRIPT_ERROR,
             format!("number of elements to trim must be between 0 and {length}"),
         ));
     };
@@ -345,7 +345,7 @@ mod tests {
         for call in calls {
             let arena = RowArena::new();
             let made = call.eval(&EvalCtx::default(), &[value], &arena);
-            assert_eq!(made.unwrap_err().sqlstate, "54000");
+            assert_eq!(made.unwrap_err().sqlstate, SqlState::PROGRAM_LIMIT_EXCEEDED);
         }
         let arena = RowArena::new();
         let agg = AggregateExpr {
@@ -356,6 +356,6 @@ mod tests {
             distinct: false,
         };
         let made = agg.eval([(value, 5)], &arena);
-        assert_eq!(made.unwrap_err().sqlstate, "54000");
+        assert_eq!(made.unwrap_err().sqlstate, SqlState::PROGRAM_LIMIT_EXCEEDED);
     }
 }

@@ -2,9 +2,8 @@
 
 use super::array::check_size;
 use super::{EvalResult, Func, FuncDef, Kind};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{ArrayDim, Datum, Level, RowArena, SqlType};
+use repr::{ArrayDim, Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // cast_elements(array, name of the function that casts one)
@@ -20,7 +19,12 @@ fn cast_elements<'a>(
     arena: &'a RowArena,
 ) -> EvalResult<'a> {
     let name = a[1].unwrap_str();
-    let unknown = || EvalError::new("XX000", format!("no cast of elements is named {name}"));
+    let unknown = || {
+        SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            format!("no cast of elements is named {name}"),
+        )
+    };
     let cast = Func::by_name(name).ok_or_else(unknown)?;
     let element = ty.element().ok_or_else(unknown)?;
     let array = a[0].unwrap_array();

@@ -4,9 +4,8 @@
 
 use super::array::{check_bytes, check_elements, list};
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{ArrayDim, ArrayRef, Datum, Level, RowArena, SqlType};
+use repr::{ArrayDim, ArrayRef, Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // array_slices(array, from, to, ...): a range for each dimension; those without one are taken whole. The result starts at 1.
@@ -41,8 +40,8 @@ pub(super) static TABLE: &[FuncDef] = &[
         .since(Level(1)),
 ];
 
-fn wrong(message: &str) -> EvalError {
-    EvalError::new("2202E", message)
+fn wrong(message: &str) -> SqlError {
+    SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
 /// The first and the last subscript of a dimension.
@@ -125,10 +124,10 @@ fn target<'a>(array: Datum<'a>) -> ArrayRef<'a> {
     }
 }
 
-fn subscript(subscript: Datum<'_>) -> Result<i64, EvalError> {
+fn subscript(subscript: Datum<'_>) -> Result<i64, SqlError> {
     match subscript {
-        Datum::Null => Err(EvalError::new(
-            "22004",
+        Datum::Null => Err(SqlError::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
             "array subscript in assignment must not be null",
         )),
         subscript => Ok(subscript.unwrap_int32().into()),
@@ -141,7 +140,7 @@ fn array_assign<'a>(
     a: &[Datum<'a>],
     arena: &'a RowArena,
 ) -> EvalResult<'a> {
-    let at: Result<Vec<Range>, EvalError> = a[2..]
+    let at: Result<Vec<Range>, SqlError> = a[2..]
         .iter()
         .map(|s| subscript(*s).map(|at| (at, at)))
         .collect();
@@ -170,10 +169,9 @@ fn array_assign_slice<'a>(
             }
             None if array.is_empty() && (no_from || no_to) => {
                 let detail = "When assigning to a slice of an empty array value, slice boundaries must be fully specified.";
-                return Err(EvalError {
-                    detail: Some(detail.to_owned()),
-                    ..wrong("array slice subscript must provide both boundaries")
-                });
+                return Err(
+                    wrong("array slice subscript must provide both boundaries").with_detail(detail)
+                );
             }
             None => {}
         }
@@ -207,7 +205,7 @@ fn assign<'a>(
         check_ranges(ranges)?;
         if ranges.len() > repr::array::ARRAY_DIMS_MAX {
             let message = "number of array dimensions exceeds the maximum allowed (6)";
-            return Err(EvalError::new("54000", message));
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         dims = ranges.iter().copied().map(dim).collect();
         let new = &new[..size as usize];
@@ -242,12 +240,12 @@ fn assign<'a>(
 }
 
 /// Fails if an array with these ranges would have too many elements, or subscripts that are no integers.
-fn check_ranges(ranges: &[Range]) -> Result<(), EvalError> {
+fn check_ranges(ranges: &[Range]) -> Result<(), SqlError> {
     let mut count = 1i64;
     for (from, to) in ranges {
         if *to >= i64::from(i32::MAX) {
             let message = format!("array lower bound is too large: {from}");
-            return Err(EvalError::new("54000", message));
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         count = count.saturating_mul(to - from + 1);
     }
@@ -266,21 +264,21 @@ fn array_fill<'a>(
     let numbers = |array: Datum<'a>, wrong_elements: &str| match array {
         Datum::Array(array) if array.ndims() > 1 => {
             let detail = "Dimension array must be one dimensional.";
-            Err(EvalError {
-                detail: Some(detail.to_owned()),
-                ..wrong("wrong number of array subscripts")
-            })
+            Err(wrong("wrong number of array subscripts").with_detail(detail))
         }
         Datum::Array(array) => {
             let numbers = array.iter().map(|n| match n {
                 Datum::Int32(n) => Ok(i64::from(n)),
-                _ => Err(EvalError::new("22004", wrong_elements)),
+                _ => Err(SqlError::new(
+                    SqlState::NULL_VALUE_NOT_ALLOWED,
+                    wrong_elements,
+                )),
             });
-            numbers.collect::<Result<Vec<i64>, EvalError>>()
+            numbers.collect::<Result<Vec<i64>, SqlError>>()
         }
         _ => {
             let message = "dimension array or low bound array cannot be null";
-            Err(EvalError::new("22004", message))
+            Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
         }
     };
     let no_nulls = "dimension values cannot be null";
@@ -291,17 +289,14 @@ fn array_fill<'a>(
     };
     if lowers.len() != lengths.len() {
         let detail = "Low bound array has different size than dimensions array.";
-        return Err(EvalError {
-            detail: Some(detail.to_owned()),
-            ..wrong("wrong number of array subscripts")
-        });
+        return Err(wrong("wrong number of array subscripts").with_detail(detail));
     }
     if lengths.len() > repr::array::ARRAY_DIMS_MAX {
         let message = format!(
             "number of array dimensions ({}) exceeds the maximum allowed (6)",
             lengths.len()
         );
-        return Err(EvalError::new("54000", message));
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
     if lengths.is_empty() || lengths.contains(&0) {
         return Ok(list(&[], arena));

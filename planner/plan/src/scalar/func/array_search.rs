@@ -3,9 +3,8 @@
 use super::array::{check_bytes, list};
 use super::pattern::{ilike, like};
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{ArrayDim, ArrayRef, Datum, Level, RowArena, SqlType};
+use repr::{ArrayDim, ArrayRef, Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::null_aware("array_position", array_position)
@@ -127,7 +126,7 @@ fn unpadded(d: Datum<'_>) -> &str {
     d.unwrap_str().trim_end_matches(' ')
 }
 
-type Test<'a> = fn(Datum<'a>, Datum<'a>) -> Result<bool, EvalError>;
+type Test<'a> = fn(Datum<'a>, Datum<'a>) -> Result<bool, SqlError>;
 
 /// TRUE if the test holds for an element; else NULL if a NULL took part; else FALSE.
 fn any<'a>(a: &[Datum<'a>], test: Test<'a>) -> EvalResult<'a> {
@@ -178,14 +177,17 @@ fn array_position<'a>(
         return Ok(Datum::Null);
     };
     if array.ndims() > 1 {
-        return Err(EvalError::new(
-            "0A000",
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             "searching for elements in multidimensional arrays is not supported",
         ));
     }
     let from = match a.get(2) {
         Some(Datum::Null) => {
-            return Err(EvalError::new("22004", "initial position must not be null"));
+            return Err(SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "initial position must not be null",
+            ));
         }
         Some(from) => i64::from(from.unwrap_int32()),
         None => i64::MIN,
@@ -204,8 +206,8 @@ fn array_positions<'a>(
         return Ok(Datum::Null);
     };
     if array.ndims() > 1 {
-        return Err(EvalError::new(
-            "0A000",
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             "searching for elements in multidimensional arrays is not supported",
         ));
     }
@@ -232,8 +234,8 @@ fn array_remove<'a>(
         return Ok(Datum::Null);
     };
     if array.ndims() > 1 {
-        return Err(EvalError::new(
-            "0A000",
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             "removing elements from multidimensional arrays is not supported",
         ));
     }

@@ -1,8 +1,7 @@
 //! Bit strings, as texts of zeros and ones.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
-use repr::{Datum, Level, RowArena};
+use repr::{Datum, Level, RowArena, SqlError, SqlState};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // A text as a string of so many bits.
@@ -47,7 +46,10 @@ fn bits_of_text<'a>(text: &str, length: i32, arena: &'a RowArena) -> EvalResult<
     for digit in digits.chars() {
         let Some(value) = digit.to_digit(radix) else {
             let message = format!("\"{digit}\" is not a valid {kind} digit");
-            return Err(EvalError::new("22P02", message));
+            return Err(SqlError::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                message,
+            ));
         };
         if bits.len() < length {
             match radix {
@@ -73,11 +75,14 @@ fn shifted<'a>(bits: &str, count: i64, arena: &'a RowArena) -> Datum<'a> {
     Datum::String(arena.push_string(shifted))
 }
 
-fn number(bits: &str, most: usize, ty: &str) -> Result<u64, EvalError> {
+fn number(bits: &str, most: usize, ty: &str) -> Result<u64, SqlError> {
     match bits.len() <= most {
         true => Ok(bits
             .bytes()
             .fold(0, |n, bit| n << 1 | u64::from(bit == b'1'))),
-        false => Err(EvalError::new("22003", format!("{ty} out of range"))),
+        false => Err(SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("{ty} out of range"),
+        )),
     }
 }

@@ -2,9 +2,8 @@
 
 use super::text::check_length;
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, Level, RowArena, SqlType};
+use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("byteaSetByte", |_, _, a, arena| {
@@ -29,7 +28,12 @@ pub(super) static TABLE: &[FuncDef] = &[
         match a[2].unwrap_int32() {
             0 => bytes[at / 8] &= !(1 << (at % 8)),
             1 => bytes[at / 8] |= 1 << (at % 8),
-            _ => return Err(EvalError::new("22023", "new bit must be 0 or 1")),
+            _ => {
+                return Err(SqlError::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    "new bit must be 0 or 1",
+                ));
+            }
         }
         Ok(Datum::Bytes(arena.push_bytes(&bytes)))
     })
@@ -58,11 +62,11 @@ pub(super) static TABLE: &[FuncDef] = &[
 ];
 
 /// A place from 0 on in something so long.
-fn place(at: i64, length: usize) -> Result<usize, EvalError> {
+fn place(at: i64, length: usize) -> Result<usize, SqlError> {
     let found = usize::try_from(at).ok().filter(|at| *at < length);
     found.ok_or_else(|| {
         let message = format!("index {at} out of valid range, 0..{}", length as i64 - 1);
-        EvalError::new("2202E", message)
+        SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
     })
 }
 
@@ -77,7 +81,7 @@ fn byteaoverlay<'a>(
     let start = i64::from(a[2].unwrap_int32());
     if start <= 0 {
         let message = "negative substring length not allowed";
-        return Err(EvalError::new("22011", message));
+        return Err(SqlError::new(SqlState::SUBSTRING_ERROR, message));
     }
     let length = a
         .get(3)

@@ -1,8 +1,7 @@
 //! `width_bucket`: which of several ranges a value falls into.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
-use repr::{Datum, Level, Numeric};
+use repr::{Datum, Level, Numeric, SqlError, SqlState};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // width_bucket(operand, low, high, count)
@@ -77,15 +76,15 @@ pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("width_bucket_array", |_, _, a, _| {
         let thresholds = a[1].unwrap_array();
         if thresholds.ndims() > 1 {
-            return Err(EvalError::new(
-                "2202E",
+            return Err(SqlError::new(
+                SqlState::ARRAY_SUBSCRIPT_ERROR,
                 "thresholds must be one-dimensional array",
             ));
         }
         let thresholds: Vec<Datum<'_>> = thresholds.iter().collect();
         if thresholds.iter().any(|d| d.is_null()) {
-            return Err(EvalError::new(
-                "22004",
+            return Err(SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
                 "thresholds array must not contain NULLs",
             ));
         }
@@ -95,11 +94,14 @@ pub(super) static TABLE: &[FuncDef] = &[
     }),
 ];
 
-fn invalid(message: &str) -> EvalError {
-    EvalError::new("2201G", message)
+fn invalid(message: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_ARGUMENT_FOR_WIDTH_BUCKET_FUNCTION,
+        message,
+    )
 }
 
-fn count(datum: Datum<'_>) -> Result<i32, EvalError> {
+fn count(datum: Datum<'_>) -> Result<i32, SqlError> {
     match datum.unwrap_int32() {
         count @ 1.. => Ok(count),
         _ => Err(invalid("count must be greater than zero")),
@@ -112,7 +114,7 @@ fn bucket<'a, N: PartialOrd>(
     low: N,
     high: N,
     count: i32,
-    index: impl Fn() -> Result<i32, EvalError>,
+    index: impl Fn() -> Result<i32, SqlError>,
 ) -> EvalResult<'a> {
     if low == high {
         return Err(invalid("lower bound cannot equal upper bound"));
@@ -125,7 +127,7 @@ fn bucket<'a, N: PartialOrd>(
         (true, _) => 0,
         (false, true) => count
             .checked_add(1)
-            .ok_or_else(|| EvalError::out_of_range("integer"))?,
+            .ok_or_else(|| SqlError::out_of_range("integer"))?,
         (false, false) => index()? + 1,
     };
     Ok(Datum::Int32(number))

@@ -2,10 +2,9 @@
 
 use super::text::{check_length, too_long};
 use super::{EvalResult, FuncDef, hash};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use repr::format::text_of;
-use repr::{Datum, Level, RowArena, SqlType};
+use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 mod level_0;
 
@@ -54,8 +53,8 @@ pub(super) static TABLE: &[FuncDef] = &[
         let found = usize::try_from(at).ok().and_then(|i| bytes.get(i));
         match found {
             Some(byte) => Ok(Datum::Int32(i32::from(*byte))),
-            None => Err(EvalError::new(
-                "2202E",
+            None => Err(SqlError::new(
+                SqlState::ARRAY_SUBSCRIPT_ERROR,
                 format!(
                     "index {at} out of valid range, 0..{}",
                     bytes.len() as i64 - 1
@@ -87,7 +86,7 @@ pub(super) static TABLE: &[FuncDef] = &[
 ];
 
 /// LIKE over bytes: Latin-1 maps each byte to one character.
-fn like(a: &[Datum<'_>]) -> Result<bool, EvalError> {
+fn like(a: &[Datum<'_>]) -> Result<bool, SqlError> {
     let latin = |d: Datum<'_>| {
         let bytes = d.unwrap_bytes().iter();
         bytes.map(|b| char::from(*b)).collect::<String>()
@@ -99,8 +98,8 @@ fn substr<'a>(bytes: &'a [u8], start: i32, length: Option<i32>) -> EvalResult<'a
     let start = i64::from(start);
     let end = match length {
         Some(n) if n < 0 => {
-            return Err(EvalError::new(
-                "22011",
+            return Err(SqlError::new(
+                SqlState::SUBSTRING_ERROR,
                 "negative substring length not allowed",
             ));
         }
@@ -117,8 +116,11 @@ fn byteapos<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena) -> E
     Ok(Datum::Int32(found.map_or(0, |at| at as i32 + 1)))
 }
 
-fn unrecognized(format: &str) -> EvalError {
-    EvalError::new("22023", format!("unrecognized encoding: \"{format}\""))
+fn unrecognized(format: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        format!("unrecognized encoding: \"{format}\""),
+    )
 }
 
 /// `ends_lines`: the last line of base64 has its line break too if it is full. Level 0 leaves it out.
@@ -140,7 +142,7 @@ fn encode<'a>(a: &[Datum<'a>], arena: &'a RowArena, ends_lines: bool) -> EvalRes
 }
 
 /// Reads text that stands for bytes.
-type Reader = fn(&str) -> Result<Vec<u8>, EvalError>;
+type Reader = fn(&str) -> Result<Vec<u8>, SqlError>;
 
 fn decode<'a>(a: &[Datum<'a>], arena: &'a RowArena, hex: Reader, base64: Reader) -> EvalResult<'a> {
     let (text, format) = (a[0].unwrap_str(), a[1].unwrap_str());
@@ -158,7 +160,7 @@ fn is_blank(c: char) -> bool {
 }
 
 /// White space may stand between bytes, not within one.
-fn unhex(text: &str) -> Result<Vec<u8>, EvalError> {
+fn unhex(text: &str) -> Result<Vec<u8>, SqlError> {
     let mut bytes = Vec::with_capacity(text.len() / 2);
     let mut high = None;
     for c in text.chars() {
@@ -166,7 +168,10 @@ fn unhex(text: &str) -> Result<Vec<u8>, EvalError> {
             continue;
         }
         let digit = c.to_digit(16).ok_or_else(|| {
-            EvalError::new("22023", format!("invalid hexadecimal digit: \"{c}\""))
+            SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("invalid hexadecimal digit: \"{c}\""),
+            )
         })?;
         match high.take() {
             None => high = Some(digit),
@@ -175,8 +180,8 @@ fn unhex(text: &str) -> Result<Vec<u8>, EvalError> {
     }
     match high {
         None => Ok(bytes),
-        Some(_) => Err(EvalError::new(
-            "22023",
+        Some(_) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             "invalid hexadecimal data: odd number of digits",
         )),
     }
@@ -206,7 +211,7 @@ fn base64(bytes: &[u8]) -> String {
 }
 
 /// Where the text goes on after its padding, each further group has as few bytes as the padded one: PostgreSQL's rule.
-fn unbase64(text: &str) -> Result<Vec<u8>, EvalError> {
+fn unbase64(text: &str) -> Result<Vec<u8>, SqlError> {
     let mut bytes = Vec::with_capacity(text.len() / 4 * 3);
     let (mut word, mut digits, mut group_bytes) = (0u32, 0, 3);
     for c in text.chars().filter(|c| !is_blank(*c)) {
@@ -216,15 +221,15 @@ fn unbase64(text: &str) -> Result<Vec<u8>, EvalError> {
                 if group_bytes == 3 {
                     if digits < 2 {
                         let message = "unexpected \"=\" while decoding base64 sequence";
-                        return Err(EvalError::new("22023", message));
+                        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
                     }
                     group_bytes = digits - 1;
                 }
                 0
             }
             None => {
-                return Err(EvalError::new(
-                    "22023",
+                return Err(SqlError::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
                     format!("invalid symbol \"{c}\" found while decoding base64 sequence"),
                 ));
             }
@@ -239,7 +244,10 @@ fn unbase64(text: &str) -> Result<Vec<u8>, EvalError> {
     if digits == 0 {
         return Ok(bytes);
     }
-    let mut error = EvalError::new("22023", "invalid base64 end sequence");
+    let mut error = SqlError::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        "invalid base64 end sequence",
+    );
     error.hint =
         Some("Input data is missing padding, is truncated, or is otherwise corrupted.".to_owned());
     Err(error)
@@ -258,7 +266,7 @@ fn escape(bytes: &[u8]) -> String {
     text
 }
 
-fn unescape(text: &str) -> Result<Vec<u8>, EvalError> {
+fn unescape(text: &str) -> Result<Vec<u8>, SqlError> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let [first, after @ ..] = rest {
@@ -280,8 +288,8 @@ fn unescape(text: &str) -> Result<Vec<u8>, EvalError> {
                 after
             }
             (b'\\', _) => {
-                return Err(EvalError::new(
-                    "22P02",
+                return Err(SqlError::new(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
                     "invalid input syntax for type bytea",
                 ));
             }
@@ -294,12 +302,12 @@ fn unescape(text: &str) -> Result<Vec<u8>, EvalError> {
     Ok(bytes)
 }
 
-fn check_encoding(name: &str) -> Result<(), EvalError> {
+fn check_encoding(name: &str) -> Result<(), SqlError> {
     let letters: String = name.chars().filter(char::is_ascii_alphanumeric).collect();
     match letters.to_ascii_lowercase().as_str() {
         "utf8" | "unicode" => Ok(()),
-        _ => Err(EvalError::new(
-            "22023",
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("encoding \"{name}\" is not supported"),
         )),
     }

@@ -1,8 +1,7 @@
 //! Conversions between numbers, booleans, OIDs and `mz_timestamp`.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
-use repr::{Datum, Decimal, Level, Numeric};
+use repr::{Datum, Decimal, Level, Numeric, SqlError, SqlState};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::strict("cast_int2_to_int4", |_, _, a, _| {
@@ -58,7 +57,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("cast_int8_to_oid", |_, _, a, _| {
         match u32::try_from(a[0].unwrap_int64()) {
             Ok(oid) => Ok(Datum::Oid(oid)),
-            Err(_) => Err(EvalError::out_of_range("OID")),
+            Err(_) => Err(SqlError::out_of_range("OID")),
         }
     }),
     FuncDef::fallible("cast_float4_to_int2", |_, _, a, _| {
@@ -150,7 +149,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     }),
     FuncDef::fallible("int8_as_mz_timestamp", |_, _, a, _| {
         let number = u64::try_from(a[0].unwrap_int64());
-        let number = number.map_err(|_| EvalError::out_of_range("mz_timestamp"))?;
+        let number = number.map_err(|_| SqlError::out_of_range("mz_timestamp"))?;
         Ok(Datum::MzTimestamp(repr::timestamp_of_number(number)))
     })
     .corrects("cast_int8_to_mz_timestamp", Level(1)),
@@ -161,7 +160,7 @@ pub(super) static TABLE: &[FuncDef] = &[
         "cast_mz_timestamp_to_int8",
         |_, _, a, _| match i64::try_from(a[0].unwrap_mz_timestamp()) {
             Ok(v) => Ok(Datum::Int64(v)),
-            Err(_) => Err(EvalError::out_of_range("bigint")),
+            Err(_) => Err(SqlError::out_of_range("bigint")),
         },
     ),
     // The next time; the last one stays.
@@ -185,13 +184,13 @@ fn whole(datum: Datum<'_>) -> Numeric {
 fn int2<'a>(v: i64) -> EvalResult<'a> {
     i16::try_from(v)
         .map(Datum::Int16)
-        .map_err(|_| EvalError::out_of_range("smallint"))
+        .map_err(|_| SqlError::out_of_range("smallint"))
 }
 
 fn int4<'a>(v: i64) -> EvalResult<'a> {
     i32::try_from(v)
         .map(Datum::Int32)
-        .map_err(|_| EvalError::out_of_range("integer"))
+        .map_err(|_| SqlError::out_of_range("integer"))
 }
 
 /// The nearest integer, ties to even; `None` outside of the range `least..-least`, and for NaN.
@@ -202,28 +201,34 @@ fn rounded(v: f64, least: f64) -> Option<f64> {
 
 fn float_to_int2<'a>(v: f64) -> EvalResult<'a> {
     let rounded =
-        rounded(v, f64::from(i16::MIN)).ok_or_else(|| EvalError::out_of_range("smallint"))?;
+        rounded(v, f64::from(i16::MIN)).ok_or_else(|| SqlError::out_of_range("smallint"))?;
     Ok(Datum::Int16(rounded as i16))
 }
 
 fn float_to_int4<'a>(v: f64) -> EvalResult<'a> {
     let rounded =
-        rounded(v, f64::from(i32::MIN)).ok_or_else(|| EvalError::out_of_range("integer"))?;
+        rounded(v, f64::from(i32::MIN)).ok_or_else(|| SqlError::out_of_range("integer"))?;
     Ok(Datum::Int32(rounded as i32))
 }
 
 fn float_to_int8<'a>(v: f64) -> EvalResult<'a> {
-    let rounded = rounded(v, i64::MIN as f64).ok_or_else(|| EvalError::out_of_range("bigint"))?;
+    let rounded = rounded(v, i64::MIN as f64).ok_or_else(|| SqlError::out_of_range("bigint"))?;
     Ok(Datum::Int64(rounded as i64))
 }
 
 fn float4<'a>(v: f64) -> EvalResult<'a> {
     let narrow = v as f32;
     if narrow.is_infinite() && v.is_finite() {
-        return Err(EvalError::new("22003", "value out of range: overflow"));
+        return Err(SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "value out of range: overflow",
+        ));
     }
     if narrow == 0.0 && v != 0.0 {
-        return Err(EvalError::new("22003", "value out of range: underflow"));
+        return Err(SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "value out of range: underflow",
+        ));
     }
     Ok(Datum::Float32(narrow))
 }
@@ -231,5 +236,5 @@ fn float4<'a>(v: f64) -> EvalResult<'a> {
 fn mz_timestamp<'a>(v: i64) -> EvalResult<'a> {
     u64::try_from(v)
         .map(Datum::MzTimestamp)
-        .map_err(|_| EvalError::out_of_range("mz_timestamp"))
+        .map_err(|_| SqlError::out_of_range("mz_timestamp"))
 }

@@ -3,10 +3,9 @@
 use super::numeric::{steps, without_large};
 use super::{EvalResult, FuncDef};
 use crate::effort::{effort, unlimited_effort};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use repr::format::{Rules, byte_of_char, char_of_byte, parse_datum_by};
-use repr::{ArrayDim, Datum, FormatError, Level, RowArena, SqlType};
+use repr::{ArrayDim, Datum, Level, RowArena, SqlError, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // Any type to text; the text of a boolean is "true", not "t" as in its text format, which only `name` takes.
@@ -52,7 +51,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("cast_int4_to_char", |_, _, a, arena| {
         match i8::try_from(a[0].unwrap_int32()) {
             Ok(code) => Ok(Datum::String(char_of_byte(code as u8, arena))),
-            Err(_) => Err(EvalError::out_of_range("\"char\"")),
+            Err(_) => Err(SqlError::out_of_range("\"char\"")),
         }
     })
     .since(Level(1)),
@@ -77,17 +76,6 @@ pub(super) static TABLE: &[FuncDef] = &[
         Ok(Datum::Bytes(arena.push_bytes(&a[0].unwrap_uuid().0)))
     }),
 ];
-
-impl From<FormatError> for EvalError {
-    fn from(error: FormatError) -> EvalError {
-        EvalError {
-            sqlstate: error.sqlstate().to_owned(),
-            message: error.message().to_owned(),
-            detail: error.detail().map(str::to_owned),
-            hint: error.hint().map(str::to_owned),
-        }
-    }
-}
 
 fn cast_to_text<'a>(
     ctx: &EvalCtx,

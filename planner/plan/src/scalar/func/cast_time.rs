@@ -1,9 +1,8 @@
 //! Conversions between dates, times, timestamps, intervals and `mz_timestamp`.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use repr::time::USECS_PER_DAY;
-use repr::{Datum, Interval, Level, PgTimestamp, Time, Timestamp};
+use repr::{Datum, Interval, Level, PgTimestamp, SqlError, Time, Timestamp};
 
 /// After all finite timestamps and before infinity.
 const AFTER_ALL: PgTimestamp = PgTimestamp(i64::MAX - 1);
@@ -121,13 +120,13 @@ fn mz_timestamp<'a>(t: PgTimestamp) -> EvalResult<'a> {
         .and_then(|micros| Timestamp::try_from(micros).ok());
     micros
         .map(Datum::MzTimestamp)
-        .ok_or_else(|| EvalError::out_of_range("mz_timestamp"))
+        .ok_or_else(|| SqlError::out_of_range("mz_timestamp"))
 }
 
-fn from_mz_timestamp(time: Timestamp) -> Result<PgTimestamp, EvalError> {
+fn from_mz_timestamp(time: Timestamp) -> Result<PgTimestamp, SqlError> {
     if time == Timestamp::MAX {
         return Ok(PgTimestamp::INFINITY);
     }
-    let micros = i64::try_from(time).map_err(|_| EvalError::out_of_range("timestamp"))?;
+    let micros = i64::try_from(time).map_err(|_| SqlError::out_of_range("timestamp"))?;
     Ok(PgTimestamp::from_unix_micros(micros)?)
 }

@@ -1,10 +1,9 @@
 //! What PostgreSQL's system information functions say without looking into a catalog.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::catalog_fns::{RegKind, catalog};
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, Decimal, Level, RowArena, SqlType};
+use repr::{Datum, Decimal, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::null_aware("format_type", format_type).nullable(),
@@ -101,9 +100,14 @@ fn size_pretty(bytes: i64) -> String {
 }
 
 /// `10 MB` in bytes.
-fn size_bytes(text: &str) -> Result<i64, EvalError> {
+fn size_bytes(text: &str) -> Result<i64, SqlError> {
     const UNITS: &[&str] = &["bytes", "kB", "MB", "GB", "TB", "PB"];
-    let invalid = || EvalError::new("22023", format!("invalid size: \"{text}\""));
+    let invalid = || {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("invalid size: \"{text}\""),
+        )
+    };
     let size = text.trim_ascii();
     let digits = |from: usize| {
         let rest = &size[from..];
@@ -133,13 +137,12 @@ fn size_bytes(text: &str) -> Result<i64, EvalError> {
             let known = UNITS
                 .iter()
                 .position(|known| known.eq_ignore_ascii_case(unit));
-            known.ok_or_else(|| EvalError {
-                detail: Some(format!("Invalid size unit: \"{unit}\".")),
-                hint: Some(
-                    "Valid units are \"bytes\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\"."
-                        .to_owned(),
-                ),
-                ..invalid()
+            known.ok_or_else(|| {
+                invalid()
+                    .with_detail(format!("Invalid size unit: \"{unit}\"."))
+                    .with_hint(
+                        "Valid units are \"bytes\", \"kB\", \"MB\", \"GB\", \"TB\", and \"PB\".",
+                    )
             })?
         }
     };

@@ -3,8 +3,7 @@
 //! Only `character(n)` needs its own: trailing spaces do not count there.
 
 use super::FuncDef;
-use crate::scalar::EvalError;
-use repr::{Datum, Row, RowRef};
+use repr::{Datum, Row, RowRef, SqlError, SqlState};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::strict("eq", |_, _, a, _| Ok(Datum::Bool(a[0] == a[1])))
@@ -86,8 +85,11 @@ pub(super) static TABLE: &[FuncDef] = &[
     .nullable(),
 ];
 
-fn no_identity() -> EvalError {
-    EvalError::new("XX000", "these bytes are not those of a value")
+fn no_identity() -> SqlError {
+    SqlError::new(
+        SqlState::INTERNAL_ERROR,
+        "these bytes are not those of a value",
+    )
 }
 
 fn trimmed(d: Datum<'_>) -> &str {

@@ -2,8 +2,7 @@
 
 use super::FuncDef;
 use super::text::check_length;
-use crate::error::EvalError;
-use repr::{Datum, Encoding, Level, RowArena};
+use repr::{Datum, Encoding, Level, RowArena, SqlError, SqlState};
 use std::borrow::Cow;
 
 pub(super) static TABLE: &[FuncDef] = &[
@@ -24,22 +23,22 @@ pub(super) static TABLE: &[FuncDef] = &[
     .since(Level(1)),
 ];
 
-fn encoding(name: Datum<'_>, role: &str) -> Result<Encoding, EvalError> {
+fn encoding(name: Datum<'_>, role: &str) -> Result<Encoding, SqlError> {
     let name = name.unwrap_str();
     match Encoding::by_name(name) {
         Some(Ok(encoding)) => Ok(encoding),
         Some(Err(name)) => {
             let message = format!("converting text from or to {name} is not supported");
-            Err(EvalError::new("0A000", message))
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
         }
         None => {
             let message = format!("invalid {role} encoding name \"{name}\"");
-            Err(EvalError::new("22023", message))
+            Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
         }
     }
 }
 
-fn text<'a>(text: Cow<'a, str>, arena: &'a RowArena) -> Result<Datum<'a>, EvalError> {
+fn text<'a>(text: Cow<'a, str>, arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
     check_length(text.len())?;
     Ok(Datum::String(match text {
         Cow::Borrowed(text) => text,
@@ -47,7 +46,7 @@ fn text<'a>(text: Cow<'a, str>, arena: &'a RowArena) -> Result<Datum<'a>, EvalEr
     }))
 }
 
-fn bytes<'a>(bytes: &[u8], arena: &'a RowArena) -> Result<Datum<'a>, EvalError> {
+fn bytes<'a>(bytes: &[u8], arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
     check_length(bytes.len())?;
     Ok(Datum::Bytes(arena.push_bytes(bytes)))
 }

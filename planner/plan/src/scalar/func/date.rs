@@ -1,10 +1,9 @@
 //! date and time: arithmetic, construction, tests.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use repr::time::{TimeError, USECS_PER_DAY, USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC};
-use repr::{Date, Datum, PgTimestamp, RowArena, SqlType, Time};
+use repr::{Date, Datum, PgTimestamp, RowArena, SqlError, SqlState, SqlType, Time};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("date_pli", |_, _, a, _| {
@@ -70,17 +69,11 @@ pub(super) static TABLE: &[FuncDef] = &[
     }),
 ];
 
-impl From<TimeError> for EvalError {
-    fn from(error: TimeError) -> EvalError {
-        EvalError::new(error.sqlstate(), error.to_string())
-    }
-}
-
 /// The day of these parts; a negative year is BC, and there is no year 0.
-pub(super) fn make_date(year: i32, month: i32, day: i32) -> Result<Date, EvalError> {
+pub(super) fn make_date(year: i32, month: i32, day: i32) -> Result<Date, SqlError> {
     let invalid = || {
-        EvalError::new(
-            "22008",
+        SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
             format!("date field value out of range: {year}-{month:02}-{day:02}"),
         )
     };
@@ -91,18 +84,18 @@ pub(super) fn make_date(year: i32, month: i32, day: i32) -> Result<Date, EvalErr
     };
     Date::from_civil(astronomical, month, day).map_err(|error| match error {
         TimeError::InvalidDate { .. } => invalid(),
-        _ => EvalError::new(
-            "22008",
+        _ => SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
             format!("date out of range: {year}-{month:02}-{day:02}"),
         ),
     })
 }
 
 /// Microseconds since midnight; 24:00:00 is allowed.
-pub(super) fn time_of_day(hour: i32, minute: i32, second: f64) -> Result<Time, EvalError> {
+pub(super) fn time_of_day(hour: i32, minute: i32, second: f64) -> Result<Time, SqlError> {
     let invalid = || {
-        EvalError::new(
-            "22008",
+        SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
             format!("time field value out of range: {hour}:{minute:02}:{second:02}"),
         )
     };

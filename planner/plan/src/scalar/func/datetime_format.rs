@@ -1,6 +1,6 @@
 //! Templates of dates and times, as `to_char` and `to_date` read them: `YYYY-MM-DD HH24:MI:SS`.
 
-use crate::error::EvalError;
+use repr::{SqlError, SqlState};
 
 /// How the letters of a name or mark are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -187,14 +187,17 @@ fn prefix<'t>(text: &'t str, name: &str) -> Option<&'t str> {
 const TEMPLATE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Fails if a template is too long to be read.
-pub(super) fn check_template(text: &str) -> Result<(), EvalError> {
+pub(super) fn check_template(text: &str) -> Result<(), SqlError> {
     match text.len() <= TEMPLATE_BYTES_MAX {
         true => Ok(()),
-        false => Err(EvalError::new("54000", "format string is too long")),
+        false => Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            "format string is too long",
+        )),
     }
 }
 
-pub(super) fn parse(text: &str) -> Result<Template, EvalError> {
+pub(super) fn parse(text: &str) -> Result<Template, SqlError> {
     check_template(text)?;
     let mut template = Template::default();
     let mut rest = text;

@@ -1,8 +1,7 @@
 //! Trigonometry in degrees, exact where the result is (`sind(30)` is 0.5), and the inverse hyperbolic functions.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
-use repr::{Datum, Level};
+use repr::{Datum, Level, SqlError, SqlState};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("dsind", |_, _, a, _| in_degrees(a, sind)).since(Level(1)),
@@ -50,8 +49,11 @@ pub(super) static TABLE: &[FuncDef] = &[
     .since(Level(1)),
 ];
 
-fn out_of_range() -> EvalError {
-    EvalError::new("22003", "input is out of range")
+fn out_of_range() -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        "input is out of range",
+    )
 }
 
 fn in_degrees<'a>(a: &[Datum<'a>], f: impl Fn(f64) -> f64) -> EvalResult<'a> {

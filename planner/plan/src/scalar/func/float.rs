@@ -1,15 +1,20 @@
 //! float4 and float8. Results that leave the range of the type from finite arguments are errors, as in PostgreSQL.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
-use repr::Datum;
+use repr::{Datum, SqlError, SqlState};
 
-fn overflow() -> EvalError {
-    EvalError::new("22003", "value out of range: overflow")
+fn overflow() -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        "value out of range: overflow",
+    )
 }
 
-fn underflow() -> EvalError {
-    EvalError::new("22003", "value out of range: underflow")
+fn underflow() -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        "value out of range: underflow",
+    )
 }
 
 /// The table rows of the arithmetic of one width.
@@ -51,7 +56,7 @@ macro_rules! arithmetic {
             FuncDef::fallible($div, |_, _, a, _| {
                 let (x, y) = (a[0].$unwrap(), a[1].$unwrap());
                 if y == 0.0 && !x.is_nan() {
-                    return Err(EvalError::division_by_zero());
+                    return Err(SqlError::division_by_zero());
                 }
                 let quotient = x / y;
                 if quotient.is_infinite() && x.is_finite() {
@@ -183,8 +188,8 @@ fn sign(x: f64) -> f64 {
 
 fn sqrt<'a>(x: f64) -> EvalResult<'a> {
     if x < 0.0 {
-        return Err(EvalError::new(
-            "2201F",
+        return Err(SqlError::new(
+            SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
             "cannot take square root of a negative number",
         ));
     }
@@ -204,14 +209,17 @@ fn exp<'a>(x: f64) -> EvalResult<'a> {
 
 fn pow<'a>(x: f64, y: f64) -> EvalResult<'a> {
     if x == 0.0 && y < 0.0 {
-        return Err(EvalError::new(
-            "2201F",
+        return Err(SqlError::new(
+            SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
             "zero raised to a negative power is undefined",
         ));
     }
     if x < 0.0 && y.is_finite() && y.fract() != 0.0 {
         let message = "a negative number raised to a non-integer power yields a complex result";
-        return Err(EvalError::new("2201F", message));
+        return Err(SqlError::new(
+            SqlState::INVALID_ARGUMENT_FOR_POWER_FUNCTION,
+            message,
+        ));
     }
     let result = x.powf(y);
     if result.is_infinite() && x.is_finite() && y.is_finite() {
@@ -223,13 +231,16 @@ fn pow<'a>(x: f64, y: f64) -> EvalResult<'a> {
     Ok(Datum::Float64(result))
 }
 
-fn log_argument(x: f64) -> Result<f64, EvalError> {
+fn log_argument(x: f64) -> Result<f64, SqlError> {
     if x == 0.0 {
-        return Err(EvalError::new("2201E", "cannot take logarithm of zero"));
+        return Err(SqlError::new(
+            SqlState::INVALID_ARGUMENT_FOR_LOGARITHM,
+            "cannot take logarithm of zero",
+        ));
     }
     if x < 0.0 {
-        return Err(EvalError::new(
-            "2201E",
+        return Err(SqlError::new(
+            SqlState::INVALID_ARGUMENT_FOR_LOGARITHM,
             "cannot take logarithm of a negative number",
         ));
     }
@@ -237,17 +248,23 @@ fn log_argument(x: f64) -> Result<f64, EvalError> {
 }
 
 /// The argument of a trigonometric function.
-fn finite(x: f64) -> Result<f64, EvalError> {
+fn finite(x: f64) -> Result<f64, SqlError> {
     if x.is_infinite() {
-        Err(EvalError::new("22003", "input is out of range"))
+        Err(SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "input is out of range",
+        ))
     } else {
         Ok(x)
     }
 }
 
-fn unit(x: f64) -> Result<f64, EvalError> {
+fn unit(x: f64) -> Result<f64, SqlError> {
     if x.abs() > 1.0 {
-        Err(EvalError::new("22003", "input is out of range"))
+        Err(SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "input is out of range",
+        ))
     } else {
         Ok(x)
     }

@@ -3,9 +3,8 @@
 use super::quote::{quote_ident, quote_literal};
 use super::text::check_length;
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, Level, RowArena, SqlType};
+use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 use std::iter::Peekable;
 use std::str::Chars;
 
@@ -63,15 +62,18 @@ struct Formatter<'s, 'a> {
     out: String,
 }
 
-fn unterminated() -> EvalError {
-    let mut error = EvalError::new("22023", "unterminated format() type specifier");
+fn unterminated() -> SqlError {
+    let mut error = SqlError::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        "unterminated format() type specifier",
+    );
     error.hint = Some("For a single \"%\" use \"%%\".".to_owned());
     error
 }
 
 impl<'a> Formatter<'_, 'a> {
     /// `%[position$][-][width]type`; the percent sign has been read.
-    fn specifier(&mut self, chars: &mut Peekable<Chars<'_>>) -> Result<(), EvalError> {
+    fn specifier(&mut self, chars: &mut Peekable<Chars<'_>>) -> Result<(), SqlError> {
         let mut width = number(chars)?;
         let position = match width {
             Some(n) if chars.next_if_eq(&'$').is_some() => {
@@ -95,8 +97,8 @@ impl<'a> Formatter<'_, 'a> {
         }
         let kind = chars.next().ok_or_else(unterminated)?;
         if !matches!(kind, 's' | 'I' | 'L') {
-            let mut error = EvalError::new(
-                "22023",
+            let mut error = SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
                 format!("unrecognized format() type specifier \"{kind}\""),
             );
             error.hint = Some("For a single \"%\" use \"%%\".".to_owned());
@@ -110,11 +112,11 @@ impl<'a> Formatter<'_, 'a> {
         Ok(())
     }
 
-    fn argument(&mut self, position: Option<usize>) -> Result<Datum<'a>, EvalError> {
+    fn argument(&mut self, position: Option<usize>) -> Result<Datum<'a>, SqlError> {
         let index = match position {
             Some(0) => {
-                return Err(EvalError::new(
-                    "22023",
+                return Err(SqlError::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
                     "format specifies argument 0, but arguments are numbered from 1",
                 ));
             }
@@ -122,18 +124,20 @@ impl<'a> Formatter<'_, 'a> {
             None => self.next,
         };
         self.next = index + 1;
-        self.args
-            .get(index)
-            .copied()
-            .ok_or_else(|| EvalError::new("22023", "too few arguments for format()"))
+        self.args.get(index).copied().ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "too few arguments for format()",
+            )
+        })
     }
 
     /// The width that `*` or `*n$` takes from an argument.
-    fn width_argument(&mut self, chars: &mut Peekable<Chars<'_>>) -> Result<i32, EvalError> {
+    fn width_argument(&mut self, chars: &mut Peekable<Chars<'_>>) -> Result<i32, SqlError> {
         let position = number(chars)?;
         if position.is_some() && chars.next_if_eq(&'$').is_none() {
-            return Err(EvalError::new(
-                "22023",
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
                 "width argument position must be ended by \"$\"",
             ));
         }
@@ -141,12 +145,15 @@ impl<'a> Formatter<'_, 'a> {
             Datum::Null => Ok(0),
             Datum::Int32(n) => Ok(n),
             Datum::String(s) => s.trim().parse().map_err(|_| {
-                EvalError::new(
-                    "22P02",
+                SqlError::new(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
                     format!("invalid input syntax for type integer: \"{s}\""),
                 )
             }),
-            _ => Err(EvalError::new("22023", "width argument must be an integer")),
+            _ => Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                "width argument must be an integer",
+            )),
         }
     }
 
@@ -162,13 +169,13 @@ impl<'a> Formatter<'_, 'a> {
     }
 }
 
-fn converted(ctx: &EvalCtx, kind: char, value: Datum<'_>) -> Result<String, EvalError> {
+fn converted(ctx: &EvalCtx, kind: char, value: Datum<'_>) -> Result<String, SqlError> {
     let text = match value {
         Datum::Null => {
             return match kind {
                 'L' => Ok("NULL".to_owned()),
-                'I' => Err(EvalError::new(
-                    "22004",
+                'I' => Err(SqlError::new(
+                    SqlState::NULL_VALUE_NOT_ALLOWED,
                     "null values cannot be formatted as an SQL identifier",
                 )),
                 _ => Ok(String::new()),
@@ -190,12 +197,15 @@ fn converted(ctx: &EvalCtx, kind: char, value: Datum<'_>) -> Result<String, Eval
 /// The most that a width or position can be: more could not be held in memory.
 const NUMBER_MAX: usize = super::text::TEXT_BYTES_MAX;
 
-fn number(chars: &mut Peekable<Chars<'_>>) -> Result<Option<usize>, EvalError> {
+fn number(chars: &mut Peekable<Chars<'_>>) -> Result<Option<usize>, SqlError> {
     let mut value = None;
     while let Some(digit) = chars.next_if(char::is_ascii_digit) {
         let next = value.unwrap_or(0) * 10 + (digit as usize - '0' as usize);
         if next > NUMBER_MAX {
-            return Err(EvalError::new("22003", "number is out of range"));
+            return Err(SqlError::new(
+                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                "number is out of range",
+            ));
         }
         value = Some(next);
     }

@@ -1,9 +1,8 @@
 //! Values at a place in a group: of an array of records with one field each, in ascending order.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{ArrayDim, Datum, Interval, Level, RowArena, SqlType};
+use repr::{ArrayDim, Datum, Interval, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // array_percentile_disc(values, fraction, whether they are read backwards): the first value that so much of the group is not after.
@@ -50,7 +49,7 @@ fn at_fractions<'a>(a: &[Datum<'a>], arena: &'a RowArena, pick: &Pick) -> EvalRe
     let at = |fraction: Datum<'a>| match fraction {
         Datum::Float64(fraction) if !(0.0..=1.0).contains(&fraction) => {
             let message = format!("percentile value {fraction} is not between 0 and 1");
-            Err(EvalError::new("22003", message))
+            Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message))
         }
         Datum::Float64(fraction) if !values.is_empty() => pick(&values, fraction),
         _ => Ok(Datum::Null),
@@ -90,7 +89,7 @@ fn continuous<'a>(values: &[Datum<'a>], fraction: f64) -> EvalResult<'a> {
     })
 }
 
-fn between(low: Interval, high: Interval, share: f64) -> Result<Interval, EvalError> {
+fn between(low: Interval, high: Interval, share: f64) -> Result<Interval, SqlError> {
     let step = high.checked_sub(low)?.checked_mul(share)?;
     Ok(low.checked_add(step)?)
 }

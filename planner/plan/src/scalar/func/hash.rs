@@ -1,10 +1,9 @@
 //! Digests, and the functions of the extension pgcrypto that are made of them.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use hmac::{Hmac, KeyInit, Mac};
 use md5::{Digest, Md5};
-use repr::{Datum, Level, RowArena};
+use repr::{Datum, Level, RowArena, SqlError, SqlState};
 use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512};
 
@@ -82,9 +81,9 @@ fn hmac<'a>(name: &str, key: &[u8], of: &[u8], arena: &'a RowArena) -> EvalResul
     Ok(Datum::Bytes(arena.push_bytes(&code)))
 }
 
-fn no_algorithm(name: &str) -> EvalError {
+fn no_algorithm(name: &str) -> SqlError {
     let message = format!("Cannot use \"{name}\": No such hash algorithm");
-    EvalError::new("22023", message)
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
 /// MD5 in lower-case hexadecimal.

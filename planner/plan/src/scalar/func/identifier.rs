@@ -1,9 +1,8 @@
 //! `parse_ident` takes a qualified name apart; `unistr` resolves Unicode escapes.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, Level, RowArena, SqlType};
+use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("parse_ident", parse_ident).since(Level(1)),
@@ -24,10 +23,8 @@ fn parse_ident<'a>(
     let strict = a.get(1).is_none_or(|strict| strict.unwrap_bool());
     let invalid = |detail: &str| {
         let message = format!("string is not a valid identifier: \"{text}\"");
-        EvalError {
-            detail: (!detail.is_empty()).then(|| detail.to_owned()),
-            ..EvalError::new("22023", message)
-        }
+        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+            .with_optional_detail((!detail.is_empty()).then(|| detail.to_owned()))
     };
     let is_blank = |c: char| matches!(c, ' ' | '\t' | '\n' | '\r' | '\x0b' | '\x0c');
     let starts = |c: char| c.is_ascii_alphabetic() || c == '_' || !c.is_ascii();
@@ -79,12 +76,12 @@ fn parse_ident<'a>(
 }
 
 /// `\XXXX`, `\+XXXXXX`, `\uXXXX` and `\UXXXXXXXX` are characters, `\\` a backslash.
-fn unistr(text: &str) -> Result<String, EvalError> {
+fn unistr(text: &str) -> Result<String, SqlError> {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     // The first half of a character in UTF-16.
     let mut high: Option<u32> = None;
-    let unpaired = || EvalError::new("42601", "invalid Unicode surrogate pair");
+    let unpaired = || SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode surrogate pair");
     while let Some(at) = rest.find('\\') {
         if high.is_some() && at > 0 {
             return Err(unpaired());
@@ -111,10 +108,9 @@ fn unistr(text: &str) -> Result<String, EvalError> {
             .and_then(|code| u32::from_str_radix(code, 16).ok());
         let Some(code) = code else {
             let hint = "Unicode escapes must be \\XXXX, \\+XXXXXX, \\uXXXX, or \\UXXXXXXXX.";
-            return Err(EvalError {
-                hint: Some(hint.to_owned()),
-                ..EvalError::new("42601", "invalid Unicode escape")
-            });
+            return Err(
+                SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape").with_hint(hint),
+            );
         };
         rest = &escape[skipped + digits..];
         let code = match (high.take(), code) {
@@ -127,7 +123,9 @@ fn unistr(text: &str) -> Result<String, EvalError> {
             (_, _) => return Err(unpaired()),
         };
         let c = char::from_u32(code).filter(|c| *c != '\0');
-        out.push(c.ok_or_else(|| EvalError::new("42601", "invalid Unicode escape value"))?);
+        out.push(c.ok_or_else(|| {
+            SqlError::new(SqlState::SYNTAX_ERROR, "invalid Unicode escape value")
+        })?);
     }
     if high.is_some() {
         return Err(unpaired());

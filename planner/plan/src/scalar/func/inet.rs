@@ -1,8 +1,7 @@
 //! Functions and operators of `inet` and `cidr`.
 
 use super::{EvalFn, EvalResult, FuncDef};
-use crate::error::EvalError;
-use repr::{Datum, Inet, Level};
+use repr::{Datum, Inet, Level, SqlError, SqlState};
 
 const fn strict(name: &'static str, f: EvalFn) -> FuncDef {
     FuncDef::strict(name, f).since(Level(1))
@@ -98,21 +97,26 @@ fn test<'a>(a: &[Datum<'a>], holds: fn(Inet, Inet) -> bool) -> EvalResult<'a> {
 }
 
 /// -1 stands for the whole address.
-fn with_prefix(a: &[Datum<'_>]) -> Result<Inet, EvalError> {
+fn with_prefix(a: &[Datum<'_>]) -> Result<Inet, SqlError> {
     let (value, wanted) = (a[0].unwrap_inet(), a[1].unwrap_int32());
     let bits = match wanted {
         -1 => Some(value.width()),
         bits => u8::try_from(bits).ok(),
     };
     bits.and_then(|bits| Inet::new(value.is_v6(), value.address(), bits))
-        .ok_or_else(|| EvalError::new("22023", format!("invalid mask length: {wanted}")))
+        .ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("invalid mask length: {wanted}"),
+            )
+        })
 }
 
-fn of_one_family(a: &[Datum<'_>], verb: &str) -> Result<(Inet, Inet), EvalError> {
+fn of_one_family(a: &[Datum<'_>], verb: &str) -> Result<(Inet, Inet), SqlError> {
     let (left, right) = (a[0].unwrap_inet(), a[1].unwrap_inet());
     if left.is_v6() != right.is_v6() {
         let message = format!("cannot {verb} inet values of different sizes");
-        return Err(EvalError::new("22023", message));
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
     }
     Ok((left, right))
 }
@@ -130,6 +134,9 @@ fn moved(value: Inet, distance: i128) -> EvalResult<'static> {
     moved.map(Datum::Inet).ok_or_else(out_of_range)
 }
 
-fn out_of_range() -> EvalError {
-    EvalError::new("22003", "result is out of range")
+fn out_of_range() -> SqlError {
+    SqlError::new(
+        SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+        "result is out of range",
+    )
 }

@@ -1,8 +1,7 @@
 //! Arithmetic and bit operations of int2, int4 and int8.
 
 use super::FuncDef;
-use crate::error::EvalError;
-use repr::Datum;
+use repr::{Datum, SqlError};
 
 /// The table rows of one width. `$shift` is the type that shifts are computed in: PostgreSQL promotes int2 to int4 there.
 macro_rules! family {
@@ -13,52 +12,52 @@ macro_rules! family {
             FuncDef::fallible($pl, |_, _, a, _| {
                 match a[0].$unwrap().checked_add(a[1].$unwrap()) {
                     Some(v) => Ok(Datum::$variant(v)),
-                    None => Err(EvalError::out_of_range($type_name)),
+                    None => Err(SqlError::out_of_range($type_name)),
                 }
             })
             .commutes_to($pl),
             FuncDef::fallible($mi, |_, _, a, _| {
                 match a[0].$unwrap().checked_sub(a[1].$unwrap()) {
                     Some(v) => Ok(Datum::$variant(v)),
-                    None => Err(EvalError::out_of_range($type_name)),
+                    None => Err(SqlError::out_of_range($type_name)),
                 }
             }),
             FuncDef::fallible($mul, |_, _, a, _| {
                 match a[0].$unwrap().checked_mul(a[1].$unwrap()) {
                     Some(v) => Ok(Datum::$variant(v)),
-                    None => Err(EvalError::out_of_range($type_name)),
+                    None => Err(SqlError::out_of_range($type_name)),
                 }
             })
             .commutes_to($mul),
             FuncDef::fallible($div, |_, _, a, _| {
                 let (x, y) = (a[0].$unwrap(), a[1].$unwrap());
                 if y == 0 {
-                    return Err(EvalError::division_by_zero());
+                    return Err(SqlError::division_by_zero());
                 }
                 x.checked_div(y)
                     .map(Datum::$variant)
-                    .ok_or_else(|| EvalError::out_of_range($type_name))
+                    .ok_or_else(|| SqlError::out_of_range($type_name))
             }),
             FuncDef::fallible($modulo, |_, _, a, _| {
                 let (x, y) = (a[0].$unwrap(), a[1].$unwrap());
                 if y == 0 {
-                    return Err(EvalError::division_by_zero());
+                    return Err(SqlError::division_by_zero());
                 }
                 Ok(Datum::$variant(x.wrapping_rem(y)))
             }),
             FuncDef::fallible($um, |_, _, a, _| match a[0].$unwrap().checked_neg() {
                 Some(v) => Ok(Datum::$variant(v)),
-                None => Err(EvalError::out_of_range($type_name)),
+                None => Err(SqlError::out_of_range($type_name)),
             }),
             FuncDef::fallible($abs, |_, _, a, _| match a[0].$unwrap().checked_abs() {
                 Some(v) => Ok(Datum::$variant(v)),
-                None => Err(EvalError::out_of_range($type_name)),
+                None => Err(SqlError::out_of_range($type_name)),
             }),
             FuncDef::fallible($gcd, |_, _, a, _| {
                 let divisor = gcd(i128::from(a[0].$unwrap()), i128::from(a[1].$unwrap()));
                 <$int>::try_from(divisor)
                     .map(Datum::$variant)
-                    .map_err(|_| EvalError::out_of_range($type_name))
+                    .map_err(|_| SqlError::out_of_range($type_name))
             }),
             FuncDef::fallible($lcm, |_, _, a, _| {
                 let (x, y) = (i128::from(a[0].$unwrap()), i128::from(a[1].$unwrap()));
@@ -69,7 +68,7 @@ macro_rules! family {
                 };
                 <$int>::try_from(multiple)
                     .map(Datum::$variant)
-                    .map_err(|_| EvalError::out_of_range($type_name))
+                    .map_err(|_| SqlError::out_of_range($type_name))
             }),
             FuncDef::strict($and, |_, _, a, _| {
                 Ok(Datum::$variant(a[0].$unwrap() & a[1].$unwrap()))

@@ -16,9 +16,8 @@ mod search;
 pub use rows::{JsonRows, RecordColumn};
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use repr::json::{JsonValue, JsonbWriter};
-use repr::{Datum, JsonbRef, RowArena};
+use repr::{Datum, JsonbRef, RowArena, SqlError, SqlState};
 
 pub(super) static TABLES: [&[FuncDef]; 7] = [
     access::TABLE,
@@ -30,14 +29,14 @@ pub(super) static TABLES: [&[FuncDef]; 7] = [
     search::TABLE,
 ];
 
-fn invalid(message: impl Into<String>) -> EvalError {
-    EvalError::new("22023", message)
+fn invalid(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
 /// A `jsonb` value that is written piece by piece.
 fn make<'a>(
     arena: &'a RowArena,
-    write: impl FnOnce(&mut JsonbWriter) -> Result<(), EvalError>,
+    write: impl FnOnce(&mut JsonbWriter) -> Result<(), SqlError>,
 ) -> EvalResult<'a> {
     let mut writer = JsonbWriter::new();
     write(&mut writer)?;

@@ -2,8 +2,7 @@
 
 use super::text::check_length;
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
-use repr::{Datum, Level};
+use repr::{Datum, Level, SqlError, SqlState};
 use unicode_normalization::UnicodeNormalization;
 
 pub(super) static TABLE: &[FuncDef] = &[
@@ -17,7 +16,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("unicode_is_normalized", is_normalized).since(Level(1)),
 ];
 
-fn normalized(a: &[Datum<'_>]) -> Result<String, EvalError> {
+fn normalized(a: &[Datum<'_>]) -> Result<String, SqlError> {
     let text = a[0].unwrap_str();
     let form = a.get(1).map_or("NFC", |form| form.unwrap_str());
     Ok(match form.to_ascii_uppercase().as_str() {
@@ -27,7 +26,7 @@ fn normalized(a: &[Datum<'_>]) -> Result<String, EvalError> {
         "NFKD" => text.nfkd().collect(),
         _ => {
             let message = format!("invalid normalization form: {form}");
-            return Err(EvalError::new("22023", message));
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
     })
 }

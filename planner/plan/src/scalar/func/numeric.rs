@@ -9,9 +9,8 @@ pub(super) mod steps;
 
 use super::{EvalResult, FuncDef};
 use crate::effort::effort;
-use crate::error::EvalError;
 use repr::numeric::Precision;
-use repr::{Datum, Decimal, Level, Numeric, NumericError, RowArena};
+use repr::{Datum, Decimal, Level, Numeric, NumericError, RowArena, SqlError, SqlState};
 
 pub(super) use compact::{TABLE as COMPACT, without_large};
 
@@ -156,15 +155,6 @@ pub(super) static TABLE: &[FuncDef] = &[
     .corrects("numeric_lcm", Level(1)),
 ];
 
-impl From<NumericError> for EvalError {
-    fn from(error: NumericError) -> EvalError {
-        EvalError {
-            detail: error.detail(),
-            ..EvalError::new(error.sqlstate(), error.to_string())
-        }
-    }
-}
-
 pub(super) fn done<'a>(
     result: Result<Decimal, NumericError>,
     arena: &'a RowArena,
@@ -222,8 +212,13 @@ fn binary<'a>(
     done(any(&x, &y), arena)
 }
 
-fn factorial(n: i64) -> Result<Result<Decimal, NumericError>, EvalError> {
-    let undefined = || EvalError::new("22003", "factorial of a negative number is undefined");
+fn factorial(n: i64) -> Result<Result<Decimal, NumericError>, SqlError> {
+    let undefined = || {
+        SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "factorial of a negative number is undefined",
+        )
+    };
     Decimal::factorial(n).ok_or_else(undefined)
 }
 

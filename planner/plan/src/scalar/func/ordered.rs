@@ -2,9 +2,8 @@
 
 use super::text::check_length;
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{ArrayDim, Datum, Level, RowArena, SqlType};
+use repr::{ArrayDim, Datum, Level, RowArena, SqlError, SqlState, SqlType};
 use std::cmp::Ordering;
 
 pub(super) static TABLE: &[FuncDef] = &[
@@ -80,15 +79,21 @@ fn stacked<'a>(values: &[Datum<'a>], arena: &'a RowArena) -> EvalResult<'a> {
     let mut dims: Option<Vec<ArrayDim>> = None;
     for value in values {
         let Datum::Array(array) = value else {
-            return Err(EvalError::new("22004", "cannot accumulate null arrays"));
+            return Err(SqlError::new(
+                SqlState::NULL_VALUE_NOT_ALLOWED,
+                "cannot accumulate null arrays",
+            ));
         };
         let inner: Vec<ArrayDim> = array.dims().collect();
         if inner.is_empty() {
-            return Err(EvalError::new("2202E", "cannot accumulate empty arrays"));
+            return Err(SqlError::new(
+                SqlState::ARRAY_SUBSCRIPT_ERROR,
+                "cannot accumulate empty arrays",
+            ));
         }
         if dims.as_ref().is_some_and(|dims| *dims != inner) {
             let message = "cannot accumulate arrays of different dimensionality";
-            return Err(EvalError::new("2202E", message));
+            return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
         }
         dims = Some(inner);
     }
@@ -147,8 +152,7 @@ fn bytes_ordered<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scalar::Func;
-    use crate::scalar::ScalarExpr;
+    use crate::scalar::{Func, ScalarExpr};
     use repr::{Row, RowPacker};
 
     fn records(rows: &[&[Datum<'_>]]) -> Row {

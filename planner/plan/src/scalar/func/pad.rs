@@ -3,7 +3,7 @@
 use super::text::check_length;
 use super::{EvalResult, FuncDef};
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, RowArena, SqlType};
+use repr::{Datum, RowArena, SqlError, SqlType};
 use std::collections::HashSet;
 
 pub(super) static TABLE: &[FuncDef] = &[
@@ -56,7 +56,7 @@ fn is_in(set: &str) -> impl Fn(char) -> bool {
 }
 
 /// What [`lpad`] and [`rpad`] share: the text cut to its length, and the fill that is missing.
-fn pad<'a>(a: &[Datum<'a>]) -> Result<(&'a str, String), crate::EvalError> {
+fn pad<'a>(a: &[Datum<'a>]) -> Result<(&'a str, String), SqlError> {
     let (s, length) = (
         a[0].unwrap_str(),
         usize::try_from(a[1].unwrap_int32()).unwrap_or(0),

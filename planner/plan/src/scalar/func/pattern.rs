@@ -3,9 +3,8 @@
 use super::text::lower;
 use super::{EvalResult, FuncDef};
 use crate::effort::effort;
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, RowArena, SqlType};
+use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("textlike", |_, _, a, _| {
@@ -32,7 +31,7 @@ pub(super) static TABLE: &[FuncDef] = &[
 const LONG: usize = 4096;
 
 /// Whether the whole of `text` matches the pattern: `%` any characters, `_` one, `\` takes the next character literally.
-pub fn like(text: &str, pattern: &str) -> Result<bool, EvalError> {
+pub fn like(text: &str, pattern: &str) -> Result<bool, SqlError> {
     // Of an array of patterns each is compared.
     if text.len() >= LONG {
         effort(text.len() / 8)?;
@@ -66,7 +65,7 @@ fn like_segments(text: &str, pattern: &str) -> bool {
 
 /// Any pattern. After a mismatch only the last `%` needs to take more: what earlier ones took can stay. Where much of the pattern matches at each place, that takes as many steps
 /// as text and pattern have together, multiplied.
-fn like_general(text: &[u8], pattern: &[u8]) -> Result<bool, EvalError> {
+fn like_general(text: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
     let (mut t, mut p) = (0, 0);
     let mut retry: Option<(usize, usize)> = None;
     let mut steps = 0;
@@ -87,8 +86,8 @@ fn like_general(text: &[u8], pattern: &[u8]) -> Result<bool, EvalError> {
             }
             Some(b'\\') => match pattern.get(p + 1) {
                 None => {
-                    return Err(EvalError::new(
-                        "22025",
+                    return Err(SqlError::new(
+                        SqlState::INVALID_ESCAPE_SEQUENCE,
                         "LIKE pattern must not end with escape character",
                     ));
                 }
@@ -134,7 +133,7 @@ fn char_width(first: u8) -> usize {
     }
 }
 
-pub fn ilike(text: &str, pattern: &str) -> Result<bool, EvalError> {
+pub fn ilike(text: &str, pattern: &str) -> Result<bool, SqlError> {
     like(&lower(text), &lower(pattern))
 }
 
@@ -148,7 +147,7 @@ fn like_escape<'a>(
     let mut escape_chars = escape.chars();
     let escape = escape_chars.next();
     if escape_chars.next().is_some() {
-        let mut error = EvalError::new("22025", "invalid escape string");
+        let mut error = SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, "invalid escape string");
         error.hint = Some("Escape string must be empty or one character.".to_owned());
         return Err(error);
     }

@@ -1,9 +1,8 @@
 //! `RANGE BETWEEN x PRECEDING AND y FOLLOWING`: how far the frame of a row reaches from the row's value.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, Interval, Level, Numeric, RowArena, SqlType};
+use repr::{Datum, Interval, Level, Numeric, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // frame_reach(value, offset, is_end, is_following, is_descending): the last value that is in the frame, in the form that `window::comparable` gives values. NULL for NULL: its
@@ -31,7 +30,7 @@ fn frame_reach<'a>(
     if offset.is_null() {
         let which = if is_end { "ending" } else { "starting" };
         let message = format!("frame {which} offset must not be null");
-        return Err(EvalError::new("22004", message));
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
     }
     if value.is_null() {
         return Ok(Datum::Null);
@@ -104,11 +103,11 @@ fn frame_reach<'a>(
     })
 }
 
-fn check(is_invalid: bool) -> Result<(), EvalError> {
+fn check(is_invalid: bool) -> Result<(), SqlError> {
     match is_invalid {
         false => Ok(()),
-        true => Err(EvalError::new(
-            "22013",
+        true => Err(SqlError::new(
+            SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE,
             "invalid preceding or following size in window function",
         )),
     }

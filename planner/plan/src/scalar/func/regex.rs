@@ -10,10 +10,10 @@ use super::array::check_elements;
 use super::text::check_length;
 use super::{EvalResult, FuncDef};
 use crate::effort::{effort, wanted};
-use crate::error::EvalError;
-use ::regex::RegexBuilder;
+use Rules::{First, Preferred};
 use pattern::{Found, Pattern, Search};
-use repr::{Datum, Level, Row, RowArena, RowPacker};
+use regex::RegexBuilder;
+use repr::{Datum, Level, Row, RowArena, RowPacker, SqlError, SqlState};
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -31,8 +31,6 @@ pub(crate) enum Rules {
     /// PostgreSQL's: the longest or the shortest one, as the pattern prefers.
     Preferred,
 }
-
-use Rules::{First, Preferred};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("regex_match", |_, _, a, _| is_match(a, false, Preferred))
@@ -137,7 +135,7 @@ struct Flags {
 }
 
 impl Flags {
-    fn parse(text: &str) -> Result<Flags, EvalError> {
+    fn parse(text: &str) -> Result<Flags, SqlError> {
         let mut flags = Flags::default();
         for c in text.chars() {
             match c {
@@ -152,11 +150,11 @@ impl Flags {
                 'b' | 'e' | 'p' | 'w' => {
                     let message =
                         format!("the option \"{c}\" of regular expressions is not supported");
-                    return Err(EvalError::new("0A000", message));
+                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
                 }
                 other => {
                     let message = format!("invalid regular expression option: \"{other}\"");
-                    return Err(EvalError::new("22023", message));
+                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
                 }
             }
         }
@@ -177,7 +175,7 @@ thread_local! {
     static CACHE: RefCell<Vec<Cached>> = const { RefCell::new(Vec::new()) };
 }
 
-fn compiled(pattern: &str, flags: Flags, rules: Rules) -> Result<Rc<Pattern>, EvalError> {
+fn compiled(pattern: &str, flags: Flags, rules: Rules) -> Result<Rc<Pattern>, SqlError> {
     CACHE.with_borrow_mut(|cache| {
         if let Some(at) = cache
             .iter()
@@ -211,7 +209,7 @@ fn compiled(pattern: &str, flags: Flags, rules: Rules) -> Result<Rc<Pattern>, Ev
 }
 
 /// The compiled pattern, and whether it takes much memory.
-fn compile(pattern: &str, mut flags: Flags, rules: Rules) -> Result<(Pattern, bool), EvalError> {
+fn compile(pattern: &str, mut flags: Flags, rules: Rules) -> Result<(Pattern, bool), SqlError> {
     if syntax::cost(pattern) > COST_MAX {
         return Err(syntax::too_complex());
     }
@@ -245,7 +243,7 @@ fn compile(pattern: &str, mut flags: Flags, rules: Rules) -> Result<(Pattern, bo
 }
 
 /// A pattern that crate `regex` alone reads and searches.
-fn as_written(pattern: &str, flags: Flags, program_bytes_max: usize) -> Result<Pattern, EvalError> {
+fn as_written(pattern: &str, flags: Flags, program_bytes_max: usize) -> Result<Pattern, SqlError> {
     let translated = match flags.literal {
         true => ::regex::escape(pattern),
         false => syntax::translate(pattern)?,
@@ -283,7 +281,7 @@ fn with_regex<'a>(
     f(&regex, flags)
 }
 
-fn matches(a: &[Datum<'_>], case_insensitive: bool, rules: Rules) -> Result<bool, EvalError> {
+fn matches(a: &[Datum<'_>], case_insensitive: bool, rules: Rules) -> Result<bool, SqlError> {
     let flags = Flags {
         case_insensitive,
         ..Flags::default()
@@ -298,7 +296,7 @@ pub(super) fn like_regex(
     text: &str,
     pattern: &str,
     flags: repr::json::path::RegexFlags,
-) -> Result<bool, EvalError> {
+) -> Result<bool, SqlError> {
     let flags = Flags {
         case_insensitive: flags.ignore_case,
         newline_stops: !flags.dot_all,
@@ -337,7 +335,7 @@ struct Looks {
 
 impl Looks {
     /// Before a search in so many bytes.
-    fn search(&mut self, bytes: usize) -> Result<(), EvalError> {
+    fn search(&mut self, bytes: usize) -> Result<(), SqlError> {
         self.searched += bytes;
         if self.searched > BYTES_PER_LOOK {
             self.searched = 0;
@@ -367,7 +365,7 @@ impl<'r, 't> Matches<'r, 't> {
 
     /// # Errors
     /// The search is not wanted any more.
-    fn next(&mut self) -> Result<Option<Found<'t>>, EvalError> {
+    fn next(&mut self) -> Result<Option<Found<'t>>, SqlError> {
         let Some(from) = self.from.take() else {
             return Ok(None);
         };
@@ -384,7 +382,7 @@ impl<'r, 't> Matches<'r, 't> {
     }
 
     /// The match after so many others.
-    fn nth(mut self, skipped: usize) -> Result<Option<Found<'t>>, EvalError> {
+    fn nth(mut self, skipped: usize) -> Result<Option<Found<'t>>, SqlError> {
         for _ in 0..skipped {
             if self.next()?.is_none() {
                 return Ok(None);
@@ -395,28 +393,28 @@ impl<'r, 't> Matches<'r, 't> {
 }
 
 /// The byte at which the character of this number (from 1) begins; `None` if it is beyond the end.
-fn start_byte(text: &str, start: i32) -> Result<Option<usize>, EvalError> {
+fn start_byte(text: &str, start: i32) -> Result<Option<usize>, SqlError> {
     let skipped = parameter("start", start, 1)? - 1;
     let mut bytes = text.char_indices().map(|(at, _)| at).chain([text.len()]);
     Ok(bytes.nth(skipped))
 }
 
 /// A parameter that is at least so large.
-fn parameter(name: &str, value: i32, least: i32) -> Result<usize, EvalError> {
+fn parameter(name: &str, value: i32, least: i32) -> Result<usize, SqlError> {
     usize::try_from(value)
         .ok()
         .filter(|_| value >= least)
         .ok_or_else(|| {
             let message = format!("invalid value for parameter \"{name}\": {value}");
-            EvalError::new("22023", message)
+            SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
         })
 }
 
-fn not_global(flags: Flags, function: &str) -> Result<(), EvalError> {
+fn not_global(flags: Flags, function: &str) -> Result<(), SqlError> {
     match flags.global {
         false => Ok(()),
-        true => Err(EvalError::new(
-            "22023",
+        true => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("{function}() does not support the \"global\" option"),
         )),
     }
@@ -478,7 +476,7 @@ fn regexp_substr<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
 }
 
 /// The rows of `regexp_matches(text, pattern [, flags])`: the groups of each match, or the whole match if there are none.
-pub(crate) fn regexp_matches(a: &[Datum<'_>], rules: Rules) -> Result<Vec<Row>, EvalError> {
+pub(crate) fn regexp_matches(a: &[Datum<'_>], rules: Rules) -> Result<Vec<Row>, SqlError> {
     let flags = match a.get(2) {
         Some(text) => Flags::parse(text.unwrap_str())?,
         None => Flags::default(),
@@ -504,7 +502,7 @@ pub(crate) fn regexp_matches(a: &[Datum<'_>], rules: Rules) -> Result<Vec<Row>, 
 }
 
 /// The groups of a match, or the whole match if there are none. They may lie in each other: together they can be much longer than the text.
-fn groups<'t>(found: &Found<'t>) -> Result<Vec<Datum<'t>>, EvalError> {
+fn groups<'t>(found: &Found<'t>) -> Result<Vec<Datum<'t>>, SqlError> {
     let first = usize::from(found.len() > 1);
     let groups = (first..found.len()).map(|i| found.group(i));
     let bytes = groups.clone().flatten().map(str::len).sum();
@@ -526,8 +524,8 @@ pub(super) fn substring<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
 fn regexp_match<'a>(a: &[Datum<'a>], arena: &'a RowArena, rules: Rules) -> EvalResult<'a> {
     with_regex(a, 2, rules, |re, flags| {
         if flags.global {
-            let mut error = EvalError::new(
-                "22023",
+            let mut error = SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
                 "regexp_match() does not support the \"global\" option",
             );
             error.hint = Some("Use the regexp_matches function instead.".to_owned());
@@ -621,7 +619,7 @@ fn push_replacement(
     out: &mut String,
     replacement: &str,
     found: &Found<'_>,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     let mut rest = replacement;
     while let Some(at) = rest.find('\\') {
         let (plain, escape) = rest.split_at(at);

@@ -1,9 +1,8 @@
 //! `corr`, `covar_...` and `regr_...`: aggregates over pairs of numbers, which are collected first.
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, Level, RowArena, SqlType};
+use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // regression(array of records (y, x), name of the aggregate)
@@ -69,7 +68,10 @@ fn regression<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena) ->
         xy,
     } = sums;
     if is_finite && ![x, y, xx, yy, xy].iter().all(|sum| sum.is_finite()) {
-        return Err(EvalError::new("22003", "value out of range: overflow"));
+        return Err(SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            "value out of range: overflow",
+        ));
     }
     let name = a[1].unwrap_str();
     if name == "regr_count" {
@@ -93,7 +95,7 @@ fn regression<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena) ->
         "regr_r2" => Some(xy * xy / (xx * yy)),
         other => {
             let message = format!("there is no aggregate {other}");
-            return Err(EvalError::new("XX000", message));
+            return Err(SqlError::new(SqlState::INTERNAL_ERROR, message));
         }
     };
     Ok(value.map_or(Datum::Null, Datum::Float64))

@@ -2,10 +2,9 @@
 //! [`crate::scalar::sequence_calls`].
 
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::sequence_calls::{LockCall, LockFunction, SequenceCall, misplaced};
-use repr::{Datum, Level, SqlType};
+use repr::{Datum, Level, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // The first argument is the function's name.
@@ -70,8 +69,12 @@ fn lock<'a>(
     key: (i64, Option<i32>),
 ) -> EvalResult<'a> {
     let name = name.unwrap_str();
-    let function = LockFunction::by_name(name)
-        .ok_or_else(|| EvalError::new("XX000", format!("{name} is no function of locks")))?;
+    let function = LockFunction::by_name(name).ok_or_else(|| {
+        SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            format!("{name} is no function of locks"),
+        )
+    })?;
     ask(
         ctx,
         ty,

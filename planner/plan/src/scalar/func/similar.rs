@@ -1,9 +1,8 @@
 //! SIMILAR TO: SQL's patterns, written as regular expressions.
 
 use super::{EvalResult, FuncDef, Rules};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, Level, RowArena, SqlType};
+use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // similar_to_escape(pattern [, escape]): the regular expression that matches the same texts.
@@ -26,17 +25,17 @@ fn similar_to_escape<'a>(
     let mut escape = a.get(1).map_or("\\", |escape| escape.unwrap_str()).chars();
     let escape_char = escape.next();
     if escape.next().is_some() {
-        return Err(EvalError {
-            hint: Some("Escape string must be empty or one character.".to_owned()),
-            ..EvalError::new("22025", "invalid escape string")
-        });
+        return Err(
+            SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, "invalid escape string")
+                .with_hint("Escape string must be empty or one character."),
+        );
     }
     Ok(Datum::String(
         arena.push_string(translate(a[0].unwrap_str(), escape_char)?),
     ))
 }
 
-fn translate(pattern: &str, escape: Option<char>) -> Result<String, EvalError> {
+fn translate(pattern: &str, escape: Option<char>) -> Result<String, SqlError> {
     let mut out = "^(?:".to_owned();
     // How many of the quotes that mark the wanted part of a text were there.
     let mut quotes = 0;
@@ -52,7 +51,7 @@ fn translate(pattern: &str, escape: Option<char>) -> Result<String, EvalError> {
                         1 => "){1,1}(?:",
                         _ => {
                             let message = "SQL regular expression may not contain more than two escape-double-quote separators";
-                            return Err(EvalError::new("2200C", message));
+                            return Err(SqlError::new(SqlState::INVALID_USE_OF_ESCAPE_CHARACTER, message));
                         }
                     });
                     quotes += 1;

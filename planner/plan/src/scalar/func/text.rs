@@ -2,9 +2,8 @@
 
 use super::{EvalResult, FuncDef, hash};
 use crate::effort::wanted;
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
-use repr::{Datum, RowArena, SqlType};
+use repr::{Datum, RowArena, SqlError, SqlState, SqlType};
 use std::collections::HashMap;
 
 pub(super) use crate::scalar::eval::TEXT_BYTES_MAX;
@@ -107,12 +106,15 @@ fn chars(s: &str) -> i32 {
     }
 }
 
-pub(super) fn too_long() -> EvalError {
-    EvalError::new("54000", "requested length too large")
+pub(super) fn too_long() -> SqlError {
+    SqlError::new(
+        SqlState::PROGRAM_LIMIT_EXCEEDED,
+        "requested length too large",
+    )
 }
 
 /// Fails if a text of so many bytes must not be made.
-pub(super) fn check_length(bytes: usize) -> Result<(), EvalError> {
+pub(super) fn check_length(bytes: usize) -> Result<(), SqlError> {
     if bytes > TEXT_BYTES_MAX {
         Err(too_long())
     } else {
@@ -231,8 +233,8 @@ fn substr<'a>(s: &'a str, start: i32, length: Option<i32>) -> EvalResult<'a> {
     let start = i64::from(start);
     let end = match length {
         Some(n) if n < 0 => {
-            return Err(EvalError::new(
-                "22011",
+            return Err(SqlError::new(
+                SqlState::SUBSTRING_ERROR,
                 "negative substring length not allowed",
             ));
         }
@@ -258,8 +260,8 @@ fn textoverlay<'a>(
     let (s, new, start) = (a[0].unwrap_str(), a[1].unwrap_str(), a[2].unwrap_int32());
     let count = a.get(3).map_or_else(|| chars(new), |d| d.unwrap_int32());
     if start <= 0 {
-        return Err(EvalError::new(
-            "22011",
+        return Err(SqlError::new(
+            SqlState::SUBSTRING_ERROR,
             "negative substring length not allowed",
         ));
     }
@@ -323,7 +325,10 @@ fn repeat<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], arena: &'a RowArena) ->
 fn split_part<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena) -> EvalResult<'a> {
     let (s, delimiter, n) = (a[0].unwrap_str(), a[1].unwrap_str(), a[2].unwrap_int32());
     if n == 0 {
-        return Err(EvalError::new("22023", "field position must not be zero"));
+        return Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "field position must not be zero",
+        ));
     }
     if delimiter.is_empty() || s.is_empty() {
         let whole = n == 1 || n == -1;
@@ -341,19 +346,25 @@ fn split_part<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], _: &'a RowArena) ->
 fn chr<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], arena: &'a RowArena) -> EvalResult<'a> {
     let code = a[0].unwrap_int32();
     if code == 0 {
-        return Err(EvalError::new("54000", "null character not permitted"));
+        return Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
+            "null character not permitted",
+        ));
     }
     if code < 0 {
-        return Err(EvalError::new("22023", "character number must be positive"));
+        return Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "character number must be positive",
+        ));
     }
     match char::from_u32(code as u32) {
         Some(c) => Ok(Datum::String(arena.push_str(c.encode_utf8(&mut [0; 4])))),
-        None if code > 0x10_ffff => Err(EvalError::new(
-            "54000",
+        None if code > 0x10_ffff => Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
             format!("requested character too large for encoding: {code}"),
         )),
-        None => Err(EvalError::new(
-            "54000",
+        None => Err(SqlError::new(
+            SqlState::PROGRAM_LIMIT_EXCEEDED,
             format!("requested character not valid for encoding: {code}"),
         )),
     }
@@ -383,7 +394,7 @@ fn by_parts(
     text: &str,
     backwards: bool,
     mut add: impl FnMut(&str, &mut String),
-) -> Result<String, EvalError> {
+) -> Result<String, SqlError> {
     let mut made = String::with_capacity(text.len());
     let mut rest = text;
     while rest.len() > PART_BYTES {

@@ -2,10 +2,9 @@
 
 use super::date::{make_date, time_of_day};
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use repr::time::{TimeError, UNIX_TO_PG_EPOCH_USECS, USECS_PER_DAY, USECS_PER_SEC};
-use repr::{Datum, Level, PgTimestamp, RowArena, SqlType};
+use repr::{Datum, Level, PgTimestamp, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("timestamp_pl_interval", |_, _, a, _| {
@@ -98,7 +97,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     }),
 ];
 
-fn make_timestamp(a: &[Datum<'_>]) -> Result<PgTimestamp, EvalError> {
+fn make_timestamp(a: &[Datum<'_>]) -> Result<PgTimestamp, SqlError> {
     let part = |i: usize| a[i].unwrap_int32();
     let date = make_date(part(0), part(1), part(2))?;
     let time = time_of_day(part(3), part(4), a[5].unwrap_float64())?;
@@ -114,7 +113,10 @@ fn float8_timestamptz<'a>(
 ) -> EvalResult<'a> {
     let seconds = a[0].unwrap_float64();
     if seconds.is_nan() {
-        return Err(EvalError::new("22008", "timestamp cannot be NaN"));
+        return Err(SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            "timestamp cannot be NaN",
+        ));
     }
     if seconds.is_infinite() {
         let infinity = if seconds > 0.0 {
@@ -127,7 +129,10 @@ fn float8_timestamptz<'a>(
     let out_of_range = |_| {
         let mut text = String::new();
         repr::format::write_float64(seconds, 1, &mut text).expect("strings take all text");
-        EvalError::new("22008", format!("timestamp out of range: \"{text}\""))
+        SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            format!("timestamp out of range: \"{text}\""),
+        )
     };
     // The shift to the epoch first, then the rounding: as PostgreSQL does it.
     let shifted = seconds - (UNIX_TO_PG_EPOCH_USECS / USECS_PER_SEC) as f64;
@@ -139,25 +144,27 @@ fn float8_timestamptz<'a>(
 }
 
 /// `date_bin(stride, source, origin)`.
-fn bin(
-    a: &[Datum<'_>],
-    source: PgTimestamp,
-    origin: PgTimestamp,
-) -> Result<PgTimestamp, EvalError> {
+fn bin(a: &[Datum<'_>], source: PgTimestamp, origin: PgTimestamp) -> Result<PgTimestamp, SqlError> {
     let stride = a[0].unwrap_interval();
     if !source.is_finite() {
         return Ok(source);
     }
     if !origin.is_finite() {
-        return Err(EvalError::new("22008", "origin out of range"));
+        return Err(SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            "origin out of range",
+        ));
     }
     if stride.months != 0 {
         let message = "timestamps cannot be binned into intervals containing months or years";
-        return Err(EvalError::new("0A000", message));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     let stride = i128::from(stride.days) * i128::from(USECS_PER_DAY) + i128::from(stride.micros);
     if stride <= 0 {
-        return Err(EvalError::new("22008", "stride must be greater than zero"));
+        return Err(SqlError::new(
+            SqlState::DATETIME_FIELD_OVERFLOW,
+            "stride must be greater than zero",
+        ));
     }
     let since = i128::from(source.0) - i128::from(origin.0);
     let start = i128::from(origin.0) + since.div_euclid(stride) * stride;

@@ -2,10 +2,9 @@
 
 use super::datetime_format::{Case, DAYS, Field, Item, MONTHS, ROMAN_MONTHS, Template, parse};
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use repr::time::{USECS_PER_HOUR, USECS_PER_MINUTE, USECS_PER_SEC};
-use repr::{Datum, Interval, PgTimestamp, RowArena, SqlType};
+use repr::{Datum, Interval, PgTimestamp, RowArena, SqlError, SqlState, SqlType};
 use std::fmt::Write;
 
 pub(super) static TABLE: &[FuncDef] = &[
@@ -121,7 +120,7 @@ impl Parts {
         }
     }
 
-    fn write(&self, template: &Template) -> Result<String, EvalError> {
+    fn write(&self, template: &Template) -> Result<String, SqlError> {
         let mut out = String::new();
         for item in &template.items {
             match item {
@@ -143,7 +142,7 @@ impl Parts {
         Ok(out)
     }
 
-    fn field(&self, field: Field, compact: bool, out: &mut String) -> Result<(), EvalError> {
+    fn field(&self, field: Field, compact: bool, out: &mut String) -> Result<(), SqlError> {
         let date = || self.date.ok_or_else(no_calendar);
         let number = |value: i64, width: usize, out: &mut String| {
             // The width is that of the digits; a sign comes before them.
@@ -312,7 +311,7 @@ impl Parts {
     }
 
     /// Nothing for an interval of whole years.
-    fn month_index(&self) -> Result<Option<usize>, EvalError> {
+    fn month_index(&self) -> Result<Option<usize>, SqlError> {
         if self.date.is_none() {
             return Err(no_calendar());
         }
@@ -330,7 +329,7 @@ impl Parts {
         }
     }
 
-    fn zone_offset(&self) -> Result<i32, EvalError> {
+    fn zone_offset(&self) -> Result<i32, SqlError> {
         if self.date.is_none() {
             return Err(no_calendar());
         }
@@ -338,9 +337,9 @@ impl Parts {
     }
 }
 
-fn no_calendar() -> EvalError {
-    let mut error = EvalError::new(
-        "22007",
+fn no_calendar() -> SqlError {
+    let mut error = SqlError::new(
+        SqlState::INVALID_DATETIME_FORMAT,
         "invalid format specification for an interval value",
     );
     error.hint = Some("Intervals are not tied to specific calendar dates.".to_owned());

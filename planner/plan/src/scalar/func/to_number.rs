@@ -4,13 +4,11 @@ use super::numeric::steps;
 use super::to_char::ordinal_ending;
 use super::{EvalResult, FuncDef};
 use crate::effort::effort;
-use crate::error::EvalError;
+use layout::{Item, Layout, Sign};
 use repr::numeric::Precision;
-use repr::{Datum, Decimal, Level, Numeric, NumericError, RowArena};
+use repr::{Datum, Decimal, Level, Numeric, NumericError, RowArena, SqlError, SqlState};
 
 mod layout;
-
-use layout::{Item, Layout, Sign};
 
 /// Which release's results are wanted. Stored plans may name the functions of older ones.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -158,7 +156,7 @@ fn text_of(
     keeps_minus: bool,
     layout: &Layout,
     rules: Rules,
-) -> Result<String, EvalError> {
+) -> Result<String, SqlError> {
     effort(steps::digits(value))?;
     let is_plain_nan = value.is_nan() && !layout.roman && !layout.exponent;
     let text = if rules != Rules::Current && is_plain_nan && layout.pre >= "NaN".len() {
@@ -221,7 +219,7 @@ fn roman(value: &Decimal, compact: bool) -> String {
 }
 
 /// `9.99EEEE`: one digit, the point, and a power of ten.
-fn exponential(value: &Decimal, layout: &Layout, rules: Rules) -> Result<String, EvalError> {
+fn exponential(value: &Decimal, layout: &Layout, rules: Rules) -> Result<String, SqlError> {
     if rules == Rules::Current && !value.is_finite() {
         let (whole, fraction) = ("#".repeat(layout.pre), "#".repeat(layout.post));
         return Ok(format!(" {whole}.{fraction}####"));
@@ -288,7 +286,7 @@ impl<'l> Writer<'l> {
         keeps_minus: bool,
         layout: &'l Layout,
         rules: Rules,
-    ) -> Result<Writer<'l>, EvalError> {
+    ) -> Result<Writer<'l>, SqlError> {
         let precision = rules.precision();
         // `V` multiplies by a power of ten.
         let power = Decimal::parse(&format!("1e{}", layout.shift));
@@ -451,8 +449,8 @@ fn to_number<'a>(a: &[Datum<'a>], arena: &'a RowArena) -> EvalResult<'a> {
     let layout = Layout::parse(template, Rules::Level1)?;
     if layout.roman || layout.exponent {
         let name = if layout.roman { "RN" } else { "EEEE" };
-        return Err(EvalError::new(
-            "0A000",
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
             format!("\"{name}\" not supported for input"),
         ));
     }
@@ -500,9 +498,9 @@ fn to_number<'a>(a: &[Datum<'a>], arena: &'a RowArena) -> EvalResult<'a> {
     Ok(if negative { parsed.neg() } else { parsed }.to_datum(arena))
 }
 
-fn invalid_number(text: &str) -> EvalError {
-    EvalError::new(
-        "22P02",
+fn invalid_number(text: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_TEXT_REPRESENTATION,
         format!("invalid input syntax for type numeric: \"{text}\""),
     )
 }

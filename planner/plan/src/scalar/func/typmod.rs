@@ -2,9 +2,8 @@
 
 use super::numeric::without_large;
 use super::{EvalResult, FuncDef};
-use crate::error::EvalError;
 use repr::format::{char_fit, name_fit, varchar_fit};
-use repr::{ArrayDim, Datum, Level, RowArena, SqlType};
+use repr::{ArrayDim, Datum, Level, RowArena, SqlError, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // An explicit cast: text that is too long is cut.
@@ -54,7 +53,7 @@ fn apply<'a>(
             let elements = array
                 .iter()
                 .map(|e| apply(e, element, explicit, arena))
-                .collect::<Result<Vec<Datum<'_>>, EvalError>>()?;
+                .collect::<Result<Vec<Datum<'_>>, SqlError>>()?;
             // Padding makes much out of little.
             if matches!(**element, SqlType::Char(_)) {
                 super::array::check_size(&elements)?;

@@ -1,11 +1,10 @@
 //! `AT TIME ZONE`.
 
 use super::FuncDef;
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use repr::level_0::parse_zone;
 use repr::time::{TimeZone, USECS_PER_SEC};
-use repr::{Datum, Interval, Level};
+use repr::{Datum, Interval, Level, SqlError, SqlState};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // The TimeZone setting, for functions that return rows: settings bind to scalar functions only.
@@ -54,12 +53,12 @@ pub(super) static TABLE: &[FuncDef] = &[
 ];
 
 /// The zone with this offset from UTC, positive to the east.
-fn offset_zone(offset: Interval) -> Result<TimeZone, EvalError> {
+fn offset_zone(offset: Interval) -> Result<TimeZone, SqlError> {
     let invalid = || {
         let mut text = String::new();
         EvalCtx::default().write_text(Datum::Interval(offset), &mut text);
-        EvalError::new(
-            "22023",
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             format!("interval time zone \"{text}\" must not include months or days"),
         )
     };

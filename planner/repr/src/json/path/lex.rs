@@ -1,6 +1,6 @@
 //! Tokens of a path.
 
-use crate::error::FormatError;
+use crate::{SqlError, SqlState};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Token {
@@ -54,7 +54,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// An error at the last token.
-    pub fn error(&self, what: &str) -> FormatError {
+    pub fn error(&self, what: &str) -> SqlError {
         error_at(self.near, what)
     }
 
@@ -66,7 +66,7 @@ impl<'a> Lexer<'a> {
         taken
     }
 
-    pub fn next(&mut self) -> Result<Token, FormatError> {
+    pub fn next(&mut self) -> Result<Token, SqlError> {
         self.skip_blanks()?;
         let Some(c) = self.first() else {
             self.near = "";
@@ -103,7 +103,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn skip_blanks(&mut self) -> Result<(), FormatError> {
+    fn skip_blanks(&mut self) -> Result<(), SqlError> {
         loop {
             let rest = self.rest().trim_start_matches(is_blank);
             self.at = self.text.len() - rest.len();
@@ -120,7 +120,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn number(&mut self) -> Result<Token, FormatError> {
+    fn number(&mut self) -> Result<Token, SqlError> {
         let rest = self.rest();
         let bytes = rest.as_bytes();
         let digits = |at: usize| {
@@ -153,7 +153,7 @@ impl<'a> Lexer<'a> {
         Ok(Token::Number(self.take(length).to_owned(), is_integer))
     }
 
-    fn word(&mut self) -> Result<Token, FormatError> {
+    fn word(&mut self) -> Result<Token, SqlError> {
         let mut word = String::new();
         loop {
             match self.first() {
@@ -174,7 +174,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// The rest of a string up to its closing quote.
-    fn quoted(&mut self) -> Result<String, FormatError> {
+    fn quoted(&mut self) -> Result<String, SqlError> {
         let mut value = String::new();
         loop {
             match self.first() {
@@ -196,7 +196,7 @@ impl<'a> Lexer<'a> {
     }
 
     /// The character that an escape means, as in JavaScript.
-    fn escape(&mut self) -> Result<char, FormatError> {
+    fn escape(&mut self) -> Result<char, SqlError> {
         self.at += 1;
         let Some(c) = self.first() else {
             self.near = "";
@@ -237,7 +237,7 @@ impl<'a> Lexer<'a> {
         })
     }
 
-    fn unicode(&mut self) -> Result<u32, FormatError> {
+    fn unicode(&mut self) -> Result<u32, SqlError> {
         const INVALID: &str = "invalid Unicode escape sequence";
         let Some(braces) = self.rest().strip_prefix('{') else {
             return self.hex(4, INVALID);
@@ -256,7 +256,7 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn hex(&mut self, digits: usize, invalid: &str) -> Result<u32, FormatError> {
+    fn hex(&mut self, digits: usize, invalid: &str) -> Result<u32, SqlError> {
         let found = self.rest().get(..digits);
         let found = found.filter(|text| text.bytes().all(|b| b.is_ascii_hexdigit()));
         match found.and_then(|text| u32::from_str_radix(text, 16).ok()) {
@@ -271,27 +271,34 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    fn character(&self, code: u32) -> Result<char, FormatError> {
+    fn character(&self, code: u32) -> Result<char, SqlError> {
         if code == 0 {
-            return Err(
-                FormatError::new("22P05", "unsupported Unicode escape sequence")
-                    .with_detail("\\u0000 cannot be converted to text."),
-            );
+            return Err(SqlError::new(
+                SqlState::UNTRANSLATABLE_CHARACTER,
+                "unsupported Unicode escape sequence",
+            )
+            .with_detail("\\u0000 cannot be converted to text."));
         }
         char::from_u32(code).ok_or_else(|| self.error("invalid Unicode escape sequence"))
     }
 }
 
 /// An error at a place that shows this text.
-pub(super) fn error_at(near: &str, what: &str) -> FormatError {
+pub(super) fn error_at(near: &str, what: &str) -> SqlError {
     let place = match near {
         "" => "at end".to_owned(),
         near => format!("at or near \"{near}\""),
     };
-    FormatError::new("42601", format!("{what} {place} of jsonpath input"))
+    SqlError::new(
+        SqlState::SYNTAX_ERROR,
+        format!("{what} {place} of jsonpath input"),
+    )
 }
 
-fn surrogate(what: &str) -> FormatError {
-    FormatError::new("22P02", "invalid input syntax for type jsonpath")
-        .with_detail(format!("Unicode {what} surrogate."))
+fn surrogate(what: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_TEXT_REPRESENTATION,
+        "invalid input syntax for type jsonpath",
+    )
+    .with_detail(format!("Unicode {what} surrogate."))
 }

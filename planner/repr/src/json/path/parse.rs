@@ -3,9 +3,9 @@
 use super::lex::{Lexer, Token, error_at};
 use super::{Comparison, JsonPath, LAST_LEVEL, Method, Operator, PathItem, PathKind, RegexFlags};
 use crate::arena::RowArena;
-use crate::error::FormatError;
 use crate::json::{Event, JsonbWriter, too_deep};
 use crate::row::Row;
+use crate::{SqlError, SqlState};
 
 /// How deep expressions may nest, and how many items a path may have: items are walked by recursion.
 const DEPTH_MAX: usize = 200;
@@ -29,7 +29,7 @@ struct Parsed {
     is_predicate: bool,
 }
 
-type Parse<T> = Result<T, FormatError>;
+type Parse<T> = Result<T, SqlError>;
 
 impl JsonPath {
     /// Reads a path.
@@ -41,7 +41,10 @@ impl JsonPath {
         let token = lexer.next()?;
         if token == Token::End {
             let message = format!("invalid input syntax for type jsonpath: \"{text}\"");
-            return Err(FormatError::new("22P02", message));
+            return Err(SqlError::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                message,
+            ));
         }
         let mut parser = Parser {
             lexer,
@@ -65,12 +68,12 @@ impl JsonPath {
 }
 
 impl<'a> Parser<'a> {
-    fn unexpected(&self) -> FormatError {
+    fn unexpected(&self) -> SqlError {
         self.lexer.error("syntax error")
     }
 
     /// An error at the token that `advance` has returned.
-    fn refused(&self) -> FormatError {
+    fn refused(&self) -> SqlError {
         error_at(self.before, "syntax error")
     }
 
@@ -336,8 +339,8 @@ impl<'a> Parser<'a> {
             Token::Symbol("$") => self.boxed(PathKind::Root)?,
             Token::Symbol("@") if self.in_filter => self.boxed(PathKind::Current)?,
             Token::Symbol("@") => {
-                return Err(FormatError::new(
-                    "42601",
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
                     "@ is not allowed in root expressions",
                 ));
             }
@@ -359,8 +362,8 @@ impl<'a> Parser<'a> {
                     self.boxed(PathKind::Last)?
                 }
                 word if word.eq_ignore_ascii_case("last") => {
-                    return Err(FormatError::new(
-                        "42601",
+                    return Err(SqlError::new(
+                        SqlState::SYNTAX_ERROR,
                         "LAST is allowed only in array subscripts",
                     ));
                 }
@@ -481,7 +484,7 @@ impl<'a> Parser<'a> {
                 Ok(level) => Ok(level as u32),
                 Err(_) => {
                     let message = format!("value \"{digits}\" is out of range for type integer");
-                    Err(FormatError::new("22003", message))
+                    Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message))
                 }
             },
             Token::Word(word) if word.eq_ignore_ascii_case("last") => Ok(LAST_LEVEL),
@@ -527,19 +530,20 @@ fn regex_flags(letters: &str) -> Parse<RegexFlags> {
             'x' => flags.expanded = true,
             'q' => flags.quoted = true,
             other => {
-                return Err(
-                    FormatError::new("42601", "invalid input syntax for type jsonpath")
-                        .with_detail(format!(
-                            "Unrecognized flag character \"{other}\" in LIKE_REGEX predicate."
-                        )),
-                );
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "invalid input syntax for type jsonpath",
+                )
+                .with_detail(format!(
+                    "Unrecognized flag character \"{other}\" in LIKE_REGEX predicate."
+                )));
             }
         }
     }
     // All that follows is plain text then.
     if flags.expanded && !flags.quoted {
         let message = "XQuery \"x\" flag (expanded regular expressions) is not implemented";
-        return Err(FormatError::new("0A000", message));
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     Ok(flags)
 }

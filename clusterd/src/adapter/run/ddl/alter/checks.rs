@@ -4,9 +4,9 @@ use crate::adapter::session::Session;
 use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::rejection::violated;
-use crate::error::{Result, SqlError, Violated};
 use planner::statement::{AlterPlan, RowRules};
-use repr::{GlobalId, Row, Timestamp};
+use repr::error::{Result, Violated};
+use repr::{GlobalId, Row, SqlError, SqlState, Timestamp};
 use state::Catalog;
 use state::catalog::rules::{ForeignKey, Rule};
 use state::catalog::{Item, ItemKind, KeyConstraint, Table};
@@ -125,12 +125,12 @@ impl Session {
     ) -> SqlError {
         let shown = self.key_text(rules, item, key, value);
         let message = format!("could not create unique index \"{}\"", key.name);
-        let mut error =
-            SqlError::new("23505", message).detail(format!("Key {shown} is duplicated."));
-        error.violated = Some(Box::new(Violated {
+        let mut error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+            .with_detail(format!("Key {shown} is duplicated."));
+        error.violated = Some(Violated {
             constraint: Some(key.name.clone()),
             ..violated(catalog, item)
-        }));
+        });
         error
     }
 }
@@ -141,11 +141,11 @@ pub(super) fn violates(catalog: &Catalog, item: &Item, name: &str) -> SqlError {
         "check constraint \"{name}\" of relation \"{}\" is violated by some row",
         item.name
     );
-    let mut error = SqlError::new("23514", message);
-    error.violated = Some(Box::new(Violated {
+    let mut error = SqlError::new(SqlState::CHECK_VIOLATION, message);
+    error.violated = Some(Violated {
         constraint: Some(name.to_owned()),
         ..violated(catalog, item)
-    }));
+    });
     error
 }
 
@@ -156,11 +156,11 @@ pub(super) fn has_nulls(catalog: &Catalog, item: &Item, table: &Table, column: u
         "column \"{column}\" of relation \"{}\" contains null values",
         item.name
     );
-    let mut error = SqlError::new("23502", message);
-    error.violated = Some(Box::new(Violated {
+    let mut error = SqlError::new(SqlState::NOT_NULL_VIOLATION, message);
+    error.violated = Some(Violated {
         column: Some(column.clone()),
         ..violated(catalog, item)
-    }));
+    });
     error
 }
 

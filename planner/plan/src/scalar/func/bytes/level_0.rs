@@ -1,10 +1,10 @@
 //! What `decode` did before level 1, for stored plans.
 
 use super::BASE64;
-use crate::error::EvalError;
+use repr::{SqlError, SqlState};
 
 /// White space may stand anywhere.
-pub(super) fn unhex(text: &str) -> Result<Vec<u8>, EvalError> {
+pub(super) fn unhex(text: &str) -> Result<Vec<u8>, SqlError> {
     let mut bytes = Vec::with_capacity(text.len() / 2);
     let mut high = None;
     for c in text
@@ -12,8 +12,8 @@ pub(super) fn unhex(text: &str) -> Result<Vec<u8>, EvalError> {
         .filter(|c| !matches!(c, ' ' | '\n' | '\t' | '\r'))
     {
         let Some(digit) = c.to_digit(16) else {
-            return Err(EvalError::new(
-                "22023",
+            return Err(SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
                 format!("invalid hexadecimal digit: \"{c}\""),
             ));
         };
@@ -24,14 +24,14 @@ pub(super) fn unhex(text: &str) -> Result<Vec<u8>, EvalError> {
     }
     match high {
         None => Ok(bytes),
-        Some(_) => Err(EvalError::new(
-            "22023",
+        Some(_) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
             "invalid hexadecimal data: odd number of digits",
         )),
     }
 }
 
-pub(super) fn unbase64(text: &str) -> Result<Vec<u8>, EvalError> {
+pub(super) fn unbase64(text: &str) -> Result<Vec<u8>, SqlError> {
     let mut bytes = Vec::with_capacity(text.len() / 4 * 3);
     let (mut word, mut digits, mut padding) = (0u32, 0, 0);
     for c in text
@@ -45,14 +45,14 @@ pub(super) fn unbase64(text: &str) -> Result<Vec<u8>, EvalError> {
                 0
             }
             _ if c == '=' => {
-                return Err(EvalError::new(
-                    "22023",
+                return Err(SqlError::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
                     "unexpected \"=\" while decoding base64 sequence",
                 ));
             }
             _ => {
-                return Err(EvalError::new(
-                    "22023",
+                return Err(SqlError::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
                     format!("invalid symbol \"{c}\" found while decoding base64 sequence"),
                 ));
             }
@@ -67,7 +67,10 @@ pub(super) fn unbase64(text: &str) -> Result<Vec<u8>, EvalError> {
     if digits == 0 {
         return Ok(bytes);
     }
-    let mut error = EvalError::new("22023", "invalid base64 end sequence");
+    let mut error = SqlError::new(
+        SqlState::INVALID_PARAMETER_VALUE,
+        "invalid base64 end sequence",
+    );
     error.hint =
         Some("Input data is missing padding, is truncated, or is otherwise corrupted.".to_owned());
     Err(error)

@@ -1,9 +1,8 @@
 //! Reading members, elements and properties.
 
 use super::{FuncDef, invalid, path, place, subscript, text_of};
-use crate::error::EvalError;
 use repr::json::{JsonValue, Part, PartKind, Parts, write_pretty};
-use repr::{Datum, JsonbRef, Level, RowArena};
+use repr::{Datum, JsonbRef, Level, RowArena, SqlError};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("json_object_field", |_, _, a, _| {
@@ -152,7 +151,7 @@ fn part_text<'a>(part: Option<Part<'a>>, arena: &'a RowArena) -> Datum<'a> {
 }
 
 /// The last member with this key.
-fn member<'a>(text: &'a str, key: &str) -> Result<Option<Part<'a>>, EvalError> {
+fn member<'a>(text: &'a str, key: &str) -> Result<Option<Part<'a>>, SqlError> {
     let mut parts = Parts::of(text)?;
     let mut found = None;
     if parts.kind() == PartKind::Object {
@@ -165,7 +164,7 @@ fn member<'a>(text: &'a str, key: &str) -> Result<Option<Part<'a>>, EvalError> {
     Ok(found)
 }
 
-fn element(text: &str, subscript: i64) -> Result<Option<Part<'_>>, EvalError> {
+fn element(text: &str, subscript: i64) -> Result<Option<Part<'_>>, SqlError> {
     let mut parts = Parts::of(text)?;
     if parts.kind() != PartKind::Array {
         return Ok(None);
@@ -189,7 +188,7 @@ fn element(text: &str, subscript: i64) -> Result<Option<Part<'_>>, EvalError> {
     Ok(None)
 }
 
-fn follow<'a>(text: &'a str, path: &[Option<&str>]) -> Result<Option<Part<'a>>, EvalError> {
+fn follow<'a>(text: &'a str, path: &[Option<&str>]) -> Result<Option<Part<'a>>, SqlError> {
     let mut found = Parts::of(text)?.into_whole();
     for step in path {
         let next = match (step, found.kind) {

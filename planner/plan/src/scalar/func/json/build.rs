@@ -4,12 +4,11 @@
 //! their elements.
 
 use super::{FuncDef, invalid, make};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::text::check_length;
 use repr::format::{DateOrder, DateStyle, FormatCtx, write_text};
 use repr::json::{Events, JsonValue, JsonbWriter, escape_into};
-use repr::{Datum, FormatError, JsonbRef, Level, Numeric, SqlType};
+use repr::{Datum, JsonbRef, Level, Numeric, SqlError, SqlState, SqlType};
 use std::fmt::Write;
 
 pub(super) static TABLE: &[FuncDef] = &[
@@ -71,10 +70,7 @@ pub(super) static TABLE: &[FuncDef] = &[
             text.push_str(if i > 0 { ", " } else { "" });
             let Datum::String(key) = pair[0] else {
                 let message = format!("argument {} cannot be null", 2 * i + 1);
-                return Err(EvalError {
-                    hint: Some("Object keys should be text.".to_owned()),
-                    ..invalid(message)
-                });
+                return Err(invalid(message).with_hint("Object keys should be text."));
             };
             push_escaped(key, &mut text);
             text.push_str(" : ");
@@ -131,10 +127,7 @@ pub(super) static TABLE: &[FuncDef] = &[
             text.push_str(if i > 0 { ", " } else { "" });
             if key.is_null() {
                 let message = format!("argument {} cannot be null", 2 * i + 1);
-                return Err(EvalError {
-                    hint: Some("Object keys should be text.".to_owned()),
-                    ..invalid(message)
-                });
+                return Err(invalid(message).with_hint("Object keys should be text."));
             }
             let mut name = String::new();
             scalar_text(ctx, key, &mut name);
@@ -213,16 +206,15 @@ pub(super) static TABLE: &[FuncDef] = &[
 fn members<'a>(
     function: &str,
     array: Datum<'a>,
-) -> Result<impl Iterator<Item = (Datum<'a>, Datum<'a>)>, EvalError> {
+) -> Result<impl Iterator<Item = (Datum<'a>, Datum<'a>)>, SqlError> {
     let mut elements = array.unwrap_array().iter();
     let count = array.unwrap_array().iter().count();
     if !count.is_multiple_of(2) {
-        return Err(EvalError {
-            hint: Some(format!(
+        return Err(
+            invalid("argument list must have even number of elements").with_hint(format!(
                 "The arguments of {function}() must consist of alternating keys and values."
             )),
-            ..invalid("argument list must have even number of elements")
-        });
+        );
     }
     Ok(std::iter::from_fn(move || {
         Some((elements.next()?, elements.next()?))
@@ -272,7 +264,7 @@ pub(super) fn json_text(value: Datum<'_>) -> &str {
     }
 }
 
-pub(super) fn put(value: Datum<'_>, writer: &mut JsonbWriter) -> Result<(), FormatError> {
+pub(super) fn put(value: Datum<'_>, writer: &mut JsonbWriter) -> Result<(), SqlError> {
     match value {
         Datum::Jsonb(value) => writer.value(value),
         _ => {
@@ -334,7 +326,7 @@ pub(super) fn write_json(
     datum: Datum<'_>,
     shape: Shape<'_>,
     out: &mut String,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     write_separated(ctx, datum, shape, ",", out)
 }
 
@@ -345,7 +337,7 @@ fn write_separated(
     shape: Shape<'_>,
     separator: &str,
     out: &mut String,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     match datum {
         Datum::Null => out.push_str("null"),
         Datum::Bool(_) => scalar_text(ctx, datum, out),
@@ -390,7 +382,7 @@ fn write_dimension<'a>(
     shape: Shape<'_>,
     separator: &str,
     out: &mut String,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     let Some((length, inner)) = dims.split_first() else {
         return write_json(ctx, elements.next().unwrap_or(Datum::Null), shape, out);
     };
@@ -403,8 +395,11 @@ fn write_dimension<'a>(
     Ok(())
 }
 
-fn unnamed() -> EvalError {
-    EvalError::new("XX000", "a record without names becomes json")
+fn unnamed() -> SqlError {
+    SqlError::new(
+        SqlState::INTERNAL_ERROR,
+        "a record without names becomes json",
+    )
 }
 
 pub(super) fn write_jsonb(
@@ -412,7 +407,7 @@ pub(super) fn write_jsonb(
     datum: Datum<'_>,
     shape: Shape<'_>,
     writer: &mut JsonbWriter,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     match datum {
         Datum::Null => writer.null(),
         Datum::Bool(value) => writer.bool(value),
@@ -466,7 +461,7 @@ fn put_dimension<'a>(
     elements: &mut impl Iterator<Item = Datum<'a>>,
     shape: Shape<'_>,
     writer: &mut JsonbWriter,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     let Some((length, inner)) = dims.split_first() else {
         return write_jsonb(ctx, elements.next().unwrap_or(Datum::Null), shape, writer);
     };
@@ -478,8 +473,8 @@ fn put_dimension<'a>(
 }
 
 /// What `json_object` makes members of: an array of keys and values by turns, one of pairs, or one of keys and one of values.
-fn pairs<'a>(a: &[Datum<'a>]) -> Result<Vec<(&'a str, Option<&'a str>)>, EvalError> {
-    let wrong = |message: &str| Err(EvalError::new("2202E", message));
+fn pairs<'a>(a: &[Datum<'a>]) -> Result<Vec<(&'a str, Option<&'a str>)>, SqlError> {
+    let wrong = |message: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
     let texts = |datum: Datum<'a>| {
         datum.unwrap_array().iter().map(|d| match d {
             Datum::String(text) => Some(text),
@@ -516,7 +511,7 @@ fn pairs<'a>(a: &[Datum<'a>]) -> Result<Vec<(&'a str, Option<&'a str>)>, EvalErr
             Some(key) => Ok((key, value)),
             None => {
                 let message = "null value not allowed for object key";
-                Err(EvalError::new("22004", message))
+                Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message))
             }
         })
         .collect()

@@ -1,11 +1,10 @@
 //! Casts of `jsonb`.
 
 use super::{FuncDef, invalid};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::Func;
 use repr::json::JsonValue;
-use repr::{Datum, Level, SqlType};
+use repr::{Datum, Level, SqlError, SqlState, SqlType};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // jsonb to boolean or a number: the call's type.
@@ -35,7 +34,7 @@ fn number_as<'a>(
     number: Datum<'a>,
     ty: &SqlType,
     arena: &'a repr::RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let name = match ty {
         SqlType::Int16 => "cast_numeric_to_int2",
         SqlType::Int32 => "cast_numeric_to_int4",
@@ -47,8 +46,8 @@ fn number_as<'a>(
     let func = Func::get(name);
     match func.def().kind {
         crate::scalar::func::Kind::Strict(f) => f(ctx, ty, &[number], arena),
-        crate::scalar::func::Kind::NullAware(_) | crate::scalar::func::Kind::Lazy(_) => {
-            Err(EvalError::new("XX000", format!("{name} is no cast")))
-        }
+        crate::scalar::func::Kind::NullAware(_) | crate::scalar::func::Kind::Lazy(_) => Err(
+            SqlError::new(SqlState::INTERNAL_ERROR, format!("{name} is no cast")),
+        ),
     }
 }

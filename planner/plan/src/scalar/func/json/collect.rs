@@ -2,10 +2,9 @@
 
 use super::build::{Shape, json_text, push_escaped, put, write_json, write_jsonb};
 use super::{FuncDef, invalid, make};
-use crate::error::EvalError;
 use crate::scalar::func::ordered::sorted;
 use crate::scalar::func::text::check_length;
-use repr::{Datum, Level};
+use repr::{Datum, Level, SqlError};
 
 pub(super) static TABLE: &[FuncDef] = &[
     // json_agg(array of records (keys, value), order, shape)
@@ -91,7 +90,7 @@ pub(super) static TABLE: &[FuncDef] = &[
     .since(Level(1)),
 ];
 
-fn member<'a>(row: &[Datum<'a>]) -> Result<(&'a str, Datum<'a>), EvalError> {
+fn member<'a>(row: &[Datum<'a>]) -> Result<(&'a str, Datum<'a>), SqlError> {
     match row {
         [.., Datum::String(key), value] => Ok((key, *value)),
         _ => Err(invalid("field name must not be null")),

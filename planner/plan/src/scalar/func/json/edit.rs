@@ -1,9 +1,8 @@
 //! Values that differ in parts from others.
 
 use super::{EvalResult, FuncDef, invalid, make, path, place, subscript};
-use crate::error::EvalError;
 use repr::json::{Event, Events, JsonValue, JsonbWriter};
-use repr::{Datum, JsonbRef, Level, RowArena};
+use repr::{Datum, JsonbRef, Level, RowArena, SqlError, SqlState};
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("jsonb_concat", |_, _, a, arena| {
@@ -92,11 +91,7 @@ pub(super) static TABLE: &[FuncDef] = &[
             (Datum::Jsonb(_), _) => return set(a, create.is_true(), arena),
             (_, "raise_exception") => {
                 let message = "JSON value must not be null";
-                return Err(EvalError {
-                    detail: Some("Exception was raised because null_value_treatment is \"raise_exception\".".to_owned()),
-                    hint: Some("To avoid, either change the null_value_treatment argument or ensure that an SQL NULL is not passed.".to_owned()),
-                    ..EvalError::new("22004", message)
-                });
+                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message).with_detail("Exception was raised because null_value_treatment is \"raise_exception\".").with_hint("To avoid, either change the null_value_treatment argument or ensure that an SQL NULL is not passed."));
             }
             (_, "use_json_null") => {
                 let null = make(arena, |writer| {
@@ -140,7 +135,7 @@ pub(super) static TABLE: &[FuncDef] = &[
         let subscripts = path(&a[3..]);
         if subscripts.contains(&None) {
             let message = "jsonb subscript in assignment must not be null";
-            return Err(EvalError::new("22004", message));
+            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
         }
         let null = make(arena, |writer| {
             writer.null();
@@ -172,8 +167,11 @@ pub(super) static TABLE: &[FuncDef] = &[
     .since(Level(1)),
 ];
 
-fn wrong_subscripts() -> EvalError {
-    EvalError::new("2202E", "wrong number of array subscripts")
+fn wrong_subscripts() -> SqlError {
+    SqlError::new(
+        SqlState::ARRAY_SUBSCRIPT_ERROR,
+        "wrong number of array subscripts",
+    )
 }
 
 fn delete_keys<'a>(value: JsonbRef<'a>, keys: &[&str], arena: &'a RowArena) -> EvalResult<'a> {
@@ -276,10 +274,10 @@ fn put_changed(
     level: usize,
     change: Change<'_>,
     writer: &mut JsonbWriter,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     let Some(step) = path[level] else {
         let message = format!("path element at position {} is null", level + 1);
-        return Err(EvalError::new("22004", message));
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
     };
     let is_last = level + 1 == path.len();
     match value.value() {
@@ -305,12 +303,8 @@ fn put_changed(
                         writer.value(new)?;
                     }
                     Change::InsertBefore(_) | Change::InsertAfter(_) => {
-                        return Err(EvalError {
-                            hint: Some(
-                                "Try using the function jsonb_set to replace key value.".to_owned(),
-                            ),
-                            ..invalid("cannot replace existing key")
-                        });
+                        return Err(invalid("cannot replace existing key")
+                            .with_hint("Try using the function jsonb_set to replace key value."));
                     }
                 }
             }
@@ -335,7 +329,10 @@ fn put_changed(
                     "path element at position {} is not an integer: \"{step}\"",
                     level + 1
                 );
-                return Err(EvalError::new("22P02", message));
+                return Err(SqlError::new(
+                    SqlState::INVALID_TEXT_REPRESENTATION,
+                    message,
+                ));
             };
             let length = array.len() as i64;
             let place = if wanted < 0 { wanted + length } else { wanted };
@@ -392,12 +389,8 @@ fn put_changed(
             }
             Ok(writer.end()?)
         }
-        _ if matches!(change, Change::Assign(_)) => Err(EvalError {
-            detail: Some(
-                "The path assumes key is a composite object, but it is a scalar value.".to_owned(),
-            ),
-            ..invalid("cannot replace existing key")
-        }),
+        _ if matches!(change, Change::Assign(_)) => Err(invalid("cannot replace existing key")
+            .with_detail("The path assumes key is a composite object, but it is a scalar value.")),
         _ => Ok(writer.value(value)?),
     }
 }
@@ -407,7 +400,7 @@ fn put_chain(
     path: &[Option<&str>],
     new: JsonbRef<'_>,
     writer: &mut JsonbWriter,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     let Some((step, rest)) = path.split_first() else {
         return Ok(writer.value(new)?);
     };
@@ -427,19 +420,19 @@ fn put_chain(
 }
 
 /// Fills the places before an element.
-fn put_nulls(count: i64, writer: &mut JsonbWriter) -> Result<(), EvalError> {
+fn put_nulls(count: i64, writer: &mut JsonbWriter) -> Result<(), SqlError> {
     /// As many as PostgreSQL allows in an array.
     const ELEMENTS_MAX: i64 = 33_554_431;
     if count > ELEMENTS_MAX {
         let message =
             format!("number of jsonb array elements exceeds the maximum allowed ({ELEMENTS_MAX})");
-        return Err(EvalError::new("54000", message));
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
     }
     (0..count).for_each(|_| writer.null());
     Ok(())
 }
 
-fn strip(value: JsonbRef<'_>, writer: &mut JsonbWriter) -> Result<(), EvalError> {
+fn strip(value: JsonbRef<'_>, writer: &mut JsonbWriter) -> Result<(), SqlError> {
     match value.value() {
         JsonValue::Array(array) => {
             writer.begin_array()?;
@@ -461,7 +454,7 @@ fn strip(value: JsonbRef<'_>, writer: &mut JsonbWriter) -> Result<(), EvalError>
 }
 
 /// The text without white space and without members that are null.
-fn without_nulls(text: &str) -> Result<String, EvalError> {
+fn without_nulls(text: &str) -> Result<String, SqlError> {
     let mut events = Events::new(text);
     let mut out = String::with_capacity(text.len());
     let mut key = None;

@@ -4,11 +4,10 @@ mod run;
 mod time;
 
 use super::{FuncDef, make};
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use repr::json::JsonValue;
 use repr::json::path::JsonPath;
-use repr::{Datum, Level, RowArena};
+use repr::{Datum, Level, RowArena, SqlError, SqlState};
 use run::{Failure, Found};
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -64,7 +63,7 @@ thread_local! {
     static CACHE: RefCell<Vec<(String, Arc<JsonPath>)>> = const { RefCell::new(Vec::new()) };
 }
 
-fn parsed(text: &str) -> Result<Arc<JsonPath>, EvalError> {
+fn parsed(text: &str) -> Result<Arc<JsonPath>, SqlError> {
     CACHE.with_borrow_mut(|cache| {
         match cache.iter().position(|(cached, _)| cached == text) {
             Some(at) => cache[..=at].rotate_right(1),
@@ -78,7 +77,7 @@ fn parsed(text: &str) -> Result<Arc<JsonPath>, EvalError> {
     })
 }
 
-fn exists<'a>(ctx: &EvalCtx, a: &[Datum<'_>], silent: bool) -> Result<Datum<'a>, EvalError> {
+fn exists<'a>(ctx: &EvalCtx, a: &[Datum<'_>], silent: bool) -> Result<Datum<'a>, SqlError> {
     let (path, arena) = (parsed(a[1].unwrap_str())?, RowArena::new());
     match run::run(ctx, &path, a[0], a.get(2).copied(), None, &arena) {
         Ok(found) => Ok(Datum::Bool(found)),
@@ -92,7 +91,7 @@ pub(super) fn query<'a>(
     ctx: &EvalCtx,
     a: &[Datum<'_>],
     arena: &'a RowArena,
-) -> Result<Vec<Datum<'a>>, EvalError> {
+) -> Result<Vec<Datum<'a>>, SqlError> {
     let (path, scratch) = (parsed(a[1].unwrap_str())?, RowArena::new());
     let mut found: Found<'_> = vec![];
     let vars = a.get(2).copied();
@@ -112,7 +111,7 @@ fn matches<'a>(
     a: &[Datum<'_>],
     silent: bool,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let mut args: Vec<Datum<'_>> = a.iter().take(3).copied().collect();
     if args.len() < 3 {
         args.push(make(arena, |writer| {
@@ -131,6 +130,9 @@ fn matches<'a>(
     }
     match silent {
         true => Ok(Datum::Null),
-        false => Err(EvalError::new("22038", "single boolean result is expected")),
+        false => Err(SqlError::new(
+            SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED,
+            "single boolean result is expected",
+        )),
     }
 }

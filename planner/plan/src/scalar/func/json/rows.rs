@@ -1,11 +1,10 @@
 //! Functions that return a row for each part of a value.
 
 use super::invalid;
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use repr::format::parse_datum;
 use repr::json::{JsonValue, Part, PartKind, Parts};
-use repr::{ArrayDim, Datum, JsonbRef, Row, RowArena, SqlType};
+use repr::{ArrayDim, Datum, JsonbRef, Row, RowArena, SqlError, SqlState, SqlType};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -43,7 +42,7 @@ enum Json<'a> {
 }
 
 impl<'a> Json<'a> {
-    fn of(datum: Datum<'a>) -> Result<Json<'a>, EvalError> {
+    fn of(datum: Datum<'a>) -> Result<Json<'a>, SqlError> {
         Ok(match datum {
             Datum::Jsonb(value) => Json::Binary(value),
             text => Json::Text(Parts::of(text.unwrap_str())?.into_whole()),
@@ -65,7 +64,7 @@ impl<'a> Json<'a> {
     }
 
     /// Key and value of each part; elements have no key.
-    fn parts(&self) -> Result<Vec<(Cow<'a, str>, Json<'a>)>, EvalError> {
+    fn parts(&self) -> Result<Vec<(Cow<'a, str>, Json<'a>)>, SqlError> {
         match self {
             Json::Text(part) => {
                 let mut parts = Parts::of(part.text)?;
@@ -131,7 +130,7 @@ impl JsonRows {
     ///
     /// # Errors
     /// If the value is of another kind, or a member cannot be converted to its column's type.
-    pub fn eval(&self, ctx: &EvalCtx, args: &[Datum<'_>]) -> Result<Vec<Row>, EvalError> {
+    pub fn eval(&self, ctx: &EvalCtx, args: &[Datum<'_>]) -> Result<Vec<Row>, SqlError> {
         if let JsonRows::Record { columns, set } = self {
             return records(ctx, columns, *set, args);
         }
@@ -169,7 +168,7 @@ impl JsonRows {
             .collect())
     }
 
-    fn check(&self, value: &Json<'_>) -> Result<(), EvalError> {
+    fn check(&self, value: &Json<'_>) -> Result<(), SqlError> {
         let wanted = match self {
             JsonRows::Elements { .. } => PartKind::Array,
             JsonRows::Each { .. } | JsonRows::Keys | JsonRows::Record { .. } | JsonRows::Path => {
@@ -217,7 +216,7 @@ fn records(
     columns: &[RecordColumn],
     set: bool,
     args: &[Datum<'_>],
-) -> Result<Vec<Row>, EvalError> {
+) -> Result<Vec<Row>, SqlError> {
     let base: Vec<Datum<'_>> = match args.get(1) {
         Some(Datum::Record(record)) => record.iter().collect(),
         _ => vec![Datum::Null; columns.len()],
@@ -267,7 +266,7 @@ fn record(
     columns: &[RecordColumn],
     base: &[Datum<'_>],
     value: &Json<'_>,
-) -> Result<Row, EvalError> {
+) -> Result<Row, SqlError> {
     let members = value.parts()?;
     let arena = RowArena::new();
     let mut fields = Vec::with_capacity(columns.len());
@@ -288,7 +287,7 @@ fn converted<'a>(
     name: &str,
     ty: &SqlType,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     match (ty, value.kind()) {
         (_, PartKind::Null) => Ok(Datum::Null),
         (SqlType::Composite(ty), PartKind::Object) => {
@@ -336,7 +335,7 @@ fn scalar<'a>(
     value: &Json<'_>,
     ty: &SqlType,
     arena: &'a RowArena,
-) -> Result<Datum<'a>, EvalError> {
+) -> Result<Datum<'a>, SqlError> {
     let text = match (ty, value) {
         (SqlType::Json | SqlType::Jsonb, Json::Text(part)) => Cow::Borrowed(part.text),
         (SqlType::Json | SqlType::Jsonb, Json::Binary(value)) => Cow::Owned(value.to_string()),
@@ -368,13 +367,13 @@ impl<'a> Array<'a, '_> {
         ctx: &EvalCtx,
         value: &Json<'_>,
         arena: &'a RowArena,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         if value.kind() != PartKind::Array {
             return Err(self.expected_array());
         }
         if self.subscripts.len() == repr::array::ARRAY_DIMS_MAX {
             let message = "number of array dimensions exceeds the maximum allowed (6)";
-            return Err(EvalError::new("54000", message));
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
         self.subscripts.push(0);
         let depth = self.subscripts.len();
@@ -402,26 +401,21 @@ impl<'a> Array<'a, '_> {
         }
         self.subscripts.pop();
         match self.dims[depth - 1].replace(parts.len()) {
-            Some(length) if length != parts.len() => Err(EvalError {
-                detail: Some(
-                    "Multidimensional arrays must have sub-arrays with matching dimensions."
-                        .to_owned(),
-                ),
-                ..EvalError::new("22P02", "malformed JSON array")
-            }),
+            Some(length) if length != parts.len() => Err(SqlError::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                "malformed JSON array",
+            )
+            .with_detail("Multidimensional arrays must have sub-arrays with matching dimensions.")),
             _ => Ok(()),
         }
     }
 
-    fn expected_array(&self) -> EvalError {
+    fn expected_array(&self) -> SqlError {
         let place: String = self.subscripts.iter().map(|i| format!("[{i}]")).collect();
         let hint = match place.as_str() {
             "" => format!("See the value of key \"{}\".", self.column),
             place => format!("See the array element {place} of key \"{}\".", self.column),
         };
-        EvalError {
-            hint: Some(hint),
-            ..EvalError::new("22P02", "expected JSON array")
-        }
+        SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, "expected JSON array").with_hint(hint)
     }
 }

@@ -4,7 +4,7 @@
 
 use super::parse::{Node, Parsed};
 use super::program::{Places, Program, Span, Subject, Way};
-use crate::error::EvalError;
+use repr::SqlError;
 
 /// What decides how a part is taken apart.
 #[derive(Clone, Copy, Default)]
@@ -77,7 +77,7 @@ pub(super) struct Parts {
 pub(super) type Groups = Vec<Option<(usize, usize)>>;
 
 impl Parts {
-    pub(super) fn new(parsed: &Parsed) -> Result<Parts, EvalError> {
+    pub(super) fn new(parsed: &Parsed) -> Result<Parts, SqlError> {
         let mut parts = Parts {
             parts: vec![],
             root: 0,
@@ -241,7 +241,7 @@ impl Parts {
         next: usize,
         program: &mut Program,
         groups: &[Node],
-    ) -> Result<usize, EvalError> {
+    ) -> Result<usize, SqlError> {
         let last = program.add_edge(next)?;
         let kind = std::mem::replace(&mut self.parts[part].kind, Kind::Any(vec![]));
         let first = match &kind {
@@ -251,7 +251,7 @@ impl Parts {
                 let (mut next, is_forward) = (last, program.is_forward());
                 let mut each = |part: &usize| {
                     next = self.compile(*part, next, program, groups)?;
-                    Ok::<(), EvalError>(())
+                    Ok::<(), SqlError>(())
                 };
                 match is_forward {
                     true => parts.iter().rev().try_for_each(&mut each)?,
@@ -295,7 +295,7 @@ impl Parts {
     }
 
     /// All places at which the pattern may match; back-references are not looked at.
-    pub(super) fn starts(&self, subject: &Subject<'_, '_>) -> Result<Places, EvalError> {
+    pub(super) fn starts(&self, subject: &Subject<'_, '_>) -> Result<Places, SqlError> {
         subject.places(&self.backward, self.parts[self.root].backward)
     }
 
@@ -305,7 +305,7 @@ impl Parts {
         subject: &Subject<'_, '_>,
         from: usize,
         groups: &mut Groups,
-    ) -> Result<Option<usize>, EvalError> {
+    ) -> Result<Option<usize>, SqlError> {
         let root = &self.parts[self.root];
         let longest = root.traits.longest != Some(false);
         if root.traits.has_references {
@@ -339,7 +339,7 @@ impl Parts {
         from: usize,
         limit: usize,
         allowed: Option<&Places>,
-    ) -> Result<Vec<usize>, EvalError> {
+    ) -> Result<Vec<usize>, SqlError> {
         let part = &self.parts[part];
         let mut ends = vec![];
         subject.run(
@@ -368,7 +368,7 @@ impl Parts {
         from: usize,
         to: usize,
         groups: &mut Groups,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         if self.parts[part].traits.is_plain() {
             return Ok(true);
         }
@@ -419,7 +419,7 @@ impl Parts {
         from: usize,
         to: usize,
         groups: &mut Groups,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         let last = parts.len() - 1;
         // For each part that has been taken: where it begins, and where else it could end.
         let mut taken: Vec<(usize, std::vec::IntoIter<usize>)> = vec![];
@@ -478,7 +478,7 @@ impl Parts {
         from: usize,
         to: usize,
         groups: &mut Groups,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         if from == to && min == 0 {
             return Ok(true);
         }

@@ -2,7 +2,7 @@
 
 use super::Flags;
 use super::syntax::{bracket, class_escape, invalid, push_literal, unsupported};
-use crate::error::EvalError;
+use repr::SqlError;
 use std::iter::Peekable;
 use std::str::Chars;
 
@@ -73,7 +73,7 @@ pub(super) struct Parsed {
 }
 
 /// Reads a pattern without its director and embedded options.
-pub(super) fn parse(pattern: &str, flags: Flags) -> Result<Parsed, EvalError> {
+pub(super) fn parse(pattern: &str, flags: Flags) -> Result<Parsed, SqlError> {
     let mut parser = Parser {
         chars: pattern.chars().peekable(),
         flags,
@@ -109,7 +109,7 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     /// Up to a closing parenthesis or the end.
-    fn alternatives(&mut self) -> Result<Node, EvalError> {
+    fn alternatives(&mut self) -> Result<Node, SqlError> {
         let mut branches = vec![self.branch()?];
         while self.chars.next_if_eq(&'|').is_some() {
             branches.push(self.branch()?);
@@ -120,7 +120,7 @@ impl Parser<'_> {
         })
     }
 
-    fn branch(&mut self) -> Result<Node, EvalError> {
+    fn branch(&mut self) -> Result<Node, SqlError> {
         let mut parts = vec![];
         loop {
             self.skip_ignored()?;
@@ -141,7 +141,7 @@ impl Parser<'_> {
     }
 
     /// Comments, and with the option `x` blanks.
-    fn skip_ignored(&mut self) -> Result<(), EvalError> {
+    fn skip_ignored(&mut self) -> Result<(), SqlError> {
         loop {
             let mut ahead = self.chars.clone();
             match ahead.next() {
@@ -161,7 +161,7 @@ impl Parser<'_> {
     }
 
     /// An atom, or a constraint, which no quantifier can follow.
-    fn atom(&mut self) -> Result<(Node, bool), EvalError> {
+    fn atom(&mut self) -> Result<(Node, bool), SqlError> {
         let lines = self.flags.newline_anchors;
         let constraint = |condition| Ok((Node::Always(condition), false));
         let Some(c) = self.chars.next() else {
@@ -217,7 +217,7 @@ impl Parser<'_> {
         Ok((Node::One(number), true))
     }
 
-    fn parentheses(&mut self) -> Result<(Node, bool), EvalError> {
+    fn parentheses(&mut self) -> Result<(Node, bool), SqlError> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return Err(super::syntax::too_complex());
@@ -260,7 +260,7 @@ impl Parser<'_> {
     }
 
     /// `\1`, or `\12` if there are so many groups.
-    fn back_reference(&mut self, first: char) -> Result<(Node, bool), EvalError> {
+    fn back_reference(&mut self, first: char) -> Result<(Node, bool), SqlError> {
         let mut number = first as usize - '0' as usize;
         if let Some(next) = self.chars.peek().and_then(|c| c.to_digit(10))
             && number * 10 + next as usize <= self.groups.len()
@@ -277,7 +277,7 @@ impl Parser<'_> {
         }
     }
 
-    fn quantified(&mut self, atom: Node, quantifiable: bool) -> Result<Node, EvalError> {
+    fn quantified(&mut self, atom: Node, quantifiable: bool) -> Result<Node, SqlError> {
         let (min, max, prefers) = match self.chars.peek() {
             Some('*') => (0, None, true),
             Some('+') => (1, None, true),
@@ -316,7 +316,7 @@ impl Parser<'_> {
     }
 
     /// The numbers in braces, up to the closing one, and whether there is a comma: then there is a preference, even in `{2,2}`.
-    fn bounds(&mut self) -> Result<(u32, Option<u32>, bool), EvalError> {
+    fn bounds(&mut self) -> Result<(u32, Option<u32>, bool), SqlError> {
         let min = self.number()?;
         let has_comma = self.chars.next_if_eq(&',').is_some();
         let max = match has_comma {
@@ -331,7 +331,7 @@ impl Parser<'_> {
         }
     }
 
-    fn number(&mut self) -> Result<u32, EvalError> {
+    fn number(&mut self) -> Result<u32, SqlError> {
         let mut digits = String::new();
         while let Some(digit) = self.chars.next_if(char::is_ascii_digit) {
             digits.push(digit);

@@ -7,8 +7,8 @@ use super::groups::{Groups, Parts};
 use super::parse::{Condition, Node, Parsed, parse};
 use super::program::{Places, Set, Shared, Subject};
 use super::{Flags, syntax};
-use crate::error::EvalError;
 use ::regex::{Regex, RegexBuilder};
+use repr::SqlError;
 use std::cell::OnceCell;
 
 pub(super) struct Pattern {
@@ -57,7 +57,7 @@ impl Pattern {
         pattern: &str,
         flags: Flags,
         program_bytes_max: usize,
-    ) -> Result<Pattern, EvalError> {
+    ) -> Result<Pattern, SqlError> {
         let parsed = parse(pattern, flags)?;
         let quick = match written(&parsed.node, &parsed) {
             None => None,
@@ -109,7 +109,7 @@ impl Pattern {
         self.groups
     }
 
-    pub(super) fn is_match(&self, text: &str) -> Result<bool, EvalError> {
+    pub(super) fn is_match(&self, text: &str) -> Result<bool, SqlError> {
         match &self.quick {
             Some(regex) => Ok(regex.is_match(text)),
             None => Ok(self.search(text).find(0)?.is_some()),
@@ -137,7 +137,7 @@ pub(super) struct Search<'r, 't> {
 
 impl<'t> Search<'_, 't> {
     /// The first match from a byte of the text on.
-    pub(super) fn find(&self, from: usize) -> Result<Option<Found<'t>>, EvalError> {
+    pub(super) fn find(&self, from: usize) -> Result<Option<Found<'t>>, SqlError> {
         let found = |places| {
             Some(Found {
                 text: self.text,
@@ -177,7 +177,7 @@ impl<'t> Search<'_, 't> {
         exact: &Exact,
         subject: &Subject<'_, '_>,
         from: usize,
-    ) -> Result<Option<usize>, EvalError> {
+    ) -> Result<Option<usize>, SqlError> {
         if let Some(quick) = &self.pattern.quick {
             return Ok(quick.find_at(self.text, from).map(|found| found.start()));
         }

@@ -3,8 +3,8 @@
 use super::parse::{Condition, Look, Node};
 use super::syntax;
 use crate::effort::effort;
-use crate::error::EvalError;
 use ::regex::{Regex, RegexBuilder};
+use repr::SqlError;
 use std::cell::OnceCell;
 
 /// Steps of all programs of a pattern.
@@ -20,7 +20,7 @@ pub(super) struct Set {
 
 impl Set {
     /// `text` is as crate `regex` reads it.
-    pub(super) fn new(text: &str, ignore_case: bool) -> Result<Set, EvalError> {
+    pub(super) fn new(text: &str, ignore_case: bool) -> Result<Set, SqlError> {
         let mut chars = text.chars();
         let only = match (chars.next(), chars.next(), chars.next()) {
             (Some(c), None, _) => Some(c),
@@ -107,7 +107,7 @@ impl Program {
     }
 
     /// A program for one node.
-    pub(super) fn of(node: &Node, way: Way, groups: &[Node]) -> Result<(Program, Span), EvalError> {
+    pub(super) fn of(node: &Node, way: Way, groups: &[Node]) -> Result<(Program, Span), SqlError> {
         let mut program = Program::new(way);
         let first = program.add(node, 0, groups)?;
         Ok((program, Span { first, last: 0 }))
@@ -117,7 +117,7 @@ impl Program {
         self.way == Way::Forward
     }
 
-    fn push(&mut self, step: Step) -> Result<usize, EvalError> {
+    fn push(&mut self, step: Step) -> Result<usize, SqlError> {
         if self.steps.len() >= STEPS_MAX {
             return Err(syntax::too_complex());
         }
@@ -125,11 +125,11 @@ impl Program {
         Ok(self.steps.len() - 1)
     }
 
-    pub(super) fn add_edge(&mut self, next: usize) -> Result<usize, EvalError> {
+    pub(super) fn add_edge(&mut self, next: usize) -> Result<usize, SqlError> {
         self.push(Step::Edge(next))
     }
 
-    pub(super) fn add_either(&mut self, a: usize, b: usize) -> Result<usize, EvalError> {
+    pub(super) fn add_either(&mut self, a: usize, b: usize) -> Result<usize, SqlError> {
         self.push(Step::Either(a, b))
     }
 
@@ -139,7 +139,7 @@ impl Program {
         node: &Node,
         next: usize,
         groups: &[Node],
-    ) -> Result<usize, EvalError> {
+    ) -> Result<usize, SqlError> {
         match node {
             Node::One(set) => self.push(Step::Take(*set, next)),
             Node::Always(condition) => self.push(Step::If(*condition, next)),
@@ -149,7 +149,7 @@ impl Program {
                 let (mut next, way) = (next, self.way);
                 let mut each = |node| {
                     next = self.add(node, next, groups)?;
-                    Ok::<(), EvalError>(())
+                    Ok::<(), SqlError>(())
                 };
                 match way {
                     Way::Forward => nodes.iter().rev().try_for_each(&mut each)?,
@@ -297,7 +297,7 @@ impl<'r, 't> Subject<'r, 't> {
         (from, limit): (usize, usize),
         anywhere: bool,
         found: &mut dyn FnMut(usize) -> bool,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         let mut states = States::new(program.steps.len());
         let mut after = States::new(program.steps.len());
         let mut pending = vec![];
@@ -346,7 +346,7 @@ impl<'r, 't> Subject<'r, 't> {
         at: usize,
         states: &mut States,
         pending: &mut Vec<usize>,
-    ) -> Result<bool, EvalError> {
+    ) -> Result<bool, SqlError> {
         let mut done = false;
         pending.push(step);
         while let Some(step) = pending.pop() {
@@ -368,7 +368,7 @@ impl<'r, 't> Subject<'r, 't> {
         Ok(done)
     }
 
-    fn holds(&self, condition: Condition, at: usize) -> Result<bool, EvalError> {
+    fn holds(&self, condition: Condition, at: usize) -> Result<bool, SqlError> {
         let before = || self.text[..at].chars().next_back();
         let after = || self.text[at..].chars().next();
         let is_word = |c: Option<char>| c.is_some_and(|c| self.shared.word.has(c));
@@ -398,7 +398,7 @@ impl<'r, 't> Subject<'r, 't> {
     }
 
     /// All places at which matches end, or begin if the program runs backward.
-    pub(super) fn places(&self, program: &Program, span: Span) -> Result<Places, EvalError> {
+    pub(super) fn places(&self, program: &Program, span: Span) -> Result<Places, SqlError> {
         let mut places = Places::new(0, self.text.len());
         let way = match program.way {
             Way::Forward => (0, self.text.len()),

@@ -1,23 +1,26 @@
 //! PostgreSQL's regular expression syntax, written in that of crate `regex`.
 
-use crate::error::EvalError;
+use repr::{SqlError, SqlState};
 use std::iter::Peekable;
 use std::str::Chars;
 
 /// SQLSTATE 2201B with PostgreSQL's reason.
-pub(super) fn invalid(reason: &str) -> EvalError {
-    EvalError::new("2201B", format!("invalid regular expression: {reason}"))
+pub(super) fn invalid(reason: &str) -> SqlError {
+    SqlError::new(
+        SqlState::INVALID_REGULAR_EXPRESSION,
+        format!("invalid regular expression: {reason}"),
+    )
 }
 
-pub(super) fn unsupported(what: &str) -> EvalError {
-    EvalError::new(
-        "0A000",
+pub(super) fn unsupported(what: &str) -> SqlError {
+    SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
         format!("{what} in regular expressions are not supported"),
     )
 }
 
 /// What PostgreSQL says of a pattern that needs more than it gives one.
-pub(super) fn too_complex() -> EvalError {
+pub(super) fn too_complex() -> SqlError {
     invalid("regular expression is too complex")
 }
 
@@ -67,7 +70,7 @@ pub(super) fn embedded_options(pattern: &str) -> Option<(&str, &str)> {
 }
 
 /// The same pattern for crate `regex`.
-pub(super) fn translate(pattern: &str) -> Result<String, EvalError> {
+pub(super) fn translate(pattern: &str) -> Result<String, SqlError> {
     let mut out = String::with_capacity(pattern.len() + 8);
     let mut chars = pattern.chars().peekable();
     while let Some(c) = chars.next() {
@@ -89,7 +92,7 @@ pub(super) fn translate(pattern: &str) -> Result<String, EvalError> {
 }
 
 /// Refuses what follows `(?` unless it is a non-capturing group.
-fn group(mut rest: Cursor<'_>) -> Result<(), EvalError> {
+fn group(mut rest: Cursor<'_>) -> Result<(), SqlError> {
     rest.next();
     match rest.next() {
         Some(':') => Ok(()),
@@ -101,7 +104,7 @@ fn group(mut rest: Cursor<'_>) -> Result<(), EvalError> {
 type Cursor<'a> = Peekable<Chars<'a>>;
 
 /// An escape outside of brackets; the backslash has been read.
-fn escape(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), EvalError> {
+fn escape(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), SqlError> {
     let Some(c) = chars.next() else {
         return Err(invalid("invalid escape \\ sequence"));
     };
@@ -123,7 +126,7 @@ pub(super) fn class_escape(
     c: char,
     chars: &mut Cursor<'_>,
     out: &mut String,
-) -> Result<(), EvalError> {
+) -> Result<(), SqlError> {
     match c {
         'd' | 'D' | 's' | 'S' | 'w' | 'W' | 'a' | 'f' | 'n' | 'r' | 't' | 'v' => {
             out.push('\\');
@@ -148,7 +151,7 @@ pub(super) fn class_escape(
     Ok(())
 }
 
-fn hex_escape(chars: &mut Cursor<'_>, out: &mut String, digits: usize) -> Result<(), EvalError> {
+fn hex_escape(chars: &mut Cursor<'_>, out: &mut String, digits: usize) -> Result<(), SqlError> {
     let mut code = String::new();
     while code.len() < digits {
         match chars.next_if(char::is_ascii_hexdigit) {
@@ -172,7 +175,7 @@ pub(super) fn push_literal(c: char, out: &mut String) {
 }
 
 /// A bracket expression; its `[` has been read. Unlike in crate `regex`, `[`, `&&`, `--` and `~~` have no meaning inside.
-pub(super) fn bracket(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), EvalError> {
+pub(super) fn bracket(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), SqlError> {
     out.push('[');
     if chars.next_if_eq(&'^').is_some() {
         out.push('^');
@@ -207,7 +210,7 @@ pub(super) fn bracket(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), Ev
 }
 
 /// `[:alpha:]`; the first bracket has been read.
-fn named_class(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), EvalError> {
+fn named_class(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), SqlError> {
     let name = until_closed(chars, ':')?;
     const NAMES: &[&str] = &[
         "alnum", "alpha", "ascii", "blank", "cntrl", "digit", "graph", "lower", "print", "punct",
@@ -221,7 +224,7 @@ fn named_class(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), EvalError
 }
 
 /// `[.a.]` and `[=a=]` stand for their one character.
-fn collating_element(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), EvalError> {
+fn collating_element(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), SqlError> {
     let kind = *chars
         .peek()
         .ok_or_else(|| invalid("brackets [] not balanced"))?;
@@ -235,7 +238,7 @@ fn collating_element(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), Eva
 }
 
 /// Reads `<kind>name<kind>]`.
-fn until_closed(chars: &mut Cursor<'_>, kind: char) -> Result<String, EvalError> {
+fn until_closed(chars: &mut Cursor<'_>, kind: char) -> Result<String, SqlError> {
     chars.next();
     let mut name = String::new();
     while let Some(c) = chars.next() {

@@ -2,10 +2,9 @@
 //!
 //! As in PostgreSQL, a field that is 0 counts as not given: `2020-00-00` is the first of January.
 
-use crate::error::EvalError;
 use repr::time::calendar::{PG_EPOCH_JULIAN, days_in_month};
 use repr::time::{TimeZone, USECS_PER_SEC};
-use repr::{Date, Time};
+use repr::{Date, SqlError, SqlState, Time};
 
 /// The largest offset from UTC, in hours.
 const ZONE_HOURS_MAX: i64 = 15;
@@ -61,10 +60,10 @@ pub(super) struct Moment {
 
 impl Fields {
     /// All fields are checked, whichever part of the result is wanted. `text` is for messages.
-    pub fn moment(&self, text: &str) -> Result<Moment, EvalError> {
+    pub fn moment(&self, text: &str) -> Result<Moment, SqlError> {
         let out_of_range = || {
             let message = format!("date/time field value out of range: \"{text}\"");
-            EvalError::new("22008", message)
+            SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message)
         };
         let time = self.time()?;
         self.check_year_of_day()?;
@@ -105,14 +104,14 @@ impl Fields {
         }
     }
 
-    fn check_year_of_day(&self) -> Result<(), EvalError> {
+    fn check_year_of_day(&self) -> Result<(), SqlError> {
         let has_year = self.year().is_some() || self.era == 1 || self.julian != 0;
         let has_day = self.month > 1 && self.day > 1;
         if self.day_of_year() == 0 || has_year || has_day {
             return Ok(());
         }
         let message = "cannot calculate day of year without year information";
-        Err(EvalError::new("22007", message))
+        Err(SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message))
     }
 
     /// Later steps take precedence: Julian day, ISO week, day and month. A day of the year fills in what is still open.
@@ -165,7 +164,7 @@ impl Fields {
     }
 
     /// `None` if a field is out of its range.
-    fn time(&self) -> Result<Option<Time>, EvalError> {
+    fn time(&self) -> Result<Option<Time>, SqlError> {
         let given = |field: i64, otherwise: i64| if field != 0 { field } else { otherwise };
         let mut hour = given(self.hour, self.second_of_day / 3600);
         let minute = given(self.minute, self.second_of_day / 60 % 60);
@@ -175,10 +174,9 @@ impl Fields {
             if !(1..=12).contains(&hour) {
                 let message = format!("hour \"{hour}\" is invalid for the 12-hour clock");
                 let hint = "Use the 24-hour clock, or give an hour between 1 and 12.";
-                return Err(EvalError {
-                    hint: Some(hint.to_owned()),
-                    ..EvalError::new("22007", message)
-                });
+                return Err(
+                    SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message).with_hint(hint)
+                );
             }
             hour = hour % 12 + 12 * self.meridiem;
         }
@@ -189,13 +187,16 @@ impl Fields {
         Ok(in_range.then(|| Time(((hour * 60 + minute) * 60 + second) * USECS_PER_SEC + micros)))
     }
 
-    fn zone(&self, text: &str) -> Result<Option<TimeZone>, EvalError> {
+    fn zone(&self, text: &str) -> Result<Option<TimeZone>, SqlError> {
         if self.zone_sign == 0 {
             return Ok(None);
         }
         if !(0..=ZONE_HOURS_MAX).contains(&self.zone_hour) || !(0..60).contains(&self.zone_minute) {
             let message = format!("time zone displacement out of range: \"{text}\"");
-            return Err(EvalError::new("22009", message));
+            return Err(SqlError::new(
+                SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
+                message,
+            ));
         }
         let east = self.zone_sign * (self.zone_hour * 60 + self.zone_minute) * 60;
         Ok(Some(TimeZone::Fixed(east as i32)))

@@ -2,7 +2,6 @@
 
 mod fields;
 
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::EvalResult;
 use crate::scalar::func::datetime_format::{
@@ -10,7 +9,7 @@ use crate::scalar::func::datetime_format::{
 };
 use crate::scalar::func::to_char::cased;
 use fields::Fields;
-use repr::{Datum, PgTimestamp, RowArena, SqlType};
+use repr::{Datum, PgTimestamp, RowArena, SqlError, SqlState, SqlType};
 
 pub(super) fn to_date<'a>(
     _: &EvalCtx,
@@ -38,11 +37,8 @@ pub(super) fn to_timestamp<'a>(
     Ok(Datum::TimestampTz(zone.to_utc(local)?))
 }
 
-fn invalid(message: String, detail: &str) -> EvalError {
-    EvalError {
-        detail: Some(detail.to_owned()),
-        ..EvalError::new("22007", message)
-    }
+fn invalid(message: String, detail: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message).with_detail(detail)
 }
 
 /// The input, and where in it reading has come to.
@@ -55,7 +51,7 @@ fn is_separator(c: char) -> bool {
     c.is_ascii_punctuation()
 }
 
-fn read(text: &str, template: &str) -> Result<Fields, EvalError> {
+fn read(text: &str, template: &str) -> Result<Fields, SqlError> {
     let template = parse(template)?;
     let mut fields = Fields {
         zone_sign: 1,
@@ -140,7 +136,7 @@ impl Reader<'_> {
     }
 
     /// A number of at most `width` characters, or of any length if it is `free`. Returns it and its length.
-    fn number(&mut self, name: &str, width: usize, free: bool) -> Result<(i64, usize), EvalError> {
+    fn number(&mut self, name: &str, width: usize, free: bool) -> Result<(i64, usize), SqlError> {
         self.skip_spaces();
         let sign = usize::from(self.rest.starts_with(['-', '+']));
         let digits = self.rest[sign..]
@@ -174,10 +170,7 @@ impl Reader<'_> {
         let Ok(number) = self.rest[..taken].parse::<i32>() else {
             let message = format!("value for \"{name}\" in source string is out of range");
             let detail = "Value must be in the range -2147483648 to 2147483647.";
-            return Err(EvalError {
-                sqlstate: "22008".to_owned(),
-                ..invalid(message, detail)
-            });
+            return Err(invalid(message, detail).with_sqlstate(SqlState::DATETIME_FIELD_OVERFLOW));
         };
         self.rest = &self.rest[taken..];
         Ok((number.into(), taken))
@@ -189,7 +182,7 @@ impl Reader<'_> {
         name: &str,
         words: &[&str],
         letters: Option<usize>,
-    ) -> Result<usize, EvalError> {
+    ) -> Result<usize, SqlError> {
         for (i, word) in words.iter().enumerate() {
             let word = letters.map_or(*word, |n| &word[..n]);
             if self
@@ -213,7 +206,7 @@ impl Reader<'_> {
         ))
     }
 
-    fn field(&mut self, field: Field, free: bool, fields: &mut Fields) -> Result<(), EvalError> {
+    fn field(&mut self, field: Field, free: bool, fields: &mut Fields) -> Result<(), SqlError> {
         match field {
             Field::Meridiem(_, dots) => {
                 let words = if dots { ["a.m.", "p.m."] } else { ["am", "pm"] };
@@ -282,7 +275,7 @@ impl Reader<'_> {
             Field::Offset | Field::Zone(_) => {
                 let name = if field == Field::Offset { "OF" } else { "TZ" };
                 let message = format!("formatting field \"{name}\" is only supported in to_char");
-                return Err(EvalError::new("0A000", message));
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
             Field::WeekOfYear => fields.week_of_year = Some(self.number("WW", 2, free)?.0),
             Field::WeekOfMonth => fields.week_of_month = Some(self.number("W", 1, free)?.0),
@@ -299,8 +292,8 @@ impl Reader<'_> {
             Field::YearWithComma => {
                 let (thousands, _) = self.number("Y,YYY", 1, true)?;
                 let Some(rest) = self.rest.strip_prefix(',') else {
-                    return Err(EvalError::new(
-                        "22007",
+                    return Err(SqlError::new(
+                        SqlState::INVALID_DATETIME_FORMAT,
                         "invalid input string for \"Y,YYY\"",
                     ));
                 };
@@ -319,12 +312,12 @@ impl Reader<'_> {
         width: usize,
         digits: usize,
         free: bool,
-    ) -> Result<i64, EvalError> {
+    ) -> Result<i64, SqlError> {
         let (value, length) = self.number(name, width, free)?;
         Ok(value * 10i64.pow(digits.saturating_sub(length) as u32))
     }
 
-    fn roman(&mut self) -> Result<i64, EvalError> {
+    fn roman(&mut self) -> Result<i64, SqlError> {
         // The longest first: XII begins with XI and X.
         let mut order: Vec<usize> = (0..ROMAN_MONTHS.len()).collect();
         order.sort_by_key(|i| std::cmp::Reverse(ROMAN_MONTHS[*i].len()));
@@ -333,7 +326,7 @@ impl Reader<'_> {
     }
 }
 
-fn hinted(mut error: EvalError) -> EvalError {
+fn hinted(mut error: SqlError) -> SqlError {
     error.hint =
         Some("If your source string is not fixed-width, try using the \"FM\" modifier.".to_owned());
     error

@@ -1,12 +1,12 @@
 //! Takes the fields of a template from a text.
 
 use super::fields::{Calendar, Fields};
-use crate::error::EvalError;
 use crate::scalar::func::datetime_format::{DAYS, Field, Item, MONTHS, ROMAN_MONTHS, parse};
 use crate::scalar::func::to_char::cased;
+use repr::{SqlError, SqlState};
 
 /// Reads until the text or the template ends.
-pub(super) fn read(text: &str, template: &str) -> Result<Fields, EvalError> {
+pub(super) fn read(text: &str, template: &str) -> Result<Fields, SqlError> {
     let template = parse(template)?;
     let mut fields = Fields::default();
     let mut reader = Reader {
@@ -84,7 +84,7 @@ fn is_numeric(item: &Item) -> bool {
     }
 }
 
-fn set_calendar(fields: &mut Fields, field: Field) -> Result<(), EvalError> {
+fn set_calendar(fields: &mut Fields, field: Field) -> Result<(), SqlError> {
     let calendar = match field {
         Field::IsoDayOfYear | Field::IsoDayOfWeek | Field::IsoWeek | Field::IsoYear(_) => {
             Calendar::IsoWeeks
@@ -124,14 +124,15 @@ fn set_calendar(fields: &mut Fields, field: Field) -> Result<(), EvalError> {
         return Ok(());
     }
     let hint = "Do not mix Gregorian and ISO week date conventions in a formatting template.";
-    Err(EvalError {
-        hint: Some(hint.to_owned()),
-        ..EvalError::new("22007", "invalid combination of date conventions")
-    })
+    Err(SqlError::new(
+        SqlState::INVALID_DATETIME_FORMAT,
+        "invalid combination of date conventions",
+    )
+    .with_hint(hint))
 }
 
 /// A field may be given twice, but not with two values.
-fn set(field: &mut i64, value: i64, name: &str) -> Result<(), EvalError> {
+fn set(field: &mut i64, value: i64, name: &str) -> Result<(), SqlError> {
     if *field != 0 && *field != value {
         return Err(invalid(
             format!("conflicting values for \"{name}\" field in formatting string"),
@@ -164,7 +165,7 @@ impl Reader<'_> {
         self.rest = trimmed;
     }
 
-    fn field(&mut self, field: Field, f: &mut Fields) -> Result<(), EvalError> {
+    fn field(&mut self, field: Field, f: &mut Fields) -> Result<(), SqlError> {
         match field {
             Field::Meridiem(case, dots) => {
                 let words = if dots { ["a.m.", "p.m."] } else { ["am", "pm"] };
@@ -255,18 +256,18 @@ impl Reader<'_> {
             Field::Offset | Field::Zone(_) => {
                 let name = if field == Field::Offset { "OF" } else { "TZ" };
                 let message = format!("formatting field \"{name}\" is only supported in to_char");
-                Err(EvalError::new("0A000", message))
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
             }
         }
     }
 
     /// A number that is as wide as its keyword.
-    fn plain(&mut self, field: &mut i64, name: &str) -> Result<(), EvalError> {
+    fn plain(&mut self, field: &mut i64, name: &str) -> Result<(), SqlError> {
         self.number(field, name, name.len()).map(drop)
     }
 
     /// A number of `width` characters, or of any length if no digit follows. Returns how many characters it took.
-    fn number(&mut self, field: &mut i64, name: &str, width: usize) -> Result<usize, EvalError> {
+    fn number(&mut self, field: &mut i64, name: &str, width: usize) -> Result<usize, SqlError> {
         let rest = self.rest.trim_start_matches(is_space);
         let available = signed_digits(rest);
         let shown = || rest.chars().take(width).collect::<String>();
@@ -274,10 +275,7 @@ impl Reader<'_> {
         let too_short = |message: String, count: usize, what: &str| {
             let detail = format!("Field requires {width} characters, but only {count} {what}.");
             let hint = "If your source string is not fixed-width, try using the \"FM\" modifier.";
-            EvalError {
-                hint: Some(hint.to_owned()),
-                ..invalid(message, &detail)
-            }
+            invalid(message, &detail).with_hint(hint)
         };
         let taken = match self.is_free {
             true => available,
@@ -306,13 +304,13 @@ impl Reader<'_> {
         name: &str,
         width: usize,
         digits: usize,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         let length = self.number(field, name, width)?;
         *field *= 10i64.pow(digits.saturating_sub(length) as u32);
         Ok(())
     }
 
-    fn year(&mut self, name: &str, f: &mut Fields) -> Result<(), EvalError> {
+    fn year(&mut self, name: &str, f: &mut Fields) -> Result<(), SqlError> {
         let length = self.number(&mut f.year, name, name.len())?;
         if name.len() < 4 && length < 4 {
             f.year = nearest_year(f.year);
@@ -321,7 +319,7 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn year_with_comma(&mut self, f: &mut Fields) -> Result<(), EvalError> {
+    fn year_with_comma(&mut self, f: &mut Fields) -> Result<(), SqlError> {
         const NAME: &str = "Y,YYY";
         let rest = self.rest.trim_start_matches(is_space);
         let (thousands, rest) = rest.split_at(signed_digits(rest));
@@ -330,7 +328,7 @@ impl Reader<'_> {
         let (years, rest) = rest.split_at(signed_digits(rest).min(3));
         if thousands.is_empty() || years.is_empty() {
             let message = format!("invalid input string for \"{NAME}\"");
-            return Err(EvalError::new("22007", message));
+            return Err(SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message));
         }
         let year = integer(thousands, NAME)? * 1000 + integer(years, NAME)?;
         self.rest = rest;
@@ -338,14 +336,14 @@ impl Reader<'_> {
         set(&mut f.year, year, NAME)
     }
 
-    fn day_name(&mut self, name: &str, days: [&str; 7], f: &mut Fields) -> Result<(), EvalError> {
+    fn day_name(&mut self, name: &str, days: [&str; 7], f: &mut Fields) -> Result<(), SqlError> {
         set(&mut f.day_of_week, self.word(name, &days)?, name)?;
         f.day_of_week += 1;
         Ok(())
     }
 
     /// The index of the first of these words that comes next, in any case.
-    fn word(&mut self, name: &str, words: &[&str]) -> Result<i64, EvalError> {
+    fn word(&mut self, name: &str, words: &[&str]) -> Result<i64, SqlError> {
         for (i, word) in (0..).zip(words) {
             let head = self.rest.get(..word.len());
             if head.is_some_and(|head| head.eq_ignore_ascii_case(word)) {
@@ -370,13 +368,11 @@ fn signed_digits(text: &str) -> usize {
     }
 }
 
-fn integer(digits: &str, name: &str) -> Result<i64, EvalError> {
+fn integer(digits: &str, name: &str) -> Result<i64, SqlError> {
     let number = digits.parse::<i32>().map_err(|_| {
         let message = format!("value for \"{name}\" in source string is out of range");
-        EvalError {
-            detail: Some("Value must be in the range -2147483648 to 2147483647.".to_owned()),
-            ..EvalError::new("22008", message)
-        }
+        SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, message)
+            .with_detail("Value must be in the range -2147483648 to 2147483647.")
     });
     number.map(i64::from)
 }
@@ -391,9 +387,6 @@ fn nearest_year(year: i64) -> i64 {
     }
 }
 
-fn invalid(message: String, detail: &str) -> EvalError {
-    EvalError {
-        detail: Some(detail.to_owned()),
-        ..EvalError::new("22007", message)
-    }
+fn invalid(message: String, detail: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message).with_detail(detail)
 }

@@ -1,8 +1,8 @@
 //! Templates of numbers.
 
 use super::Rules;
-use crate::error::EvalError;
 use crate::scalar::func::datetime_format::{Case, check_template, quoted};
+use repr::{SqlError, SqlState};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Item {
@@ -61,8 +61,8 @@ pub(super) struct Layout {
     pub roman: bool,
 }
 
-fn conflict(message: &str) -> EvalError {
-    EvalError::new("42601", message)
+fn conflict(message: &str) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
 }
 
 static KEYWORDS: &[&str] = &[
@@ -71,7 +71,7 @@ static KEYWORDS: &[&str] = &[
 ];
 
 impl Layout {
-    pub fn parse(template: &str, rules: Rules) -> Result<Layout, EvalError> {
+    pub fn parse(template: &str, rules: Rules) -> Result<Layout, SqlError> {
         check_template(template)?;
         let mut layout = Layout {
             items: vec![],
@@ -133,7 +133,7 @@ impl Layout {
         lower: bool,
         point: &mut bool,
         shifts: &mut bool,
-    ) -> Result<(), EvalError> {
+    ) -> Result<(), SqlError> {
         match keyword {
             "9" | "0" => {
                 if self.sign == Sign::Angled {

@@ -4,12 +4,11 @@ use super::super::super::regex::like_regex;
 use super::super::make;
 use super::time::Moment;
 use crate::effort::effort;
-use crate::error::EvalError;
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::{Func, Kind};
 use repr::json::path::{Comparison, JsonPath, LAST_LEVEL, Method, Operator, PathItem, PathKind};
 use repr::json::{JsonValue, too_deep};
-use repr::{Datum, FormatError, JsonbRef, Numeric, RowArena, SqlType};
+use repr::{Datum, JsonbRef, Numeric, RowArena, SqlError, SqlState, SqlType};
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
@@ -22,18 +21,18 @@ pub(super) enum Failure {
     /// The value is not as the path expects it: unknown in a condition, and nothing where errors are silent.
     Path(Box<PathError>),
     /// Always an error.
-    Hard(EvalError),
+    Hard(SqlError),
 }
 
 #[derive(Debug)]
 pub(super) struct PathError {
-    sqlstate: &'static str,
+    sqlstate: SqlState,
     message: Cow<'static, str>,
     hint: Option<&'static str>,
 }
 
 impl Failure {
-    pub fn path(sqlstate: &'static str, message: impl Into<Cow<'static, str>>) -> Failure {
+    pub fn path(sqlstate: SqlState, message: impl Into<Cow<'static, str>>) -> Failure {
         Failure::Path(Box::new(PathError {
             sqlstate,
             message: message.into(),
@@ -52,25 +51,17 @@ impl Failure {
     }
 }
 
-impl From<EvalError> for Failure {
-    fn from(error: EvalError) -> Failure {
+impl From<SqlError> for Failure {
+    fn from(error: SqlError) -> Failure {
         Failure::Hard(error)
     }
 }
 
-impl From<FormatError> for Failure {
-    fn from(error: FormatError) -> Failure {
-        Failure::Hard(error.into())
-    }
-}
-
-impl From<Failure> for EvalError {
-    fn from(failure: Failure) -> EvalError {
+impl From<Failure> for SqlError {
+    fn from(failure: Failure) -> SqlError {
         match failure {
-            Failure::Path(error) => EvalError {
-                hint: error.hint.map(str::to_owned),
-                ..EvalError::new(error.sqlstate, error.message.into_owned())
-            },
+            Failure::Path(error) => SqlError::new(error.sqlstate, error.message.into_owned())
+                .with_optional_hint(error.hint.map(str::to_owned)),
             Failure::Hard(error) => error,
         }
     }
@@ -91,7 +82,7 @@ type Sink<'f, 'e> = Option<&'f mut Found<'e>>;
 type Outcome = Result<bool, Failure>;
 
 impl<'e> Item<'e> {
-    pub fn to_jsonb(self, arena: &'e RowArena) -> Result<JsonbRef<'e>, EvalError> {
+    pub fn to_jsonb(self, arena: &'e RowArena) -> Result<JsonbRef<'e>, SqlError> {
         match self {
             Item::Json(value) => Ok(value),
             Item::Moment(moment) => {
@@ -148,13 +139,11 @@ pub(super) fn run<'e>(
     let root = value.unwrap_jsonb();
     let vars = vars.map(Datum::unwrap_jsonb);
     if vars.is_some_and(|vars| !matches!(vars.value(), JsonValue::Object(_))) {
-        return Err(EvalError {
-            detail: Some(
-                "Jsonpath parameters should be encoded as key-value pairs of \"vars\" object."
-                    .to_owned(),
-            ),
-            ..EvalError::new("22023", "\"vars\" argument is not an object")
-        }
+        return Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "\"vars\" argument is not an object",
+        )
+        .with_detail("Jsonpath parameters should be encoded as key-value pairs of \"vars\" object.")
         .into());
     }
     let mut run = Run {
@@ -216,7 +205,7 @@ impl<'e> Run<'e> {
     fn made(
         &mut self,
         path: &'e PathItem,
-        value: Result<Datum<'e>, EvalError>,
+        value: Result<Datum<'e>, SqlError>,
         found: Sink<'_, 'e>,
     ) -> Outcome {
         let value = Item::Json(value?.unwrap_jsonb());
@@ -300,11 +289,11 @@ impl<'e> Run<'e> {
                     None if self.ignores_structure => Ok(false),
                     None => {
                         let message = format!("JSON object does not contain key \"{key}\"");
-                        Err(Failure::path("2203A", message))
+                        Err(Failure::path(SqlState::SQL_JSON_MEMBER_NOT_FOUND, message))
                     }
                 },
                 _ => self.missing(
-                    "2203A",
+                    SqlState::SQL_JSON_MEMBER_NOT_FOUND,
                     "jsonpath member accessor can only be applied to an object",
                 ),
             },
@@ -313,7 +302,7 @@ impl<'e> Run<'e> {
                     self.parts(path.next.as_deref(), value, found, NEXT_LEVEL, self.lax)
                 }
                 _ => self.missing(
-                    "2203C",
+                    SqlState::SQL_JSON_OBJECT_NOT_FOUND,
                     "jsonpath wildcard member accessor can only be applied to an object",
                 ),
             },
@@ -322,14 +311,14 @@ impl<'e> Run<'e> {
             }
             PathKind::AnyElement if self.lax => self.next(path, value, found),
             PathKind::AnyElement => self.missing(
-                "22039",
+                SqlState::SQL_JSON_ARRAY_NOT_FOUND,
                 "jsonpath wildcard array accessor can only be applied to an array",
             ),
             PathKind::Elements(elements) if value.is_array() || self.lax => {
                 self.elements(path, elements, value, found)
             }
             PathKind::Elements(_) => self.missing(
-                "22039",
+                SqlState::SQL_JSON_ARRAY_NOT_FOUND,
                 "jsonpath array accessor can only be applied to an array",
             ),
             PathKind::AnyLevel { first, last } => self.any_level(path, value, found, *first, *last),
@@ -343,8 +332,8 @@ impl<'e> Run<'e> {
                 }
             }
             PathKind::Method(method) => self.method(path, *method, value, found),
-            PathKind::Datetime(Some(_)) => Err(EvalError::new(
-                "0A000",
+            PathKind::Datetime(Some(_)) => Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
                 "a template of jsonpath item method .datetime() is not supported",
             )
             .into()),
@@ -354,7 +343,7 @@ impl<'e> Run<'e> {
                     self.next(path, moment, found)
                 }
                 _ => Err(Failure::path(
-                    "22031",
+                    SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
                     "jsonpath item method .datetime() can only be applied to a string",
                 )),
             },
@@ -362,7 +351,7 @@ impl<'e> Run<'e> {
     }
 
     /// Nothing in lax mode; else an error.
-    fn missing(&self, sqlstate: &'static str, message: &'static str) -> Outcome {
+    fn missing(&self, sqlstate: SqlState, message: &'static str) -> Outcome {
         match self.ignores_structure {
             true => Ok(false),
             false => Err(Failure::path(sqlstate, message)),
@@ -377,7 +366,7 @@ impl<'e> Run<'e> {
         };
         value.map(Item::Json).ok_or_else(|| {
             let message = format!("could not find jsonpath variable \"{name}\"");
-            EvalError::new("42704", message).into()
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message).into()
         })
     }
 
@@ -492,7 +481,7 @@ impl<'e> Run<'e> {
                 let length = length as i64;
                 if !self.ignores_structure && (from < 0 || from > to || to >= length) {
                     let message = "jsonpath array subscript is out of bounds";
-                    return Err(Failure::path("22033", message));
+                    return Err(Failure::path(SqlState::INVALID_SQL_JSON_SUBSCRIPT, message));
                 }
                 any = false;
                 for index in from.max(0)..=to.min(length - 1) {
@@ -520,18 +509,20 @@ impl<'e> Run<'e> {
         self.item(path, value, Some(&mut found), self.lax)?;
         let [Item::Json(index)] = found.as_slice() else {
             let message = "jsonpath array subscript is not a single numeric value";
-            return Err(Failure::path("22033", message));
+            return Err(Failure::path(SqlState::INVALID_SQL_JSON_SUBSCRIPT, message));
         };
         let JsonValue::Number(number) = index.value() else {
             let message = "jsonpath array subscript is not a single numeric value";
-            return Err(Failure::path("22033", message));
+            return Err(Failure::path(SqlState::INVALID_SQL_JSON_SUBSCRIPT, message));
         };
-        let whole = number.to_decimal().trunc(0).map_err(EvalError::from)?;
+        let whole = number.to_decimal().trunc(0).map_err(SqlError::from)?;
         let whole = whole.to_whole();
-        whole
-            .to_i32()
-            .map(i64::from)
-            .map_err(|_| Failure::path("22033", "jsonpath array subscript is out of integer range"))
+        whole.to_i32().map(i64::from).map_err(|_| {
+            Failure::path(
+                SqlState::INVALID_SQL_JSON_SUBSCRIPT,
+                "jsonpath array subscript is out of integer range",
+            )
+        })
     }
 
     /// All results of an operand; `unwrap`: elements in place of arrays, in lax mode.
@@ -578,7 +569,7 @@ impl<'e> Run<'e> {
                 let message = format!(
                     "{side} operand of jsonpath operator {symbol} is not a single numeric value"
                 );
-                Failure::path("22038", message)
+                Failure::path(SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED, message)
             })?);
         }
         let func = match operator {
@@ -596,11 +587,14 @@ impl<'e> Run<'e> {
         let ty = SqlType::Numeric(None);
         let result = match Func::get(func).def().kind {
             Kind::Strict(f) => f(self.ctx, &ty, numbers, self.arena),
-            Kind::NullAware(_) | Kind::Lazy(_) => Err(EvalError::new("XX000", "no calculation")),
+            Kind::NullAware(_) | Kind::Lazy(_) => {
+                Err(SqlError::new(SqlState::INTERNAL_ERROR, "no calculation"))
+            }
         };
-        result.map_err(|error| match error.sqlstate.as_str() {
-            "22012" => Failure::path("22012", error.message),
-            "22003" => Failure::path("22003", error.message),
+        result.map_err(|error| match error.sqlstate {
+            SqlState::DIVISION_BY_ZERO | SqlState::NUMERIC_VALUE_OUT_OF_RANGE => {
+                Failure::path(error.sqlstate, error.into_diagnostic().message)
+            }
             _ => error.into(),
         })
     }
@@ -621,7 +615,7 @@ impl<'e> Run<'e> {
                 }
                 let message =
                     format!("operand of unary jsonpath operator {sign} is not a numeric value");
-                return Err(Failure::path("2203B", message));
+                return Err(Failure::path(SqlState::SQL_JSON_NUMBER_NOT_FOUND, message));
             };
             let number = match sign {
                 "-" => self.call("numeric_uminus", &[number])?,
@@ -667,13 +661,21 @@ impl<'e> Run<'e> {
                     Some(JsonValue::Array(array)) => array.len() as i64,
                     _ if self.lax => 1,
                     _ if self.ignores_structure => return Ok(false),
-                    _ => return Err(Failure::path("22039", refused("an array"))),
+                    _ => {
+                        return Err(Failure::path(
+                            SqlState::SQL_JSON_ARRAY_NOT_FOUND,
+                            refused("an array"),
+                        ));
+                    }
                 };
                 self.number(path, Datum::Numeric(size.into()), found)
             }
             Method::Abs | Method::Floor | Method::Ceiling => {
                 let Some(JsonValue::Number(number)) = value.value() else {
-                    return Err(Failure::path("22036", refused("a numeric value")));
+                    return Err(Failure::path(
+                        SqlState::NON_NUMERIC_SQL_JSON_ITEM,
+                        refused("a numeric value"),
+                    ));
                 };
                 let func = match method {
                     Method::Abs => "numeric_abs",
@@ -687,7 +689,12 @@ impl<'e> Run<'e> {
                 let (text, kind) = match value.value() {
                     Some(JsonValue::Number(number)) => (number.to_decimal().to_string(), "numeric"),
                     Some(JsonValue::String(text)) => (text.to_owned(), "string"),
-                    _ => return Err(Failure::path("22036", refused("a string or numeric value"))),
+                    _ => {
+                        return Err(Failure::path(
+                            SqlState::NON_NUMERIC_SQL_JSON_ITEM,
+                            refused("a string or numeric value"),
+                        ));
+                    }
                 };
                 let double = text.trim().parse::<f64>().ok().filter(|d| d.is_finite());
                 match (double, kind) {
@@ -697,11 +704,11 @@ impl<'e> Run<'e> {
                         self.number(path, number, found)
                     }
                     (None, "numeric") => Err(Failure::path(
-                        "22036",
+                        SqlState::NON_NUMERIC_SQL_JSON_ITEM,
                         "numeric argument of jsonpath item method .double() is out of range for type double precision",
                     )),
                     (None, _) => Err(Failure::path(
-                        "22036",
+                        SqlState::NON_NUMERIC_SQL_JSON_ITEM,
                         "string argument of jsonpath item method .double() is not a valid representation of a double precision number",
                     )),
                 }
@@ -719,7 +726,7 @@ impl<'e> Run<'e> {
     ) -> Outcome {
         let (Item::Json(whole), Some(JsonValue::Object(object))) = (value, value.value()) else {
             return Err(Failure::path(
-                "2203C",
+                SqlState::SQL_JSON_OBJECT_NOT_FOUND,
                 "jsonpath item method .keyvalue() can only be applied to an object",
             ));
         };
@@ -822,7 +829,7 @@ impl<'e> Run<'e> {
             }
             _ => {
                 let message = "a value of a jsonpath stands for a condition";
-                Err(EvalError::new("XX000", message).into())
+                Err(SqlError::new(SqlState::INTERNAL_ERROR, message).into())
             }
         }
     }

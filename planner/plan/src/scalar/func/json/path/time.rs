@@ -1,9 +1,8 @@
 //! Dates and times that `datetime()` makes of strings.
 
 use super::run::Failure;
-use crate::error::EvalError;
 use repr::format::{FormatCtx, parse_datum, to_text};
-use repr::{Datum, PgTimestamp, RowArena, SqlType};
+use repr::{Datum, PgTimestamp, RowArena, SqlError, SqlState, SqlType};
 use std::cmp::Ordering;
 
 /// A date, a time or a timestamp; one with a time zone keeps its offset in seconds.
@@ -110,7 +109,7 @@ impl Moment {
     pub fn parse(text: &str) -> Result<Moment, Failure> {
         let unknown = || {
             Failure::path(
-                "22031",
+                SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION,
                 format!("datetime format is not recognized: \"{text}\""),
             )
             .with_hint("Use a datetime template argument to specify the input data format.")
@@ -119,7 +118,7 @@ impl Moment {
             (Some(date), None, _) => (SqlType::Date, date, None),
             (None, Some(_), Some(_)) => {
                 let message = "type time with time zone is not supported";
-                return Err(EvalError::new("0A000", message).into());
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).into());
             }
             (None, time, _) => (SqlType::Time, time.unwrap_or_default(), None),
             (Some(date), Some(time), offset) => {
@@ -207,11 +206,9 @@ impl Moment {
                     short(from),
                     short(to)
                 );
-                return Err(EvalError {
-                    hint: Some("Use *_tz() function for time zone support.".to_owned()),
-                    ..EvalError::new("0A000", message)
-                }
-                .into());
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_hint("Use *_tz() function for time zone support.")
+                    .into());
             }
             (l, r) => match (without_zone(l), without_zone(r)) {
                 (Some(l), Some(r)) => Some(l.cmp(&r)),

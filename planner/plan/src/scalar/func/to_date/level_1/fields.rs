@@ -1,13 +1,12 @@
 //! The fields that were read, and the date and time that they make.
 
-use crate::error::EvalError;
 use repr::time::calendar::{PG_EPOCH_JULIAN, is_leap_year};
 use repr::time::{CivilTime, TimeZone, USECS_PER_SEC};
-use repr::{Date, Time};
+use repr::{Date, SqlError, SqlState, Time};
 
-fn out_of_range(text: &str) -> EvalError {
-    EvalError::new(
-        "22008",
+fn out_of_range(text: &str) -> SqlError {
+    SqlError::new(
+        SqlState::DATETIME_FIELD_OVERFLOW,
         format!("date/time field value out of range: \"{text}\""),
     )
 }
@@ -61,7 +60,7 @@ impl Fields {
         })
     }
 
-    pub fn date(&self, text: &str) -> Result<Date, EvalError> {
+    pub fn date(&self, text: &str) -> Result<Date, SqlError> {
         let invalid = |_| out_of_range(text);
         if let Some(julian) = self.julian {
             return Date::from_days(julian - i64::from(PG_EPOCH_JULIAN)).map_err(invalid);
@@ -80,8 +79,8 @@ impl Fields {
             && self.month.is_none()
         {
             let Some(year) = year else {
-                return Err(EvalError::new(
-                    "22007",
+                return Err(SqlError::new(
+                    SqlState::INVALID_DATETIME_FORMAT,
                     "cannot calculate day of year without year information",
                 ));
             };
@@ -104,7 +103,7 @@ impl Fields {
         Date::from_civil(year, month, day).map_err(invalid)
     }
 
-    pub fn time(&self, text: &str) -> Result<Time, EvalError> {
+    pub fn time(&self, text: &str) -> Result<Time, SqlError> {
         if let Some(seconds) = self.second_of_day {
             if !(0..86_400).contains(&seconds) {
                 return Err(out_of_range(text));
@@ -114,8 +113,8 @@ impl Fields {
         let mut hour = self.hour;
         if self.clock_12 {
             if !(1..=12).contains(&hour) {
-                let mut error = EvalError::new(
-                    "22007",
+                let mut error = SqlError::new(
+                    SqlState::INVALID_DATETIME_FORMAT,
                     format!("hour \"{hour}\" is invalid for the 12-hour clock"),
                 );
                 error.hint =
@@ -139,7 +138,7 @@ impl Fields {
         Ok(Time(civil.to_micros() + self.micros))
     }
 
-    pub fn zone_offset(&self) -> Result<Option<TimeZone>, EvalError> {
+    pub fn zone_offset(&self) -> Result<Option<TimeZone>, SqlError> {
         let Some(hour) = self.zone_hour else {
             return Ok(None);
         };
@@ -147,8 +146,12 @@ impl Fields {
         let zone = i32::try_from(seconds)
             .ok()
             .and_then(TimeZone::from_offset_secs);
-        zone.map(Some)
-            .ok_or_else(|| EvalError::new("22009", "time zone displacement out of range"))
+        zone.map(Some).ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE,
+                "time zone displacement out of range",
+            )
+        })
     }
 }
 
