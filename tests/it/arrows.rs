@@ -1,4 +1,4 @@
-//! Which crate may use which, and which module of the binary: `docs/architecture.md` has the
+//! Which crate may use which, and which module of the binary: `docs/internals/architecture.md` has the
 //! tables, this compares them with cargo and with the source.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -103,10 +103,10 @@ fn packages() -> BTreeMap<String, Package> {
         .collect()
 }
 
-/// The table of docs/architecture.md: crate -> crates it may use. A cell of several names is separated by commas; `-` is none.
+/// The table of docs/internals/architecture.md: crate -> crates it may use. A cell of several names is separated by commas; `-` is none.
 fn table() -> BTreeMap<String, BTreeSet<String>> {
-    let text =
-        std::fs::read_to_string(root().join("docs/architecture.md")).expect("docs/architecture.md");
+    let text = std::fs::read_to_string(root().join("docs/internals/architecture.md"))
+        .expect("docs/internals/architecture.md");
     let rows = text.lines().filter(|line| line.starts_with("| `"));
     let parse = |line: &str| {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
@@ -131,7 +131,7 @@ fn every_crate_is_in_the_table_and_every_row_is_a_crate() {
     let in_workspace: BTreeSet<String> = packages().into_keys().collect();
     assert_eq!(
         in_table, in_workspace,
-        "docs/architecture.md (left) and the workspace (right) name different crates"
+        "docs/internals/architecture.md (left) and the workspace (right) name different crates"
     );
 }
 
@@ -165,7 +165,7 @@ fn only_the_arrows_of_the_table_exist() {
     }
     assert!(
         wrong.is_empty(),
-        "arrows that docs/architecture.md does not allow: {wrong:#?}"
+        "arrows that docs/internals/architecture.md does not allow: {wrong:#?}"
     );
 }
 
@@ -194,11 +194,11 @@ fn heavy_externals_stay_at_home() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// The table of modules in docs/architecture.md: each module with those that it may use, in the
+/// The table of modules in docs/internals/architecture.md: each module with those that it may use, in the
 /// order of the table.
 fn module_table() -> Vec<(String, BTreeSet<String>)> {
-    let text =
-        std::fs::read_to_string(root().join("docs/architecture.md")).expect("docs/architecture.md");
+    let text = std::fs::read_to_string(root().join("docs/internals/architecture.md"))
+        .expect("docs/internals/architecture.md");
     let (_, rows) = text
         .split_once("| module | may use |\n|---|---|\n")
         .expect("the table of modules");
@@ -272,11 +272,11 @@ fn modules_of_the_binary_use_each_other_as_in_the_table() {
     let in_table: BTreeSet<String> = table.into_keys().collect();
     assert_eq!(
         in_table, modules,
-        "docs/architecture.md (left) and clusterd/src (right) name different modules"
+        "docs/internals/architecture.md (left) and clusterd/src (right) name different modules"
     );
     assert!(
         wrong.is_empty(),
-        "uses that docs/architecture.md does not allow: {wrong:#?}"
+        "uses that docs/internals/architecture.md does not allow: {wrong:#?}"
     );
 }
 

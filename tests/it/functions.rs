@@ -6,14 +6,14 @@ use crate::node::{Node, column, run};
 
 #[test]
 fn the_documentation_lists_the_table_of_functions() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/functions.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/functions.md");
     let reference = planner::func::reference();
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
-        std::fs::write(&path, &reference).expect("docs/functions.md can be written");
+        std::fs::write(&path, &reference).expect("docs/reference/functions.md can be written");
     }
     assert!(
         std::fs::read_to_string(&path).is_ok_and(|page| page == reference),
-        "docs/functions.md is stale: run this test with UPDATE_GOLDENFILES=1"
+        "docs/reference/functions.md is stale: run this test with UPDATE_GOLDENFILES=1"
     );
 }
 

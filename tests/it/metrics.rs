@@ -1,4 +1,4 @@
-//! docs/metrics.md names every metric, and every metric that it names is there.
+//! docs/reference/metrics.md names every metric, and every metric that it names is there.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ fn quoted(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn metrics_are_those_of_the_documentation() {
     run(async {
-        let text = include_str!("../../docs/metrics.md");
+        let text = include_str!("../../docs/reference/metrics.md");
         let documented: BTreeSet<&str> = quoted(text)
             .filter(|name| name.starts_with("clusterd_"))
             // Those of connectors need one: see `sources.rs`.

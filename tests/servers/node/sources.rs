@@ -215,7 +215,7 @@ fn a_source_shows_what_it_does() {
         let measured = || names(&node.server.http("/metrics").expect("metrics").1, '\n');
         assert_eq!(
             measured(),
-            names(include_str!("../../../docs/metrics.md"), '`')
+            names(include_str!("../../../docs/reference/metrics.md"), '`')
         );
         let metrics = node.server.metrics().expect("metrics");
         assert!(metrics["clusterd_source_rows_total{source=\"clusterd.public.shop\"}"] > 3000.0);

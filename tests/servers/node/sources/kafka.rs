@@ -265,7 +265,7 @@ fn a_sink_keeps_the_changes_that_it_cannot_send() {
         soon_sent(&sql, "of_table").await;
         soon_sent(&sql, "of_view").await;
         let metrics = node.server.metrics().expect("metrics");
-        let documented = include_str!("../../../../docs/metrics.md").split(['`', '{']);
+        let documented = include_str!("../../../../docs/reference/metrics.md").split(['`', '{']);
         for name in documented.filter(|name| name.starts_with("clusterd_sink_")) {
             assert!(metrics.keys().any(|key| key.starts_with(name)), "{name}");
         }
