@@ -53,6 +53,7 @@ mod lagging;
 mod limits;
 mod locks;
 mod login;
+mod manual;
 mod membership;
 mod merges;
 mod mesh;

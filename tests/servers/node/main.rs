@@ -3,6 +3,7 @@
 /// The program under test.
 const BINARY: &str = env!("CARGO_BIN_EXE_clusterd-connectors");
 
+mod guides;
 mod s3;
 mod sources;
 
