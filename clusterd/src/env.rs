@@ -19,6 +19,7 @@ mod time;
 pub use leader::Applied;
 
 use crate::env::commit::Committer;
+use catalog::Catalog;
 use clocks::Clocks;
 use host::Host;
 use host::metrics::{BusyMeter, Gauge, gauge_f64};
@@ -27,7 +28,7 @@ use parking_lot::Mutex;
 use raft::{Committed, Election, RaftGroup, SnapshotWriter, StateMachine};
 use repr::error::Result;
 use repr::{Level, NodeId, SqlError, SqlState, Timestamp};
-use state::{Catalog, Command, Outcome, State, Txn};
+use state::{Command, Outcome, State, Txn};
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -554,7 +555,8 @@ mod tests {
         assert!(!is_marked(7, 1_250_000, 1_250_001));
         assert!(is_marked(512, 1_250_000, 1_250_001));
     }
-    use state::command::{CatalogOp, Gateway, Session, Token, Write};
+    use catalog::session::{Gateway, Session};
+    use state::command::{CatalogOp, Token, Write};
 
     fn txn(diffs: &[i64]) -> Txn {
         let gateway = Gateway {

@@ -6,11 +6,12 @@
 
 use crate::adapter::Adapter;
 use crate::named;
+use catalog::session::Session;
+use catalog::{ItemKind, Origin, Source};
 use host::Instant;
 use repr::error::{ErrorKind, Result};
 use repr::{Datum, Diff, GlobalId, Level, Row, ShardId, Timestamp};
-use state::catalog::{ItemKind, Origin, Source};
-use state::command::{Check, Session, Token, Write};
+use state::command::{Check, Token, Write};
 use state::{Outcome, State, Txn};
 use std::collections::BTreeMap;
 use std::sync::Arc;

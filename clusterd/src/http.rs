@@ -26,12 +26,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hosts::Hosts;
-use planner::ast::Password;
 use repr::error::ErrorKind;
 use repr::{SqlError, SqlState};
 use serde::Deserialize;
 use std::sync::Arc;
 use std::time::Duration;
+use syntax::ast::Password;
 use tokio::sync::Semaphore;
 
 /// Maximum size of the body of POST /sql.

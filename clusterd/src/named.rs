@@ -1,7 +1,7 @@
 //! Names for EXPLAIN and the log: `name (id)` instead of just an id.
 
+use catalog::Catalog;
 use repr::{ClusterId, GlobalId, ReplicaId, ShardId};
-use state::Catalog;
 use std::fmt::Display;
 
 fn named(name: impl Display, id: impl Display) -> String {
@@ -43,7 +43,7 @@ pub fn item(catalog: &Catalog, id: GlobalId) -> String {
 
 /// The table whose rows are in the shard.
 pub fn shard(catalog: &Catalog, shard: ShardId) -> String {
-    let of = |item: &&std::sync::Arc<state::catalog::Item>| item.shard() == Some(shard);
+    let of = |item: &&std::sync::Arc<catalog::Item>| item.shard() == Some(shard);
     match catalog.items.values().find(of) {
         Some(table) => item(catalog, table.id),
         None => format!("shard {}", shard.0),

@@ -6,6 +6,7 @@ pub mod memory;
 pub mod session;
 
 use anyhow::{Context, Result};
+use catalog::Cluster;
 use compute::{Replica, ReplicaConfig, ReplicaHandle};
 use feed::Batches;
 use host::metrics::BusyMeter;
@@ -15,7 +16,6 @@ use parking_lot::Mutex;
 use protocol::Epoch;
 use repr::{ClusterId, GlobalId};
 use session::{NotAttached, Responses, Session, Sessions};
-use state::catalog::Cluster;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -21,6 +21,7 @@ use crate::replica::memory::NodeMemory;
 use crate::serving::Serving;
 use anyhow::{Context, Result, anyhow};
 use bootstrap::{DataDir, Invitation, Member, MemberJoinHandler, Say};
+use catalog::session::Gateway;
 use host::Host;
 use mesh::{
     AdmittedKeys, DetourTransport, EnvironmentId, FaultTransport, Faults, NodeName, QuicConfig,
@@ -28,7 +29,6 @@ use mesh::{
 };
 use parking_lot::Mutex;
 use raft::{Election, Wal};
-use state::command::Gateway;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -12,13 +12,13 @@ mod runner;
 pub(crate) use runner::RunnerId;
 
 use crate::node::keys::Keeper;
+use catalog::external::{Connection, ConnectionValue, External, System};
+use catalog::source::{TableOrigin, UpstreamTable};
+use catalog::{Catalog, Item, Origin};
 use connect::{Connector, Failure, Guard, Tls, TlsMode};
 use host::Clock;
 use repr::error::Result;
 use repr::{GlobalId, NodeId, SqlError, SqlState};
-use state::catalog::external::{Connection, ConnectionValue, External, System};
-use state::catalog::source::{TableOrigin, UpstreamTable};
-use state::catalog::{Catalog, Item, Origin};
 use state::{NodeStatus, State};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -254,7 +254,7 @@ pub(crate) fn copies(catalog: &Catalog, source: GlobalId) -> BTreeMap<GlobalId, 
 /// The columns of a table's primary key.
 fn key_of(table: &Item) -> Vec<usize> {
     match &table.kind {
-        state::catalog::ItemKind::Table(table) => table
+        catalog::ItemKind::Table(table) => table
             .keys
             .first()
             .map(|key| key.columns.clone())

@@ -1,51 +1,15 @@
-//! Relations that are part of the program, and the functions that look into the catalog.
+//! The definitions of what is part of the program: system relations, functions and types.
 //!
-//! A built-in relation is a definition in `definitions` and, if it has rows, a function that makes them from the catalog when it is
-//! read: [`rows`]. Those that only a session or a node can fill (`pg_settings`, `mz_frontiers`, most of `mz_internal`) are filled by
-//! their reader, with [`Table`].
+//! Names resolve to these. The rows of the relations are made by crate `system_catalog`.
 
-mod acl;
-mod class;
-mod class_view;
-mod comment;
-mod constraint;
-mod constraint_views;
 mod definitions;
-mod environment;
-mod extension;
-mod functions;
-mod information_schema;
+pub mod functions;
 pub(crate) mod keywords;
-mod login;
-mod mz_catalog;
-mod mz_internal;
-mod object;
-mod operator;
-mod proc;
-mod role;
-mod row_type;
-mod rules;
-mod sequence;
-mod sql_text;
-mod table;
-mod type_info;
-mod usage;
-mod user_type;
-
-pub use acl::privileges_text;
-pub use environment::database_oid;
-pub use functions::CatalogFunctions;
-pub(crate) use functions::split_name;
-pub(crate) use object::keys_of;
-pub(crate) use proc::similar_function;
-pub use sequence::pg_sequences;
-pub use table::Table;
-pub(crate) use type_info::{is_io_function, is_operator_class};
+pub mod types;
 
 use crate::session::{INFORMATION_SCHEMA, MZ_CATALOG, MZ_INTERNAL, PG_CATALOG};
-use repr::{Datum, GlobalId, RelationDesc, Row, SqlType};
-use state::catalog::grants::{Privileges, Rights};
-use state::{Catalog, State};
+use catalog::grants::Privileges;
+use repr::{GlobalId, RelationDesc, SqlType};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -76,19 +40,6 @@ impl BuiltinRelation {
             false => Privileges::SELECT,
         }
     }
-}
-
-/// What the rows of built-in relations are made from: one catalog, seen from one database.
-#[derive(Clone, Copy, Debug)]
-pub struct BuiltinCtx<'a> {
-    pub catalog: &'a Catalog,
-    pub database: &'a str,
-    /// What the role may do that reads them. `None`: everything.
-    pub reader: Option<&'a Rights>,
-    /// The schemas whose objects are shown without them.
-    pub search_path: &'a [String],
-    /// What is not of the catalog: nodes, placements, holds. Without it, relations about these are empty.
-    pub state: Option<&'a State>,
 }
 
 /// The OID of a built-in schema.
@@ -123,9 +74,9 @@ pub fn all() -> &'static [BuiltinRelation] {
 }
 
 struct Registry {
-    relations: Vec<BuiltinRelation>,
+    pub relations: Vec<BuiltinRelation>,
     by_id: BTreeMap<GlobalId, usize>,
-    by_name: BTreeMap<&'static str, Vec<usize>>,
+    pub by_name: BTreeMap<&'static str, Vec<usize>>,
 }
 
 fn registry() -> &'static Registry {
@@ -202,124 +153,6 @@ fn parse(schema: &'static str, text: &'static str) -> Vec<BuiltinRelation> {
     relations
 }
 
-/// Whether the rows follow from the catalog alone: until it changes, they are the same.
-pub fn is_of_catalog(id: GlobalId) -> bool {
-    by_id(id).is_some_and(|relation| match relation.schema {
-        PG_CATALOG => !of_session(relation.name) && !relation.name.starts_with("pg_stat"),
-        schema => schema == INFORMATION_SCHEMA,
-    })
-}
-
-/// Relations of pg_catalog that only a session or a node can fill.
-fn of_session(name: &str) -> bool {
-    matches!(
-        name,
-        "pg_settings"
-            | "pg_stat_ssl"
-            | "pg_stat_gssapi"
-            | "pg_stat_activity"
-            | "pg_locks"
-            | "pg_sequences"
-            | "pg_timezone_names"
-            | "pg_timezone_abbrevs"
-            | "pg_prepared_statements"
-            | "pg_cursors"
-    )
-}
-
-/// The rows of a built-in relation. `None` if there is no such relation, or only a session can know its rows.
-pub fn rows(id: GlobalId, ctx: &BuiltinCtx<'_>) -> Option<Vec<Row>> {
-    let relation = by_id(id)?;
-    let mut table = Table::new(relation);
-    match (relation.schema, relation.name) {
-        (PG_CATALOG, name) if of_session(name) => return None,
-        (MZ_CATALOG, "mz_frontiers") => return None,
-        (MZ_INTERNAL, name) if !mz_internal::fill(name, ctx, &mut table) => return None,
-        (MZ_INTERNAL, _) => {}
-        (PG_CATALOG, name) => pg_catalog(name, ctx, &mut table),
-        (INFORMATION_SCHEMA, name) => information_schema::fill(name, ctx, &mut table),
-        (_, name) => mz_catalog::fill(name, ctx, &mut table),
-    }
-    Some(table.into_rows())
-}
-
-/// Relations that are not listed here describe objects that do not exist in this system; they are empty.
-fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
-    match name {
-        "pg_class" => class::pg_class(ctx, table),
-        "pg_attribute" => class::pg_attribute(ctx, table),
-        "pg_attrdef" => class::pg_attrdef(ctx, table),
-        "pg_rewrite" => class::pg_rewrite(ctx, table),
-        "pg_sequence" => sequence::pg_sequence(ctx, table),
-        "pg_description" => comment::pg_description(ctx, table),
-        "pg_shdescription" => comment::pg_shdescription(ctx, table),
-        "pg_index" => constraint::pg_index(ctx, table),
-        "pg_constraint" => {
-            constraint::pg_constraint(ctx, table);
-            user_type::pg_constraint(ctx, table);
-        }
-        "pg_depend" => constraint::pg_depend(ctx, table),
-        "pg_tables" => class_view::pg_tables(ctx, table),
-        "pg_views" => class_view::pg_views(ctx, table),
-        "pg_matviews" => class_view::pg_matviews(ctx, table),
-        "pg_indexes" => class_view::pg_indexes(ctx, table),
-        "pg_stat_all_indexes"
-        | "pg_stat_user_indexes"
-        | "pg_statio_all_indexes"
-        | "pg_statio_user_indexes" => class_view::pg_stat_indexes(ctx, table),
-        "pg_statio_all_tables" | "pg_statio_user_tables" => {
-            class_view::pg_statio_tables(ctx, table);
-        }
-        "pg_stat_all_tables" | "pg_stat_user_tables" => class_view::pg_stat_tables(ctx, table),
-        "pg_stat_database" => class_view::pg_stat_database(ctx, table),
-        // One row, as in PostgreSQL. There is no such writer, so it has done nothing.
-        "pg_stat_bgwriter" => table.add(&[
-            ("checkpoints_timed", Datum::Int64(0)),
-            ("checkpoints_req", Datum::Int64(0)),
-            ("checkpoint_write_time", Datum::from(0.0)),
-            ("checkpoint_sync_time", Datum::from(0.0)),
-            ("buffers_checkpoint", Datum::Int64(0)),
-            ("buffers_clean", Datum::Int64(0)),
-            ("maxwritten_clean", Datum::Int64(0)),
-            ("buffers_backend", Datum::Int64(0)),
-            ("buffers_backend_fsync", Datum::Int64(0)),
-            ("buffers_alloc", Datum::Int64(0)),
-        ]),
-        "pg_type" => {
-            type_info::pg_type(table);
-            row_type::pg_type(ctx, table);
-            user_type::pg_type(ctx, table);
-        }
-        "pg_enum" => user_type::pg_enum(ctx, table),
-        "pg_opclass" => {
-            type_info::pg_opclass(table);
-            user_type::pg_opclass(table);
-        }
-        "pg_opfamily" => type_info::pg_opfamily(table),
-        "pg_operator" => operator::pg_operator(table),
-        "pg_cast" => operator::pg_cast(table),
-        "pg_collation" => type_info::pg_collation(table),
-        "pg_am" => type_info::pg_am(table),
-        "pg_language" => type_info::pg_language(table),
-        "pg_proc" => proc::pg_proc(table),
-        "pg_namespace" => environment::pg_namespace(ctx, table),
-        "pg_database" => environment::pg_database(ctx, table),
-        "pg_authid" => role::pg_authid(ctx, table),
-        "pg_db_role_setting" => role::pg_db_role_setting(ctx, table),
-        "pg_auth_members" => role::pg_auth_members(ctx, table),
-        "pg_default_acl" => acl::pg_default_acl(ctx, table),
-        "pg_hba_file_rules" => login::pg_hba_file_rules(ctx, table),
-        "pg_roles" => role::pg_roles(ctx, table),
-        "pg_shadow" => role::pg_shadow(ctx, table),
-        "pg_user" => role::pg_user(ctx, table),
-        "pg_tablespace" => environment::pg_tablespace(table),
-        "pg_extension" => extension::pg_extension(table),
-        "pg_available_extensions" => extension::pg_available_extensions(table),
-        "pg_available_extension_versions" => extension::pg_available_extension_versions(table),
-        _ => {}
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -329,15 +162,5 @@ mod tests {
     fn ids_are_distinct_and_below_those_of_users() {
         assert_eq!(registry().by_id.len(), all().len());
         assert!(all().iter().all(|r| r.id.is_system() && r.desc.arity() > 0));
-    }
-
-    /// Whatever a row does not say has a value in every relation.
-    #[test]
-    fn every_relation_can_have_a_row() {
-        for relation in all() {
-            let mut table = Table::new(relation);
-            table.add(&[]);
-            assert_eq!(table.into_rows().len(), 1, "{}", relation.name);
-        }
     }
 }

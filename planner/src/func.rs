@@ -19,7 +19,6 @@ pub use reference::reference;
 pub use resolve::{Candidate, Choice, select};
 pub use window::{is_window_function, plan_window_function};
 
-use crate::builtin;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
@@ -255,7 +254,7 @@ pub fn no_function(name: &str, types: &[SqlType], position: usize) -> SqlError {
     let error = SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
         .with_cause(Cause::NoUniqueFunction(name.to_owned()))
         .at(position);
-    error.with_hint(match builtin::similar_function(name) {
+    error.with_hint(match crate::builtin::functions::similar_function(name) {
         Some(similar) => format!("Perhaps you meant to call the function \"{similar}\"."),
         None => "No function matches the given name and argument types. You might need to add explicit type casts.".to_owned(),
     })

@@ -8,31 +8,18 @@
 //! The life of one query: [`parse()`] cuts the text into statements; [`plan_statement`] resolves names and types into the HIR, a relational
 //! tree whose scalars may hold subqueries, and lowers that to [`plan::Mir`], which has none.
 
-pub mod access;
-pub mod ast;
 pub mod builtin;
-pub mod error;
 pub mod explain_hir;
-mod extension;
 pub mod func;
 pub mod hir;
 pub mod lower;
-pub mod lower_lir;
 pub mod names;
-pub mod optimize;
-pub mod parse;
 pub mod plans;
 pub mod query;
 pub mod scope;
 pub mod session;
-pub mod similar;
 pub mod statement;
-pub mod transform;
 pub mod types;
 
-pub use parse::{Parsed, parse};
 pub use session::{SessionView, Settings};
 pub use statement::{ParamTypes, Plan, Variable, bytes_of, plan_statement};
-
-#[cfg(test)]
-mod testing;

@@ -1,83 +1,22 @@
 //! Names of schemas and relations, resolved through the search path.
 
-use crate::ast;
-use crate::ast::sql::{Ident, ObjectName, ObjectNamePart};
 use crate::builtin::{self, BuiltinRelation};
-use crate::parse::fold;
 use crate::session::{
     INFORMATION_SCHEMA, MZ_CATALOG, MZ_INTERNAL, PG_CATALOG, PG_TEMP, SessionView,
 };
-use crate::similar::closest_of_many;
 use crate::statement::rights::check_lookup;
 use crate::types::missing::unsupported_relation;
+use catalog::{Catalog, Item, ItemKind, Schema, is_dropped};
 use repr::{ColumnType, GlobalId, RelationDesc, SchemaId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::{Item, ItemKind, Schema, is_dropped};
 use std::sync::Arc;
+use syntax::name::{Name, quote};
+use syntax::similar::closest_of_many;
 
 /// What a relation's name means.
 #[derive(Clone, Debug)]
 pub enum Relation<'a> {
     Item(&'a Arc<Item>),
     Builtin(&'static BuiltinRelation),
-}
-
-/// The parts of a name, case folded.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Name {
-    pub database: Option<String>,
-    pub schema: Option<String>,
-    pub name: String,
-    /// The first character, and the one after the last; 0 if unknown.
-    pub position: usize,
-    pub end: usize,
-}
-
-impl Name {
-    pub fn new(name: &ObjectName) -> Result<Name, SqlError> {
-        let mut parts = vec![];
-        for part in &name.0 {
-            match part {
-                ObjectNamePart::Identifier(ident) => parts.push(ident),
-                ObjectNamePart::Function(_) => return Err(improper(&name.to_string())),
-            }
-        }
-        Name::from_idents(&parts)
-    }
-
-    pub fn from_idents(parts: &[&Ident]) -> Result<Name, SqlError> {
-        let position = parts.first().map_or(0, |i| ast::position(i.span));
-        let folded: Vec<String> = parts.iter().map(|i| fold(i)).collect();
-        let (database, schema, name) = match folded.as_slice() {
-            [name] => (None, None, name),
-            [schema, name] => (None, Some(schema), name),
-            [database, schema, name] => (Some(database), Some(schema), name),
-            _ => return Err(improper(&folded.join(".")).at(position)),
-        };
-        Ok(Name {
-            database: database.cloned(),
-            schema: schema.cloned(),
-            name: name.clone(),
-            position,
-            end: parts.last().map_or(0, |i| i.span.end.column as usize),
-        })
-    }
-}
-
-impl std::fmt::Display for Name {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        if let Some(schema) = &self.schema {
-            write!(f, "{schema}.")?;
-        }
-        f.write_str(&self.name)
-    }
-}
-
-fn improper(name: &str) -> SqlError {
-    SqlError::new(
-        SqlState::SYNTAX_ERROR,
-        format!("improper relation name (too many dotted names): {name}"),
-    )
 }
 
 pub fn is_system_schema(name: &str) -> bool {
@@ -488,9 +427,4 @@ pub fn item_desc(item: &Item) -> Option<RelationDesc> {
         | ItemKind::Sequence(_) => {}
     }
     Some(desc)
-}
-
-/// An identifier as it must be written in SQL: the same text that `quote_ident` gives.
-pub fn quote(name: &str) -> String {
-    plan::scalar::func::quote_ident(name)
 }

@@ -1,6 +1,5 @@
 //! What all stages share that work on relational plans (MIR): parts of a plan as one block, expressions, feature levels, visitors.
 
-pub mod block;
 pub mod expr;
 pub mod level;
 
@@ -62,12 +61,12 @@ pub fn bind_settings(mir: &mut Mir, settings: &FormatCtx) {
 }
 
 /// Boxes, for building plans.
-pub(crate) fn boxed(mir: Mir) -> Box<Mir> {
+pub fn boxed(mir: Mir) -> Box<Mir> {
     Box::new(mir)
 }
 
 /// A collection without rows.
-pub(crate) fn empty(types: Vec<repr::ColumnType>) -> Mir {
+pub fn empty(types: Vec<repr::ColumnType>) -> Mir {
     Mir::Constant {
         rows: Ok(vec![]),
         types,

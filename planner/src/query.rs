@@ -36,7 +36,7 @@ mod special;
 mod sql_function;
 mod subquery;
 mod system_column;
-mod table_function;
+pub mod table_function;
 mod union_order;
 mod variable;
 mod view_order;
@@ -45,9 +45,6 @@ mod window;
 mod with;
 mod within_group;
 
-use crate::ast::position;
-use crate::ast::sql::{Expr, Query, SetExpr, Spanned, Values};
-use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::session::SessionView;
@@ -60,6 +57,9 @@ use plan::mir::ColumnOrder;
 use repr::{ColumnType, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use syntax::ast::position;
+use syntax::ast::sql::{Expr, Query, SetExpr, Spanned, Values};
+use syntax::error::unsupported_feature;
 use window::Windows;
 
 /// Plans the queries of one statement.
@@ -456,7 +456,7 @@ impl<'a> QueryPlanner<'a> {
     /// Plans the first of the WITH queries, then the rest with it in scope.
     fn with_ctes(
         &self,
-        ctes: &[crate::ast::sql::Cte],
+        ctes: &[syntax::ast::sql::Cte],
         ctes_in_order: bool,
         query: &Query,
         env: Env<'_>,
@@ -466,7 +466,7 @@ impl<'a> QueryPlanner<'a> {
             return self.query_body(query, env, in_order);
         };
         walk::refuse_clauses(first)?;
-        let name = crate::parse::fold(&first.alias.name);
+        let name = syntax::parse::fold(&first.alias.name);
         let planned = self.query(&first.query, env, ctes_in_order)?;
         let planned = self.concrete_outputs(planned)?;
         let (value, scope) = self.as_source(planned)?;
@@ -943,7 +943,7 @@ impl QueryPlanner<'_> {
     /// The relations of a FROM clause beside the table that a statement writes.
     pub fn from_clause(
         &self,
-        from: &[crate::ast::sql::TableWithJoins],
+        from: &[syntax::ast::sql::TableWithJoins],
         target: &Scope,
     ) -> Result<(Hir, Scope), SqlError> {
         let (hir, scope) = self.from(from, Env::root())?;
@@ -964,7 +964,7 @@ impl QueryPlanner<'_> {
     /// Whether a row of the scope has a partner in a FROM clause: DELETE ... USING.
     pub fn exists_from(
         &self,
-        from: &[crate::ast::sql::TableWithJoins],
+        from: &[syntax::ast::sql::TableWithJoins],
         selection: Option<&Expr>,
         scope: &Scope,
     ) -> Result<HirScalar, SqlError> {
@@ -989,7 +989,7 @@ impl QueryPlanner<'_> {
     pub fn returning_list(
         &self,
         scope: &Scope,
-        items: &[crate::ast::sql::SelectItem],
+        items: &[syntax::ast::sql::SelectItem],
     ) -> Result<Vec<(String, Typed)>, SqlError> {
         let ctx = Ctx::new(scope, Env::root(), "RETURNING");
         let (names, typed) = self.select_list(&ctx, items)?;

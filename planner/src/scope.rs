@@ -1,12 +1,12 @@
 //! The columns that a query's expressions can name.
 
-use crate::names::quote;
-use crate::similar::closest;
 use crate::types::fields::FieldNames;
+use catalog::is_dropped;
 use plan::mir::ColumnOrder;
 use repr::{ColumnOrigin, ColumnType, GlobalId, RelationDesc, SqlError, SqlState};
-use state::catalog::is_dropped;
 use std::rc::Rc;
+use syntax::name::quote;
+use syntax::similar::closest;
 
 /// The name by which a FROM item's columns can be qualified.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,9 +1,8 @@
 //! What planning knows about the session a statement runs in.
 
+use catalog::{Catalog, Cluster, Database, Role, Schema};
 use plan::scalar::EvalCtx;
 use repr::{SqlError, SqlState};
-use state::Catalog;
-use state::catalog::{Cluster, Database, Role, Schema};
 use std::sync::Arc;
 
 /// The schema of the functions, types and relations that every database has.

@@ -3,7 +3,7 @@
 //! [`plan_statement`] is the only entry. A plan holds everything that the catalog decides; what depends on stored rows, on the
 //! transaction or on the connection is left to the caller.
 
-mod alter;
+pub mod alter;
 mod cluster;
 mod comment;
 mod conflict;
@@ -12,14 +12,14 @@ mod copy_options;
 mod copy_place;
 mod create;
 mod create_as;
-mod declared;
+pub mod declared;
 mod dml;
 mod drawn;
 mod drop;
-mod external;
+pub mod external;
 mod given;
 mod grant;
-mod index;
+pub mod index;
 mod ingest;
 mod like;
 mod locked;
@@ -32,30 +32,27 @@ mod owned;
 mod retain;
 pub mod rights;
 mod role;
-mod rules;
-pub(crate) mod sequence;
+pub mod rules;
+pub mod sequence;
 mod show;
-mod shown;
+pub mod shown;
 mod sink;
-mod stored;
+pub mod stored;
 mod subfield;
-mod table;
+pub mod table;
 mod taken;
 mod temporary;
 pub(crate) mod types;
 mod view;
 mod with;
-mod writable;
+pub mod writable;
 
-pub(crate) use alter::keys_of_view;
 pub use cluster::bytes_of;
 pub use copy_place::{CopyPattern, CopyPlace};
-pub(crate) use declared::{IndexForm, collation_of, index_form, known_collation, parameters_of};
+pub(crate) use declared::known_collation;
 pub use drawn::{DrawnDefault, with_drawn};
 pub use external::{ExternalPlan, SecretValue};
-pub(crate) use external::{connection_sql, kind_of as external_kind, system_name};
 pub use given::{PAIRS, is_given};
-pub(crate) use index::index_column_names;
 pub use ingest::{
     IngestPlan, NewTable, WantedTable, WantedTables, WantedTopic, name_taken, plan_webhook_check,
 };
@@ -63,43 +60,39 @@ pub use locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use login::LoginChange;
 pub use retain::can_retain;
 pub use role::{RoleChange, RolePlan};
+pub(crate) use rules::predicate_of;
 pub use rules::{Broken, KeyPart, RowRules, default_value, key_parts};
-pub(crate) use rules::{
-    check_definition, deferral_words, foreign_key_definition, generation_of, order_of, predicate_of,
-};
 pub use sequence::{
     AlterSequencePlan, CalledColumn, CalledValue, RowRange, RowStep, RowSteps, SequenceCalls,
     check_restart,
 };
 pub use show::create_sql;
-pub(crate) use shown::{shown_condition, shown_constant, shown_expr};
+pub(crate) use stored::stored_view_session;
 pub use stored::{lasting_query, plan_ordered_query, plan_stored_expr, plan_stored_query};
-pub(crate) use stored::{mentions_of_expr, mentions_of_query, stored_view_session};
-pub(crate) use table::key_words;
 pub use temporary::TemporaryPlan;
 pub use types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, broken_rule};
-pub(crate) use writable::WritableRelations;
 
-use crate::ast::{
-    ChangeNode, CreateTableAs, Discard, ExplainFormat, ExplainStage, FetchDirection, ObjectKind,
-    Overriding, RenewKeys, SetValue, Statement, TransactionMode, TransactionScope, sql,
-};
-use crate::error::{unsupported_feature, without_panic};
-use crate::parse::fold;
 use crate::query::lock_fn::check_locks_are_known;
 use crate::query::{QueryPlanner, StatementCtes};
 use crate::session::SessionView;
+use catalog::rules::{ForeignKey, Rule};
+use catalog::{Database, Item, Schema, Subject};
+use plan::guard::without_panic;
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{
     ClusterId, DatabaseId, Datum, Encoding, GlobalId, NodeId, Notice, RelationDesc, RoleId,
     SchemaId, SqlError, SqlState, SqlType,
 };
 use rights::Needs;
-use state::catalog::rules::{ForeignKey, Rule};
-use state::catalog::{Database, Item, Schema, Subject};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::{
+    ChangeNode, CreateTableAs, Discard, ExplainFormat, ExplainStage, FetchDirection, ObjectKind,
+    Overriding, RenewKeys, SetValue, Statement, TransactionMode, TransactionScope, sql,
+};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
 
 /// What is known about the types of `$1`, `$2`, ...
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -11,7 +11,7 @@ static ALLOCATOR: Capped = Capped;
 
 /// They are only parsed.
 fn parses(input: &[u8]) -> bool {
-    let parsed = planner::parse(&String::from_utf8_lossy(input));
+    let parsed = syntax::parse::parse(&String::from_utf8_lossy(input));
     if let Err(error) = &parsed {
         assert_ne!(error.sqlstate, SqlState::INTERNAL_ERROR, "{error:?}");
     }
@@ -23,7 +23,7 @@ fn statements_with_a_parser_of_our_own() {
     let statements: Vec<&str> = include_str!("statements.sql").lines().collect();
     let refused = statements
         .iter()
-        .filter_map(|sql| Some((sql, planner::parse(sql).err()?)));
+        .filter_map(|sql| Some((sql, syntax::parse::parse(sql).err()?)));
     assert_eq!(refused.collect::<Vec<_>>(), []);
     fuzz::run(Mutator::new(Unit::Token, statements), 4000, parses);
 }

@@ -2,11 +2,11 @@
 
 use crate::history::Told;
 use crate::nodes::{Life, Shared};
-use repr::SqlState;
-use repr::{Datum, GlobalId, Row, ShardId, SqlError, SqlType, Timestamp};
-use state::catalog::{Column, Item, ItemKind, Table};
-use state::command::{Batch, CatalogOp, Check, Command, Session, Token, Write};
-use state::state::{DEFAULT_ROLE, DEFAULT_SCHEMA};
+use catalog::session::Session;
+use catalog::{Column, DEFAULT_ROLE, Item, ItemKind, Table};
+use repr::{Datum, GlobalId, Row, ShardId, SqlError, SqlState, SqlType, Timestamp};
+use state::command::{Batch, CatalogOp, Check, Command, Token, Write};
+use state::state::DEFAULT_SCHEMA;
 use state::{Outcome, State, Txn};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,6 +2,9 @@
 
 use crate::history::History;
 use crate::world::{LifeSpawn, Trace, Traced};
+use catalog::DEFAULT_CLUSTER;
+use catalog::replan::Replans;
+use catalog::session::Gateway;
 use clusterd::adapter::Adapter;
 use clusterd::adapter::transaction::lease;
 use clusterd::adapter::transaction::read_point::ReadPoints;
@@ -20,9 +23,7 @@ use raft::{
 };
 use repr::NodeId;
 use state::NodeOp;
-use state::catalog::replan::Replans;
-use state::command::{Command, Gateway};
-use state::state::DEFAULT_CLUSTER;
+use state::command::Command;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::path::Path;

@@ -5,14 +5,16 @@
 
 use crate::nodes::{Life, Result, Sim};
 use crate::{client, load, sql};
+use catalog::logins::TokenHash;
+use catalog::replan::Replans;
+use catalog::session::Session;
 use goldenscript::{ArgumentConsumer, Context};
 use host::sim::CrashStyle;
 use host::{Clock, Instant};
 use mesh::Direction;
 use repr::{Level, NodeId};
-use state::catalog::replan::Replans;
-use state::command::{Command, NodeOp, Session};
-use state::{NodeStatus, TokenHash, Txn};
+use state::command::{Command, NodeOp};
+use state::{NodeStatus, Txn};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write as _;

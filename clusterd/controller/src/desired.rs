@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use catalog::Catalog;
 use plan::lir::{Dataflow, FORMAT_VERSION};
 use repr::codec::CodecError;
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
-use state::{Catalog, State};
+use state::State;
 
 /// Maximum size of an encoded plan.
 pub const PLAN_BYTES_MAX: usize = 4 << 20;

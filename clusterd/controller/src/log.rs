@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use catalog::session::Gateway;
 use repr::codec::{self, CodecError};
 use repr::{GlobalId, Timestamp};
 use serde::{Deserialize, Serialize};
-use state::command::Gateway;
 
 /// Version of the encoding of entries and snapshots; enums are append-only.
 pub const LOG_VERSION: u8 = 2;

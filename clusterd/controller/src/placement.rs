@@ -22,8 +22,8 @@ mod voters;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use catalog::Cluster;
 use repr::{ClusterId, NodeId, ReplicaId};
-use state::catalog::Cluster;
 use state::{Command, Placement, State};
 
 pub use leaving::{Handovers, PATIENCE, Said};

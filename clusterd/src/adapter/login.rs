@@ -16,6 +16,9 @@ pub mod strangers;
 pub(crate) mod token;
 
 use crate::adapter::{Adapter, SessionStart};
+use catalog::Catalog;
+use catalog::access::{RoleDetails, Verifier};
+use catalog::logins::{Method, TokenHash};
 use host::turn::block_in_place;
 use policy::{Demand, Refusal};
 use postgres_protocol::authentication::sasl::{ChannelBinding, ScramSha256};
@@ -23,10 +26,8 @@ use repr::error::{ErrorKind, Result};
 use repr::time::UNIX_TO_PG_EPOCH_USECS;
 use repr::{SqlError, SqlState};
 use scram::{Exchange, Keys};
-use state::catalog::access::{RoleDetails, Verifier};
-use state::catalog::logins::Method;
+use state::State;
 use state::state::DEFAULT_DATABASE;
-use state::{Catalog, State, TokenHash};
 use std::sync::Arc;
 
 /// How much of a role's name is logged.

@@ -4,9 +4,9 @@
 //! puts messages into it and never waits for a session. If a client reads so slowly that its inbox is
 //! full, its connection ends: no listener misses a notification without knowing it.
 
+use catalog::session::Gateway;
 use parking_lot::Mutex;
 use repr::{DatabaseId, SqlError, SqlState};
-use state::command::Gateway;
 use state::lock::Notification;
 use state::{Changes, Signal};
 use std::collections::{BTreeMap, VecDeque};
@@ -129,7 +129,7 @@ impl Mail {
                 .for_each(|inbox| inbox.arrived.notify_one());
             return;
         };
-        let own = |session: &state::command::Session| {
+        let own = |session: &catalog::session::Session| {
             let is_own = session.gateway == self.gateway;
             boxes.sessions.get(&session.number).filter(|_| is_own)
         };
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn a_session_that_may_miss_something_has_to_end() {
         let mail = Mail::new(GATEWAY);
-        let session = |number| state::command::Session {
+        let session = |number| catalog::session::Session {
             gateway: GATEWAY,
             number,
         };
@@ -337,7 +337,7 @@ mod tests {
     fn who_looks_too_late_is_woken_all_the_same() {
         let mail = Mail::new(GATEWAY);
         let inbox = mail.inbox(1);
-        let of = |gateway| Signal::Locked(state::command::Session { gateway, number: 1 });
+        let of = |gateway| Signal::Locked(catalog::session::Session { gateway, number: 1 });
         let other = Gateway {
             incarnation: 1,
             ..GATEWAY

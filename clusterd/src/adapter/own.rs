@@ -1,8 +1,9 @@
 //! Changes of the catalog that a node commits by itself, outside of any session's transaction.
 
 use crate::adapter::Adapter;
+use catalog::session::Session;
 use repr::error::Result;
-use state::command::{CatalogOp, Check, Session, Token};
+use state::command::{CatalogOp, Check, Token};
 use state::{Outcome, Txn};
 use tokio::sync::Mutex;
 

@@ -25,17 +25,18 @@ use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::session::{Session, secrecy};
 use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
+use catalog::Catalog;
+use optimizer::optimize::Execution;
 use plan::memory::Share;
-use planner::optimize::Execution;
 use planner::statement::rights::Needs;
 use planner::statement::{SelectPlan, plan_with_needs};
-use planner::{ParamTypes, Parsed, Plan, SessionView};
+use planner::{ParamTypes, Plan, SessionView};
 use repr::error::Result;
 use repr::format::FormatCtx;
 use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
-use state::Catalog;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::parse::Parsed;
 
 /// Longer statements are parsed and planned in `block_in_place`: they could delay the other tasks
 /// of the thread.
@@ -312,7 +313,7 @@ impl Session {
         let long = sql.len() > INLINE_TEXT_BYTES;
         let timeout = self.context.settings.statement_timeout();
         let _running = self.cancel.running(timeout);
-        let parse = || self.planner().measured(|| planner::parse(sql));
+        let parse = || self.planner().measured(|| syntax::parse::parse(sql));
         let (parsed, memory) = block_in_place_if(long, parse)?;
         let parsed = parsed.map_err(|error| secrecy::without_secrets(error.into(), sql))?;
         Ok((parsed, memory))

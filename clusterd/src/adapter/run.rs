@@ -38,12 +38,12 @@ use crate::adapter::transaction::fair::Contended;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{Block, Queued};
 use planner::Plan;
-use planner::ast::{Discard, Statement};
 use planner::statement::{CopyToSource, DeclareSource};
 use repr::SqlError;
 use repr::error::{ErrorKind, Result};
 use std::pin::pin;
 use std::sync::Arc;
+use syntax::ast::{Discard, Statement};
 
 impl Session {
     /// Runs one statement and, in autocommit mode, commits it.
@@ -320,7 +320,7 @@ pub(crate) fn needs_read_point(statement: &Statement) -> bool {
         | Statement::InsertOverriding { .. } => true,
         Statement::Show(show) => !matches!(
             show,
-            planner::ast::Show::Variable(_) | planner::ast::Show::All
+            syntax::ast::Show::Variable(_) | syntax::ast::Show::All
         ),
         Statement::Fetch(_)
         | Statement::Close { .. }

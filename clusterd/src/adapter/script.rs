@@ -8,12 +8,12 @@ use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use crate::adapter::{Adapter, SessionStart};
 use bytes::Bytes;
-use planner::Parsed;
-use planner::ast::Statement;
 use repr::SqlError;
 use repr::error::Result;
 use std::pin::pin;
 use std::sync::Arc;
+use syntax::ast::Statement;
+use syntax::parse::Parsed;
 
 impl Adapter {
     /// Runs a script for an HTTP request and returns the output of every statement.

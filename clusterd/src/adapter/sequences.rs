@@ -9,13 +9,13 @@
 //! their numbers after that is in docs/design/0014-numbers-of-sequences.md.
 
 use crate::env::Env;
+use catalog::{Catalog, Sequence, SequencePosition};
 use host::{Host, Instant};
 use parking_lot::{Mutex, RwLock};
 use repr::error::Result;
 use repr::{GlobalId, SqlError};
-use state::catalog::{Sequence, SequencePosition};
 use state::state::{ReservedNumbers, SequenceValue};
-use state::{Catalog, Command, Outcome};
+use state::{Command, Outcome};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;

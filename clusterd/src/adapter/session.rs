@@ -35,15 +35,15 @@ use crate::adapter::session::rights::{is_identity, may_set_role};
 use crate::adapter::session::settings::Settings;
 use crate::adapter::transaction::{Block, Transaction};
 use crate::adapter::{Adapter, SessionStart};
+use catalog::Subject;
+use catalog::grants::Privileges;
+use catalog::settings::SettingsOf;
 use pgwire::messages::response::TransactionStatus;
 use plan::memory::{Account, Pool};
 use planner::statement::rights::Guard;
 use repr::error::{ErrorKind, Result};
 use repr::format::FormatCtx;
 use repr::{Notice, SqlError, SqlState, Timestamp};
-use state::catalog::Subject;
-use state::catalog::grants::Privileges;
-use state::catalog::settings::SettingsOf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -193,7 +193,7 @@ impl Session {
         let kept = Account::new(&memory);
         settings.charge_to(Arc::clone(&kept));
         cancel.attach(Arc::clone(&memory), start.socket);
-        let session = state::command::Session {
+        let session = catalog::session::Session {
             gateway: adapter.gateway,
             number: key.number,
         };

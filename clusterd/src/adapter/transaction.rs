@@ -48,13 +48,13 @@ use crate::adapter::transaction::replay::Steps;
 use crate::adapter::transaction::savepoint::Savepoints;
 use crate::adapter::transaction::sequences::OwnSequences;
 use plan::memory::Share;
-use planner::ast::{SnapshotId, Statement};
 use repr::error::Result;
 use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use state::State;
 use state::command::{CatalogOp, Check, Token, Write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use syntax::ast::{SnapshotId, Statement};
 
 /// Maximum size of a transaction's writes; larger ones fail with 53400. Large transactions are
 /// staged in chunks when they commit.

@@ -133,7 +133,7 @@ mod tests {
     fn what_to_do_next_can_be_pasted() {
         let server = |sql_addr: &str| super::ServerArgs {
             sql_addr: sql_addr.to_owned(),
-            role: super::client::RoleArgs {
+            role: crate::cli::client::RoleArgs {
                 user: "clusterd".to_owned(),
                 database: "clusterd".to_owned(),
                 tls_ca: None,

@@ -8,17 +8,16 @@ use crate::adapter::run::output::Output;
 use crate::adapter::run::subscribe::Subscription;
 use crate::adapter::session::Session;
 use crate::adapter::{Adapter, SessionStart};
+use catalog::{Catalog, Item, Sink};
 use connect::{Failure, FailureKind};
 use host::{BoxFuture, TaskHandle};
 use kafka::{Batch, Changes, Feed};
-use planner::names::quote;
 use repr::error::{ErrorKind, Result};
 use repr::{Datum, Diff, GlobalId, Row, SqlError, SqlState, Timestamp};
-use state::Catalog;
-use state::catalog::{Item, Sink};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use syntax::name::quote;
 use tokio::sync::mpsc;
 
 /// The columns of a subscription before those of its relation: timestamp, whether it is progress, count.

@@ -2,10 +2,10 @@
 
 use crate::adapter::Adapter;
 use crate::upstream::RunnerId;
+use catalog::Item;
+use catalog::session::Session;
 use host::Clock;
 use state::State;
-use state::catalog::Item;
-use state::command::Session;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

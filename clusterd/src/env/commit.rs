@@ -15,6 +15,7 @@
 
 use crate::env::{Applied, Env, disk_full};
 use crate::error::unknown_outcome;
+use catalog::rules::Rule;
 use futures::stream::{FuturesUnordered, StreamExt};
 use host::metrics::{
     BYTES_BUCKETS, BusyMeter, COUNT_BUCKETS, Histogram, IntGauge, SECONDS_BUCKETS, gauge, histogram,
@@ -22,7 +23,6 @@ use host::metrics::{
 use host::turn::alone;
 use repr::SqlError;
 use repr::error::Result;
-use state::catalog::rules::Rule;
 use state::command::Check;
 use state::{Batch, Command, Outcome, Txn};
 use std::collections::VecDeque;
@@ -545,9 +545,10 @@ async fn commit(env: Arc<Env>, metrics: Metrics, entry: Entry) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use catalog::session::{Gateway, Session};
     use futures::FutureExt;
     use repr::{NodeId, SqlState};
-    use state::command::{Gateway, Session, Token};
+    use state::command::Token;
 
     fn txn(number: u64) -> Txn {
         let gateway = Gateway {

@@ -5,8 +5,8 @@
 //! privileges and roles pass in both directions: a REVOKE sends the privileges that remain, and only
 //! the catalog that it was planned with would tell it from a GRANT.
 
-use state::Catalog;
-use state::catalog::settings::Values;
+use catalog::Catalog;
+use catalog::settings::Values;
 use state::command::CatalogOp;
 
 /// Whether the operations of a transaction make something new or larger.

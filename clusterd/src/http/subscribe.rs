@@ -17,15 +17,15 @@ use axum::http::StatusCode;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use planner::Parsed;
-use planner::ast::sql::{Expr, Value};
-use planner::ast::{AsOf, OptionValue, Statement, WithOption};
 use repr::error::Result;
 use repr::{Datum, Row, SqlError, SqlState, Timestamp};
 use serde::Deserialize;
 use serde_json::json;
 use std::convert::Infallible;
 use std::sync::Arc;
+use syntax::ast::sql::{Expr, Value};
+use syntax::ast::{AsOf, OptionValue, Statement, WithOption};
+use syntax::parse::Parsed;
 use tokio::sync::mpsc;
 
 /// An event with changes is sent when it has this size, or when no more are at hand.

@@ -7,10 +7,9 @@
 //! would compute the whole view.
 
 use super::Clusters;
+use catalog::{Catalog, ItemKind};
 use protocol::cluster::ClusterInfo;
 use repr::{ClusterId, GlobalId, Timestamp};
-use state::Catalog;
-use state::catalog::ItemKind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

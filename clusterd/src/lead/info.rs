@@ -3,6 +3,7 @@
 use super::site::Site;
 use super::{Clusters, Shared};
 use crate::named;
+use catalog::Catalog;
 use controller::ExportFrontier;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -16,7 +17,6 @@ use protocol::{Kind, Lane};
 use raft::{GroupStatus, Progress};
 use repr::{ClusterId, GlobalId, NodeId, Timestamp};
 use serde::de::DeserializeOwned;
-use state::Catalog;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

@@ -16,9 +16,10 @@
 
 use super::Neighbours;
 use crate::env::Env;
+use catalog::session::{Gateway, Session};
 use host::{Host, Instant};
 use repr::NodeId;
-use state::command::{Command, Gateway, Session};
+use state::command::Command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

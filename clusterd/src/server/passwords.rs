@@ -4,12 +4,11 @@
 use crate::adapter::{Adapter, login};
 use crate::config::Config;
 use anyhow::{Context, Result, ensure};
+use catalog::access::{RoleDetails, Verifier};
+use catalog::{Catalog, DEFAULT_ROLE, Role};
 use repr::Level;
-use state::catalog::Role;
-use state::catalog::access::{RoleDetails, Verifier};
+use state::Outcome;
 use state::command::{CatalogOp, Check};
-use state::state::DEFAULT_ROLE;
-use state::{Catalog, Outcome};
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! Load generators with several tables.
 
+use catalog::Catalog;
+use catalog::source::{Generator, GeneratorKind, TableOrigin};
 use generators::{Kind, Source};
 use repr::GlobalId;
-use state::Catalog;
-use state::catalog::source::{Generator, GeneratorKind, TableOrigin};
 use std::time::Duration;
 
 pub(crate) fn kind(generator: &Generator) -> Kind {

@@ -1,12 +1,12 @@
 //! Kafka's brokers, schema registries, and the sources and sinks that use them.
 
 use super::{Options, Outside};
+use catalog::Sink;
+use catalog::source::{KafkaSource, TableOrigin};
 use connect::TlsMode;
 use kafka::{Brokers, Feed, Registry, Sasl, Source, Table};
 use repr::error::Result;
 use repr::{GlobalId, SqlError, SqlState};
-use state::catalog::Sink;
-use state::catalog::source::{KafkaSource, TableOrigin};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

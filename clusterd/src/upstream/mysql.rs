@@ -1,11 +1,11 @@
 //! Sources that follow MySQL.
 
 use super::{Options, Outside, key_of};
+use catalog::Item;
+use catalog::source::{MySqlTable, TableOrigin};
 use mysql::{Column, Server, Source, Table};
 use repr::GlobalId;
 use repr::error::Result;
-use state::catalog::Item;
-use state::catalog::source::{MySqlTable, TableOrigin};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const PORT: u16 = 3306;

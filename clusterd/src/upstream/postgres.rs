@@ -1,14 +1,14 @@
 //! Sources that follow PostgreSQL.
 
 use super::{Options, Outside, key_of};
+use catalog::source::{
+    PostgresColumn, PostgresRevision, PostgresSource, PostgresTable, TableOrigin,
+};
+use catalog::{Catalog, Item, Origin};
 use connect::postgres::{Column, Limits, Revision, Source, Table, Upstream};
 use repr::error::Result;
 use repr::{GlobalId, Level, SqlError};
 use state::State;
-use state::catalog::source::{
-    PostgresColumn, PostgresRevision, PostgresSource, PostgresTable, TableOrigin,
-};
-use state::catalog::{Catalog, Item, Origin};
 use std::collections::BTreeMap;
 
 const PORT: u16 = 5432;

@@ -1,10 +1,10 @@
 //! The name of one run of a connector.
 
+use catalog::session::{Gateway, Session};
 use protocol::compute::Epoch;
 use protocol::runners::Order;
 use repr::NodeId;
 use state::State;
-use state::command::{Gateway, Session};
 use std::fmt;
 
 /// One run of a source or a sink, as its row names it.

@@ -1,17 +1,16 @@
 //! Tests with readers and listeners concurrent to a writer.
 
+use crate::{Event, LISTENER_EVENTS_MAX, Listener, Storage, merge_once};
+use catalog::session::{Gateway, Session};
+use catalog::{Column, DEFAULT_ROLE, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
+use repr::{Datum, Diff, GlobalId, NodeId, Row, ShardId, SqlType, Timestamp};
+use state::command::{Batch, CatalogOp, Token, Txn, Write};
+use state::state::{DEFAULT_SCHEMA, READ_WINDOW_US};
+use state::{Command, Outcome, ReadError, State};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-
-use repr::{Datum, Diff, GlobalId, NodeId, Row, ShardId, SqlType, Timestamp};
-use state::catalog::{Column, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
-use state::command::{Batch, CatalogOp, Gateway, Session, Token, Txn, Write};
-use state::state::{DEFAULT_ROLE, DEFAULT_SCHEMA, READ_WINDOW_US};
-use state::{Command, Outcome, ReadError, State};
-
-use crate::{Event, LISTENER_EVENTS_MAX, Listener, Storage, merge_once};
 
 const SHARD: ShardId = ShardId(16384);
 /// Longer than any test takes; a test that waits this long has failed.

@@ -72,7 +72,7 @@ pub fn interruptible<R>(interrupt: Arc<dyn Interrupt>, work: impl FnOnce() -> R)
 }
 
 /// What ends the evaluations of this thread, for others that help it.
-pub(crate) fn current() -> Option<Arc<dyn Interrupt>> {
+pub fn current() -> Option<Arc<dyn Interrupt>> {
     INTERRUPT.with_borrow(Clone::clone)
 }
 

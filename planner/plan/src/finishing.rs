@@ -212,11 +212,7 @@ impl ColumnOrder {
 }
 
 /// The positions of the rows in order; if only the first `wanted` count, maybe only those.
-pub(crate) fn sorted(
-    rows: &[(Row, Diff)],
-    order: &[ColumnOrder],
-    wanted: Option<u64>,
-) -> Vec<usize> {
+pub fn sorted(rows: &[(Row, Diff)], order: &[ColumnOrder], wanted: Option<u64>) -> Vec<usize> {
     let keys: Vec<Datum<'_>> = rows
         .iter()
         .flat_map(|(row, _)| order.iter().map(|term| row.column(term.column)))

@@ -74,9 +74,27 @@ impl Drop for Blame {
     }
 }
 
+/// Parses or plans. A bug that some statement shows is an error of that statement: its session goes on.
+pub fn without_panic<T>(plan: impl FnOnce() -> Result<T, SqlError>) -> Result<T, SqlError> {
+    catch_unwind(AssertUnwindSafe(plan)).unwrap_or_else(|payload| {
+        let text = payload.downcast_ref::<&str>().map(|s| (*s).to_owned());
+        let text = text.or_else(|| payload.downcast_ref::<String>().cloned());
+        let message = "internal error while the statement was planned";
+        Err(SqlError::new(SqlState::INTERNAL_ERROR, message).with_detail(text.unwrap_or_default()))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_panic_is_an_error_of_the_statement() {
+        let error = without_panic::<()>(|| panic!("column {}", 3)).unwrap_err();
+        assert_eq!(error.sqlstate, SqlState::INTERNAL_ERROR);
+        assert_eq!(error.detail.as_deref(), Some("column 3"));
+        assert_eq!(without_panic(|| Ok(1)), Ok(1));
+    }
 
     #[test]
     fn a_panic_becomes_an_error_that_names_the_innermost_function() {

@@ -21,7 +21,6 @@ pub mod lir;
 pub mod memory;
 pub mod mfp;
 pub mod mir;
-pub mod once;
 pub mod scalar;
 pub mod stack;
 pub mod table_func;

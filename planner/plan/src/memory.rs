@@ -172,7 +172,7 @@ impl Drop for Charge {
 
 /// What one query holds, counted against its limits.
 #[derive(Clone)]
-pub(crate) struct Ledger(Arc<Counted>);
+pub struct Ledger(Arc<Counted>);
 
 struct Counted {
     held: AtomicUsize,
@@ -223,7 +223,7 @@ impl Ledger {
 }
 
 /// What one step holds: given back when this is dropped.
-pub(crate) struct Held {
+pub struct Held {
     of: Ledger,
     bytes: usize,
     /// As much of it is in the ledger.
@@ -276,7 +276,7 @@ impl Drop for Held {
 }
 
 /// 53200, and why.
-pub(crate) fn limit_exceeded(detail: String) -> SqlError {
+pub fn limit_exceeded(detail: String) -> SqlError {
     SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(detail)
 }
 

@@ -1,685 +1,124 @@
-//! The functions that look into the catalog, over one catalog as one session sees it.
+//! The built-in functions as `pg_proc` lists them, with their OIDs.
 
-mod privilege;
+use crate::builtin::types::io_functions;
+use crate::func;
+use plan::Func;
+use repr::{Level, SqlType};
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+use syntax::similar::closest_of_many;
 
-use super::comment::descriptions;
-use super::object::{IndexInfo, Kind, Object, keys_of, oid};
-use super::type_info::{COLLATIONS, all_types};
-use super::{
-    BuiltinCtx, acl, by_id, lookup, operator, proc, row_type, schema_oid, sql_text, user_type,
-};
-use crate::ast::sql;
-use crate::names::{PathEntry, quote, search_entries};
-use crate::session::{MZ_CATALOG, NoSettings, PG_CATALOG, PG_TEMP, SessionView, Settings};
-use crate::statement::rights::check_lookup;
-use crate::statement::sequence::text::{full_name, owner_column};
-use plan::scalar::EvalCtx;
-use plan::scalar::catalog_fns::{CatalogFns, FunctionPart, PrivilegeOf, RegKind, Visible};
-use repr::{Datum, EnumType, GlobalId, RoleId, SchemaId, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::{ItemKind, Schema};
-use std::collections::BTreeMap;
-use std::fmt;
-use std::sync::{Arc, OnceLock};
-
-/// Cheap to make: keys are indexed when the first one is asked for.
-pub struct CatalogFunctions {
-    catalog: Arc<Catalog>,
-    database: String,
-    /// The schemas that unqualified names are looked up in, in order.
-    path: Vec<String>,
-    /// The schema of the session's temporary objects.
-    temporary: Option<String>,
-    /// mz_catalog is searched without being listed; then what it holds does not count as visible, so that `\d` lists users' objects.
-    hides_own: bool,
-    settings: Option<Arc<dyn Settings + Send + Sync>>,
-    keys: OnceLock<Keys>,
-    /// The session's role.
-    user: String,
+/// A function of pg_catalog.
+#[derive(Debug)]
+pub struct Function {
+    pub oid: u32,
+    pub name: &'static str,
+    pub args: Vec<SqlType>,
+    pub variadic: bool,
+    pub ret: SqlType,
+    /// `pg_proc.prokind`: `f` for a function, `a` for an aggregate, `w` for a window function.
+    pub kind: &'static str,
+    /// `pg_proc.prosrc`.
+    pub source: &'static str,
 }
 
-/// The indexes of key constraints: parts of tables, not items of the catalog.
-#[derive(Default)]
-struct Keys {
-    /// The table of each OID.
-    tables: BTreeMap<u32, GlobalId>,
-    by_name: BTreeMap<(SchemaId, String), u32>,
+/// Functions get their OIDs in the order of their names, from here on.
+const FIRST_OID: u32 = 13_000;
+
+/// All functions, by OID.
+pub fn functions() -> &'static [Function] {
+    static FUNCTIONS: OnceLock<Vec<Function>> = OnceLock::new();
+    FUNCTIONS.get_or_init(|| {
+        let mut signatures: Vec<(&func::Signature, &'static str)> = func::all_functions()
+            .into_iter()
+            .map(|s| (s, "f"))
+            .collect();
+        let aggregates: &'static [func::Signature] = aggregates();
+        signatures.extend(aggregates.iter().map(|s| (s, "a")));
+        static OTHERS: OnceLock<Vec<func::Signature>> = OnceLock::new();
+        let others = OTHERS.get_or_init(|| func::parse_signatures(func::table::OF_THE_PLANNER));
+        signatures.extend(others.iter().map(|s| (s, "f")));
+        static WINDOWS: OnceLock<Vec<func::Signature>> = OnceLock::new();
+        let windows = WINDOWS.get_or_init(|| func::parse_signatures(func::table::WINDOWS));
+        signatures.extend(windows.iter().map(|s| (s, "w")));
+        signatures.sort_by_key(|(s, _)| (s.name, postgres_name(s.func)));
+        let numbered = signatures
+            .into_iter()
+            .zip(FIRST_OID..)
+            .map(|((signature, kind), oid)| Function {
+                oid,
+                name: signature.name,
+                args: signature.args.clone(),
+                variadic: signature.variadic,
+                ret: signature.ret.clone(),
+                kind,
+                source: postgres_name(signature.func),
+            });
+        let mut all: Vec<Function> = numbered.collect();
+        let distinct: BTreeSet<(u32, &str)> =
+            io_functions().map(|(name, oid)| (oid, name)).collect();
+        all.extend(distinct.into_iter().map(|(oid, name)| Function {
+            oid,
+            name,
+            args: vec![],
+            variadic: false,
+            ret: SqlType::Void,
+            kind: "f",
+            source: name,
+        }));
+        all.sort_by_key(|f| f.oid);
+        all
+    })
 }
 
-impl CatalogFunctions {
-    #[expect(
-        clippy::new_ret_no_self,
-        reason = "only ever used as an evaluation's catalog"
-    )]
-    pub fn new(
-        catalog: Arc<Catalog>,
-        database: &str,
-        search_path: &[String],
-        user: &str,
-    ) -> Arc<dyn CatalogFns> {
-        Arc::new(CatalogFunctions::build(
-            catalog,
-            database,
-            search_path,
-            user,
-            None,
-            None,
-        ))
+/// PostgreSQL's name of a function: the first one that plans had for it, without later corrections.
+fn postgres_name(name: &'static str) -> &'static str {
+    let first = Func::by_name(name).and_then(|func| func.at_level(Level(0)));
+    first.map_or(name, Func::name)
+}
+
+fn aggregates() -> &'static [func::Signature] {
+    static AGGREGATE_SIGNATURES: OnceLock<Vec<func::Signature>> = OnceLock::new();
+    AGGREGATE_SIGNATURES.get_or_init(|| func::parse_signatures(func::table::AGGREGATES))
+}
+
+pub fn by_name(name: &str) -> impl Iterator<Item = &'static Function> {
+    functions().iter().filter(move |f| f.name == name)
+}
+
+/// The function that a name without one resembles.
+pub(crate) fn similar_function(name: &str) -> Option<&'static str> {
+    match by_name(name).next() {
+        Some(_) => None,
+        None => closest_of_many(name, functions().iter().map(|f| f.name)),
+    }
+}
+
+impl Function {
+    /// Whether it reads or writes the values of a type.
+    pub fn is_for_values(&self) -> bool {
+        self.oid < FIRST_OID
     }
 
-    /// Also answers `current_setting` of names that are not constant.
-    pub fn with_settings(
-        catalog: Arc<Catalog>,
-        database: &str,
-        search_path: &[String],
-        user: &str,
-        temporary: Option<&Arc<Schema>>,
-        settings: Arc<dyn Settings + Send + Sync>,
-    ) -> Arc<dyn CatalogFns> {
-        Arc::new(CatalogFunctions::build(
-            catalog,
-            database,
-            search_path,
-            user,
-            temporary,
-            Some(settings),
-        ))
-    }
-
-    fn build(
-        catalog: Arc<Catalog>,
-        database: &str,
-        search_path: &[String],
-        user: &str,
-        temporary: Option<&Arc<Schema>>,
-        settings: Option<Arc<dyn Settings + Send + Sync>>,
-    ) -> CatalogFunctions {
-        let entries = search_entries(&catalog, database, search_path, user, temporary);
-        let path = entries.into_iter().map(|entry| match entry {
-            PathEntry::System(name) => name.to_owned(),
-            PathEntry::User(schema) | PathEntry::Temporary(schema) => schema.name.clone(),
-        });
-        let path = path.collect();
-        let hides_own = !search_path.iter().any(|s| s == MZ_CATALOG);
-        CatalogFunctions {
-            catalog,
-            database: database.to_owned(),
-            path,
-            temporary: temporary.map(|schema| schema.name.clone()),
-            hides_own,
-            settings,
-            keys: OnceLock::new(),
-            user: user.to_owned(),
-        }
-    }
-
-    fn ctx(&self) -> BuiltinCtx<'_> {
-        BuiltinCtx {
-            catalog: &self.catalog,
-            reader: None,
-            database: &self.database,
-            search_path: &self.path,
-            state: None,
-        }
-    }
-
-    fn keys(&self) -> &Keys {
-        self.keys.get_or_init(|| {
-            let mut keys = Keys::default();
-            for (schema, item) in self.ctx().items() {
-                for key in keys_of(item) {
-                    let id = oid(key.id.0);
-                    keys.tables.insert(id, item.id);
-                    keys.by_name.insert((schema.id, key.name.clone()), id);
-                }
-            }
-            keys
-        })
-    }
-
-    fn object(&self, id: u32) -> Option<Object<'_>> {
-        let (ctx, item) = (self.ctx(), GlobalId(id.into()));
-        if let Some(relation) = by_id(item) {
-            return Some(Object::builtin(relation));
-        }
-        if let Some((schema, item)) = ctx.item(item) {
-            return Some(Object::item(schema, item));
-        }
-        if let Some(composite) = ctx.composites().find(|object| object.oid == id) {
-            return Some(composite);
-        }
-        let (schema, table) = ctx.item(*self.keys().tables.get(&id)?)?;
-        let key = keys_of(table).iter().find(|key| oid(key.id.0) == id)?;
-        Some(Object::key(schema, table, key))
-    }
-
-    /// The relation or index of this name.
-    fn named(&self, schema: &str, name: &str) -> Option<u32> {
-        if schema_oid(schema).is_some() {
-            return lookup(schema, name).map(|relation| relation.id.oid());
-        }
-        let ctx = self.ctx();
-        let schema = ctx.schemas().find(|s| s.name == schema)?;
-        if let Some(item) = self.catalog.item_by_name(schema.id, name) {
-            return Some(oid(item.id.0));
-        }
-        let is_it = |object: &Object<'_>| object.schema == oid(schema.id.0) && object.name == name;
-        if let Some(composite) = ctx.composites().find(is_it) {
-            return Some(composite.oid);
-        }
-        let name = (schema.id, name.to_owned());
-        self.keys().by_name.get(&name).copied()
-    }
-
-    fn index(&self, id: u32) -> Option<IndexInfo<'_>> {
-        self.object(id)?.index(&self.catalog)
-    }
-
-    /// The first relation of this name along the search path.
-    fn visible_relation(&self, name: &str) -> Option<u32> {
-        self.path.iter().find_map(|schema| self.named(schema, name))
-    }
-
-    fn is_relation_visible(&self, id: u32, schema: &str, name: &str) -> bool {
-        !(self.hides_own && schema == MZ_CATALOG) && self.visible_relation(name) == Some(id)
-    }
-
-    fn relation(&self, text: &str) -> Result<u32, SqlError> {
-        let parts = split_name(text)?;
-        let found = match parts.as_slice() {
-            [name] => self.visible_relation(name),
-            [schema, name] => self.qualified_relation(schema, name)?,
-            [database, schema, name] if *database == self.database => {
-                self.qualified_relation(schema, name)?
-            }
-            [_, _, _] => {
-                let message = format!("cross-database references are not implemented: \"{text}\"");
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-            _ => {
-                let message = format!("improper relation name (too many dotted names): {text}");
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
+    /// `text, VARIADIC integer`, as `\df` prints it.
+    pub fn arguments(&self) -> String {
+        let last = self.args.len().saturating_sub(1);
+        let name = |(i, ty): (usize, &SqlType)| match self.variadic && i == last {
+            true => format!("VARIADIC {}", ty.base_name()),
+            false => ty.base_name(),
         };
-        found.ok_or_else(|| {
-            SqlError::new(
-                SqlState::UNDEFINED_TABLE,
-                format!("relation \"{}\" does not exist", parts.join(".")),
-            )
-        })
+        let names: Vec<String> = self.args.iter().enumerate().map(name).collect();
+        names.join(", ")
     }
 
-    fn qualified_relation(&self, schema: &str, name: &str) -> Result<Option<u32>, SqlError> {
-        let schema = match &self.temporary {
-            Some(own) if schema == PG_TEMP => own.as_str(),
-            Some(_) | None => schema,
-        };
-        if !self.ctx().namespaces().iter().any(|(_, n, _)| *n == schema) {
-            return Err(SqlError::new(
-                SqlState::INVALID_SCHEMA_NAME,
-                format!("schema \"{schema}\" does not exist"),
-            ));
-        }
-        if let Some(schema) = self.ctx().schemas().find(|known| known.name == schema) {
-            check_lookup(&self.catalog, &self.user, schema).map_err(|error| error.into_brief())?;
-        }
-        Ok(self.named(schema, name))
+    /// Its name in information_schema, which no other one has.
+    pub fn specific_name(&self) -> String {
+        format!("{}_{}", self.name, self.oid)
     }
 
-    /// The OID of the type that a text names, one of a user included.
-    fn type_named(&self, text: &str) -> Result<u32, SqlError> {
-        let data_type = type_syntax(text)?;
-        let eval = EvalCtx::default();
-        let session = SessionView {
-            catalog: &self.catalog,
-            database: &self.database,
-            search_path: &self.path,
-            // Its name is part of the path.
-            temporary: None,
-            current_user: &self.user,
-            session_user: "",
-            cluster: "",
-            backend_pid: 0,
-            version: "",
-            eval: &eval,
-            settings: &NoSettings,
-        };
-        let declared = session.declared_type(&data_type);
-        let declared = declared.map_err(|error| error.without_position())?;
-        Ok(user_type::oid_of(&declared))
-    }
-
-    fn role(&self, name: &str) -> Option<u32> {
-        self.catalog.role_by_name(name).map(|r| oid(r.id.0))
-    }
-
-    fn namespace(&self, name: &str) -> Option<u32> {
-        self.ctx()
-            .namespaces()
-            .iter()
-            .find(|(_, n, _)| *n == name)
-            .map(|(id, _, _)| *id)
-    }
-}
-
-impl fmt::Debug for CatalogFunctions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let CatalogFunctions {
-            catalog,
-            database,
-            path,
-            temporary: _,
-            hides_own: _,
-            settings: _,
-            keys: _,
-            user: _,
-        } = self;
-        f.debug_struct("CatalogFunctions")
-            .field("version", &catalog.version)
-            .field("database", database)
-            .field("path", path)
-            .finish()
-    }
-}
-
-impl CatalogFns for CatalogFunctions {
-    fn has_privilege(
-        &self,
-        of: PrivilegeOf,
-        role: Option<Datum<'_>>,
-        object: Datum<'_>,
-        wanted: &str,
-    ) -> Result<Option<bool>, SqlError> {
-        privilege::held(self, of, role, object, wanted)
-    }
-
-    fn default_privileges(&self, kind: &str, owner: u32) -> Option<Vec<String>> {
-        acl::default_items(&self.catalog, kind, owner)
-    }
-
-    fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, SqlError> {
-        let missing = |sqlstate: SqlState, what: &str| {
-            SqlError::new(sqlstate, format!("{what} \"{name}\" does not exist"))
-        };
-        match kind {
-            RegKind::Class => self.relation(name),
-            RegKind::Type => self.type_named(name).or_else(|error| {
-                let pseudo = unqualified(name).ok().and_then(|n| row_type::pseudo(&n));
-                let of_rows = || {
-                    let relation = self.object(self.relation(name).ok()?)?;
-                    row_type::of(&relation)
-                };
-                pseudo.or_else(of_rows).ok_or_else(|| error.into_brief())
-            }),
-            RegKind::Proc => function_named(name),
-            RegKind::Procedure => function_with_arguments(name),
-            RegKind::Namespace => self
-                .namespace(&single(name)?)
-                .ok_or_else(|| missing(SqlState::INVALID_SCHEMA_NAME, "schema")),
-            RegKind::Role => self
-                .role(&single(name)?)
-                .ok_or_else(|| missing(SqlState::UNDEFINED_OBJECT, "role")),
-            RegKind::Oper | RegKind::Operator => Err(SqlError::new(
-                SqlState::UNDEFINED_FUNCTION,
-                format!("operator does not exist: {name}"),
-            )),
-            RegKind::Collation => {
-                let wanted = unqualified(name)?;
-                let found = COLLATIONS.iter().find(|(_, n)| **n == wanted);
-                found.map(|(id, _)| *id).ok_or_else(|| {
-                    SqlError::new(
-                        SqlState::UNDEFINED_OBJECT,
-                        format!("collation \"{wanted}\" for encoding \"UTF8\" does not exist"),
-                    )
-                })
-            }
-        }
-    }
-
-    fn display(&self, kind: RegKind, id: u32) -> Option<String> {
-        match kind {
-            RegKind::Class => {
-                let Object {
-                    schema_name: schema,
-                    name,
-                    ..
-                } = self.object(id)?;
-                Some(match self.is_relation_visible(id, schema, name) {
-                    true => quote(name),
-                    false => format!("{}.{}", quote(schema), quote(name)),
-                })
-            }
-            RegKind::Type => match SqlType::from_oid(id, -1) {
-                Some(ty) => Some(ty.base_name()),
-                None => match (self.ctx().type_name(id), row_type::pseudo_name(id)) {
-                    (Some(name), _) => Some(name),
-                    (None, Some(name)) => Some(name.to_owned()),
-                    (None, None) => self.display(RegKind::Class, row_type::relation(id)?),
-                },
-            },
-            RegKind::Proc => {
-                let function = proc::by_oid(id)?;
-                let unique = proc::by_name(function.name).count() == 1;
-                Some(if unique {
-                    quote(function.name)
-                } else {
-                    format!("{PG_CATALOG}.{}", quote(function.name))
-                })
-            }
-            RegKind::Procedure => Some(proc::by_oid(id)?.signature()),
-            RegKind::Namespace => {
-                let namespaces = self.ctx().namespaces();
-                namespaces
-                    .iter()
-                    .find(|(n, _, _)| *n == id)
-                    .map(|(_, name, _)| quote(name))
-            }
-            RegKind::Role => self.role_name(id).map(|name| quote(&name)),
-            RegKind::Oper | RegKind::Operator => None,
-            RegKind::Collation => COLLATIONS
-                .iter()
-                .find(|(c, _)| *c == id)
-                .map(|(_, name)| quote(name)),
-        }
-    }
-
-    fn is_visible(&self, kind: Visible, id: u32) -> Option<bool> {
-        match kind {
-            Visible::Relation => {
-                let object = self.object(id)?;
-                Some(self.is_relation_visible(id, object.schema_name, object.name))
-            }
-            // Other types, functions and collations are in schemas that are always searched.
-            Visible::Type => match row_type::relation(id) {
-                Some(relation) => self.is_visible(Visible::Relation, relation),
-                None => {
-                    if let Some((ty, _)) = self.ctx().user_type(id) {
-                        return Some(self.ctx().is_type_visible(ty));
-                    }
-                    let is_known = all_types().any(|ty| ty.oid() == id);
-                    (is_known || row_type::pseudo_name(id).is_some()).then_some(true)
-                }
-            },
-            Visible::Function => proc::by_oid(id).map(|_| true),
-            Visible::Operator => operator::is_operator(id).then_some(true),
-            Visible::Collation => COLLATIONS.iter().any(|(c, _)| *c == id).then_some(true),
-        }
-    }
-
-    fn role_name(&self, id: u32) -> Option<String> {
-        let role = self.catalog.role(RoleId(id.into()));
-        role.map(|role| role.name.clone())
-    }
-
-    fn index_definition(&self, index: u32, column: i32, pretty: bool) -> Option<String> {
-        let index = self.index(index)?;
-        let Some(key) = usize::try_from(column).ok()?.checked_sub(1) else {
-            let table = oid(index.table.id.0);
-            let is_visible = self.is_visible(Visible::Relation, table) == Some(true);
-            let with_schema = !(pretty && is_visible);
-            let definition = sql_text::index_definition(&index, pretty, with_schema);
-            return Some(self.ctx().with_short_types(definition));
-        };
-        let key = index.keys.get(key);
-        key.map(|(_, sql)| {
-            self.ctx()
-                .with_short_types(sql_text::shown_key(sql, pretty))
-        })
-    }
-
-    fn constraint_definition(&self, constraint: u32, pretty: bool) -> Option<String> {
-        if let Some(index) = self.index(constraint) {
-            return sql_text::constraint_definition(&index);
-        }
-        let ctx = self.ctx();
-        if let Some(found) = ctx.rule_constraints().find(|c| c.oid == constraint) {
-            return Some(found.definition(&ctx, pretty, |item| {
-                self.is_visible(Visible::Relation, oid(item.id.0)) == Some(true)
-            }));
-        }
-        user_type::constraint_definition(&ctx, constraint, pretty)
-    }
-
-    fn view_definition(&self, view: u32) -> Option<String> {
-        match self.object(view)?.kind {
-            Kind::Item(item) => sql_text::view_definition(item),
-            Kind::Builtin(_) | Kind::Key(..) | Kind::Composite(..) => None,
-        }
-    }
-
-    fn rule_definition(&self, rule: u32) -> Option<String> {
-        let object = self.object(rule)?;
-        match object.kind {
-            Kind::Item(item) => sql_text::rule_definition(&object, item),
-            Kind::Builtin(_) | Kind::Key(..) | Kind::Composite(..) => None,
-        }
-    }
-
-    fn function_part(&self, function: u32, part: FunctionPart) -> Option<String> {
-        let function = proc::by_oid(function)?;
-        Some(match part {
-            FunctionPart::Arguments => function.arguments(),
-            FunctionPart::Result => function.ret.base_name(),
-        })
-    }
-
-    fn comment(&self, class: Option<&str>, object: u32, column: i32) -> Option<String> {
-        let ctx = self.ctx();
-        let mut found = descriptions(&ctx).filter(|found| {
-            found.object == object
-                && i32::from(found.part) == column
-                && class.is_none_or(|class| class == found.class)
-        });
-        found.next().map(|found| found.text.to_owned())
-    }
-
-    fn enum_type(&self, id: u32) -> Option<Arc<EnumType>> {
-        let ty = self.catalog.types.get(GlobalId(u64::from(id)))?;
-        ty.as_enum().cloned()
-    }
-
-    fn setting(&self, name: &str) -> Option<String> {
-        self.settings.as_ref()?.get(name)
-    }
-
-    fn serial_sequence(&self, table: &str, column: &str) -> Result<Option<String>, SqlError> {
-        let id = GlobalId(u64::from(self.relation(table)?));
-        let item = self.catalog.item(id);
-        let columns = item.and_then(|item| item.columns()).unwrap_or_default();
-        let Some(place) = columns.iter().position(|c| c.name == column) else {
-            let table = item.map_or(table, |item| &item.name);
-            let message = format!("column \"{column}\" of relation \"{table}\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
-        };
-        let Some(ItemKind::Table(table)) = item.map(|item| &item.kind) else {
-            return Ok(None);
-        };
-        let mut owned = self.catalog.sequences_of(id);
-        let of_column =
-            owned.find(|(item, _, owner)| owner_column(table, item.id, *owner) == place);
-        Ok(of_column.map(|(item, ..)| full_name(&self.catalog, item)))
-    }
-
-    fn set(&self, name: &str, value: &str, local: bool) -> Result<(), SqlError> {
-        let settings = self.settings.as_ref();
-        if settings.map_or(Ok(false), |settings| settings.set_later(name, value, local))? {
-            return Ok(());
-        }
-        let message = "settings cannot be changed where there is no session";
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
-    }
-}
-
-fn invalid_name() -> SqlError {
-    SqlError::new(SqlState::INVALID_NAME, "invalid name syntax")
-}
-
-/// The identifiers of a dotted name, folded unless quoted.
-pub(crate) fn split_name(text: &str) -> Result<Vec<String>, SqlError> {
-    let mut parts = vec![];
-    let mut rest = text.trim();
-    loop {
-        let part;
-        (part, rest) = match rest.strip_prefix('"') {
-            Some(quoted) => quoted_identifier(quoted)?,
-            None => {
-                let end = rest
-                    .find(|c: char| c == '.' || c == '"' || c.is_whitespace())
-                    .unwrap_or(rest.len());
-                (rest[..end].to_lowercase(), &rest[end..])
-            }
-        };
-        if part.is_empty() {
-            return Err(invalid_name());
-        }
-        parts.push(part);
-        match rest.trim_start() {
-            "" => return Ok(parts),
-            more => {
-                rest = more
-                    .strip_prefix('.')
-                    .ok_or_else(invalid_name)?
-                    .trim_start()
-            }
-        }
-    }
-}
-
-/// The identifier up to its closing quote, and what follows.
-fn quoted_identifier(text: &str) -> Result<(String, &str), SqlError> {
-    let mut name = String::new();
-    let mut rest = text;
-    loop {
-        let (before, after) = rest.split_once('"').ok_or_else(invalid_name)?;
-        name.push_str(before);
-        match after.strip_prefix('"') {
-            Some(more) => {
-                name.push('"');
-                rest = more;
-            }
-            None => return Ok((name, after)),
-        }
-    }
-}
-
-/// A name that has no schema.
-fn single(text: &str) -> Result<String, SqlError> {
-    match <[String; 1]>::try_from(split_name(text)?) {
-        Ok([name]) => Ok(name),
-        Err(_) => Err(invalid_name()),
-    }
-}
-
-/// The name of something of pg_catalog, which may be qualified.
-fn unqualified(text: &str) -> Result<String, SqlError> {
-    let mut parts = split_name(text)?;
-    match parts.as_slice() {
-        [_] => Ok(parts.remove(0)),
-        [schema, _] if schema == PG_CATALOG => Ok(parts.remove(1)),
-        [schema, _] => Err(SqlError::new(
-            SqlState::INVALID_SCHEMA_NAME,
-            format!("schema \"{schema}\" does not exist"),
-        )),
-        _ => Err(invalid_name()),
-    }
-}
-
-/// The built-in type that a text names.
-fn type_named(text: &str) -> Result<SqlType, SqlError> {
-    let found = crate::types::resolve_type(&type_syntax(text)?);
-    let found = found.map_err(|error| error.without_position())?;
-    Ok(found.without_typmod())
-}
-
-/// A type as SQL's grammar has it: `timestamp(3) with time zone`, `int4[]`.
-fn type_syntax(text: &str) -> Result<sql::DataType, SqlError> {
-    // The only place where the grammar has nothing but a type is behind `::`.
-    match crate::parse::parse_expr(&format!("NULL::{text}")) {
-        Ok(sql::Expr::Cast {
-            expr, data_type, ..
-        }) if matches!(*expr, sql::Expr::Value(_)) => Ok(data_type),
-        Ok(_) | Err(_) => Err(SqlError::type_not_found(text)),
-    }
-}
-
-fn function_named(text: &str) -> Result<u32, SqlError> {
-    let name = unqualified(text)?;
-    let mut found = proc::by_name(&name);
-    match (found.next(), found.next()) {
-        (Some(function), None) => Ok(function.oid),
-        (None, _) => Err(SqlError::new(
-            SqlState::UNDEFINED_FUNCTION,
-            format!("function \"{text}\" does not exist"),
-        )),
-        (Some(_), Some(_)) => Err(SqlError::new(
-            SqlState::AMBIGUOUS_FUNCTION,
-            format!("more than one function named \"{text}\""),
-        )),
-    }
-}
-
-/// `lower(text)`.
-fn function_with_arguments(text: &str) -> Result<u32, SqlError> {
-    let missing = || {
-        SqlError::new(
-            SqlState::UNDEFINED_FUNCTION,
-            format!("function \"{text}\" does not exist"),
-        )
-    };
-    let Some((name, args)) = text
-        .trim()
-        .strip_suffix(')')
-        .and_then(|t| t.split_once('('))
-    else {
-        return Err(SqlError::new(
-            SqlState::INVALID_TEXT_REPRESENTATION,
-            "expected a left parenthesis",
-        ));
-    };
-    let name = unqualified(name)?;
-    // The functions that read and write values of types are listed without arguments, which only the system can pass.
-    let internal = args.split(',').next().map(str::trim);
-    if let Some("cstring" | "internal") = internal
-        && let Some(function) = proc::by_name(&name).find(|f| f.is_for_values())
-    {
-        return Ok(function.oid);
-    }
-    let types = args.split(',').map(str::trim).filter(|a| !a.is_empty());
-    let types: Vec<SqlType> = types
-        .map(type_named)
-        .collect::<Result<_, _>>()
-        .map_err(SqlError::into_brief)?;
-    let mut candidates = proc::by_name(&name);
-    candidates
-        .find(|f| f.args == types)
-        .map(|f| f.oid)
-        .ok_or_else(missing)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn dotted_names_split_at_dots_outside_of_quotes() {
-        let split = |text| split_name(text).map_err(|e| e.message.clone());
-        assert_eq!(
-            split("A . \"B.\"\"c\""),
-            Ok(vec!["a".to_owned(), "B.\"c".to_owned()])
-        );
-        for bad in ["", "a.", "a b", "\"a", ".a", "\"\""] {
-            assert!(split(bad).is_err(), "{bad:?} was taken for a name");
-        }
-    }
-
-    #[test]
-    fn a_type_name_is_nothing_but_a_type() {
-        let oid = |text| type_named(text).map(|t| t.oid()).ok();
-        assert_eq!(oid("timestamp(3) with time zone"), Some(1184));
-        assert_eq!(oid("pg_catalog.int4[]"), Some(1007));
-        assert_eq!(oid("\"char\""), Some(18));
-        for bad in ["int + 1", "int::text", "nosuch", "int) + (1", ""] {
-            assert_eq!(oid(bad), None, "{bad:?} was taken for a type");
-        }
+    /// `lower(text)`: how `regprocedure` is written.
+    pub fn signature(&self) -> String {
+        let types: Vec<String> = self.args.iter().map(SqlType::base_name).collect();
+        format!("{}({})", self.name, types.join(","))
     }
 }

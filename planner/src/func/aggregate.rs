@@ -1,12 +1,12 @@
 //! Aggregate functions.
 
-use crate::error::unsupported_feature;
 use crate::hir::{HirAggregate, HirScalar};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
 use plan::AggregateFunc;
 use plan::agg::Spread;
 use repr::{SqlError, SqlType};
+use syntax::error::unsupported_feature;
 
 /// A call of an aggregate with its arguments typed.
 pub struct AggregateCall {

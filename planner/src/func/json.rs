@@ -2,7 +2,6 @@
 //! that as one more argument, the *shape* ([`plan::scalar::func`]'s `json/build.rs` says what is in it).
 
 use super::{Candidate, exact};
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{Coercer, Typed};
@@ -10,6 +9,7 @@ use crate::types::fields::FieldNames;
 use plan::scalar::catalog_fns::has_names;
 use repr::json::JsonbWriter;
 use repr::{RowArena, SqlError, SqlState, SqlType};
+use syntax::error::unsupported_feature;
 
 /// A call of one of these functions, with its arguments as they were written; none for all others.
 pub(super) fn build(

@@ -1,7 +1,6 @@
 //! Operators.
 
 use super::{Choice, Index, Signature, build, exact, parse_table, select};
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext, is_oid_like, is_string};
 use crate::types::coerce::{Coercer, Typed};
@@ -10,6 +9,7 @@ use crate::types::equality::{check_equality, is_comparable};
 use plan::Func;
 use repr::{SqlError, SqlState, SqlType};
 use std::sync::OnceLock;
+use syntax::error::unsupported_feature;
 
 /// Operators that are neither comparisons nor arithmetic on numbers. `name(left, right)`, or `name(right)` for prefix operators.
 const OPERATORS: &str = "

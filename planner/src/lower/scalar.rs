@@ -9,7 +9,7 @@ use super::{
     union,
 };
 use crate::hir::{ColumnRef, Hir, HirScalar};
-use crate::transform::join_fusion::filtered;
+use crate::plans::expr::filtered;
 use plan::scalar::Unmaterializable;
 use plan::{AggregateExpr, AggregateFunc, Func, Mir, ScalarExpr};
 use repr::{Datum, SqlError, SqlState, SqlType};

@@ -1,8 +1,9 @@
 //! Questions about scalar expressions, and small constructors.
 
-use plan::ScalarExpr;
+use crate::plans::boxed;
 use plan::scalar::Func;
 use plan::scalar::func::{Kind, LazyKind};
+use plan::{Mir, ScalarExpr};
 use repr::{ColumnType, Datum, SqlType};
 use std::collections::BTreeSet;
 
@@ -212,4 +213,16 @@ pub fn respects_equality(predicate: &ScalarExpr) -> bool {
 /// Whether the expression is the constant FALSE or NULL: as a predicate, it keeps nothing.
 pub fn is_never_true(expr: &ScalarExpr) -> bool {
     matches!(expr.as_literal(), Some(Datum::Bool(false) | Datum::Null))
+}
+
+/// Keeps rows by these predicates, if there are any.
+pub fn filtered(input: Mir, predicates: Vec<ScalarExpr>) -> Mir {
+    if predicates.is_empty() {
+        input
+    } else {
+        Mir::Filter {
+            input: boxed(input),
+            predicates,
+        }
+    }
 }

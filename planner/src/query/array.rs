@@ -1,12 +1,12 @@
 //! Subscripts and slices of arrays: read, and assigned to.
 
 use super::{Ctx, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{AccessExpr, Expr, Spanned, Subscript};
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{CoerceError, Typed};
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{AccessExpr, Expr, Spanned, Subscript};
 
 /// What stands in one pair of brackets.
 pub(super) enum Part {

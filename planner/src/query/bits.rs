@@ -4,12 +4,12 @@
 //! number. In between, the value is a text of zeros and ones.
 
 use super::{Ctx, QueryPlanner};
-use crate::ast::sql::{BinaryOperator, CastKind, DataType, Expr};
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::sql::{BinaryOperator, CastKind, DataType, Expr};
+use syntax::error::unsupported_feature;
 
 /// Numbers need 64.
 const BITS_MAX: u64 = 4096;

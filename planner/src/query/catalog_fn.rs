@@ -1,16 +1,16 @@
 //! Functions that the planner itself knows: of the session, the catalog, and with rules of their own for their arguments.
 
 use super::{Ctx, QueryPlanner};
-use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::HirScalar;
-use crate::similar::did_you_mean_setting;
 use crate::statement::Effect;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::equality::check_comparison;
 use plan::scalar::{SECOND_DRAW, Unmaterializable};
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::error::unsupported_feature;
+use syntax::similar::did_you_mean_setting;
 
 impl QueryPlanner<'_> {
     /// A number for one call in the text, of one of the two that are drawn for a statement.

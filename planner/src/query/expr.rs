@@ -5,16 +5,8 @@ use super::literal::{as_number, number};
 use super::operands::Operands;
 use super::special::row_fields;
 use super::{Ctx, Place, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{
-    AccessExpr, Array, BinaryOperator, CaseWhen, CastKind, DataType, Expr, FunctionArg,
-    FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Spanned, UnaryOperator,
-};
-use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::{ColumnRef, HirScalar};
-use crate::names::Name;
-use crate::parse::fold;
 use crate::scope::{WholeRow, ambiguous_column};
 use crate::statement::known_collation;
 use crate::types::cast::{self, CastContext};
@@ -23,6 +15,14 @@ use crate::types::fields::FieldNames;
 use repr::error::Cause;
 use repr::{SqlError, SqlState, SqlType};
 use sqlparser::tokenizer::Span;
+use syntax::ast::position;
+use syntax::ast::sql::{
+    AccessExpr, Array, BinaryOperator, CaseWhen, CastKind, DataType, Expr, FunctionArg,
+    FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Spanned, UnaryOperator,
+};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 impl QueryPlanner<'_> {
     pub(super) fn expr(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
@@ -589,7 +589,7 @@ impl QueryPlanner<'_> {
         &self,
         ctx: &Ctx<'_>,
         expr: &Expr,
-        collation: &crate::ast::sql::ObjectName,
+        collation: &syntax::ast::sql::ObjectName,
     ) -> Result<Typed, SqlError> {
         // All of them compare by bytes here.
         match known_collation(collation) {

@@ -1,21 +1,22 @@
 //! FROM: relations, derived tables, joins.
 
 use super::{Ctx, Env, NameUse, Nearest, QueryPlanner, rows_from, view_order};
-use crate::ast::position;
-use crate::ast::sql::{
-    Expr, Join, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins,
-};
-use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
-use crate::names::{Name, Relation, quote};
-use crate::parse::fold;
+use crate::names::Relation;
 use crate::scope::{RelationName, Scope, ScopeColumn, TABLEOID, ascending};
 use crate::types::coerce::Typed;
 use crate::types::scale;
+use catalog::{ItemKind, is_dropped};
 use repr::error::Cause;
 use repr::{ColumnOrigin, Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
-use state::catalog::{ItemKind, is_dropped};
 use std::rc::Rc;
+use syntax::ast::position;
+use syntax::ast::sql::{
+    Expr, Join, JoinConstraint, JoinOperator, ObjectName, TableAlias, TableFactor, TableWithJoins,
+};
+use syntax::error::unsupported_feature;
+use syntax::name::{Name, quote};
+use syntax::parse::fold;
 
 /// A FROM item: with `lateral`, its level 1 are the columns of the items before it.
 pub(super) struct Item {
@@ -31,7 +32,7 @@ impl QueryPlanner<'_> {
         env: Env<'_>,
     ) -> Result<(Hir, Scope), SqlError> {
         // Each item nests the tree one level deeper.
-        if from.len() > crate::parse::CHAIN_MAX {
+        if from.len() > syntax::parse::depth::CHAIN_MAX {
             return Err(SqlError::too_complex());
         }
         let mut result: Option<(Hir, Scope)> = None;

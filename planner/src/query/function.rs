@@ -3,17 +3,9 @@
 use super::input_order::is_collector;
 use super::window::Windows;
 use super::{Ctx, QueryPlanner, within_group};
-use crate::ast::position;
-use crate::ast::sql::{
-    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, ObjectName, ObjectNamePart, OrderByExpr, Spanned,
-};
-use crate::error::unsupported_feature;
-use crate::extension;
 use crate::func::{self, AggregateCall};
 use crate::hir::{HirAggregate, HirScalar};
 use crate::names::is_system_schema;
-use crate::parse::{fold, is_variadic};
 use crate::types::cast;
 use crate::types::coerce::Typed;
 use crate::types::equality::{check_equality, check_order};
@@ -23,6 +15,15 @@ use plan::AggregateFunc;
 use plan::mir::ColumnOrder;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, ObjectName, ObjectNamePart, OrderByExpr, Spanned,
+};
+use syntax::error::unsupported_feature;
+use syntax::extension;
+use syntax::parse::fold;
+use syntax::parse::records::is_variadic;
 
 /// Functions whose arguments have names and defaults.
 const DEFAULTS: [(&str, &[&str]); 1] = [(

@@ -2,16 +2,17 @@
 
 use super::grouping_sets::{self, Sets};
 use super::{Ctx, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{Expr, GroupByExpr, Spanned};
-use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, HirAggregate, HirScalar};
-use crate::parse::{fold, is_distinct_sets};
 use crate::scope::Scope;
 use crate::types::coerce::Typed;
 use crate::types::equality::check_equality;
 use repr::{Datum, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
+use syntax::ast::position;
+use syntax::ast::sql::{Expr, GroupByExpr, Spanned};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
+use syntax::parse::grouping::is_distinct_sets;
 
 /// The keys and aggregates of a query's Reduce, and the rewriting of expressions over its input to ones over its output.
 pub(super) struct Grouping<'s> {

@@ -4,15 +4,16 @@
 //! GROUPING() tells them apart.
 
 use super::{Ctx, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Spanned,
-};
 use crate::hir::{Hir, HirAggregate, HirScalar};
-use crate::parse::{fold, is_grouping_sets};
 use crate::types::cast;
 use crate::types::coerce::Typed;
 use repr::{ColumnType, Datum, RowPacker, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Spanned,
+};
+use syntax::parse::fold;
+use syntax::parse::grouping::is_grouping_sets;
 
 /// PostgreSQL's limits.
 const CUBE_MAX: usize = 12;

@@ -8,18 +8,18 @@
 //! where something observes their order (`in_order`, `keeps_order`).
 
 use super::{PlannedQuery, QueryPlanner};
-use crate::ast::sql::{
-    Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Query, Select,
-    SelectItem, SetExpr, TableFactor, WindowType,
-};
 use crate::hir::{Hir, HirScalar, HirWindow};
-use crate::parse::fold;
 use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::mir::ColumnOrder;
 use plan::table_func::StepCall;
 use plan::window::{Bound, Exclude, FrameUnits};
 use plan::{AggregateFunc, TableFunc, WindowFunc};
 use repr::{Datum, Level, SqlError, SqlType};
+use syntax::ast::sql::{
+    Distinct, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Query, Select,
+    SelectItem, SetExpr, TableFactor, WindowType,
+};
+use syntax::parse::fold;
 
 /// Whether the result of an aggregate shows the order of its rows.
 pub(super) fn is_collector(aggregate: &str) -> bool {

@@ -5,14 +5,8 @@ use super::function::{collected, order_code};
 use super::literal::unknown_text;
 use super::table_function::{Returns, TableCall};
 use super::{Ctx, Env, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{
-    AccessExpr, DataType, Expr, FunctionArg, FunctionArgExpr, Spanned, Subscript, Value,
-};
-use crate::error::unsupported_feature;
 use crate::func::{self, json};
 use crate::hir::HirScalar;
-use crate::names::Name;
 use crate::scope::Scope;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{CoerceError, Typed};
@@ -22,6 +16,12 @@ use plan::TableFunc;
 use plan::mir::ColumnOrder;
 use plan::scalar::func::{JsonRows, RecordColumn};
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{
+    AccessExpr, DataType, Expr, FunctionArg, FunctionArgExpr, Spanned, Subscript, Value,
+};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
 
 /// The aggregates that make one JSON value of many rows.
 pub(super) fn is_json_aggregate(name: &str) -> bool {

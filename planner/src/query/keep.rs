@@ -2,10 +2,10 @@
 //! `pg_get_viewdef`.
 
 use super::{Ctx, NameUse, NaturalUse, Place, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{Ident, Spanned, TableFactor, WildcardAdditionalOptions};
-use crate::names::quote;
 use crate::scope::Scope;
+use syntax::ast::position;
+use syntax::ast::sql::{Ident, Spanned, TableFactor, WildcardAdditionalOptions};
+use syntax::name::quote;
 
 impl QueryPlanner<'_> {
     /// The columns that a star stands for. One that no text means leaves the star as it is.

@@ -1,14 +1,14 @@
 //! Constants.
 
 use super::{Ctx, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{DateTimeField, Expr, Interval, Value, ValueWithSpan};
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use crate::types::{interval_type, precision};
 use repr::{Datum, Decimal, IntervalFields, RowArena, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{DateTimeField, Expr, Interval, Value, ValueWithSpan};
+use syntax::error::unsupported_feature;
 
 impl QueryPlanner<'_> {
     pub(super) fn value(&self, value: &ValueWithSpan) -> Result<Typed, SqlError> {

@@ -2,20 +2,21 @@
 
 use super::select::is_grouped;
 use super::{Env, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{Distinct, Ident, ObjectNamePart, Query, Select, SetExpr, TableFactor};
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
-use crate::parse::{fold, written_lock};
 use crate::scope::{RelationName, Scope};
 use crate::statement::{LockWait, LockedKey, LockedRows, LockedTable};
 use crate::types::coerce::Typed;
+use catalog::lock_mode::LockMode;
+use catalog::{Item, ItemKind, Table};
 use repr::{SqlError, SqlState};
-use state::catalog::{Item, ItemKind, Table};
-use state::lock::LockMode;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use syntax::ast::position;
+use syntax::ast::sql::{Distinct, Ident, ObjectNamePart, Query, Select, SetExpr, TableFactor};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
+use syntax::parse::locking::written_lock;
 
 /// What a planner knows of the locks of its query.
 #[derive(Default)]

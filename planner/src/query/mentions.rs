@@ -3,20 +3,20 @@
 
 use super::from::alias_scope;
 use super::{NameUse, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{Expr, Ident, Spanned, TableAlias};
-use crate::names::Name;
-use crate::parse::fold;
 use crate::scope::{RelationName, Scope, ScopeColumn};
 use repr::{GlobalId, Row, SqlError, SqlType};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
+use syntax::ast::position;
+use syntax::ast::sql::{Expr, Ident, Spanned, TableAlias};
+use syntax::name::Name;
+use syntax::parse::fold;
 
 /// What a definition names, in the order of planning. Places are characters of the text, from 1.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Mentions {
+pub struct Mentions {
     pub relations: Vec<RelationMention>,
     pub columns: Vec<ColumnMention>,
     pub outputs: Vec<OutputMention>,
@@ -39,7 +39,7 @@ struct JoinedColumn {
 
 /// The name of a field of a composite type.
 #[derive(Clone, Debug)]
-pub(crate) struct FieldMention {
+pub struct FieldMention {
     pub ty: GlobalId,
     pub field: usize,
     pub place: Range<usize>,
@@ -47,14 +47,14 @@ pub(crate) struct FieldMention {
 
 /// The name of a type that a user has made.
 #[derive(Clone, Debug)]
-pub(crate) struct TypeMention {
+pub struct TypeMention {
     pub id: GlobalId,
     pub place: Range<usize>,
 }
 
 /// A quoted constant that is a value of an enum type, or an array of such.
 #[derive(Clone, Debug)]
-pub(crate) struct EnumMention {
+pub struct EnumMention {
     /// Where it begins; 0 if that is not known.
     pub position: usize,
     pub ty: SqlType,
@@ -63,7 +63,7 @@ pub(crate) struct EnumMention {
 
 /// A relation of the catalog in FROM.
 #[derive(Clone, Debug)]
-pub(crate) struct RelationMention {
+pub struct RelationMention {
     pub id: GlobalId,
     pub place: Range<usize>,
     /// Its columns can be qualified with an alias only.
@@ -73,7 +73,7 @@ pub(crate) struct RelationMention {
 
 /// A column of such a relation, or all of its columns as a row.
 #[derive(Clone, Debug)]
-pub(crate) struct ColumnMention {
+pub struct ColumnMention {
     /// Which of the relations.
     pub of: usize,
     /// From 1, as in `ColumnOrigin`.
@@ -86,7 +86,7 @@ pub(crate) struct ColumnMention {
 
 /// An item of a select list without a name of its own.
 #[derive(Clone, Debug)]
-pub(crate) struct OutputMention {
+pub struct OutputMention {
     pub place: Range<usize>,
     /// The name that it has because of what it is.
     pub name: String,

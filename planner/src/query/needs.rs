@@ -4,8 +4,8 @@ use super::QueryPlanner;
 use crate::scope::{RelationName, Scope};
 use crate::session::SessionView;
 use crate::statement::rights::Needs;
+use catalog::grants::Privileges;
 use repr::GlobalId;
-use state::catalog::grants::Privileges;
 use std::rc::Rc;
 
 #[derive(Default)]
@@ -24,7 +24,7 @@ struct WrittenTable {
 
 impl<'a> QueryPlanner<'a> {
     /// The session in which the names of the text are looked up.
-    pub(crate) fn names(&self) -> SessionView<'a> {
+    pub fn names(&self) -> SessionView<'a> {
         match self.stored {
             true => self.session.for_stored_text(),
             false => *self.session,

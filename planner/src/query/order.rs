@@ -2,12 +2,6 @@
 
 use super::expr::unnested;
 use super::{Ctx, Env, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{
-    Expr, Ident, LimitClause, Offset, OrderByExpr, OrderByKind, Query, SetExpr, Spanned, Value,
-    ValueWithSpan,
-};
-use crate::error::unsupported_feature;
 use crate::hir::{Hir, HirScalar};
 use crate::scope::Scope;
 use crate::types::cast::CastContext;
@@ -17,6 +11,12 @@ use plan::mir::ColumnOrder;
 use plan::window::Frame;
 use plan::{WindowExpr, WindowFunc};
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{
+    Expr, Ident, LimitClause, Offset, OrderByExpr, OrderByKind, Query, SetExpr, Spanned, Value,
+    ValueWithSpan,
+};
+use syntax::error::unsupported_feature;
 
 /// The terms of a query's ORDER BY.
 pub(super) fn order_exprs(query: &Query) -> Result<&[OrderByExpr], SqlError> {
@@ -72,7 +72,7 @@ fn counts(query: &Query) -> Option<(Option<&Expr>, Option<&Offset>)> {
 
 /// The direction of a term for a column.
 pub(super) fn column_order(term: &OrderByExpr, column: usize) -> Result<ColumnOrder, SqlError> {
-    use crate::ast::sql::OrderBySort;
+    use syntax::ast::sql::OrderBySort;
     if term.with_fill.is_some() {
         return Err(unsupported_feature("WITH FILL"));
     }
@@ -149,7 +149,7 @@ impl QueryPlanner<'_> {
         typed: &[Typed],
         clause: &str,
     ) -> Result<Option<usize>, SqlError> {
-        let name = crate::parse::fold(ident);
+        let name = syntax::parse::fold(ident);
         let mut found = (0..items.len()).filter(|i| items[*i].1 == name);
         let Some(first) = found.next() else {
             return Ok(None);
@@ -183,7 +183,7 @@ impl QueryPlanner<'_> {
     fn output_column(&self, expr: &Expr, scope: &Scope) -> Result<usize, SqlError> {
         if let Expr::Identifier(ident) = unnested(expr) {
             let at = position(ident.span);
-            let name = crate::parse::fold(ident);
+            let name = syntax::parse::fold(ident);
             return match scope.column(&name).map_err(|e| e.at(at))? {
                 Some(column) => Ok(column),
                 None => {
@@ -252,13 +252,14 @@ impl QueryPlanner<'_> {
                 let message = "WITH TIES cannot be specified without ORDER BY clause";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
-            let skips = |lock| crate::parse::written_lock(lock).is_some_and(|lock| lock.skips);
+            let skips =
+                |lock| syntax::parse::locking::written_lock(lock).is_some_and(|lock| lock.skips);
             if fetch.with_ties && !self.stored && query.locks.iter().any(skips) {
                 let message = "SKIP LOCKED and WITH TIES options cannot be used together";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
             limit = match &fetch.quantity {
-                Some(quantity) if crate::parse::is_limit(quantity) => limit,
+                Some(quantity) if syntax::parse::fetch_first::is_limit(quantity) => limit,
                 _ if limit.is_some() && !self.stored => {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,

@@ -2,13 +2,14 @@
 
 use super::special::row_fields;
 use super::{Ctx, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{AccessExpr, Expr, Ident, Spanned};
 use crate::hir::HirScalar;
-use crate::parse::{fold, is_all_fields};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{AccessExpr, Expr, Ident, Spanned};
+use syntax::parse::fold;
+use syntax::parse::records::is_all_fields;
 
 /// A field by its name. `root` is what the value is written as.
 pub(super) fn field(value: Typed, field: &Ident, root: &Expr) -> Result<Typed, SqlError> {

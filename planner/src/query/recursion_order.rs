@@ -5,10 +5,10 @@
 
 use super::input_order::any_observes_order;
 use super::recursive::mentions;
-use crate::ast::sql::Query;
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use repr::{Datum, SqlType};
+use syntax::ast::sql::Query;
 
 /// Who looks at the order of the queries of a WITH RECURSIVE.
 #[derive(Clone, Copy)]

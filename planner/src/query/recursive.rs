@@ -6,14 +6,14 @@
 use super::from::cte_scope;
 use super::recursion_order::{self, OrderDemand};
 use super::{Cte, CteRows, Env, PlannedQuery, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{self, Query, SetExpr, SetOperator, SetQuantifier, Spanned};
 use crate::hir::{ColumnRef, Hir, HirScalar};
-use crate::parse::fold;
 use crate::scope::Scope;
 use repr::{SqlError, SqlState, SqlType};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use syntax::ast::position;
+use syntax::ast::sql::{self, Query, SetExpr, SetOperator, SetQuantifier, Spanned};
+use syntax::parse::fold;
 
 /// A WITH query that can be read.
 #[derive(Clone)]

@@ -4,16 +4,9 @@ use super::from::{Item, alias_scope};
 use super::json::is_record_function;
 use super::table_function::{Returns, TableCall, is_table_function};
 use super::{Ctx, Env, QueryPlanner, record};
-use crate::ast::position;
-use crate::ast::sql::{
-    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Spanned,
-    TableAlias,
-};
 use crate::builtin::{self, keywords};
-use crate::error::unsupported_feature;
 use crate::hir::{Hir, HirScalar};
 use crate::names::Relation;
-use crate::parse::{fold, is_no_alias, is_rows_from};
 use crate::scope::{RelationName, Scope, ScopeColumn};
 use crate::session::PG_CATALOG;
 use crate::types::cast::CastContext;
@@ -22,6 +15,14 @@ use plan::TableFunc;
 use plan::table_func::StepCall;
 use repr::{Row, SqlError, SqlState, SqlType};
 use std::rc::Rc;
+use syntax::ast::position;
+use syntax::ast::sql::{
+    Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Spanned,
+    TableAlias,
+};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
+use syntax::parse::records::{is_no_alias, is_rows_from};
 
 /// A call in FROM as it is written.
 pub(super) struct Written<'s> {
@@ -302,7 +303,7 @@ impl QueryPlanner<'_> {
         if alias.columns.iter().all(|c| c.data_type.is_none()) {
             return Ok(None);
         }
-        let define = |column: &crate::ast::sql::TableAliasColumnDef| match &column.data_type {
+        let define = |column: &syntax::ast::sql::TableAliasColumnDef| match &column.data_type {
             Some(ty) => Ok((fold(&column.name), self.declared_type(ty)?.plain()?)),
             None => Err(SqlError::syntax(Some(&column.name.value)).at(position(column.name.span))),
         };

@@ -8,14 +8,7 @@ use super::project_set::{self, LateOutputs};
 use super::subquery::column_type;
 use super::window::{Windows, expand_windows};
 use super::{Ctx, Env, PlannedQuery, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{
-    BinaryOperator, Distinct, Expr, GroupByExpr, Ident, OrderByExpr, Select, SelectItem,
-    SelectItemQualifiedWildcardKind, SetExpr, Spanned,
-};
-use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, Hir, HirScalar};
-use crate::parse::fold;
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::types::coerce::Typed;
 use crate::types::declared::written_name;
@@ -23,6 +16,13 @@ use crate::types::equality::{check_equality, check_order};
 use crate::types::scale::fixed_scale;
 use plan::mir::ColumnOrder;
 use repr::{ColumnOrigin, ColumnType, Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{
+    BinaryOperator, Distinct, Expr, GroupByExpr, Ident, OrderByExpr, Select, SelectItem,
+    SelectItemQualifiedWildcardKind, SetExpr, Spanned,
+};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
 
 /// A term of ORDER BY or DISTINCT ON: an output column or an expression over the query's rows.
 enum Term {
@@ -572,7 +572,7 @@ enum ColumnName {
 }
 
 fn column_name(expr: &Expr) -> Option<ColumnName> {
-    use crate::ast::sql::AccessExpr;
+    use syntax::ast::sql::AccessExpr;
     let own = |name: &str| Some(ColumnName::Own(name.to_owned()));
     let of_type = |ty: SqlType| {
         ColumnName::Type(match ty.without_typmod() {
@@ -622,7 +622,7 @@ fn column_name(expr: &Expr) -> Option<ColumnName> {
         Expr::Floor { .. } => own("floor"),
         Expr::AtTimeZone { .. } => own("timezone"),
         Expr::Trim { trim_where, .. } => {
-            use crate::ast::sql::TrimWhereField;
+            use syntax::ast::sql::TrimWhereField;
             own(match trim_where {
                 None | Some(TrimWhereField::Both) => "btrim",
                 Some(TrimWhereField::Leading) => "ltrim",

@@ -4,16 +4,17 @@
 //! in the statement changes their value.
 
 use super::{QueryPlanner, desc_scope};
-use crate::builtin::{self, split_name};
+use crate::builtin;
 use crate::hir::{Hir, HirScalar};
-use crate::names::{Name, item_desc};
+use crate::names::item_desc;
 use crate::scope::Scope;
 use crate::session::MZ_INTERNAL;
 use crate::statement::sequence::calls::asks;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
+use catalog::Item;
 use repr::{Datum, GlobalId, SqlError, SqlState, SqlType};
-use state::catalog::Item;
+use syntax::name::{Name, split_name};
 
 /// The calls of sequence functions that were planned.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,9 +1,6 @@
 //! UNION, INTERSECT, EXCEPT.
 
 use super::{Env, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{SelectItem, SetExpr, SetOperator, SetQuantifier, Spanned};
-use crate::error::unsupported_feature;
 use crate::hir::{Hir, HirAggregate, HirScalar};
 use crate::lower::has_interval;
 use crate::scope::Scope;
@@ -13,6 +10,9 @@ use crate::types::common_type;
 use crate::types::equality::check_equality;
 use plan::AggregateFunc;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{SelectItem, SetExpr, SetOperator, SetQuantifier, Spanned};
+use syntax::error::unsupported_feature;
 
 /// The most levels of set operations in one chain: plans are walked by recursion.
 const LEVELS_MAX: usize = 64;

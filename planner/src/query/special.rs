@@ -4,18 +4,18 @@ use super::expr::{comparison_symbol, not, operator_symbol, position_after};
 use super::literal::field_name;
 use super::operands::Operands;
 use super::{Ctx, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{
-    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Spanned, TrimWhereField,
-    UnaryOperator, Value, ValueWithSpan,
-};
-use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{
+    BinaryOperator, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Spanned, TrimWhereField,
+    UnaryOperator, Value, ValueWithSpan,
+};
+use syntax::error::unsupported_feature;
 
 /// Longer lists of constants are searched as an array.
 const IN_LIST_MAX: usize = 64;

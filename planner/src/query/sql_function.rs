@@ -199,7 +199,7 @@ impl QueryPlanner<'_> {
                 is_function_result: false,
             });
         }
-        let body = crate::parse::parse_expr(definition.body)?;
+        let body = syntax::parse::parse_expr(definition.body)?;
         // A planner of its own: what it notes about its text is not about the statement's.
         let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
         planner.next_cte.set(self.next_cte.get());

@@ -3,9 +3,6 @@
 use super::expr::not;
 use super::special::row_fields;
 use super::{Ctx, Env, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{Expr, Query, Spanned};
-use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::{ColumnRef, Hir, HirAggregate, HirScalar};
 use crate::scope::{Scope, ScopeColumn};
@@ -13,6 +10,9 @@ use crate::types::cast;
 use crate::types::coerce::Typed;
 use plan::AggregateFunc;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{Expr, Query, Spanned};
+use syntax::error::unsupported_feature;
 
 impl QueryPlanner<'_> {
     /// Plans a subquery of an expression: the expression's row is its level 1.

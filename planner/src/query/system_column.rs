@@ -1,12 +1,12 @@
 //! The columns that every table has without being asked.
 
 use super::{Ctx, Place, QueryPlanner};
-use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, HirScalar};
 use crate::scope::{RelationName, TABLEOID, Written, ambiguous_column};
 use crate::types::coerce::Typed;
 use repr::{Datum, SqlError, SqlType};
 use std::rc::Rc;
+use syntax::error::unsupported_feature;
 
 /// Those that say where PostgreSQL keeps a row, and which transactions wrote it.
 const OF_STORAGE: [&str; 5] = ["ctid", "xmin", "cmin", "xmax", "cmax"];

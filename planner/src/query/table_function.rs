@@ -2,7 +2,6 @@
 
 use super::QueryPlanner;
 use super::json::{is_json_table_function, is_record_function};
-use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::types::cast::{self, CastContext};
@@ -10,6 +9,7 @@ use crate::types::coerce::Typed;
 use crate::types::fields::FieldNames;
 use plan::TableFunc;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::error::unsupported_feature;
 
 /// A set-returning function with its arguments.
 pub(super) struct TableCall {
@@ -68,7 +68,7 @@ impl TableCall {
     }
 }
 
-pub(crate) fn is_table_function(name: &str) -> bool {
+pub fn is_table_function(name: &str) -> bool {
     matches!(
         name,
         "generate_series"

@@ -5,11 +5,11 @@
 
 use super::input_order::is_cut;
 use super::{Env, PlannedQuery, QueryPlanner};
-use crate::ast::sql::{SetExpr, SetOperator, SetQuantifier};
 use crate::hir::{Hir, HirScalar};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::mir::ColumnOrder;
 use repr::{Datum, SqlError, SqlType};
+use syntax::ast::sql::{SetExpr, SetOperator, SetQuantifier};
 
 /// The branches of a chain of UNION ALL; `None` for anything else.
 pub(super) fn branches(body: &SetExpr) -> Option<Vec<&SetExpr>> {

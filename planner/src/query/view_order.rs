@@ -8,10 +8,9 @@ use super::QueryPlanner;
 use crate::hir::Hir;
 use crate::scope::{Scope, ScopeColumn};
 use crate::statement::stored_view_session;
+use catalog::{Catalog, Item, ItemKind};
 use plan::mir::ColumnOrder;
 use repr::{GlobalId, SqlError, SqlType};
-use state::Catalog;
-use state::catalog::{Item, ItemKind};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -82,7 +81,7 @@ fn planned(
     sql: &str,
     arity: usize,
 ) -> Result<ViewOrder, SqlError> {
-    let query = crate::parse::parse_query(sql)?;
+    let query = syntax::parse::parse_query(sql)?;
     stored_view_session(outside.session.catalog, id, |session| {
         let mut planner = QueryPlanner::of_stored(session);
         planner.view_orders = outside.view_orders.clone();

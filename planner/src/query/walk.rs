@@ -1,14 +1,15 @@
 //! SEARCH and CYCLE of recursive WITH queries: the query itself carries the columns that they add.
 
 use super::select::output_name;
-use crate::ast::sql::{
+use repr::{SqlError, SqlState};
+use syntax::ast::sql::{
     self, Cte, Expr, Ident, ObjectName, Query, Select, SelectItem,
     SelectItemQualifiedWildcardKind as Star, SetExpr, TableFactor,
 };
-use crate::error::unsupported_feature;
-use crate::names::quote;
-use crate::parse::{Cycle, Search, clauses, fold, parse_expr, parse_query};
-use repr::{SqlError, SqlState};
+use syntax::error::unsupported_feature;
+use syntax::name::quote;
+use syntax::parse::walk::{Cycle, Search, clauses};
+use syntax::parse::{fold, parse_expr, parse_query};
 
 /// The relation of the rows to which columns are added.
 const ROWS: &str = "\"walked rows\"";

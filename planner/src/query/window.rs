@@ -5,16 +5,8 @@ use super::json::is_json_aggregate;
 use super::order::column_order;
 use super::table_function::is_table_function;
 use super::{Ctx, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{
-    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
-    FunctionArguments, NamedWindowDefinition, NamedWindowExpr, Spanned, WindowFrame,
-    WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
-};
-use crate::error::unsupported_feature;
 use crate::func::{self, AggregateCall};
 use crate::hir::{ColumnRef, Hir, HirScalar, HirWindow};
-use crate::parse::{fold, window_head};
 use crate::types::cast::{CastContext, cast_context};
 use crate::types::coerce::Typed;
 use crate::types::equality::{check_equality, check_order};
@@ -23,6 +15,15 @@ use plan::window::{Bound, Frame, FrameUnits, Operand};
 use plan::{WindowExpr, WindowFunc};
 use repr::error::Cause;
 use repr::{ColumnType, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{
+    DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
+    FunctionArguments, NamedWindowDefinition, NamedWindowExpr, Spanned, WindowFrame,
+    WindowFrameBound, WindowFrameUnits, WindowSpec, WindowType,
+};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
+use syntax::parse::window::window_head;
 
 /// Whether window functions may stand in an expression.
 #[derive(Clone, Copy)]

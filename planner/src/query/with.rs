@@ -5,18 +5,18 @@
 
 use super::from::cte_scope;
 use super::{Env, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{Cte, TableAlias};
-use crate::error::unsupported_feature;
 use crate::hir::Hir;
 use crate::lower::lower;
-use crate::names::Name;
-use crate::parse::fold;
 use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::Mir;
 use repr::{ColumnOrigin, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use syntax::ast::position;
+use syntax::ast::sql::{Cte, TableAlias};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 /// The WITH queries of a statement, and what its planners count together.
 #[derive(Default)]

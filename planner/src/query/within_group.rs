@@ -2,8 +2,6 @@
 
 use super::function::{ARGUMENT, array_of, refuse_outer_aggregate};
 use super::{Ctx, QueryPlanner};
-use crate::ast::position;
-use crate::ast::sql::{Expr, FunctionArg, OrderByExpr, Spanned};
 use crate::func;
 use crate::hir::{HirAggregate, HirScalar};
 use crate::types::cast::{self, CastContext};
@@ -11,6 +9,8 @@ use crate::types::coerce::Typed;
 use crate::types::equality::check_order;
 use plan::AggregateFunc;
 use repr::{SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{Expr, FunctionArg, OrderByExpr, Spanned};
 
 /// Whether the aggregate needs WITHIN GROUP.
 pub(super) fn is_ordered_set(name: &str) -> bool {

@@ -6,7 +6,7 @@
 //! plan, and whoever runs it looks at them.
 
 mod column;
-mod constraint;
+pub mod constraint;
 mod default;
 mod identity;
 mod index;
@@ -20,19 +20,18 @@ use self::names::with_new_texts;
 use super::declared::change_parameters;
 use super::other::item_kind;
 use super::{AddedColumn, AlterPlan, DropPlan, Plan, RowRules, SequenceChanges, StatementPlanner};
-use crate::ast::sql::{Ident, TableConstraint};
-use crate::ast::{Alter, AlterAction, Change, ConstraintNotes, ObjectKind, position};
-use crate::error::unsupported_feature;
-use crate::names::{Name, Relation};
-use crate::parse::fold;
-pub(crate) use constraint::keys_of_view;
+use crate::names::Relation;
+use catalog::rules::{ForeignKey, Rule};
+use catalog::{Catalog, Item, ItemKind, Table};
 use plan::ScalarExpr;
 use repr::{GlobalId, Notice, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::rules::{ForeignKey, Rule};
-use state::catalog::{Item, ItemKind, Table};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::sql::{Ident, TableConstraint};
+use syntax::ast::{Alter, AlterAction, Change, ConstraintNotes, ObjectKind, position};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 /// A table while it is being changed.
 struct Draft {
@@ -173,7 +172,7 @@ impl<'a> StatementPlanner<'a> {
             None => Err(SqlError::relation_not_found(&name.to_string()).at(name.position)),
             Some(Relation::Item(item)) if kind == ObjectKind::Table || item_kind(item) == kind => {
                 // Also if it turns out that there is nothing to do.
-                (self.session.guard()?).check_owner(state::catalog::Subject::Item(item.id))?;
+                (self.session.guard()?).check_owner(catalog::Subject::Item(item.id))?;
                 Ok(Some(item))
             }
             Some(_) => {

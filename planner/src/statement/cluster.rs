@@ -3,15 +3,16 @@
 use super::create::{count, taken};
 use super::drop::skipping;
 use super::{AlterClusterPlan, CreateClusterPlan, Plan, StatementPlanner};
-use crate::ast::sql::Ident;
-use crate::ast::{ClusterChange, CreateCluster, ObjectKind, OptionValue, WithOption, position};
-use crate::error::unsupported_feature;
-use crate::names::Name;
-use crate::parse::{fold, node_number};
+use catalog::{Cluster, Item};
 use repr::{NodeId, SqlError, SqlState};
-use state::catalog::{Cluster, Item};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::sql::Ident;
+use syntax::ast::{ClusterChange, CreateCluster, ObjectKind, OptionValue, WithOption, position};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
+use syntax::parse::node::node_number;
 
 /// A CLUSTER may wait for more nodes than there are, but not for any number of them.
 const REPLICATION_FACTOR_MAX: u32 = 64;

@@ -1,16 +1,17 @@
 //! COMMENT ON, and LOCK TABLE.
 
 use super::{Plan, StatementPlanner};
-use crate::ast::sql::{Ident, ObjectName, ObjectNamePart};
-use crate::ast::{Comment, CommentOn, Lock, LockPurpose, ObjectKind, TypeKeyword, position};
-use crate::error::unsupported_feature;
-use crate::names::{Name, Relation};
-use crate::parse::fold;
+use crate::names::Relation;
+use catalog::grants::Privileges;
+use catalog::rules::Rule;
+use catalog::types::UserType;
+use catalog::{ItemKind, Subject};
 use repr::{GlobalId, SqlError, SqlState};
-use state::catalog::grants::Privileges;
-use state::catalog::rules::Rule;
-use state::catalog::types::UserType;
-use state::catalog::{ItemKind, Subject};
+use syntax::ast::sql::{Ident, ObjectName, ObjectNamePart};
+use syntax::ast::{Comment, CommentOn, Lock, LockPurpose, ObjectKind, TypeKeyword, position};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     pub(super) fn comment(&self, comment: &Comment) -> Result<Plan, SqlError> {

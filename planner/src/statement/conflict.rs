@@ -7,19 +7,19 @@ use super::dml::Target;
 use super::given::PAIRS;
 use super::rules::{key_parts, predicate_of};
 use super::{ConflictPlan, ConflictUpdate, StatementPlanner, plan_stored_expr};
-use crate::ast::position;
-use crate::ast::sql::{ConflictTarget, DoUpdate, OnConflict, OnConflictAction};
 use crate::hir::Hir;
 use crate::lower::lower_scalar;
-use crate::names::Name;
-use crate::parse::conflict::{Inference, inference};
-use crate::parse::fold;
 use crate::query::{QueryPlanner, check_duplicates, desc_scope};
 use crate::scope::Scope;
+use catalog::KeyConstraint;
 use plan::ScalarExpr;
 use repr::{SqlError, SqlState, SqlType};
-use state::catalog::KeyConstraint;
 use std::collections::BTreeSet;
+use syntax::ast::position;
+use syntax::ast::sql::{ConflictTarget, DoUpdate, OnConflict, OnConflictAction};
+use syntax::name::Name;
+use syntax::parse::conflict::{Inference, inference};
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     /// `scope` has the table's columns.

@@ -9,16 +9,17 @@ use super::{
     CopyFromPlan, CopyToPlan, CopyToSource, ParamTypes, Plan, SelectPlan, SequenceCalls,
     StatementPlanner,
 };
-use crate::ast::sql::Ident;
-use crate::ast::{Copy, CopyDirection, CopySource, position};
-use crate::error::unsupported_feature;
 use crate::lower::{lower, lower_scalar};
-use crate::names::{Name, Relation};
-use crate::parse::fold;
+use crate::names::Relation;
 use crate::query::{QueryPlanner, desc_scope, relation_hir};
+use catalog::ItemKind;
 use plan::{Finishing, ScalarExpr};
 use repr::{RelationDesc, SqlError, SqlState};
-use state::catalog::ItemKind;
+use syntax::ast::sql::Ident;
+use syntax::ast::{Copy, CopyDirection, CopySource, position};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     pub(super) fn copy(&self, copy: &Copy, params: &mut ParamTypes) -> Result<Plan, SqlError> {
@@ -167,7 +168,7 @@ impl StatementPlanner<'_> {
     /// `COPY table (columns) TO`.
     fn copy_relation(
         &self,
-        name: &crate::ast::sql::ObjectName,
+        name: &syntax::ast::sql::ObjectName,
         columns: &[Ident],
     ) -> Result<SelectPlan, SqlError> {
         let name = Name::new(name)?;

@@ -2,9 +2,9 @@
 
 use super::copy_place::PLACE_OPTIONS;
 use super::{CopyFormat, CopyHeader, CopyOptions};
-use crate::ast::{OptionValue, WithOption};
-use crate::similar::did_you_mean;
 use repr::{Encoding, RelationDesc, SqlError, SqlState};
+use syntax::ast::{OptionValue, WithOption};
+use syntax::similar::did_you_mean;
 
 /// What is copied.
 #[derive(Clone, Copy)]

@@ -3,13 +3,13 @@
 use super::copy_options::{invalid, refused};
 use super::rights::Guard;
 use super::{CopyFormat, StatementPlanner, bytes_of};
-use crate::ast::{Copy, CopyDirection, CopySource, OptionValue, WithOption};
-use crate::error::unsupported_feature;
+use catalog::Subject;
+use catalog::external::System;
+use catalog::grants::Privileges;
 use repr::{GlobalId, SqlError};
-use state::catalog::Subject;
-use state::catalog::external::System;
-use state::catalog::grants::Privileges;
 use std::ops::RangeInclusive;
+use syntax::ast::{Copy, CopyDirection, CopySource, OptionValue, WithOption};
+use syntax::error::unsupported_feature;
 
 pub(super) const PLACE_OPTIONS: [&str; 4] = ["aws connection", "files", "pattern", "max file size"];
 

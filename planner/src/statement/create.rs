@@ -2,19 +2,20 @@
 
 use super::temporary::TemporaryPlan;
 use super::{CreateItemPlan, ParamTypes, Plan, StatementPlanner};
-use crate::ast::sql::{Ident, ObjectName};
-use crate::ast::{CreateSchema, CreateSource, OptionValue, WithOption};
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
-use crate::names::{Name, is_system_schema};
-use crate::parse::fold;
+use crate::names::is_system_schema;
 use crate::query::QueryPlanner;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use catalog::grants::Privileges;
+use catalog::{Column, Item, ItemKind, Origin, Source, Subject};
 use repr::{Datum, GlobalId, Notice, ShardId, SqlError, SqlState, SqlType};
-use state::catalog::grants::Privileges;
-use state::catalog::{Column, Item, ItemKind, Origin, Source, Subject};
 use std::collections::BTreeSet;
+use syntax::ast::sql::{Ident, ObjectName};
+use syntax::ast::{CreateSchema, CreateSource, OptionValue, WithOption};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     pub(super) fn create_schema(&self, create: &CreateSchema) -> Result<Plan, SqlError> {

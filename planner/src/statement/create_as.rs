@@ -2,13 +2,13 @@
 
 use super::temporary::{TemporaryPlan, on_commit};
 use super::{CreateItemPlan, CreateTableAsPlan, ParamTypes, Plan, StatementPlanner};
-use crate::ast::sql::Ident;
-use crate::ast::{CreateTableAs, TableSource, position};
-use crate::names::Name;
-use crate::parse::fold;
+use catalog::{Column, Item, ItemKind, Table};
 use repr::{GlobalId, RelationDesc, ShardId, SqlError, SqlState, SqlType};
-use state::catalog::{Column, Item, ItemKind, Table};
 use std::collections::BTreeSet;
+use syntax::ast::sql::Ident;
+use syntax::ast::{CreateTableAs, TableSource, position};
+use syntax::name::Name;
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     pub(super) fn create_table_as(

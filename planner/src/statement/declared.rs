@@ -3,15 +3,15 @@
 
 use super::StatementPlanner;
 use super::method::{self, BTREE};
-use crate::ast::sql::{Expr, ObjectName, SqlOption, UnaryOperator, Value};
-use crate::ast::{CreateIndex, WithOption, position};
-use crate::error::unsupported_feature;
-use crate::parse::fold;
-use crate::similar::did_you_mean;
 use crate::types::cast::is_string;
+use catalog::IndexKey;
+use catalog::rules::{Attribute, Declared, Part, Rule};
 use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
-use state::catalog::IndexKey;
-use state::catalog::rules::{Attribute, Declared, Part, Rule};
+use syntax::ast::sql::{Expr, ObjectName, SqlOption, UnaryOperator, Value};
+use syntax::ast::{CreateIndex, WithOption, position};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
+use syntax::similar::did_you_mean;
 
 /// The values that a storage parameter takes.
 #[derive(Clone, Copy)]
@@ -315,7 +315,7 @@ fn operator_class(
         }
         return Err(method::wrong_class(class, ty));
     }
-    if crate::builtin::is_operator_class(class) {
+    if crate::builtin::types::is_operator_class(class) {
         return Ok(String::new());
     }
     Err(method::no_class(class, method.unwrap_or(BTREE)))
@@ -335,7 +335,7 @@ fn attributes(rules: &[Rule], wanted: Part) -> impl Iterator<Item = &Attribute> 
 }
 
 /// The storage parameters of a table or an index.
-pub(crate) fn parameters_of(rules: &[Rule], part: Part) -> &[String] {
+pub fn parameters_of(rules: &[Rule], part: Part) -> &[String] {
     let mut found = attributes(rules, part).filter_map(|with| match with {
         Attribute::Parameters(parameters) => Some(parameters.as_slice()),
         _ => None,
@@ -344,7 +344,7 @@ pub(crate) fn parameters_of(rules: &[Rule], part: Part) -> &[String] {
 }
 
 /// The collation of a column, if it is not the usual one.
-pub(crate) fn collation_of(rules: &[Rule], column: usize) -> Option<&str> {
+pub fn collation_of(rules: &[Rule], column: usize) -> Option<&str> {
     attributes(rules, Part::Column(column)).find_map(|with| match with {
         Attribute::Collation(name) => Some(name.as_str()),
         _ => None,
@@ -353,7 +353,7 @@ pub(crate) fn collation_of(rules: &[Rule], column: usize) -> Option<&str> {
 
 /// What an index was declared with.
 #[derive(Clone, Debug)]
-pub(crate) struct IndexForm<'a> {
+pub struct IndexForm<'a> {
     pub method: &'a str,
     pub classes: &'a [String],
     pub included: &'a [usize],
@@ -362,7 +362,7 @@ pub(crate) struct IndexForm<'a> {
     pub is_unique: bool,
 }
 
-pub(crate) fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
+pub fn index_form(rules: &[Rule], index: GlobalId) -> IndexForm<'_> {
     let mut form = IndexForm {
         method: BTREE,
         classes: &[],

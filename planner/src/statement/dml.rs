@@ -9,28 +9,30 @@ use super::subfield::{field_target, with_field};
 use super::types::domain::inherited_default;
 use super::writable::Shown;
 use super::{DeletePlan, InsertPlan, ParamTypes, Plan, Returning, StatementPlanner, UpdatePlan};
-use crate::ast::position;
-use crate::ast::sql::{
-    AccessExpr, Assignment, AssignmentTarget, Delete, Expr, FromTable, Ident, Insert, ObjectName,
-    ObjectNamePart, OnInsert, Query, SelectItem, SetExpr, Spanned, TableFactor, TableObject,
-    TableWithJoins, Update, UpdateTableFromKind,
-};
-use crate::error::unsupported_feature;
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::lower::lower_scalar;
-use crate::names::{Name, Relation, item_desc, visible_columns};
-use crate::parse::{fold, subscripts};
+use crate::names::{Relation, item_desc, visible_columns};
 use crate::query::set_operation::item_position;
 use crate::query::{QueryPlanner, desc_scope, row_fields, stored_hir};
 use crate::scope::{RelationName, Scope, ScopeColumn, Written};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use catalog::rules::Rule;
+use catalog::{Item, ItemKind, Table, is_dropped};
 use plan::mir::ColumnOrder;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
-use state::catalog::rules::Rule;
-use state::catalog::{Item, ItemKind, Table, is_dropped};
 use std::rc::Rc;
 use std::sync::Arc;
+use syntax::ast::position;
+use syntax::ast::sql::{
+    AccessExpr, Assignment, AssignmentTarget, Delete, Expr, FromTable, Ident, Insert, ObjectName,
+    ObjectNamePart, OnInsert, Query, SelectItem, SetExpr, Spanned, TableFactor, TableObject,
+    TableWithJoins, Update, UpdateTableFromKind,
+};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
+use syntax::parse::subscript::subscripts;
 
 /// A table to be written.
 pub(super) struct Target<'a> {
@@ -235,7 +237,7 @@ impl<'a> StatementPlanner<'a> {
         let mut idents = vec![];
         for column in &insert.columns {
             match column.0.as_slice() {
-                [crate::ast::sql::ObjectNamePart::Identifier(ident)] => idents.push(ident.clone()),
+                [syntax::ast::sql::ObjectNamePart::Identifier(ident)] => idents.push(ident.clone()),
                 _ => return Err(unsupported_feature("a qualified column name in INSERT")),
             }
         }
@@ -707,7 +709,7 @@ impl<'a> StatementPlanner<'a> {
 
     fn assigned_column(&self, target: &Target<'_>, name: &ObjectName) -> Result<usize, SqlError> {
         match name.0.as_slice() {
-            [crate::ast::sql::ObjectNamePart::Identifier(ident)] => target.column(ident),
+            [syntax::ast::sql::ObjectNamePart::Identifier(ident)] => target.column(ident),
             _ => {
                 let name = Name::new(name)?;
                 let schema = name.schema.unwrap_or_default();

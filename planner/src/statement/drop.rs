@@ -4,17 +4,17 @@ use super::other::item_kind;
 use super::rights::name_of;
 use super::temporary::check_lasting;
 use super::{DropPlan, Plan, StatementPlanner};
-use crate::ast::sql::ObjectName;
-use crate::ast::{Drop, ObjectKind, Replan, Truncate};
-use crate::builtin::keys_of;
-use crate::names::{Name, Relation};
+use crate::names::Relation;
+use catalog::grants::Grant;
+use catalog::item::keys_of;
+use catalog::types::UserType;
+use catalog::{DEFAULT_ROLE, Item, ItemKind, Role, Subject};
 use repr::{ClusterId, DatabaseId, GlobalId, Notice, SchemaId, SqlError, SqlState};
-use state::catalog::grants::Grant;
-use state::catalog::types::UserType;
-use state::catalog::{Item, ItemKind, Role, Subject};
-use state::state::DEFAULT_ROLE;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::sql::ObjectName;
+use syntax::ast::{Drop, ObjectKind, Replan, Truncate};
+use syntax::name::Name;
 
 impl DropPlan {
     pub(super) fn new(kind: ObjectKind) -> DropPlan {

@@ -1,26 +1,26 @@
 //! CREATE and ALTER of secrets and connections.
 
-mod options;
+pub mod options;
 
 pub(crate) use options::system_name;
 
 use super::{ParamTypes, Plan, StatementPlanner};
-use crate::ast::sql::{Expr, Ident, ObjectName};
-use crate::ast::{ExternalChange, ExternalStatement, ObjectKind, OptionValue, WithOption};
 use crate::lower::lower_scalar;
-use crate::names::{Name, PathEntry, is_system_schema, quote};
-use crate::parse::fold;
+use crate::names::{PathEntry, is_system_schema};
 use crate::scope::Scope;
 use crate::types::cast::CastContext;
+use catalog::Catalog;
+use catalog::external::{Connection, ConnectionValue, External, ExternalKind, Sealed, System};
 use options::{check_complete, checked_value, known_option, system, system_words};
 use plan::ScalarExpr;
 use repr::{GlobalId, Level, Notice, SchemaId, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::external::{Connection, ConnectionValue, External, ExternalKind, System};
-use state::keys::Sealed;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use syntax::ast::sql::{Expr, Ident, ObjectName};
+use syntax::ast::{ExternalChange, ExternalStatement, ObjectKind, OptionValue, WithOption};
+use syntax::name::{Name, quote};
+use syntax::parse::fold;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExternalPlan {
@@ -279,7 +279,7 @@ impl<'a> StatementPlanner<'a> {
     }
 }
 
-pub(crate) fn kind_of(external: &External) -> ObjectKind {
+pub fn kind_of(external: &External) -> ObjectKind {
     match &external.kind {
         ExternalKind::Secret(_) => ObjectKind::Secret,
         ExternalKind::Connection(_) => ObjectKind::Connection,
@@ -305,7 +305,7 @@ pub(super) fn literal(text: &str) -> String {
 }
 
 /// The statement that creates a connection; empty for a secret. Secrets are named, not shown.
-pub(crate) fn connection_sql(catalog: &Catalog, external: &External) -> String {
+pub fn connection_sql(catalog: &Catalog, external: &External) -> String {
     let Some(connection) = external.as_connection() else {
         return String::new();
     };

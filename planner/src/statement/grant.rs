@@ -3,14 +3,15 @@
 use super::StatementPlanner;
 use super::rights::name_of;
 use super::role::RolePlan;
-use crate::ast::{GrantStatement, GrantTerms, GrantedOn, ObjectKind, TypeKeyword, position};
-use crate::error::unsupported_feature;
-use crate::names::{Name, Relation};
-use crate::parse::fold;
+use crate::names::Relation;
+use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges, add, usual_for_new};
+use catalog::{Item, Subject};
 use repr::{Notice, RoleId, SqlError, SqlState};
 use sqlparser::ast::{Ident, ObjectName};
-use state::catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges, add, usual_for_new};
-use state::catalog::{Item, Subject};
+use syntax::ast::{GrantStatement, GrantTerms, GrantedOn, ObjectKind, TypeKeyword, position};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 /// What messages call an object.
 struct Object {

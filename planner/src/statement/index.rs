@@ -7,19 +7,20 @@ use super::stored::independent_expr;
 use super::taken::free_name;
 use super::view::empty_plan;
 use super::{CreateIndexPlan, ParamTypes, Plan, StatementPlanner};
-use crate::ast::sql::{Expr, Spanned};
-use crate::ast::{CreateIndex, position};
-use crate::error::unsupported_feature;
 use crate::lower::lower_scalar;
-use crate::names::{Name, Relation, item_desc, quote, visible_columns};
-use crate::parse::fold;
+use crate::names::{Relation, item_desc, visible_columns};
 use crate::query::{QueryPlanner, desc_scope, output_name};
 use crate::types::equality::check_index;
+use catalog::rules::Rule;
+use catalog::{Index, IndexKey, Item, ItemKind};
 use plan::ScalarExpr;
 use repr::{GlobalId, Notice, RelationDesc, SqlError, SqlState};
-use state::catalog::rules::Rule;
-use state::catalog::{Index, IndexKey, Item, ItemKind};
 use std::collections::BTreeSet;
+use syntax::ast::sql::{Expr, Spanned};
+use syntax::ast::{CreateIndex, position};
+use syntax::error::unsupported_feature;
+use syntax::name::{Name, quote};
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     pub(super) fn create_index(&self, create: &CreateIndex) -> Result<Plan, SqlError> {
@@ -247,14 +248,12 @@ fn check_unique_in_view(keys: &[IndexKey], desc: &RelationDesc) -> Result<(), Sq
 }
 
 /// What the columns of an index are called: a column as in its table, an expression (`Err`) by its function, if it is a call. Names that would repeat get numbers.
-pub(crate) fn index_column_names<'k>(
-    keys: impl Iterator<Item = Result<&'k str, &'k str>>,
-) -> Vec<String> {
+pub fn index_column_names<'k>(keys: impl Iterator<Item = Result<&'k str, &'k str>>) -> Vec<String> {
     let mut names: Vec<String> = vec![];
     for key in keys {
         let name = key.map_or_else(
             |sql| {
-                let expr = crate::parse::parse_expr(sql).ok();
+                let expr = syntax::parse::parse_expr(sql).ok();
                 let name = expr.as_ref().and_then(output_name);
                 name.unwrap_or_else(|| "expr".to_owned())
             },

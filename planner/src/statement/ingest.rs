@@ -15,19 +15,19 @@ pub use topic::WantedTopic;
 pub use webhook::plan_webhook_check;
 
 use super::{Plan, StatementPlanner};
-use crate::ast::sql::{Ident, ObjectName};
-use crate::ast::{
+use crate::names::Relation;
+use crate::statement::temporary::check_lasting;
+use catalog::source::TableOrigin;
+use catalog::{Catalog, Item, ItemKind, Origin, Source};
+use repr::{ClusterId, GlobalId, Level, SchemaId, ShardId, SqlError, SqlState};
+use std::collections::BTreeSet;
+use syntax::ast::sql::{Ident, ObjectName};
+use syntax::ast::{
     ColumnWishes, IngestStatement, NewConnector, ObjectKind, SourceFrom, TableFromSource,
     UpstreamTables,
 };
-use crate::names::{Name, Relation};
-use crate::parse::fold;
-use crate::statement::temporary::check_lasting;
-use repr::{ClusterId, GlobalId, Level, SchemaId, ShardId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::source::TableOrigin;
-use state::catalog::{Item, ItemKind, Origin, Source};
-use std::collections::BTreeSet;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct IngestPlan {
@@ -168,7 +168,7 @@ impl<'a> StatementPlanner<'a> {
         };
         let source = Source {
             shard: ShardId(new.id.0),
-            columns: state::progress::columns().to_vec(),
+            columns: catalog::progress::columns().to_vec(),
             cluster: new.cluster,
             origin,
         };

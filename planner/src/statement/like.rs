@@ -7,19 +7,19 @@ use super::sequence::text::{identity_column, identity_of};
 use super::table::definition;
 use super::taken::{TakenNames, free_name};
 use super::{CreateIndexPlan, CreateItemPlan, Plan, StatementPlanner, plan_stored_expr};
-use crate::ast::sql::{self, TableConstraint};
-use crate::ast::{CreateTableLike, Like, Statement};
-use crate::builtin::keys_of;
-use crate::error::unsupported_feature;
-use crate::names::{Name, Relation, visible_columns};
+use crate::names::{Relation, visible_columns};
+use catalog::grants::Privileges;
+use catalog::item::keys_of;
+use catalog::rules::{Attribute, GeneratedColumn, Part, Rule};
+use catalog::{Catalog, Column, Index, IndexKey, Item, ItemKind, KeyConstraint, Subject, Table};
 use plan::ScalarExpr;
 use repr::{GlobalId, ShardId, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::grants::Privileges;
-use state::catalog::rules::{Attribute, GeneratedColumn, Part, Rule};
-use state::catalog::{Column, Index, IndexKey, Item, ItemKind, KeyConstraint, Subject, Table};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::sql::{self, TableConstraint};
+use syntax::ast::{CreateTableLike, Like, Statement};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
 
 /// What LIKE copies beside names, types and NOT NULL.
 #[derive(Default)]
@@ -353,7 +353,7 @@ impl<'a> StatementPlanner<'a> {
         for (stored, written) in identities {
             text = text.replace(&stored, &written);
         }
-        let parsed = crate::parse::parse(&text)?.into_iter().next();
+        let parsed = syntax::parse::parse(&text)?.into_iter().next();
         let Some(Statement::CreateTable(create, _)) = parsed.map(|parsed| parsed.statement) else {
             let message = "the definition of a table cannot be read";
             return Err(SqlError::new(SqlState::INTERNAL_ERROR, message));

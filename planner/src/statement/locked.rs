@@ -3,11 +3,11 @@
 use super::{DeclareSource, Effect, ParamTypes, Plan, SelectPlan, StatementPlanner, is_given};
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::scope::Scope;
+use catalog::lock_mode::LockMode;
+use catalog::{Item, Table};
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
 use repr::{ColumnOrigin, GlobalId, SqlType};
-use state::catalog::{Item, Table};
-use state::lock::LockMode;
 
 /// What the session does with the rows of a query before it answers.
 #[derive(Clone, Debug, PartialEq)]

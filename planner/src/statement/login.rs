@@ -1,13 +1,12 @@
 //! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN, and whether a database accepts sessions.
 
 use super::{RolePlan, StatementPlanner};
-use crate::ast::{LoginStatement, ValidFor, position};
-use crate::parse::fold;
+use catalog::Subject;
+use catalog::logins::{ClientOrigin, LoginRule, Method, TokenHash};
 use repr::{DatabaseId, Notice, RoleId, SqlError, SqlState};
 use sqlparser::ast::Ident;
-use state::TokenHash;
-use state::catalog::Subject;
-use state::catalog::logins::{ClientOrigin, LoginRule, Method};
+use syntax::ast::{LoginStatement, ValidFor, position};
+use syntax::parse::fold;
 
 /// Each login looks through the rules.
 const RULES_MAX: usize = 1_000;

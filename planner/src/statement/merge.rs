@@ -8,17 +8,18 @@ use super::sequence::calls::lower_rows;
 use super::{
     DrawnDefault, MergeClausePlan, MergeKind, MergePlan, ParamTypes, Plan, StatementPlanner,
 };
-use crate::ast::sql::{Expr, Ident, ObjectName, Spanned};
-use crate::ast::{Merge, MergeAction, MergeClause, position};
 use crate::hir::{Hir, HirScalar, JoinKind};
-use crate::names::{Name, Relation};
-use crate::parse::fold;
+use crate::names::Relation;
 use crate::query::QueryPlanner;
 use crate::scope::{Scope, ScopeColumn};
+use catalog::ItemKind;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
-use state::catalog::ItemKind;
 use std::slice::from_ref;
+use syntax::ast::sql::{Expr, Ident, ObjectName, Spanned};
+use syntax::ast::{Merge, MergeAction, MergeClause, position};
+use syntax::name::Name;
+use syntax::parse::fold;
 
 /// The scopes in which the clauses are planned. All have the columns of the join: those of the table, a marker that is NULL without a
 /// match, and those of the source.

@@ -3,9 +3,9 @@
 //! Every index is an arrangement by its keys, whatever its method: a method changes no answer. What PostgreSQL would refuse when the index is
 //! created is refused here, too, so that dumps load there. The types of keys that are expressions are not checked.
 
-use crate::ast::CreateIndex;
 use crate::types::cast::is_string;
 use repr::{SqlError, SqlState, SqlType};
+use syntax::ast::CreateIndex;
 
 pub(super) const BTREE: &str = "btree";
 const HASH: &str = "hash";

@@ -1,8 +1,8 @@
 //! ALTER NODE, DROP NODE, CREATE JOIN TOKEN, ALTER SYSTEM ROTATE. Nodes are not in the catalog: whether there is such a node is known when the change is made.
 
 use super::{Plan, StatementPlanner};
-use crate::ast::{ChangeNode, CreateJoinToken, NodeChange, RenewKeys};
 use repr::{SqlError, SqlState};
+use syntax::ast::{ChangeNode, CreateJoinToken, NodeChange, RenewKeys};
 
 const DAY_US: u64 = 24 * 3600 * 1_000_000;
 /// How long a join token is valid if nothing is said.
@@ -46,11 +46,12 @@ impl StatementPlanner<'_> {
 #[cfg(test)]
 mod tests {
     use crate::session::NoSettings;
-    use crate::{ParamTypes, SessionView, parse, plan_statement};
+    use crate::{ParamTypes, SessionView, plan_statement};
+    use catalog::Role;
     use plan::scalar::EvalCtx;
-    use state::catalog::Role;
     use state::{Command, State};
     use std::sync::Arc;
+    use syntax::parse::parse;
 
     #[test]
     fn only_superusers_change_what_concerns_everybody() {

@@ -6,23 +6,24 @@ use super::{
     AsOfPlan, DeclarePlan, DeclareSource, Effect, ExplainPlan, FetchPlan, ParamTypes, Plan,
     PreparePlan, SelectPlan, StatementPlanner, SubscribePlan,
 };
-use crate::ast::sql::{Expr, Ident};
-use crate::ast::{
-    AsOf, CursorSource, Declare, Explain, ExplainStage, ExplainTarget, Fetch, ObjectKind, Prepare,
-    QueryStatement, Subscribe, SubscribeRelation,
-};
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::lower::{lower, lower_scalar};
-use crate::names::{Name, Relation};
-use crate::parse::fold;
+use crate::names::Relation;
 use crate::query::{QueryPlanner, relation_hir};
 use crate::scope::Scope;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use catalog::ItemKind;
 use plan::ScalarExpr;
 use repr::{SqlError, SqlState, SqlType};
-use state::catalog::ItemKind;
+use syntax::ast::sql::{Expr, Ident};
+use syntax::ast::{
+    AsOf, CursorSource, Declare, Explain, ExplainStage, ExplainTarget, Fetch, ObjectKind, Prepare,
+    QueryStatement, Subscribe, SubscribeRelation,
+};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 impl<'a> StatementPlanner<'a> {
     pub(super) fn select(
@@ -192,7 +193,7 @@ impl<'a> StatementPlanner<'a> {
         let mut raw = None;
         let target = match &explain.target {
             ExplainTarget::Statement(statement) => {
-                if let (ExplainStage::Raw, crate::ast::Statement::Query(query)) =
+                if let (ExplainStage::Raw, syntax::ast::Statement::Query(query)) =
                     (explain.stage, statement.as_ref())
                 {
                     let hir = self.with_queries(params, |p| Ok(p.root(&query.query)?.hir))?;
@@ -224,7 +225,7 @@ impl<'a> StatementPlanner<'a> {
     /// The plan that made an existing object.
     fn explain_item(
         &self,
-        name: &crate::ast::sql::ObjectName,
+        name: &syntax::ast::sql::ObjectName,
         kind: ObjectKind,
     ) -> Result<Plan, SqlError> {
         let name = Name::new(name)?;
@@ -335,7 +336,7 @@ impl<'a> StatementPlanner<'a> {
     }
 
     pub(super) fn prepare(&self, prepare: &Prepare) -> Result<Plan, SqlError> {
-        if matches!(&*prepare.statement, crate::ast::Statement::Copy(copy) if !copy.streams()) {
+        if matches!(&*prepare.statement, syntax::ast::Statement::Copy(copy) if !copy.streams()) {
             let error = unsupported_feature("PREPARE of COPY with a file or S3");
             return Err(error.with_hint("Run the COPY itself."));
         }
@@ -386,7 +387,7 @@ impl<'a> StatementPlanner<'a> {
         &self,
         name: &Name,
         kind: ObjectKind,
-    ) -> Result<&'a std::sync::Arc<state::catalog::Item>, SqlError> {
+    ) -> Result<&'a std::sync::Arc<catalog::Item>, SqlError> {
         let missing = || {
             let message = match kind {
                 ObjectKind::Table => format!("table \"{name}\" does not exist"),
@@ -443,7 +444,7 @@ impl<'a> StatementPlanner<'a> {
 }
 
 /// The kind of an item.
-pub(super) fn item_kind(item: &state::catalog::Item) -> ObjectKind {
+pub(super) fn item_kind(item: &catalog::Item) -> ObjectKind {
     match &item.kind {
         ItemKind::Table(_) => ObjectKind::Table,
         ItemKind::View(_) => ObjectKind::View,

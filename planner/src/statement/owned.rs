@@ -2,12 +2,12 @@
 
 use super::role::RolePlan;
 use super::{DropPlan, StatementPlanner};
-use crate::ast::{Drop, ObjectKind};
+use catalog::Subject;
+use catalog::grants::Grant;
 use repr::{GlobalId, RoleId, SchemaId, SqlError, SqlState};
 use sqlparser::ast::Ident;
-use state::catalog::Subject;
-use state::catalog::grants::Grant;
 use std::collections::BTreeSet;
+use syntax::ast::{Drop, ObjectKind};
 
 impl StatementPlanner<'_> {
     fn owners(&self, names: &[Ident], deed: &str) -> Result<BTreeSet<RoleId>, SqlError> {

@@ -2,14 +2,12 @@
 
 use super::alter::skipped;
 use super::{ParamTypes, Plan, StatementPlanner, predicate_of};
-use crate::ast::{ObjectKind, Retain, Statement};
-use crate::error::unsupported_feature;
-use crate::names::Name;
+use catalog::{Catalog, Item, ItemKind, RETAINED_US_MAX};
 use repr::{SqlError, SqlState};
-use state::Catalog;
-use state::catalog::{Item, ItemKind};
-use state::state::RETAINED_US_MAX;
 use std::sync::Arc;
+use syntax::ast::{ObjectKind, Retain, Statement};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
 
 const DAY_US: u64 = 86_400_000_000;
 const KINDS_HINT: &str =

@@ -1,18 +1,17 @@
 //! CREATE, ALTER and DROP ROLE, and memberships.
 
 use super::{DropPlan, LoginChange, Plan, StatementPlanner};
-use crate::ast::{ObjectKind, Password, RoleOption, RoleSetting, RoleStatement, position};
-use crate::names::Name;
-use crate::parse::fold;
+use catalog::access::{DATABASE_OWNER, Membership, RoleDetails};
+use catalog::grants::{DefaultsOf, Grant, Privileges};
+use catalog::logins::AccessToken;
+use catalog::settings::SettingsOf;
+use catalog::{DEFAULT_ROLE, Role, Subject};
 use repr::format::parse_datum;
 use repr::{DatabaseId, Datum, Notice, RoleId, RowArena, SqlError, SqlState, SqlType};
 use sqlparser::ast::{Ident, ObjectName};
-use state::catalog::access::{DATABASE_OWNER, Membership, RoleDetails};
-use state::catalog::grants::{DefaultsOf, Grant, Privileges};
-use state::catalog::logins::AccessToken;
-use state::catalog::settings::SettingsOf;
-use state::catalog::{Role, Subject};
-use state::state::DEFAULT_ROLE;
+use syntax::ast::{ObjectKind, Password, RoleOption, RoleSetting, RoleStatement, position};
+use syntax::name::Name;
+use syntax::parse::fold;
 
 /// Changes to roles.
 #[derive(Clone, Debug, PartialEq)]

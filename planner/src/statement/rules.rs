@@ -5,7 +5,7 @@
 
 mod constraint;
 mod dependents;
-mod foreign_key;
+pub mod foreign_key;
 pub(super) mod key;
 mod row;
 
@@ -16,25 +16,24 @@ pub use row::{Broken, RowRules, default_value, generated_columns};
 
 use super::StatementPlanner;
 use super::stored::independent_expr;
-use crate::ast::sql::{ColumnOption, Expr, Ident, Spanned, TableConstraint};
-use crate::ast::{ConstraintNotes, position};
-use crate::error::unsupported_feature;
 use crate::lower::lower_scalar;
 use crate::names::item_desc;
-use crate::parse::fold;
-use crate::parse::stored::{has_subquery, without_table};
 use crate::query::{QueryPlanner, desc_scope};
 use crate::scope::Scope;
 use crate::types::cast::{CastContext, is_string};
 use crate::types::coerce::{CoerceError, Typed};
+use catalog::rules::{CheckRule, GeneratedColumn, Rule};
+use catalog::{Catalog, Item, ItemKind};
 use constraint::Names;
 pub(super) use constraint::joined;
 use foreign_key::ForeignKeyDraft;
 use plan::ScalarExpr;
 use repr::{ColumnType, GlobalId, Level, RelationDesc, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::rules::{CheckRule, GeneratedColumn, Rule};
-use state::catalog::{Item, ItemKind};
+use syntax::ast::sql::{ColumnOption, Expr, Ident, Spanned, TableConstraint};
+use syntax::ast::{ConstraintNotes, position};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
+use syntax::parse::stored::{has_subquery, without_table};
 
 /// The rules of a CREATE TABLE as written.
 #[derive(Default)]
@@ -354,7 +353,7 @@ impl StatementPlanner<'_> {
 }
 
 /// The constraint as `pg_get_constraintdef` shows it. PostgreSQL's `pretty` form leaves parentheses out.
-pub(crate) fn check_definition(check: &CheckRule, pretty: bool) -> String {
+pub fn check_definition(check: &CheckRule, pretty: bool) -> String {
     let CheckRule {
         sql,
         no_inherit,
@@ -382,13 +381,13 @@ pub(super) fn without_parentheses(mut expr: &Expr) -> &Expr {
 /// Whether the expression is a name or a call, which PostgreSQL writes without parentheses.
 fn is_call(sql: &str) -> bool {
     matches!(
-        crate::parse::parse_expr(sql),
+        syntax::parse::parse_expr(sql),
         Ok(Expr::Function(_) | Expr::Identifier(_) | Expr::CompoundIdentifier(_))
     )
 }
 
 /// The WHERE clause of an index.
-pub(crate) fn predicate_of(rules: &[Rule], id: GlobalId) -> Option<&str> {
+pub fn predicate_of(rules: &[Rule], id: GlobalId) -> Option<&str> {
     rules.iter().find_map(|rule| match rule {
         Rule::IndexPredicate { index, sql } if *index == id => Some(sql.as_str()),
         Rule::IndexPredicate { .. }
@@ -402,7 +401,7 @@ pub(crate) fn predicate_of(rules: &[Rule], id: GlobalId) -> Option<&str> {
 }
 
 /// The order that an index was declared with, as `indoption` has it; none if it is the usual one.
-pub(crate) fn order_of(rules: &[Rule], id: GlobalId) -> &[u8] {
+pub fn order_of(rules: &[Rule], id: GlobalId) -> &[u8] {
     let options = rules.iter().find_map(|rule| match rule {
         Rule::IndexOrder { index, options } if *index == id => Some(options.as_slice()),
         Rule::IndexOrder { .. }
@@ -417,7 +416,7 @@ pub(crate) fn order_of(rules: &[Rule], id: GlobalId) -> &[u8] {
 }
 
 /// The expression of a column, if it is generated.
-pub(crate) fn generation_of(rules: &[Rule], column: usize) -> Option<&str> {
+pub fn generation_of(rules: &[Rule], column: usize) -> Option<&str> {
     rules.iter().find_map(|rule| match rule {
         Rule::Generated(generated) if generated.column == column => Some(generated.sql.as_str()),
         Rule::Generated(_)

@@ -7,7 +7,7 @@ pub(crate) mod calls;
 pub(super) mod column;
 pub(super) mod options;
 pub(super) mod steps;
-pub(crate) mod text;
+pub mod text;
 
 pub use calls::{CalledColumn, CalledValue, SequenceCalls};
 pub use options::check_restart;
@@ -15,17 +15,18 @@ pub use steps::{RowRange, RowStep, RowSteps};
 
 use super::temporary::{TemporaryPlan, check_move};
 use super::{CreateItemPlan, Plan, StatementPlanner};
-use crate::ast::sql::ObjectName;
-use crate::ast::{AlterSequence, CreateSequence, SequenceChange};
-use crate::error::unsupported_feature;
-use crate::names::{Name, Relation};
-use crate::parse::{fold, split_column};
+use crate::names::Relation;
+use catalog::{Catalog, Item, ItemKind, Sequence, SequenceOwner, Subject};
 use options::Options;
 use repr::{GlobalId, Level, Notice, RoleId, SchemaId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::{Item, ItemKind, Sequence, SequenceOwner, Subject};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::sql::ObjectName;
+use syntax::ast::{AlterSequence, CreateSequence, SequenceChange};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
+use syntax::parse::sequence::split_column;
 
 /// ALTER SEQUENCE.
 #[derive(Clone, Debug, PartialEq)]

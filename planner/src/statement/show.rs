@@ -8,21 +8,20 @@ use super::ingest::{from_source_sql, source_sql};
 use super::rules::{key_parts, predicate_of};
 use super::sink::sink_sql;
 use super::{ParamTypes, Plan, SelectPlan, StatementPlanner};
-use crate::ast::{ObjectKind, Show, ShowFilter, ShowKind, ShowObjects};
-use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::{Hir, HirScalar};
 use crate::lower::lower;
-use crate::names::{Name, quote};
 use crate::query::desc_scope;
 use crate::types::coerce::Typed;
+use catalog::external::External;
+use catalog::{Catalog, Item, ItemKind, Origin, Schema};
 use plan::Finishing;
 use plan::mir::ColumnOrder;
 use repr::{Datum, RelationDesc, Row, RowPacker, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::external::External;
-use state::catalog::{Item, ItemKind, Origin, Schema};
 use std::sync::Arc;
+use syntax::ast::{ObjectKind, Show, ShowFilter, ShowKind, ShowObjects};
+use syntax::error::unsupported_feature;
+use syntax::name::{Name, quote};
 
 /// A cell of a list.
 enum Cell {
@@ -256,7 +255,7 @@ impl StatementPlanner<'_> {
             Err(error) => return self.tables_of_source(show).ok_or(error),
         };
         let cluster = match &show.in_cluster {
-            Some(name) => Some(self.session.cluster(Some(&crate::parse::fold(name)))?.id),
+            Some(name) => Some(self.session.cluster(Some(&syntax::parse::fold(name)))?.id),
             None => None,
         };
         let wanted = |i: &&Arc<Item>| {
@@ -458,7 +457,7 @@ impl StatementPlanner<'_> {
 
 /// The UNIQUE indexes of a table, which every node has.
 fn unique_indexes(catalog: &Catalog, item: &Item) -> impl Iterator<Item = Vec<Cell>> {
-    let keys = crate::builtin::keys_of(item).iter();
+    let keys = catalog::item::keys_of(item).iter();
     let rules = catalog.rules.of(item.id);
     keys.filter(|key| !key.kind.is_constraint()).map(|key| {
         let names = key_parts(rules, item, key).into_iter().map(|part| part.sql);
@@ -505,7 +504,7 @@ pub fn create_sql(catalog: &Catalog, item: &Item) -> String {
     let name = format!("{}.{}", schema_of(item), quote(&item.name));
     let cluster =
         |id: &repr::ClusterId| quote(catalog.clusters.get(id).map_or("?", |c| c.name.as_str()));
-    let columns = |columns: &[state::catalog::Column]| {
+    let columns = |columns: &[catalog::Column]| {
         let names: Vec<String> = columns.iter().map(|c| quote(&c.name)).collect();
         names.join(", ")
     };

@@ -3,35 +3,36 @@
 //! Whatever this does not know is shown as it is stored, which means the same.
 
 use super::stored::stored_session;
-use crate::ast::sql::{
-    BinaryOperator, CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
-    Value, ValueWithSpan,
-};
 use crate::func;
-use crate::names::{Relation, quote};
-use crate::parse::fold;
+use crate::names::Relation;
 use crate::query::{QueryPlanner, desc_scope, relation_hir};
 use crate::scope::Scope;
 use crate::types::declared::type_sql;
+use catalog::Catalog;
 use plan::scalar::func::quote_literal;
 use repr::{GlobalId, RelationDesc, SqlType};
-use state::Catalog;
+use syntax::ast::sql::{
+    BinaryOperator, CastKind, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, UnaryOperator,
+    Value, ValueWithSpan,
+};
+use syntax::name::quote;
+use syntax::parse::fold;
 
 /// An expression over the columns of a relation.
-pub(crate) fn shown_expr(catalog: &Catalog, on: GlobalId, sql: &str) -> Option<String> {
+pub fn shown_expr(catalog: &Catalog, on: GlobalId, sql: &str) -> Option<String> {
     let (_, scope) = relation_hir(&Relation::Item(catalog.item(on)?), "").ok()?;
     shown(catalog, &scope, sql, false)
 }
 
 /// A condition of a domain over this type.
-pub(crate) fn shown_condition(catalog: &Catalog, base: &SqlType, sql: &str) -> Option<String> {
+pub fn shown_condition(catalog: &Catalog, base: &SqlType, sql: &str) -> Option<String> {
     let desc = RelationDesc::from_columns([("value".to_owned(), base.clone().nullable(true))]);
     shown(catalog, &desc_scope(&desc, None, ""), sql, true)
 }
 
 /// A constant that is cast to a type, with the name that PostgreSQL has for the type.
-pub(crate) fn shown_constant(catalog: &Catalog, sql: &str) -> Option<String> {
-    match crate::parse::parse_expr(sql).ok()? {
+pub fn shown_constant(catalog: &Catalog, sql: &str) -> Option<String> {
+    match syntax::parse::parse_expr(sql).ok()? {
         Expr::Cast { expr, .. } if matches!(*expr, Expr::Value(_)) => {
             shown(catalog, &Scope::default(), sql, false)
         }
@@ -40,7 +41,7 @@ pub(crate) fn shown_constant(catalog: &Catalog, sql: &str) -> Option<String> {
 }
 
 fn shown(catalog: &Catalog, scope: &Scope, sql: &str, of_domain: bool) -> Option<String> {
-    let expr = crate::parse::parse_expr(sql).ok()?;
+    let expr = syntax::parse::parse_expr(sql).ok()?;
     let text = stored_session(catalog, "", |session| {
         let planner = QueryPlanner::of_stored(session);
         let shown = Shown {
@@ -401,7 +402,7 @@ impl Shown<'_> {
         )))
     }
 
-    fn call(&self, function: &crate::ast::sql::Function, whole: &Expr) -> Option<Part> {
+    fn call(&self, function: &syntax::ast::sql::Function, whole: &Expr) -> Option<Part> {
         let name = function.name.0.last()?.as_ident().map(fold)?;
         let FunctionArguments::List(list) = &function.args else {
             return None;

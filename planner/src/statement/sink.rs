@@ -3,15 +3,15 @@
 use super::external::{external_sql, literal, qualified};
 use super::ingest::{Connector, number, text, topic_name, unknown_option};
 use super::{Plan, StatementPlanner};
-use crate::ast::{CreateSink, WithOption};
-use crate::names::{Name, Relation, item_desc, quote};
-use crate::parse::fold;
+use crate::names::{Relation, item_desc};
+use catalog::external::System;
+use catalog::sink::Topic;
+use catalog::topic::{Encoding, Envelope, SinkFormat};
+use catalog::{Catalog, Column, Item, ItemKind, Sink};
 use repr::{ShardId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::external::System;
-use state::catalog::sink::Topic;
-use state::catalog::topic::{Encoding, Envelope, SinkFormat};
-use state::catalog::{Column, Item, ItemKind, Sink};
+use syntax::ast::{CreateSink, WithOption};
+use syntax::name::{Name, quote};
+use syntax::parse::fold;
 
 const COMPRESSIONS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 

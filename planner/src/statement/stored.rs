@@ -11,11 +11,10 @@ use crate::scope::Scope;
 use crate::session::{NoSettings, SessionView};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use catalog::{Catalog, ItemKind};
 use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
 use repr::{ColumnType, GlobalId, RelationDesc, SchemaId, SqlError, SqlType};
-use state::Catalog;
-use state::catalog::ItemKind;
 
 /// The database of an item; none if there is no such item.
 fn database_of(catalog: &Catalog, id: GlobalId) -> &str {
@@ -103,7 +102,7 @@ struct ViewReadOptions {
 
 /// The text of a stored query with its stars written out: release 0.1.0 stored them. It means the same when what it reads gets more columns.
 pub fn lasting_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String, SqlError> {
-    let query = crate::parse::parse_query(sql)?;
+    let query = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
         let planner = QueryPlanner::of_stored_definition(session);
         planner.root_relation(&query)?;
@@ -112,12 +111,8 @@ pub fn lasting_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Strin
 }
 
 /// What the text of a stored query names.
-pub(crate) fn mentions_of_query(
-    catalog: &Catalog,
-    id: GlobalId,
-    sql: &str,
-) -> Result<Mentions, SqlError> {
-    let query = crate::parse::parse_query(sql)?;
+pub fn mentions_of_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Mentions, SqlError> {
+    let query = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
         let planner = QueryPlanner::of_stored(session).with_mentions();
         planner.root_relation(&query)?;
@@ -126,12 +121,8 @@ pub(crate) fn mentions_of_query(
 }
 
 /// What an expression over the columns of a relation names.
-pub(crate) fn mentions_of_expr(
-    catalog: &Catalog,
-    on: GlobalId,
-    sql: &str,
-) -> Result<Mentions, SqlError> {
-    let expr = crate::parse::parse_expr(sql)?;
+pub fn mentions_of_expr(catalog: &Catalog, on: GlobalId, sql: &str) -> Result<Mentions, SqlError> {
+    let expr = syntax::parse::parse_expr(sql)?;
     let Some(item) = catalog.item(on) else {
         return Err(SqlError::relation_not_found(&on.to_string()));
     };
@@ -162,7 +153,7 @@ fn plan_as(
     stored: &RelationDesc,
     reading: ViewReadOptions,
 ) -> Result<Mir, SqlError> {
-    let query = crate::parse::parse_query(sql)?;
+    let query = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database, |session| {
         let planner = QueryPlanner::of_stored(session);
         if reading.any_time {
@@ -239,7 +230,7 @@ pub(super) fn mentions_of_default(
     sql: &str,
     ty: &SqlType,
 ) -> Result<Mentions, SqlError> {
-    let expr = crate::parse::parse_expr(sql)?;
+    let expr = syntax::parse::parse_expr(sql)?;
     stored_session(catalog, database_of(catalog, table), |session| {
         let planner = QueryPlanner::of_stored(session).with_mentions();
         let typed = planner.scalar_for(&expr, &Scope::default(), "DEFAULT expressions", ty)?;
@@ -266,7 +257,7 @@ pub fn plan_stored_expr(
     on: GlobalId,
     sql: &str,
 ) -> Result<ScalarExpr, SqlError> {
-    let expr = crate::parse::parse_expr(sql)?;
+    let expr = syntax::parse::parse_expr(sql)?;
     let Some(item) = catalog.item(on) else {
         return Err(SqlError::relation_not_found(&on.to_string()));
     };
@@ -284,11 +275,11 @@ pub fn plan_stored_expr(
 pub(super) fn independent_expr<'a>(
     session: &'a SessionView<'a>,
     sql: String,
-    plan: impl FnOnce(&QueryPlanner<'a>, &crate::ast::sql::Expr) -> Result<(), SqlError>,
+    plan: impl FnOnce(&QueryPlanner<'a>, &syntax::ast::sql::Expr) -> Result<(), SqlError>,
 ) -> Result<String, SqlError> {
     let planner = QueryPlanner::of_definition(session);
     // Places are those in this text, not in the statement.
-    plan(&planner, &crate::parse::parse_expr(&sql)?)?;
+    plan(&planner, &syntax::parse::parse_expr(&sql)?)?;
     super::view::independent_text(&sql, 1, &planner)
 }
 
@@ -302,7 +293,7 @@ pub(super) fn plan_default(
     if let Some(sequence) = sequence_of(sql) {
         return next_number(statement, sequence, ty);
     }
-    let expr = crate::parse::parse_expr(sql)?;
+    let expr = syntax::parse::parse_expr(sql)?;
     // Constants are what they were when the default was made; functions go by the session that runs the plan.
     let eval = EvalCtx::default();
     let session = SessionView {

@@ -2,19 +2,19 @@
 
 use super::StatementPlanner;
 use super::dml::{Target, is_default};
-use crate::ast::position;
-use crate::ast::sql::{
-    Expr, Ident, Insert, ObjectName, ObjectNamePart, SetExpr, Spanned, Value, ValueWithSpan,
-};
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
-use crate::parse::fold;
 use crate::query::{QueryPlanner, numbered_field};
 use crate::scope::Scope;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{CoerceError, Typed};
 use repr::{CompositeType, SqlError, SqlState, SqlType};
 use std::sync::Arc;
+use syntax::ast::position;
+use syntax::ast::sql::{
+    Expr, Ident, Insert, ObjectName, ObjectNamePart, SetExpr, Spanned, Value, ValueWithSpan,
+};
+use syntax::error::unsupported_feature;
+use syntax::parse::fold;
 
 /// The column and the fields in it that a name of several parts means; none if it does not begin with a column.
 pub(super) fn field_target<'s>(

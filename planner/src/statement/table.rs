@@ -12,14 +12,6 @@ use super::temporary::{TemporaryPlan, on_commit};
 use super::types::domain::null_default;
 use super::types::type_exists;
 use super::{CreateItemPlan, ParamTypes, Plan, StatementPlanner};
-use crate::ast::sql::{
-    ColumnDef, ColumnOption, CreateTable, CreateTableOptions, Expr, Ident, IndexColumn,
-    NullsDistinctOption, Spanned, TableConstraint,
-};
-use crate::ast::{ConstraintNotes, position};
-use crate::error::unsupported_feature;
-use crate::names::{Name, quote};
-use crate::parse::fold;
 use crate::query::QueryPlanner;
 use crate::scope::Scope;
 use crate::types::Declared;
@@ -27,14 +19,21 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::CoerceError;
 use crate::types::declared::{full_name, type_sql};
 use crate::types::equality::check_index;
+use catalog::rules::{Deferral, Rule};
+use catalog::{
+    Catalog, Column, ColumnDefault, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table,
+};
 use repr::error::Cause;
 use repr::{GlobalId, Level, Notice, SchemaId, ShardId, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::rules::{Deferral, Rule};
-use state::catalog::{
-    Column, ColumnDefault, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table,
-};
 use std::collections::BTreeSet;
+use syntax::ast::sql::{
+    ColumnDef, ColumnOption, CreateTable, CreateTableOptions, Expr, Ident, IndexColumn,
+    NullsDistinctOption, Spanned, TableConstraint,
+};
+use syntax::ast::{ConstraintNotes, position};
+use syntax::error::unsupported_feature;
+use syntax::name::{Name, quote};
+use syntax::parse::fold;
 
 /// A PRIMARY KEY or UNIQUE constraint as written.
 pub(super) struct KeyDraft {
@@ -349,7 +348,7 @@ impl StatementPlanner<'_> {
                 _ => e,
             })?;
         // The planned expression does not show a subquery that is constant.
-        if typed.expr.has_subquery() || crate::parse::stored::has_subquery(&expr.to_string())? {
+        if typed.expr.has_subquery() || syntax::parse::stored::has_subquery(&expr.to_string())? {
             return Err(SqlError::new(
                 SqlState::FEATURE_NOT_SUPPORTED,
                 "cannot use subquery in DEFAULT expression",
@@ -591,7 +590,7 @@ pub(super) fn definition(catalog: &Catalog, table: &Table, rules: &[Rule]) -> St
 }
 
 /// How the definition of a key begins.
-pub(crate) fn key_words(kind: KeyConstraintKind) -> &'static str {
+pub fn key_words(kind: KeyConstraintKind) -> &'static str {
     match (kind.is_primary(), kind.nulls_are_equal()) {
         (true, _) => "PRIMARY KEY",
         (false, false) => "UNIQUE",

@@ -2,8 +2,8 @@
 
 use super::StatementPlanner;
 use super::rules::joined;
+use catalog::Catalog;
 use repr::SchemaId;
-use state::Catalog;
 use std::collections::BTreeSet;
 
 /// Names of relations and of key constraints in a schema: they share one name space. Looked up one by one: a schema may have thousands.

@@ -4,16 +4,15 @@
 //! object, so that the statement which makes this object also makes the schema.
 
 use super::{ParamTypes, Plan, StatementPlanner};
-use crate::ast::sql::{ObjectName, OnCommit as Clause};
-use crate::error::unsupported_feature;
-use crate::names::Name;
 use crate::session::SessionView;
 use crate::statement::sequence::text::relations_in;
+use catalog::temporary::OnCommit;
+use catalog::{Catalog, Item, ItemKind, Schema};
 use repr::{GlobalId, Level, SchemaId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::temporary::OnCommit;
-use state::catalog::{Item, ItemKind, Schema};
 use std::sync::Arc;
+use syntax::ast::sql::{ObjectName, OnCommit as Clause};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
 
 /// What is made for a temporary object, beside the object.
 #[derive(Clone, Debug, Default, PartialEq)]

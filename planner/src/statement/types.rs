@@ -10,18 +10,18 @@ pub(super) mod usage;
 
 use super::alter::after_type_change;
 use super::{AlterPlan, Plan, StatementPlanner};
-use crate::ast::sql::{Ident, ObjectName};
-use crate::ast::{TypeChange, TypeKeyword, TypeStatement, position};
-use crate::names::{Name, is_system_schema};
-use crate::parse::fold;
+use crate::names::is_system_schema;
 use cascade::Cascade;
+use catalog::rules::Rule;
+use catalog::types::{TypeKind, UserType};
+use catalog::{Catalog, Item};
 pub use domain::{DomainRule, DomainScan, broken_rule};
 use repr::{GlobalId, Level, Notice, SchemaId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::Item;
-use state::catalog::rules::Rule;
-use state::catalog::types::{TypeKind, UserType};
 use std::sync::Arc;
+use syntax::ast::sql::{Ident, ObjectName};
+use syntax::ast::{TypeChange, TypeKeyword, TypeStatement, position};
+use syntax::name::Name;
+use syntax::parse::fold;
 
 /// A statement about a type.
 #[derive(Clone, Debug, PartialEq)]
@@ -58,7 +58,7 @@ pub struct AlterTypePlan {
 
 impl AlterTypePlan {
     /// The tables whose rows are checked for a new condition, or searched for a renamed label.
-    pub fn tables_read(&self, catalog: &state::Catalog) -> Vec<GlobalId> {
+    pub fn tables_read(&self, catalog: &catalog::Catalog) -> Vec<GlobalId> {
         let scanned = self.scan.iter().flat_map(|scan| &scan.columns);
         let mut tables: Vec<GlobalId> = scanned.map(|(table, _)| *table).collect();
         if self.renamed.is_some() && self.ty.as_enum().is_some() {
@@ -188,7 +188,7 @@ impl<'a> StatementPlanner<'a> {
     ) -> Result<Plan, SqlError> {
         let ty = self.named_type(kind, &Name::new(name)?)?;
         // Also if it turns out that there is nothing to do.
-        (self.session.guard()?).check_owner(state::catalog::Subject::Type(ty.id))?;
+        (self.session.guard()?).check_owner(catalog::Subject::Type(ty.id))?;
         let mut changed = UserType::clone(ty);
         let mut notices = vec![];
         let alter = match change {

@@ -3,20 +3,20 @@
 use super::stored::plan_query;
 use super::temporary::TemporaryPlan;
 use super::{CreateDataflowPlan, CreateItemPlan, Plan, StatementPlanner};
-use crate::ast::{CreateView, position};
-use crate::error::unsupported_feature;
 use crate::lower::lower;
-use crate::names::Name;
-use crate::parse::fold;
 use crate::plans::visit_scalars;
 use crate::query::{NameUse, NaturalUse, QueryPlanner};
 use crate::types::coerce::Rewritten;
+use catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View};
 use plan::scalar::Unmaterializable;
 use plan::scalar::func::{JsonRows, lists_labels, quote_literal};
 use plan::{Mir, ScalarExpr, TableFunc};
 use repr::{GlobalId, Notice, RelationDesc, SqlError, SqlState, SqlType};
-use state::catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View};
 use std::collections::BTreeSet;
+use syntax::ast::{CreateView, position};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     pub(super) fn create_view(
@@ -298,7 +298,7 @@ pub(super) fn independent_text(
     let mut uses = planner.take_uses();
     let rewritten = planner.take_rewritten();
     if !rewritten.is_empty() {
-        let places = crate::parse::token_places(text)?;
+        let places = syntax::parse::token_places(text)?;
         for Rewritten { position, text } in rewritten.into_iter().rev() {
             if position == 0 {
                 return Err(SqlError::new(

@@ -2,10 +2,6 @@
 
 use super::given::{is_given, returned_by};
 use super::{ParamTypes, Plan, RecursionPlan, StatementPlanner, WithPlan, WrittenPlan};
-use crate::ast::sql::{self, Cte, Query, SetExpr, Statement as SqlStatement};
-use crate::ast::{QueryStatement, Statement, With, position};
-use crate::error::unsupported_feature;
-use crate::parse::{Apart, TAKEN, apart, fold, is_apart, parse_query, query_of};
 use crate::query::{GivenRows, StatementCtes, check_names, mentions, recursive_terms};
 use plan::Mir;
 use plan::mir::Id;
@@ -13,6 +9,11 @@ use repr::error::Cause;
 use repr::{GlobalId, RelationDesc, SqlError, SqlState};
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+use syntax::ast::sql::{self, Cte, Query, SetExpr, Statement as SqlStatement};
+use syntax::ast::{QueryStatement, Statement, With, position};
+use syntax::error::unsupported_feature;
+use syntax::parse::hoist::{Apart, TAKEN, apart, is_apart, query_of};
+use syntax::parse::{fold, parse_query};
 
 impl StatementPlanner<'_> {
     /// Plans a statement whose subqueries lock something, so that each of them runs once, before it.

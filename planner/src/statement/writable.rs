@@ -6,20 +6,19 @@
 use super::StatementPlanner;
 use super::dml::Target;
 use super::rights::Needs;
-use crate::ast::sql::{Expr, Ident, Query, Select, SelectItem, SetExpr, TableFactor};
-use crate::error::unsupported_feature;
 use crate::func::is_aggregate;
 use crate::hir::{ColumnRef, HirScalar};
-use crate::names::Name;
-use crate::parse::{fold, parse_query};
 use crate::query::{QueryPlanner, is_table_function};
 use crate::scope::{RelationName, Scope};
+use catalog::{Catalog, Item, ItemKind, View};
 use repr::{GlobalId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::{Item, ItemKind, View};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
+use syntax::ast::sql::{Expr, Ident, Query, Select, SelectItem, SetExpr, TableFactor};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::{fold, parse_query};
 
 /// What a view shows of a table.
 pub(super) struct Shown {
@@ -89,7 +88,7 @@ impl Shown {
 
 /// Tells whether INSERT, UPDATE and DELETE take the name of a relation. Each view is parsed once, also in long chains.
 #[derive(Default)]
-pub(crate) struct WritableRelations(BTreeMap<GlobalId, bool>);
+pub struct WritableRelations(BTreeMap<GlobalId, bool>);
 
 impl WritableRelations {
     pub fn contains<'c>(&mut self, catalog: &'c Catalog, mut item: &'c Item) -> bool {

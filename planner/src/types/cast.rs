@@ -1,11 +1,11 @@
 //! The casts there are, and where they are applied.
 
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use CastContext::{Assignment, Explicit, Implicit};
 use plan::Func;
 use plan::scalar::catalog_fns::{self, RegKind};
 use repr::{Datum, SqlError, SqlType};
+use syntax::error::unsupported_feature;
 
 /// How freely a cast is applied, from the freest on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,7 +2,6 @@
 
 use super::cast::{self, CastContext, cast_context};
 use super::fields::FieldNames;
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::query::mentions::{EnumMention, Mentions};
 use crate::query::operands::Operands;
@@ -13,6 +12,7 @@ use repr::{CompositeType, Datum, Row, RowArena, SqlError, SqlState, SqlType};
 use std::cell::RefCell;
 use std::cmp::Ordering;
 use std::sync::Arc;
+use syntax::error::unsupported_feature;
 
 /// An expression with its type and its place in the text (0: none).
 ///

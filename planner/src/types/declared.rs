@@ -1,17 +1,18 @@
 //! Names of types, including those that users have made.
 
 use super::name::{access_privileges, resolve_type};
-use crate::ast::sql::{ArrayElemTypeDef, DataType};
-use crate::error::unsupported_feature;
-use crate::names::{Name, PathEntry, Relation, is_system_schema, quote};
-use crate::parse::fold;
+use crate::names::{PathEntry, Relation, is_system_schema};
 use crate::query::QueryPlanner;
 use crate::session::SessionView;
-use crate::similar::closest_of_many;
+use catalog::Catalog;
+use catalog::types::{TypeKind, UserType};
 use repr::{GlobalId, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::types::{TypeKind, UserType};
 use std::sync::Arc;
+use syntax::ast::sql::{ArrayElemTypeDef, DataType};
+use syntax::error::unsupported_feature;
+use syntax::name::{Name, quote};
+use syntax::parse::fold;
+use syntax::similar::closest_of_many;
 
 /// What a type's name means.
 #[derive(Clone, Debug, PartialEq)]
@@ -216,7 +217,7 @@ impl QueryPlanner<'_> {
     ///
     /// # Errors
     /// If there is no such type.
-    pub(crate) fn declared_type(&self, data_type: &DataType) -> Result<Declared, SqlError> {
+    pub fn declared_type(&self, data_type: &DataType) -> Result<Declared, SqlError> {
         let catalog = self.session.catalog;
         let found = self.names().type_noting(data_type, &mut |name, ty| {
             self.note_type(name, ty.id, full_name(catalog, ty));
@@ -234,7 +235,7 @@ impl QueryPlanner<'_> {
 }
 
 /// `schema.name`, both quoted where needed.
-pub(crate) fn full_name(catalog: &Catalog, ty: &UserType) -> String {
+pub fn full_name(catalog: &Catalog, ty: &UserType) -> String {
     let schema = catalog.schemas.get(&ty.schema);
     let schema = schema.map_or("?", |schema| schema.name.as_str());
     format!("{}.{}", quote(schema), quote(&ty.name))

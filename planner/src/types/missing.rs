@@ -1,7 +1,7 @@
 //! Types and functions of PostgreSQL, its common extensions and Materialize that are not supported, and what to use in their place.
 
-use crate::error::unsupported_feature;
 use repr::SqlError;
+use syntax::error::unsupported_feature;
 
 /// The names of types, the functions that only make or read them, and a hint.
 const MISSING: &[(&str, &str, &str)] = &[
@@ -174,7 +174,7 @@ fn instead_of_function(name: &str) -> Option<&'static str> {
     if has(OF_TRANSACTIONS, name) {
         return Some("Transactions have no numbers. mz_now() is the time of the one that runs.");
     }
-    if crate::builtin::is_io_function(name) {
+    if crate::builtin::types::is_io_function(name) {
         return Some(
             "Use a cast to or from text, or the binary format of the protocol or of COPY.",
         );

@@ -1,12 +1,12 @@
 //! Type names of SQL.
 
-use crate::ast::sql::{
+use crate::types::missing::{is_missing, unsupported_type};
+use repr::{IntervalFields, IntervalTypmod, NumericTypmod, SqlError, SqlState, SqlType};
+use syntax::ast::sql::{
     self, ArrayElemTypeDef, CharacterLength, DataType, ExactNumberInfo, ObjectName, ObjectNamePart,
     TimezoneInfo,
 };
-use crate::parse::fold;
-use crate::types::missing::{is_missing, unsupported_type};
-use repr::{IntervalFields, IntervalTypmod, NumericTypmod, SqlError, SqlState, SqlType};
+use syntax::parse::fold;
 
 /// The type that a name as written means.
 pub fn resolve_type(data_type: &DataType) -> Result<SqlType, SqlError> {
@@ -105,7 +105,7 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, SqlError> 
     let Some((base, ident)) = parts.pop() else {
         return Err(SqlError::type_not_found(""));
     };
-    let position = crate::ast::position(ident.span);
+    let position = syntax::ast::position(ident.span);
     let qualified = match parts.pop() {
         None => false,
         Some((schema, _)) if schema == "pg_catalog" || schema == "mz_catalog" => true,

@@ -5,20 +5,21 @@ mod codec;
 pub use codec::{COMMAND_BYTES_MAX, COMMAND_VERSION};
 
 use crate::audit::AuditEvent;
-use crate::catalog::access::{Membership, RoleDetails};
-use crate::catalog::external::External;
-use crate::catalog::grants::{DefaultsOf, Grant};
-use crate::catalog::logins::{AccessToken, LoginRule};
-use crate::catalog::replan::NextPlan;
-use crate::catalog::rules::Rule;
-use crate::catalog::settings::{SettingsOf, Values};
-use crate::catalog::temporary::OnCommit;
-use crate::catalog::types::UserType;
-use crate::catalog::{Cluster, Database, Item, Role, Schema, SequencePosition, Subject};
 use crate::keys::KeyOp;
 use crate::lock::{LockRequest, NotLocked, Notification, Unlock};
-use crate::node::{Authority, NodeStatus, Placement, TokenHash};
+use crate::node::{Authority, NodeStatus, Placement};
 use crate::state::ReservedNumbers;
+use catalog::access::{Membership, RoleDetails};
+use catalog::external::External;
+use catalog::grants::{DefaultsOf, Grant};
+use catalog::logins::{AccessToken, LoginRule, TokenHash};
+use catalog::replan::NextPlan;
+use catalog::rules::Rule;
+use catalog::session::{Gateway, Session};
+use catalog::settings::{SettingsOf, Values};
+use catalog::temporary::OnCommit;
+use catalog::types::UserType;
+use catalog::{Cluster, Database, Item, Role, Schema, SequencePosition, Subject};
 use repr::{
     ClusterId, DatabaseId, Diff, GlobalId, Level, NodeId, ReplicaId, RoleId, Row, SchemaId,
     ShardId, Timestamp,
@@ -162,20 +163,6 @@ pub enum NodeOp {
     SetStatus { node: NodeId, status: NodeStatus },
     /// Adds a one-time join token.
     Token { hash: TokenHash, expires_us: u64 },
-}
-
-/// One run of a gateway's process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Gateway {
-    pub node: NodeId,
-    /// Number of times that the process has started on this node.
-    pub incarnation: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Session {
-    pub gateway: Gateway,
-    pub number: u64,
 }
 
 /// Identifies one attempt to write. A retry after an unknown outcome uses the same token, so that

@@ -4,35 +4,11 @@
 //! The keys for secrets are not in the state. Each node has them in a file, and nodes hand them to
 //! each other. So the log, snapshots and backups can contain secrets.
 
+use catalog::external::Sealed;
 use std::collections::BTreeMap;
-use std::fmt;
 
 use repr::{GlobalId, NodeId};
 use serde::{Deserialize, Serialize};
-
-/// A value that is encrypted with one of the environment's keys for secrets.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sealed {
-    /// The key's number.
-    pub key: u32,
-    pub bytes: Vec<u8>,
-}
-
-impl Sealed {
-    /// The key of a value that a restore could not decrypt.
-    pub const LOST: u32 = 0;
-
-    /// Tells apart encrypted values, which may be large.
-    pub fn fingerprint(&self) -> u64 {
-        xxhash_rust::xxh3::xxh3_64(&self.bytes)
-    }
-}
-
-impl fmt::Debug for Sealed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Sealed({} bytes, key {})", self.bytes.len(), self.key)
-    }
-}
 
 /// Tells apart keys without revealing them.
 pub type KeyHash = [u8; 32];

@@ -27,7 +27,6 @@
 //!   at any time except the latest, because all its versions are examined.
 
 pub mod audit;
-pub mod catalog;
 pub mod command;
 pub mod keys;
 pub mod lock;
@@ -38,8 +37,7 @@ pub mod state;
 #[cfg(test)]
 mod tests;
 
-pub use catalog::Catalog;
 pub use command::{Batch, Command, NodeOp, Outcome, Txn};
-pub use node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, TokenHash};
+pub use node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement};
 pub use shard::Shard;
 pub use state::{Applied, Changes, ReadError, Signal, State};

@@ -88,9 +88,6 @@ impl fmt::Debug for Authority {
     }
 }
 
-/// SHA-256 of a join token's secret.
-pub type TokenHash = [u8; 32];
-
 /// A one-time join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {

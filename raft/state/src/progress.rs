@@ -4,10 +4,9 @@
 //! This is a stored format. Columns keep their places.
 
 use crate::State;
-use crate::catalog::Column;
-use repr::{Datum, GlobalId, PgTimestamp, Row, RowRef, ShardId, SqlType, Timestamp};
+use catalog::progress::COLUMNS;
+use repr::{Datum, GlobalId, PgTimestamp, Row, RowRef, ShardId, Timestamp};
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
 /// How far a source has come.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -43,33 +42,6 @@ pub struct TableProgress {
     /// Why it was given up. Without an error it has the rows of the source's position.
     pub error: Option<String>,
     pub hint: Option<String>,
-}
-
-const COLUMNS: [(&str, SqlType); 13] = [
-    ("table_oid", SqlType::Oid),
-    ("copy", SqlType::Int64),
-    ("status", SqlType::Text),
-    ("error", SqlType::Text),
-    ("hint", SqlType::Text),
-    ("position", SqlType::Text),
-    ("runner", SqlType::Text),
-    ("rows", SqlType::Int64),
-    ("bytes", SqlType::Int64),
-    ("rows_per_second", SqlType::Int64),
-    ("bytes_per_second", SqlType::Int64),
-    ("lag_bytes", SqlType::Int64),
-    ("behind_since", SqlType::TimestampTz(None)),
-];
-
-pub fn columns() -> &'static [Column] {
-    static ALL: LazyLock<[Column; COLUMNS.len()]> = LazyLock::new(|| {
-        COLUMNS.map(|(name, ty)| Column {
-            name: name.to_owned(),
-            ty,
-            nullable: true,
-        })
-    });
-    &*ALL
 }
 
 fn number(n: u64) -> Datum<'static> {

@@ -33,7 +33,7 @@ pub use rekey::Uniqueness;
 /// One durable collection. Clones share the batches.
 #[derive(Clone, Debug)]
 pub struct Shard {
-    pub(crate) id: ShardId,
+    pub id: ShardId,
     /// Number of columns of the table.
     pub(crate) arity: usize,
     /// Which of them a stored row may lack.
@@ -47,18 +47,13 @@ pub struct Shard {
     /// Number of rows at the latest time, duplicates included.
     pub(crate) rows: u64,
     /// Packed bytes of those rows.
-    pub(crate) bytes: u64,
+    pub bytes: u64,
     /// Sum of the hashes of those rows.
     pub(crate) content: u64,
 }
 
 impl Shard {
-    pub(crate) fn new(
-        id: ShardId,
-        arity: usize,
-        spaces: Arc<[KeySpace]>,
-        created: Timestamp,
-    ) -> Shard {
+    pub fn new(id: ShardId, arity: usize, spaces: Arc<[KeySpace]>, created: Timestamp) -> Shard {
         Shard {
             id,
             arity,
@@ -288,7 +283,7 @@ impl Shard {
     }
 
     /// Adds a commit's updates.
-    pub(crate) fn push(&mut self, batch: Arc<Batch>, since: Timestamp) {
+    pub fn push(&mut self, batch: Arc<Batch>, since: Timestamp) {
         if batch.updates() > 0 {
             self.batches.push(batch);
             self.merge_young(since);

@@ -31,18 +31,18 @@ use repr::{ClusterId, GlobalId, ShardId, Timestamp};
 use thiserror::Error;
 
 use crate::audit::Audit;
-use crate::catalog::Catalog;
-use crate::command::{Gateway, Outcome, Session};
+use crate::command::Outcome;
 use crate::lock::Notification;
 use crate::shard::{Batch, Layout, MergeDone, MergeJob, Shard};
+use catalog::Catalog;
+use catalog::session::{Gateway, Session};
 
 pub use holds::InputHold;
-pub use init::{DEFAULT_CLUSTER, DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_ROLE, DEFAULT_SCHEMA};
+pub use init::{DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_SCHEMA};
 use key_uses::KeyUses;
 pub use locks::{LOCKS_MAX, LockEntry, Locks};
 use members::Members;
 pub use members::{FIRST_NODE, NODES_MAX, SYSTEM_NODE, TOKENS_MAX};
-pub use retention::RETAINED_US_MAX;
 pub use sequences::{ReservedNumbers, SequenceValue};
 use sessions::Sessions;
 pub use snapshot::SnapshotError;

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use catalog::topic::{Envelope, SinkFormat};
 use connect::{FailureKind, Guard, Tls};
 use formats::Registered;
 use harness::registry::Registry as Server;
 use kafka::{Registry, Sink, Table};
-use state::catalog::topic::{Envelope, SinkFormat};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::access::Authority;

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use catalog::Column;
+use catalog::topic::{Encoding, Envelope, SinkFormat};
 use connect::model::{Database, Step};
 use connect::{Ended, Failure, State};
 use host::BoxFuture;
@@ -12,8 +14,6 @@ use rdkafka::message::Headers;
 use rdkafka::producer::{BaseRecord, Producer};
 use rdkafka::types::{RDKafkaApiKey as Api, RDKafkaRespErr as Code};
 use repr::{Datum, Diff, Row, SqlType, Timestamp};
-use state::catalog::Column;
-use state::catalog::topic::{Encoding, Envelope, SinkFormat};
 use tokio::sync::watch;
 
 use crate::cluster::{Clients, Mock, fronted, tansu};

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use catalog::Column;
+use catalog::topic::{Decoding, Envelope, Format, Included, Start};
 use connect::model::{self, Database, Step};
 use connect::{Ended, State, TableId, Target};
 use kafka::{Source, Table};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseRecord, Producer};
 use repr::{GlobalId, Level};
-use state::catalog::Column;
-use state::catalog::topic::{Decoding, Envelope, Format, Included, Start};
 
 use crate::cluster::{Clients, Mock, fronted, tansu};
 use crate::front::Demands;

@@ -10,8 +10,8 @@ mod plan;
 mod read;
 mod schema;
 
+use catalog::topic::Format;
 use repr::RowArena;
-use state::catalog::topic::Format;
 
 use crate::logical::Typing;
 use crate::part::{Read, Shape, Writers};

@@ -1,7 +1,7 @@
 //! Makes a row, or a change of one, from a message.
 
+use catalog::topic::{Decoding, Included};
 use repr::{Datum, Row, RowArena, SqlType};
-use state::catalog::topic::{Decoding, Included};
 
 use crate::error::excerpt;
 use crate::layout::{Assembly, Key};

@@ -5,10 +5,10 @@ mod json;
 
 use std::collections::BTreeMap;
 
+use catalog::Column;
+use catalog::topic::{Encoding, Envelope, SinkFormat};
 use repr::format::to_text;
 use repr::{Datum, Diff, FormatCtx, Row, RowArena, SqlType};
-use state::catalog::Column;
-use state::catalog::topic::{Encoding, Envelope, SinkFormat};
 
 use crate::Error;
 use crate::error::excerpt;

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use catalog::Column;
+use catalog::topic::{Decoding, Envelope, Included};
 use repr::SqlType;
-use state::catalog::Column;
-use state::catalog::topic::{Decoding, Envelope, Included};
 
 use crate::Error;
 use crate::part::{Part, Role, Shape, column, has_long_times};

@@ -1,8 +1,8 @@
 //! Reads one part of messages, their keys or their values, in any format.
 
+use catalog::Column;
+use catalog::topic::Format;
 use repr::{Datum, RowArena, SqlType};
-use state::catalog::Column;
-use state::catalog::topic::Format;
 
 use crate::logical::Typing;
 use crate::value::{self, Value};

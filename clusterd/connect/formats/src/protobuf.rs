@@ -11,9 +11,9 @@ mod read;
 
 pub use compile::is_protobuf_of_level_1;
 
+use catalog::topic::Format;
 use prost_reflect::{DescriptorPool, FileDescriptor, Kind, MessageDescriptor};
 use repr::RowArena;
-use state::catalog::topic::Format;
 
 use crate::logical::Typing;
 use crate::part::{Read, Role, Shape, Writers};

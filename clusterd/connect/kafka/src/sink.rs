@@ -6,13 +6,13 @@ mod writer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use catalog::Column;
+use catalog::topic::Encoding;
 use connect::{Claim, Connector, Failure, FailureKind, Followed, Run, State};
 use formats::Encoder;
 use futures::FutureExt;
 use host::{BoxFuture, Instant};
 use repr::{Diff, Row, Timestamp};
-use state::catalog::Column;
-use state::catalog::topic::Encoding;
 
 use self::writer::Writer;
 use crate::native::Config;

@@ -11,13 +11,13 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
+use catalog::Column;
+use catalog::topic::{Decoding, Envelope, Start};
 use connect::{
     Claim, Connector, Failure, FailureKind, Followed, Run, TableChanges, TableId, Target,
 };
 use host::BoxFuture;
 use repr::{Level, Row, SqlType};
-use state::catalog::Column;
-use state::catalog::topic::{Decoding, Envelope, Start};
 
 use self::compaction::Compaction;
 use self::gather::{Batch, Changes, Gather, Stop};

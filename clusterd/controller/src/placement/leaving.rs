@@ -14,9 +14,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use catalog::Cluster;
 use protocol::compute::Epoch;
 use repr::{ClusterId, NodeId, ReplicaId};
-use state::catalog::Cluster;
 use state::{Command, Leaving, Placement, State};
 
 use super::Liveness;

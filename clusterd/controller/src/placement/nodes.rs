@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use catalog::Catalog;
 use repr::{ClusterId, NodeId};
-use state::{Catalog, NodeStatus, Placement, State};
+use state::{NodeStatus, Placement, State};
 
 use super::{GRACE, Liveness};
 

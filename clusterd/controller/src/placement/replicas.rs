@@ -1,9 +1,9 @@
 //! Assigns a node to each replica of a CLUSTER. No node runs two replicas of one CLUSTER, because
 //! both would be lost with it.
 
+use catalog::Cluster;
 use repr::{ClusterId, ReplicaId};
 use state::Placement;
-use state::catalog::Cluster;
 
 use super::nodes::{Nodes, Standing};
 

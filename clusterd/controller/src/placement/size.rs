@@ -1,9 +1,10 @@
 //! The number of replicas of a new environment's CLUSTER: one per allowed node, at most three,
 //! until a user chooses another number.
 
+use catalog::Cluster;
+use catalog::session::{Gateway, Session};
 use repr::ReplicaId;
-use state::catalog::Cluster;
-use state::command::{CatalogOp, Check, Gateway, Session, Token, Txn};
+use state::command::{CatalogOp, Check, Token, Txn};
 use state::state::SYSTEM_NODE;
 use state::{Batch, Command, NodeStatus, State};
 

@@ -1,20 +1,18 @@
 //! Scripts in `tests/placement`, one per property: events, and the steps that are proposed until
 //! nothing changes any more.
 
+use super::{GRACE, Liveness, decide, voters_among};
+use catalog::session::{Gateway, Session};
+use catalog::{Cluster, DEFAULT_CLUSTER};
+use goldenscript::Context;
+use proptest::prelude::*;
+use repr::{ClusterId, NodeId, ReplicaId};
+use state::command::{CatalogOp, Token, Txn};
+use state::{Batch, Command, NodeOp, NodeStatus, Outcome, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Write;
 use std::time::Duration;
-
-use goldenscript::Context;
-use proptest::prelude::*;
-use repr::{ClusterId, NodeId, ReplicaId};
-use state::catalog::Cluster;
-use state::command::{CatalogOp, Gateway, Session, Token, Txn};
-use state::state::DEFAULT_CLUSTER;
-use state::{Batch, Command, NodeOp, NodeStatus, Outcome, State};
-
-use super::{GRACE, Liveness, decide, voters_among};
 
 /// With more steps than this, placement is in a loop.
 const STEPS_MAX: usize = 50;

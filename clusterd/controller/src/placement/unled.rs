@@ -91,7 +91,7 @@ fn is_most_there(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use state::state::DEFAULT_CLUSTER;
+    use catalog::DEFAULT_CLUSTER;
     use state::{Command, NodeOp};
 
     const SECOND: Duration = Duration::from_secs(1);

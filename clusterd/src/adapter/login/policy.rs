@@ -12,10 +12,9 @@
 
 use crate::adapter::SessionStart;
 use crate::config::Config;
+use catalog::logins::{ClientOrigin, LoginRule, Method};
+use catalog::{Catalog, DEFAULT_ROLE};
 use repr::{DatabaseId, RoleId};
-use state::Catalog;
-use state::catalog::logins::{ClientOrigin, LoginRule, Method};
-use state::state::DEFAULT_ROLE;
 
 /// What the flags of a node say about logins.
 #[derive(Clone, Copy, Debug)]
@@ -139,7 +138,7 @@ fn fits_connection(rule: &LoginRule, start: &SessionStart) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use state::catalog::Role;
+    use catalog::Role;
     use std::sync::Arc;
 
     const PRIVATE: Policy = Policy {

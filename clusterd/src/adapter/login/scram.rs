@@ -5,9 +5,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use catalog::access::Verifier;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
-use state::catalog::access::Verifier;
 
 pub const PLAIN: &str = "SCRAM-SHA-256";
 /// With channel binding.

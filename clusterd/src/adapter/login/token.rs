@@ -5,9 +5,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use catalog::logins::TokenHash;
 use host::Rng;
 use sha2::{Digest, Sha256};
-use state::TokenHash;
 
 /// Tells tokens from those of other systems, which a proxy may pass on.
 const PREFIX: &str = "clusterd_";

@@ -10,14 +10,14 @@ use crate::adapter::prepare::compile::Compiled;
 use crate::adapter::run::ddl::{alter_tag, drop_tag};
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::scratch::check_level;
-use planner::ast::{Discard, NodeChange, ObjectKind};
-use planner::optimize::SelectPath;
+use catalog::Subject;
+use catalog::grants::Privileges;
+use optimizer::optimize::SelectPath;
 use planner::{Plan, SessionView};
 use repr::error::Result;
 use repr::{ClusterId, GlobalId, Row, SqlType};
-use state::catalog::Subject;
-use state::catalog::grants::Privileges;
 use std::slice::from_ref;
+use syntax::ast::{Discard, NodeChange, ObjectKind};
 
 /// When a statement is authorized.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -306,8 +306,8 @@ pub(crate) fn check_usage(cluster: ClusterId, view: &SessionView<'_>) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use planner::ast::{ExplainFormat, ExplainStage};
     use planner::statement::ExplainPlan;
+    use syntax::ast::{ExplainFormat, ExplainStage};
 
     #[test]
     fn explain_touches_what_its_target_does_and_writes_nothing() {

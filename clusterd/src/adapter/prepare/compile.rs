@@ -5,13 +5,14 @@ use crate::adapter::run::introspection::Watched;
 use crate::adapter::run::query::cost::{SMALL_ROWS, has_costly_constants, is_small};
 use crate::adapter::session::numbers::{CURRENT, SessionNumbers};
 use crate::adapter::session::registry::CancelHandle;
-use plan::mir::{ColumnOrder, Id};
-use plan::scalar::{SECOND_DRAW, Unmaterializable};
-use plan::{Finishing, Mfp, Mir, ScalarExpr};
-use planner::optimize::{
+use catalog::Catalog;
+use optimizer::optimize::{
     CatalogOracle, Definitions, Execution, SelectExec, SelectOptions, SelectPath,
     looks_into_catalog, optimize_select, reads_time, select_size,
 };
+use plan::mir::{ColumnOrder, Id};
+use plan::scalar::{SECOND_DRAW, Unmaterializable};
+use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use planner::statement::{
     AsOfPlan, ConflictPlan, DrawnDefault, Effect, MergeClausePlan, PAIRS, RecursionPlan, Returning,
     RowRules, RowSteps, SelectPlan, SequenceCalls, WrittenPlan, is_given,
@@ -19,7 +20,6 @@ use planner::statement::{
 use planner::{Plan, SessionView};
 use repr::error::Result;
 use repr::{ColumnType, Datum, GlobalId, RelationDesc, Row, ShardId, SqlError, SqlType, Timestamp};
-use state::Catalog;
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::sync::Arc;

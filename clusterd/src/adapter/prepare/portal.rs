@@ -6,11 +6,11 @@ use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
 use bytes::Bytes;
 use plan::memory::Charge;
-use planner::ast::Statement;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
 use std::collections::HashMap;
 use std::sync::Arc;
+use syntax::ast::Statement;
 
 /// A prepared statement with its parameters, and the rows that have not been fetched yet.
 pub struct Portal {

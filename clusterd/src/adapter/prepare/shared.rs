@@ -7,11 +7,11 @@ use crate::adapter::prepare::{Sources, cache};
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
-use planner::Parsed;
 use repr::error::Result;
 use repr::{Row, RowArena, SqlType};
 use std::pin::pin;
 use std::sync::Arc;
+use syntax::parse::Parsed;
 
 impl Session {
     /// Runs a statement through the plan cache, where statements that differ only in literals share

@@ -3,18 +3,18 @@
 use crate::adapter::prepare::compile::Compiled;
 use crate::adapter::session::{Session, secrecy};
 use crate::adapter::transaction::block::{failed_transaction, is_end_of_transaction};
+use catalog::Catalog;
 use plan::budget::bytes_of;
 use plan::memory::{Account, Charge, Share};
 use planner::Variable;
-use planner::ast::Statement;
-use planner::builtin::Table;
 use planner::statement::rights::Needs;
 use repr::error::Result;
 use repr::{Datum, PgTimestamp, RelationDesc, RowArena, SqlError, SqlState, SqlType};
-use state::Catalog;
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
+use syntax::ast::Statement;
+use system_catalog::table::Table;
 
 /// A statement that can be planned.
 #[derive(Clone, Debug)]

@@ -6,11 +6,11 @@
 use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::locks::{Asked, Unlocked, refused};
+use catalog::lock_mode::LockMode;
 use plan::scalar::sequence_calls::{LockAction, LockCall, LockFunction, SequenceCall};
 use repr::{Notice, SqlError, SqlState};
 use state::lock::{
-    AdvisoryKey, LockMode, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise,
-    Unlock,
+    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock,
 };
 
 impl Session {

@@ -13,12 +13,13 @@ use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block as Transaction;
 use crate::adapter::transaction::block::controls_transaction;
-use planner::ast::{Block, BlockStatement, Command, Destination, Handler, Statement, Target};
-use planner::{Parsed, Variable};
+use planner::Variable;
 use repr::error::Result;
 use repr::{Datum, Row, SqlError, SqlState, SqlType};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use syntax::ast::{Block, BlockStatement, Command, Destination, Handler, Statement, Target};
+use syntax::parse::Parsed;
 use variables::{Fields, Slot, Variables};
 
 /// Clients cannot name it, because it is not an identifier of theirs.

@@ -14,10 +14,10 @@ use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use plan::scalar::catalog_fns::has_names;
 use planner::Plan;
-use planner::ast::{Discard, SetValue, Statement};
 use repr::error::Result;
 use repr::{Datum, Notice, Row, SqlError, SqlState, SqlType, Timestamp};
 use std::sync::Arc;
+use syntax::ast::{Discard, SetValue, Statement};
 
 impl Session {
     pub(crate) async fn run_control(

@@ -34,6 +34,7 @@ use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
+use catalog::{Item, ItemKind};
 use decode::DecodedRow;
 use origins::Origins;
 use plan::scalar::catalog_fns::has_names;
@@ -42,7 +43,6 @@ use planner::statement::{
 };
 use repr::error::Result;
 use repr::{Encoding, GlobalId, Row, SqlError, SqlState};
-use state::catalog::{Item, ItemKind};
 use std::sync::Arc;
 use transfer::Remote;
 

@@ -10,9 +10,9 @@ use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use plan::ScalarExpr;
 use planner::Plan;
-use planner::ast::{CreateTableAs, Statement, TableSource};
 use planner::statement::CreateTableAsPlan;
 use repr::{Diff, SqlError, SqlState};
+use syntax::ast::{CreateTableAs, Statement, TableSource};
 
 impl Session {
     /// `plan` is the plan that has `create`.

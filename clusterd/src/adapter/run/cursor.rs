@@ -14,8 +14,6 @@ use crate::adapter::session::rights::Admission;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use planner::ast::FetchDirection;
-use planner::builtin::Table;
 use planner::statement::{DeclarePlan, DeclareSource, FetchPlan};
 use repr::error::Result;
 use repr::{Datum, PgTimestamp, RelationDesc, Row, SqlError, SqlState};
@@ -23,6 +21,8 @@ use scroll::Scroll;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
+use syntax::ast::FetchDirection;
+use system_catalog::table::Table;
 
 /// Reading more rows runs in `block_in_place`: it could delay the other tasks of the thread.
 const LONG_ROWS: usize = 10_000;

@@ -19,25 +19,25 @@ use crate::adapter::session::rights::default_grants;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use plan::{Dataflow, Mir, ScalarExpr};
-use planner::Plan;
-use planner::ast::ObjectKind;
-use planner::optimize::{
+use catalog::replan::BY_STATEMENT;
+use catalog::temporary::OnCommit;
+use catalog::{
+    Catalog, DEFAULT_ROLE, Database, Item, ItemKind, Plan as StoredPlan, Schema, SequencePosition,
+    Subject,
+};
+use optimizer::optimize::{
     CatalogOracle, DataflowExec, ExportSpec, OptimizerCatalog, optimize_dataflow,
 };
+use plan::{Dataflow, Mir, ScalarExpr};
+use planner::Plan;
 use planner::statement::{AlterSequencePlan, CreateItemPlan, DropPlan, TypeStep, check_restart};
 use repr::error::Result;
 use repr::{ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, SqlError, SqlState};
-use state::catalog::replan::BY_STATEMENT;
-use state::catalog::temporary::OnCommit;
-use state::catalog::{
-    Database, Item, ItemKind, Plan as StoredPlan, Schema, SequencePosition, Subject,
-};
+use state::Txn;
 use state::command::CatalogOp;
-use state::state::DEFAULT_ROLE;
-use state::{Catalog, Txn};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use syntax::ast::ObjectKind;
 
 impl Session {
     pub(crate) async fn ddl(&mut self, plan: &Plan, point: &ReadPoint) -> Result<Output, Failure> {

@@ -12,14 +12,13 @@ use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::scratch::gap;
+use catalog::{Catalog, ItemKind};
+use optimizer::optimize::looks_into_catalog;
 use plan::Finishing;
-use planner::optimize::looks_into_catalog;
 use planner::query::OWN_TRANSACTION;
 use planner::statement::{DrawnDefault, Returning, with_drawn};
 use repr::error::Result;
 use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
-use state::Catalog;
-use state::catalog::ItemKind;
 use std::sync::Arc;
 
 /// From this number of rows on, drawing their defaults takes about a millisecond and blocks its

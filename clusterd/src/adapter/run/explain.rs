@@ -9,20 +9,20 @@ use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::lead::{describe, frontiers_of};
 use crate::named;
+use catalog::{Column, ItemKind};
+use optimizer::optimize::{
+    CatalogOracle, SelectExec, SelectPath, TableAccess, explain_optimized, explain_physical,
+};
 use plan::Finishing;
 use plan::explain::{Names, explain_dataflow};
 use planner::Plan;
-use planner::ast::{ExplainFormat, ExplainStage};
-use planner::optimize::{
-    CatalogOracle, SelectExec, SelectPath, TableAccess, explain_optimized, explain_physical,
-};
 use planner::statement::{ConflictPlan, ExplainPlan, PAIRS, SelectPlan, WithPlan};
 use protocol::cluster::ClusterInfo;
 use repr::error::Result;
 use repr::{Datum, GlobalId, RelationDesc, Row, SqlError, SqlType, Timestamp};
-use state::catalog::{Column, ItemKind};
 use std::fmt::Write;
 use std::sync::Arc;
+use syntax::ast::{ExplainFormat, ExplainStage};
 
 impl Session {
     pub(crate) async fn explain(
@@ -180,12 +180,12 @@ impl Session {
             )?);
         }
         if let Plan::CreateMaterializedView(create) = &*explain.target {
-            let spec = planner::optimize::ExportSpec::MaterializedView {
+            let spec = optimizer::optimize::ExportSpec::MaterializedView {
                 id: create.item.id,
                 types: create.desc.types.clone(),
                 preferred_key: None,
             };
-            let exec = planner::optimize::optimize_dataflow(
+            let exec = optimizer::optimize::optimize_dataflow(
                 &create.item.name,
                 create.mir.clone(),
                 &spec,
@@ -248,7 +248,7 @@ impl Session {
         };
         explain_inputs(&select.exec, point, info.as_ref(), &mut text);
         let items = point.state.catalog().items.values();
-        let is_read = |item: &&std::sync::Arc<state::catalog::Item>| {
+        let is_read = |item: &&std::sync::Arc<catalog::Item>| {
             item.shard()
                 .is_some_and(|shard| select.exec.shards.contains(&shard))
         };
@@ -326,7 +326,7 @@ fn explain_inputs(
 }
 
 /// Names of catalog objects, as shown in plans.
-struct CatalogNames<'a>(&'a state::Catalog);
+struct CatalogNames<'a>(&'a catalog::Catalog);
 
 impl Names for CatalogNames<'_> {
     fn object(&self, id: repr::GlobalId) -> Option<String> {

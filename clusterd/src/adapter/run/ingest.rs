@@ -12,13 +12,13 @@ use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::upstream::{self, Options, refused};
+use catalog::external::External;
+use catalog::source::{Generator, TableOrigin};
+use catalog::{Column, Item, Origin};
 use draft::Draft;
 use planner::statement::{IngestPlan, NewTable};
 use repr::error::Result;
 use repr::{GlobalId, SqlError, SqlState};
-use state::catalog::external::External;
-use state::catalog::source::{Generator, TableOrigin};
-use state::catalog::{Column, Item, Origin};
 use state::command::CatalogOp;
 use std::sync::Arc;
 

@@ -11,16 +11,17 @@ use crate::adapter::run::query::view::TableView;
 use crate::adapter::session::Session;
 use crate::adapter::session::numbers::CURRENT;
 use crate::adapter::session::registry::Known;
+use catalog::access::READ_ALL_STATS;
+use catalog::{Catalog, SequencePosition};
 use plan::scalar::catalog_fns::{CatalogFns, FunctionPart, PrivilegeOf, RegKind, Visible};
-use planner::builtin::{self, BuiltinCtx, Table};
+use planner::builtin;
 use planner::statement::rights::Guard;
 use repr::error::Result;
 use repr::{Datum, EnumType, GlobalId, PgTimestamp, RelationDesc, Row, SqlError};
-use state::Catalog;
-use state::catalog::SequencePosition;
-use state::catalog::access::READ_ALL_STATS;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use system_catalog::BuiltinCtx;
+use system_catalog::table::Table;
 
 /// Functions that read the catalog. Records whether one was called: after constant folding, the
 /// plan no longer shows that it depends on the catalog.
@@ -159,21 +160,21 @@ impl Session {
             state: None,
         };
         let counted = |rows: Vec<Row>| rows.into_iter().map(|row| (row, 1)).collect();
-        if builtin::is_of_catalog(id) {
+        if system_catalog::is_of_catalog(id) {
             let seen = Seen {
                 id,
                 database: self.context.database.clone(),
                 search_path: search_path.clone(),
                 reader: reader.map(|_| self.context.role().to_owned()),
             };
-            let compute = || counted(builtin::rows(id, &ctx).unwrap_or_default());
+            let compute = || counted(system_catalog::rows(id, &ctx).unwrap_or_default());
             return Ok(self.adapter.system_relations.get(catalog, seen, compute));
         }
         let ctx = BuiltinCtx {
             state: Some(&view.state),
             ..ctx
         };
-        let rows = match builtin::rows(id, &ctx) {
+        let rows = match system_catalog::rows(id, &ctx) {
             Some(rows) => rows,
             None => self.node_rows(id, &ctx, view)?,
         };
@@ -231,7 +232,11 @@ impl Session {
                 node::server_authority(&self.adapter, &view.state, &mut table);
             }
             "pg_sequences" => {
-                builtin::pg_sequences(ctx, |id| self.readable_position(id, catalog), &mut table);
+                system_catalog::sequence::pg_sequences(
+                    ctx,
+                    |id| self.readable_position(id, catalog),
+                    &mut table,
+                );
             }
             "mz_sequence_values" => self.sequence_rows(catalog, &mut table),
             "pg_locks" => {
@@ -315,7 +320,9 @@ impl Session {
                     "datid",
                     catalog
                         .database_by_name(&database)
-                        .map_or(Datum::Null, |d| Datum::Oid(builtin::database_oid(d.id))),
+                        .map_or(Datum::Null, |d| {
+                            Datum::Oid(system_catalog::environment::database_oid(d.id))
+                        }),
                 ),
                 ("datname", Datum::String(&database)),
                 ("pid", Datum::Int32(pid)),

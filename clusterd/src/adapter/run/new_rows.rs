@@ -3,13 +3,12 @@
 
 use crate::adapter::session::Session;
 use crate::adapter::transaction::rejection::violated;
+use catalog::{Catalog, Item};
+use optimizer::optimize::looks_into_catalog;
 use plan::scalar::EvalCtx;
-use planner::optimize::looks_into_catalog;
 use planner::statement::{Broken, RowRules};
 use repr::error::{Result, Violated};
 use repr::{Row, SqlError};
-use state::Catalog;
-use state::catalog::Item;
 use std::sync::Arc;
 
 /// The rules of one table, for the rows of one statement.
@@ -89,7 +88,7 @@ impl NewRows {
 
     fn refusal(&self, broken: Broken<'_>, row: &Row) -> SqlError {
         let columns = self.table.columns().unwrap_or_default();
-        let text = |(datum, column): (repr::Datum<'_>, &state::catalog::Column)| {
+        let text = |(datum, column): (repr::Datum<'_>, &catalog::Column)| {
             (!datum.is_null()).then(|| repr::format::to_text(&column.ty, datum, &self.ctx.format))
         };
         let values = row.iter().zip(columns);

@@ -9,16 +9,16 @@ use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
 use bootstrap::Token;
+use catalog::Cluster;
 use planner::Plan;
-use planner::ast::{ChangeNode, NodeChange, RenewKeys};
 use repr::error::Result;
 use repr::{Datum, NodeId, Notice, Row, SqlError, SqlState};
-use state::catalog::Cluster;
 use state::command::NodeOp;
 use state::keys::KeyOp;
 use state::{Command, Node, NodeStatus, Outcome, State};
 use std::sync::Arc;
 use std::time::Duration;
+use syntax::ast::{ChangeNode, NodeChange, RenewKeys};
 
 /// How long a new join token waits for a new authority.
 const AUTHORITY_WITHIN: Duration = Duration::from_secs(5);

@@ -28,22 +28,22 @@ use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{Block, Queued};
 use crate::lead::{PeekRequest, TransientQuery};
+use catalog::{Catalog, ItemKind};
 use controller::desired::name_imports;
-use plan::mfp::MfpPlan;
-use plan::{Dataflow, Finishing, Mfp, ScalarExpr, eval, once};
-use planner::ast::SnapshotId;
-use planner::optimize::{
+use once;
+use optimizer::optimize::{
     BoundAccess, BoundPath, BoundSelect, Execution, SelectExec, SelectPath, TableAccess,
     is_row_by_row, row_by_row,
 };
+use plan::mfp::MfpPlan;
+use plan::{Dataflow, Finishing, Mfp, ScalarExpr, eval};
 use planner::statement::{AsOfPlan, Effect};
 use repr::error::{ErrorKind, Result};
 use repr::{ColumnType, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
-use state::Catalog;
-use state::catalog::ItemKind;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use syntax::ast::SnapshotId;
 
 /// Tables with up to this many rows are scanned without `block_in_place`.
 const INLINE_SCAN_ROWS: u64 = 10_000;

@@ -10,9 +10,9 @@ use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::scratch::gap;
+use catalog::Item;
 use plan::memory::Share;
 use repr::{Datum, Diff, GlobalId, Row, ShardId, SqlError};
-use state::catalog::Item;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 

@@ -4,16 +4,16 @@
 
 use crate::adapter::Adapter;
 use crate::adapter::session::Session;
-use planner::builtin::privileges_text;
-use planner::names::quote;
+use catalog::external::{External, ExternalKind};
+use catalog::logins::{AccessToken, ClientOrigin, LoginRule};
+use catalog::{Catalog, Item, ItemKind, Subject};
 use repr::{GlobalId, Level, RoleId, SchemaId};
+use state::Outcome;
 use state::audit::AuditEvent;
-use state::catalog::external::{External, ExternalKind};
-use state::catalog::logins::{AccessToken, ClientOrigin, LoginRule};
-use state::catalog::{Item, ItemKind, Subject};
 use state::command::CatalogOp;
-use state::{Catalog, Outcome};
 use std::sync::Arc;
+use syntax::name::quote;
+use system_catalog::acl::privileges_text;
 
 /// A transaction that changes more notes how many more.
 const EVENTS_MAX: usize = 100;

@@ -3,19 +3,20 @@
 
 use crate::adapter::run::introspection::Watched;
 use crate::adapter::session::settings::Settings;
+use catalog::Catalog;
+use catalog::session::Session;
+use optimizer::optimize::Execution;
 use plan::scalar::EvalCtx;
 use plan::scalar::catalog_fns::{CatalogFns, has_names};
 use planner::SessionView;
-use planner::builtin::CatalogFunctions;
-use planner::optimize::Execution;
 use planner::session::PG_TEMP;
 use repr::error::Result;
 use repr::format::{ByteaOutput, DateOrder, DateStyle, FormatCtx, IntervalStyle};
 use repr::{RelationDesc, RoleId, SchemaId, SqlError, SqlState, TimeZone, Timestamp};
-use state::command::Session;
-use state::{Catalog, State};
+use state::State;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
+use system_catalog::functions::CatalogFunctions;
 
 pub struct Context {
     session: Session,

@@ -5,11 +5,12 @@
 //! retried. If too many are waiting, or if the node stops, some are not reported. This costs a
 //! little memory until the gateway's next start, which ends all its earlier sessions.
 
+use catalog::session::{Gateway, Session};
 use host::Clock;
 use host::metrics::{IntCounter, counter};
 use repr::SqlError;
 use repr::error::ErrorKind;
-use state::command::{Command, Gateway, Session};
+use state::command::Command;
 use std::time::Duration;
 use tokio::sync::mpsc;
 

@@ -1,7 +1,8 @@
 //! What a session knows of its locks. ENV's state has the locks themselves.
 
+use catalog::lock_mode::LockMode;
 use plan::scalar::sequence_calls::SequenceCall;
-use state::lock::{LockMode, LockObject};
+use state::lock::LockObject;
 use std::collections::BTreeMap;
 
 #[derive(Default)]

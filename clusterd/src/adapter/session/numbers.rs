@@ -5,9 +5,9 @@
 //! no gaps.
 
 use crate::adapter::sequences::Numbers;
+use catalog::Catalog;
+use catalog::grants::Privileges;
 use repr::{GlobalId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::grants::Privileges;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// `nextval` needs one of these.

@@ -4,16 +4,14 @@
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::read_point::ReadPoint;
+use catalog::grants::Privileges;
+use catalog::{Catalog, DEFAULT_ROLE, Subject};
 use host::Instant;
 use parking_lot::Mutex;
 use planner::statement::rights::{Guard, Needs};
 use repr::error::Result;
 use repr::{GlobalId, Level, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::Subject;
-use state::catalog::grants::Privileges;
 use state::command::{CatalogOp, Check};
-use state::state::DEFAULT_ROLE;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -273,7 +271,7 @@ fn may_become(catalog: &Catalog, user: &str, value: &str) -> Result<()> {
     }
 }
 
-fn role_named<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a state::catalog::Role> {
+fn role_named<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a catalog::Role> {
     let role = catalog.role_by_name(name);
     let missing = || {
         SqlError::new(
@@ -293,7 +291,7 @@ pub(crate) fn is_identity(name: &str) -> bool {
 
 /// The privileges that ALTER DEFAULT PRIVILEGES has for new objects.
 pub(crate) fn default_grants(catalog: &Catalog, ops: &[CatalogOp]) -> Vec<CatalogOp> {
-    use state::catalog::grants::DefaultsFor;
+    use catalog::grants::DefaultsFor;
     let found = ops.iter().filter_map(|op| {
         let (on, kind, schema, owner) = match op {
             CatalogOp::CreateItem(item) => {

@@ -7,7 +7,6 @@ use crate::adapter::mail::Mail;
 use parking_lot::Mutex;
 use plan::memory::{Account, Charge};
 use planner::session::display_name;
-use planner::similar::{closest_of_many, did_you_mean_setting};
 use repr::error::Result;
 use repr::{Encoding, PgTimestamp, SqlError, SqlState};
 use std::borrow::Cow;
@@ -15,6 +14,7 @@ use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
+use syntax::similar::{closest_of_many, did_you_mean_setting};
 use value::Value;
 
 /// Definition of one setting.
@@ -1385,7 +1385,7 @@ fn check_date_style(value: &str, current: &str) -> std::result::Result<String, S
 pub fn setting_text(name: &str, values: &[String]) -> String {
     match name.eq_ignore_ascii_case("search_path") {
         true => {
-            let quoted: Vec<String> = values.iter().map(|v| planner::names::quote(v)).collect();
+            let quoted: Vec<String> = values.iter().map(|v| syntax::name::quote(v)).collect();
             quoted.join(", ")
         }
         false => values.join(", "),

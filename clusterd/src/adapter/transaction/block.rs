@@ -4,11 +4,11 @@ use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::{Block, Transaction};
-use planner::ast::{
-    IsolationLevel, ONE_PHASE, SnapshotId, Statement, TransactionMode, TransactionScope,
-};
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
+use syntax::ast::{
+    IsolationLevel, ONE_PHASE, SnapshotId, Statement, TransactionMode, TransactionScope,
+};
 
 impl Session {
     pub(crate) fn reset_transaction(&mut self, block: Block) {
@@ -348,7 +348,7 @@ pub(crate) fn ends_transaction(statement: &Statement) -> bool {
     )
 }
 
-pub(crate) fn is_end_of_transaction(statements: &[planner::Parsed]) -> bool {
+pub(crate) fn is_end_of_transaction(statements: &[syntax::parse::Parsed]) -> bool {
     statements.iter().all(|p| ends_transaction(&p.statement))
 }
 

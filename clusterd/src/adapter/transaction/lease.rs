@@ -6,10 +6,11 @@
 //! second and only moves forward. A subscription needs the history since its last progress.
 
 use crate::env::Env;
+use catalog::session::Gateway;
 use host::Clock;
 use parking_lot::Mutex;
 use repr::Timestamp;
-use state::command::{Command, Gateway};
+use state::command::Command;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

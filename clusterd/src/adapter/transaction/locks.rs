@@ -15,12 +15,11 @@ use crate::adapter::transaction::fair::Contended;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{Block, Queued, consolidate};
 use crate::error::unknown_outcome;
+use catalog::lock_mode::LockMode;
 use repr::error::Result;
 use repr::{Diff, Row, ShardId, SqlError, SqlState};
 use state::command::{CatalogOp, Check, Write};
-use state::lock::{
-    LockMode, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock,
-};
+use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock};
 use state::{Outcome, State, Txn};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -53,8 +52,8 @@ pub(crate) enum Unlocked {
 
 impl Session {
     /// The name of this session in ENV's state.
-    pub(crate) fn identity(&self) -> state::command::Session {
-        state::command::Session {
+    pub(crate) fn identity(&self) -> catalog::session::Session {
+        catalog::session::Session {
             gateway: self.adapter.gateway,
             number: self.key.number,
         }

@@ -3,12 +3,12 @@
 use crate::adapter::session::Session;
 use crate::adapter::transaction::locks::refused;
 use crate::error::unknown_outcome;
+use catalog::rules::Rule;
+use catalog::{Catalog, Item, ItemKind, KeyConstraint};
 use planner::statement::{broken_rule, key_parts};
 use repr::error::Violated;
 use repr::{Row, ShardId, SqlError, SqlState, SqlType};
-use state::catalog::rules::Rule;
-use state::catalog::{Item, ItemKind, KeyConstraint};
-use state::{Catalog, Outcome, State};
+use state::{Outcome, State};
 
 impl Session {
     /// Converts the outcome of a rejected transaction or step into an error. `state` is the state

@@ -5,9 +5,9 @@ use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{
     Block, TRANSACTION_BYTES_MAX, consolidate, transaction_too_large,
 };
+use catalog::Item;
 use repr::error::Result;
 use repr::{Diff, Level, NumericError, Row, ShardId, SqlError};
-use state::catalog::Item;
 use state::command::{Command, Token, Write};
 use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
 use state::{Batch, Outcome, Txn};

@@ -4,9 +4,8 @@
 //! to a change of the catalog waits for the commit: the numbers of sequences that the transaction has
 //! created or started again.
 
+use catalog::{Catalog, Sequence, SequencePosition};
 use repr::GlobalId;
-use state::Catalog;
-use state::catalog::{Sequence, SequencePosition};
 use state::command::{CatalogOp, Check};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,10 +5,10 @@ use crate::adapter::run::needs_read_point;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::read_point::ReadPoint;
-use planner::ast::Statement;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
 use std::time::Duration;
+use syntax::ast::Statement;
 
 /// How long a `serializable` read waits for this node to apply the session's own last commit.
 const OWN_COMMITS_WITHIN: Duration = Duration::from_secs(2);

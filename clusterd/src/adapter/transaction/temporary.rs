@@ -2,12 +2,12 @@
 
 use crate::adapter::session::Session;
 use crate::adapter::transaction::Block;
+use catalog::temporary::OnCommit;
+use catalog::{Catalog, Item};
 use repr::error::Result;
 use repr::{GlobalId, SchemaId, SqlError};
-use state::catalog::Item;
-use state::catalog::temporary::OnCommit;
+use state::Txn;
 use state::command::CatalogOp;
-use state::{Catalog, Txn};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -1,9 +1,9 @@
 //! Peers that violate the protocol.
 
-use super::frame::Frame;
-use super::hello::{CLOSED_MALFORMED, CLOSED_REJECTED, Hello};
 use super::*;
 use crate::logged::{self, until_logged};
+use crate::quic::frame::Frame;
+use crate::quic::hello::{CLOSED_MALFORMED, CLOSED_REJECTED, Hello};
 use bytes::BytesMut;
 use host::Rng;
 use host::sim::SimRng;

@@ -133,7 +133,7 @@ impl AggregateFunc {
     }
 
     /// The aggregate of values that are taken in this order.
-    pub(crate) fn eval<'a>(
+    pub fn eval<'a>(
         &self,
         values: impl Iterator<Item = (Datum<'a>, Diff)>,
         arena: &'a RowArena,

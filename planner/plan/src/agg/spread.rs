@@ -88,7 +88,7 @@ impl Float {
     }
 
     /// Adds copies of a value, which have no spread of their own.
-    pub(crate) fn add(&mut self, value: f64, copies: f64) -> Result<(), SqlError> {
+    pub fn add(&mut self, value: f64, copies: f64) -> Result<(), SqlError> {
         if copies == 0.0 {
             return Ok(());
         }

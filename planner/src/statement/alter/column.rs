@@ -6,10 +6,7 @@
 use super::Draft;
 use super::constraint::{depends, is_planned, still_needed};
 use super::names::Renaming;
-use crate::ast::sql::{ColumnDef, ColumnOption, ColumnOptionDef, Ident};
-use crate::ast::{ConstraintNotes, position};
 use crate::hir::HirScalar;
-use crate::parse::fold;
 use crate::query::QueryPlanner;
 use crate::query::mentions::Mentions;
 use crate::statement::drawn::over_row_number;
@@ -20,11 +17,13 @@ use crate::statement::table::COLUMNS_MAX;
 use crate::statement::types::domain::inherited_default;
 use crate::statement::{AddedColumn, ParamTypes, StatementPlanner};
 use crate::types::Declared;
+use catalog::rules::{Part, Rule};
+use catalog::{Catalog, Column, Item, ItemKind, KeyConstraintKind};
 use repr::{GlobalId, Notice, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::rules::{Part, Rule};
-use state::catalog::{Column, Item, ItemKind, KeyConstraintKind};
 use std::sync::Arc;
+use syntax::ast::sql::{ColumnDef, ColumnOption, ColumnOptionDef, Ident};
+use syntax::ast::{ConstraintNotes, position};
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     pub(super) fn add_column(

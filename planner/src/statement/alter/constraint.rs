@@ -1,21 +1,20 @@
 //! ADD, VALIDATE and DROP CONSTRAINT.
 
 use super::Draft;
-use crate::ast::sql::{ConstraintUsingIndex, Ident, TableConstraint};
-use crate::ast::{ConstraintNotes, position};
-use crate::builtin::keys_of;
-use crate::parse::fold;
 use crate::statement::other::item_kind;
 use crate::statement::rules::key::remove_key;
 use crate::statement::rules::{RuleDrafts, deferral};
 use crate::statement::table::{KeyDraft, table_constraint};
 use crate::statement::{StatementPlanner, plan_stored_query};
 use crate::types::equality::check_index;
+use catalog::item::keys_of;
+use catalog::rules::{Deferral, Rule};
+use catalog::{Catalog, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use repr::{GlobalId, Notice, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::rules::{Deferral, Rule};
-use state::catalog::{Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use std::sync::Arc;
+use syntax::ast::sql::{ConstraintUsingIndex, Ident, TableConstraint};
+use syntax::ast::{ConstraintNotes, position};
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     pub(super) fn add_constraint(
@@ -349,7 +348,7 @@ impl Draft {
 }
 
 /// The primary keys that a view needs: those that determine columns beside its GROUP BY.
-pub(crate) fn keys_of_view(catalog: &Catalog, view: &Item) -> Vec<GlobalId> {
+pub fn keys_of_view(catalog: &Catalog, view: &Item) -> Vec<GlobalId> {
     let groups = |sql: &str| sql.to_uppercase().contains("GROUP");
     if !view.query_sql().is_some_and(groups) {
         return vec![];

@@ -1,14 +1,14 @@
 //! ALTER COLUMN: SET and DROP DEFAULT, DROP EXPRESSION, SET and DROP NOT NULL.
 
 use super::Draft;
-use crate::ast::position;
-use crate::ast::sql::{Expr, Ident};
 use crate::statement::StatementPlanner;
 use crate::statement::rules::generation_of;
 use crate::statement::sequence::text::identity_of;
+use catalog::ColumnDefault;
+use catalog::rules::Rule;
 use repr::{Notice, SqlError, SqlState};
-use state::catalog::ColumnDefault;
-use state::catalog::rules::Rule;
+use syntax::ast::position;
+use syntax::ast::sql::{Expr, Ident};
 
 impl StatementPlanner<'_> {
     /// The default holds for new rows only.
@@ -108,7 +108,7 @@ impl StatementPlanner<'_> {
             );
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let primary = |key: &&state::catalog::KeyConstraint| key.kind.is_primary();
+        let primary = |key: &&catalog::KeyConstraint| key.kind.is_primary();
         let mut primary = draft.table.keys.iter().filter(primary);
         if primary.any(|key| key.columns.contains(&at)) {
             let name = &draft.table.columns[at].name;

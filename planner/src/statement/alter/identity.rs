@@ -1,9 +1,6 @@
 //! Sequences that come and go with columns: identity columns, and serial columns of tables with rows.
 
 use super::Draft;
-use crate::ast::sql::{ColumnDef, Ident};
-use crate::ast::{SequenceOption, position};
-use crate::error::unsupported_feature;
 use crate::func;
 use crate::hir::HirScalar;
 use crate::query::QueryPlanner;
@@ -14,8 +11,11 @@ use crate::statement::sequence::text::{default_of, identity_of, relations_in, se
 use crate::statement::{AddedColumn, AlterSequencePlan, ParamTypes, StatementPlanner};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use catalog::{ColumnDefault, Identity, Item, ItemKind, Sequence};
 use repr::{Datum, GlobalId, Notice, SqlError, SqlState, SqlType};
-use state::catalog::{ColumnDefault, Identity, Item, ItemKind, Sequence};
+use syntax::ast::sql::{ColumnDef, Ident};
+use syntax::ast::{SequenceOption, position};
+use syntax::error::unsupported_feature;
 
 impl StatementPlanner<'_> {
     /// ADD GENERATED AS IDENTITY.

@@ -1,18 +1,18 @@
 //! CREATE UNIQUE INDEX: a table gets a key that is not a constraint.
 
 use super::Draft;
-use crate::ast::CreateIndex;
-use crate::error::unsupported_feature;
 use crate::names::item_desc;
 use crate::statement::rules::is_immutable;
 use crate::statement::rules::key::mark;
 use crate::statement::table::COLUMNS_MAX;
 use crate::statement::{AddedColumn, Plan, StatementPlanner};
+use catalog::rules::{GeneratedColumn, Rule};
+use catalog::{Column, IndexKey, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use plan::ScalarExpr;
 use repr::{SqlError, SqlState, SqlType};
-use state::catalog::rules::{GeneratedColumn, Rule};
-use state::catalog::{Column, IndexKey, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use std::sync::Arc;
+use syntax::ast::CreateIndex;
+use syntax::error::unsupported_feature;
 
 impl StatementPlanner<'_> {
     /// `exprs` are the keys over the columns of the table.
@@ -74,7 +74,7 @@ impl StatementPlanner<'_> {
             },
             columns,
         });
-        self.finish_draft(draft, crate::ast::ObjectKind::Table, Some("CREATE INDEX"))
+        self.finish_draft(draft, syntax::ast::ObjectKind::Table, Some("CREATE INDEX"))
     }
 }
 

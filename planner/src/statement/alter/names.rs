@@ -6,8 +6,6 @@
 //! new name is that of something else in the query, the relation becomes a subquery in which
 //! what the query uses has its old name.
 
-use crate::names::quote;
-use crate::parse::token_places;
 use crate::query::mentions::{
     ColumnMention, EnumMention, FieldMention, Mentions, OutputMention, RelationMention,
 };
@@ -19,16 +17,17 @@ use crate::statement::stored::{
 };
 use crate::statement::types::usage::{text_of_rule, texts_of, texts_of_type};
 use crate::types::declared::full_name;
+use catalog::rules::{CheckRule, GeneratedColumn, Rule};
+use catalog::types::UserType;
+use catalog::{Catalog, Item, ItemKind};
 use plan::scalar::func::quote_literal;
 use repr::format::to_text;
 use repr::{FormatCtx, GlobalId, RowArena, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::rules::{CheckRule, GeneratedColumn, Rule};
-use state::catalog::types::UserType;
-use state::catalog::{Item, ItemKind};
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use syntax::name::quote;
+use syntax::parse::token_places;
 
 /// Two catalogs with the same objects, some of which have other names in the second one.
 #[derive(Clone, Copy)]

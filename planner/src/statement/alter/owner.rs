@@ -1,20 +1,20 @@
 //! OWNER TO and SET SCHEMA.
 
 use super::names::with_new_texts;
-use crate::ast::sql::Ident;
-use crate::ast::{AlterAction, ObjectKind, position};
-use crate::names::{Name, is_system_schema};
-use crate::parse::fold;
+use crate::names::is_system_schema;
 use crate::statement::other::item_kind;
 use crate::statement::role::{RolePlan, predefined_too_early};
 use crate::statement::temporary::{check_lasting, check_move};
 use crate::statement::{AlterPlan, Plan, StatementPlanner};
+use catalog::grants::Privileges;
+use catalog::{Catalog, Item, ItemKind, Schema};
 use repr::{GlobalId, RoleId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::grants::Privileges;
-use state::catalog::{Item, ItemKind, Schema};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::sql::Ident;
+use syntax::ast::{AlterAction, ObjectKind, position};
+use syntax::name::Name;
+use syntax::parse::fold;
 
 impl StatementPlanner<'_> {
     /// The role of this name; CURRENT_USER and the like mean the session's.

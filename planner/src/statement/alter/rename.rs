@@ -2,20 +2,20 @@
 
 use super::names::{rules_with_new_texts, with_new_texts};
 use super::{AlterPlan, skipped};
-use crate::ast::sql::Ident;
-use crate::ast::{ObjectKind, Rename, position};
-use crate::error::unsupported_feature;
-use crate::names::{Name, PathEntry, is_system_schema, quote};
-use crate::parse::fold;
+use crate::names::{PathEntry, is_system_schema};
 use crate::statement::drop::skipping;
 use crate::statement::temporary::check_lasting;
 use crate::statement::types::usage::{text_of_rule, texts_of, texts_of_type};
 use crate::statement::{Plan, StatementPlanner, create_sql};
+use catalog::{Catalog, Database, Item, ItemKind, Schema};
 use repr::{GlobalId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::{Database, Item, ItemKind, Schema};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use syntax::ast::sql::Ident;
+use syntax::ast::{ObjectKind, Rename, position};
+use syntax::error::unsupported_feature;
+use syntax::name::{Name, quote};
+use syntax::parse::fold;
 
 impl<'a> StatementPlanner<'a> {
     pub(in crate::statement) fn rename(&self, rename: &Rename) -> Result<Plan, SqlError> {

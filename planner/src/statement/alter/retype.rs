@@ -5,8 +5,6 @@
 
 use super::Draft;
 use super::column::uses_column;
-use crate::ast::position;
-use crate::ast::sql::{DataType, Expr, Ident, ObjectName, Spanned};
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::names::Relation;
@@ -24,10 +22,11 @@ use crate::types::Declared;
 use crate::types::cast::{CastContext, is_string};
 use crate::types::coerce::{CoerceError, Typed};
 use crate::types::declared::type_sql;
+use catalog::rules::{GeneratedColumn, Part, Rule};
+use catalog::{Catalog, ItemKind};
 use repr::{SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::ItemKind;
-use state::catalog::rules::{GeneratedColumn, Part, Rule};
+use syntax::ast::position;
+use syntax::ast::sql::{DataType, Expr, Ident, ObjectName, Spanned};
 
 impl StatementPlanner<'_> {
     pub(super) fn set_type(
@@ -207,7 +206,7 @@ impl StatementPlanner<'_> {
             }
             CoerceError::Other(error) => error,
         })?;
-        let expr = crate::parse::parse_expr(&default.sql)?;
+        let expr = syntax::parse::parse_expr(&default.sql)?;
         let own = planner.scalar(&expr, &Scope::default(), "DEFAULT expressions")?;
         let is_of_old_type = own.ty.without_typmod() == old.ty;
         if is_of_old_type || is_number(&expr) || old.ty.same_base(ty) || keeps_values(&old.ty, ty) {
@@ -240,7 +239,7 @@ fn no_cast(column: &str, ty: &SqlType, has_using: bool) -> SqlError {
             format!("column \"{column}\""),
             format!(
                 "You might need to specify \"USING {}::{ty}\".",
-                crate::names::quote(column)
+                syntax::name::quote(column)
             ),
         ),
     };
@@ -253,7 +252,7 @@ fn is_number(expr: &Expr) -> bool {
     match expr {
         Expr::Value(value) => matches!(
             value.value,
-            crate::ast::sql::Value::Number(..) | crate::ast::sql::Value::Boolean(_)
+            syntax::ast::sql::Value::Number(..) | syntax::ast::sql::Value::Boolean(_)
         ),
         Expr::UnaryOp { expr, .. } => is_number(expr),
         _ => false,

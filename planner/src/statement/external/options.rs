@@ -1,8 +1,8 @@
 //! The options that each kind of connection has.
 
-use crate::error::unsupported_feature;
+use catalog::external::{Connection, ConnectionValue, System};
 use repr::{SqlError, SqlState};
-use state::catalog::external::{Connection, ConnectionValue, System};
+use syntax::error::unsupported_feature;
 
 /// What an option of a connection may be.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -93,7 +93,7 @@ fn options_of(system: System) -> impl Iterator<Item = &'static (&'static str, Al
 }
 
 /// As SHOW CONNECTIONS calls it.
-pub(crate) fn system_name(system: System) -> &'static str {
+pub fn system_name(system: System) -> &'static str {
     match system {
         System::Postgres => "postgres",
         System::MySql => "mysql",

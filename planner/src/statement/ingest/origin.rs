@@ -1,17 +1,16 @@
 //! What comes after FROM in CREATE SOURCE: planned, and as text again.
 
 use super::webhook::webhook_sql;
-use crate::ast::{OptionValue, SourceFrom, WithOption};
-use crate::error::unsupported_feature;
 use crate::statement::StatementPlanner;
 use crate::statement::external::{external_sql, literal};
+use catalog::external::System;
+use catalog::source::{Generator, GeneratorKind, KafkaSource, PostgresSource};
+use catalog::topic::Start;
+use catalog::{Catalog, Origin, Source};
 use repr::{GlobalId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::external::System;
-use state::catalog::source::{Generator, GeneratorKind, KafkaSource, PostgresSource};
-use state::catalog::topic::Start;
-use state::catalog::{Origin, Source};
 use std::str::FromStr;
+use syntax::ast::{OptionValue, SourceFrom, WithOption};
+use syntax::error::unsupported_feature;
 
 /// Kafka's limit.
 const TOPIC_BYTES_MAX: usize = 249;

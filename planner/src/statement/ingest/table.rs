@@ -1,15 +1,14 @@
 //! The item of a table that a source writes.
 
-use crate::names::quote;
 use crate::statement::create_sql;
 use crate::statement::external::qualified;
 use crate::statement::taken::free_name;
+use catalog::rules::{Attribute, Declared, Part, Rule};
+use catalog::source::{MySqlTable, PostgresTable, TableOrigin, UpstreamTable};
+use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
 use repr::{GlobalId, RoleId, SchemaId, ShardId};
-use state::Catalog;
-use state::catalog::rules::{Attribute, Declared, Part, Rule};
-use state::catalog::source::{MySqlTable, PostgresTable, TableOrigin, UpstreamTable};
-use state::catalog::{Column, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
 use std::collections::BTreeSet;
+use syntax::name::quote;
 
 pub struct NewTable {
     pub into: (SchemaId, String),

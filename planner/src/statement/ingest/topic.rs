@@ -1,14 +1,14 @@
 //! Tables for the messages of a Kafka topic.
 
 use super::WantedTables;
-use crate::ast::sql::ObjectName;
-use crate::ast::{FormatClause, MessageClauses};
-use crate::names::Name;
 use crate::statement::StatementPlanner;
 use crate::statement::temporary::check_lasting;
+use catalog::external::System;
+use catalog::topic::{Envelope, Included};
 use repr::{GlobalId, SchemaId, SqlError};
-use state::catalog::external::System;
-use state::catalog::topic::{Envelope, Included};
+use syntax::ast::sql::ObjectName;
+use syntax::ast::{FormatClause, MessageClauses};
+use syntax::name::Name;
 
 /// Its columns are known when the session has the schemas.
 #[derive(Clone, Debug, PartialEq)]

@@ -1,23 +1,22 @@
 //! CREATE SOURCE FROM WEBHOOK.
 
 use super::Connector;
-use crate::ast::{CheckValue, CheckVariable, ObjectKind, WebhookClauses};
 use crate::lower::lower_scalar;
-use crate::names::{Name, quote};
-use crate::parse::stored::has_subquery;
 use crate::query::desc_scope;
 use crate::statement::external::{external_sql, literal};
 use crate::statement::stored::stored_session;
 use crate::statement::temporary::TemporaryPlan;
 use crate::statement::{CreateItemPlan, Plan, StatementPlanner};
 use crate::types::cast::CastContext;
+use catalog::webhook::{BodyFormat, Check, Variable, VariableValue, Webhook};
+use catalog::{Catalog, Column, ItemKind, Origin, Source};
 use plan::ScalarExpr;
 use plan::scalar::Unmaterializable;
 use repr::{ColumnType, Notice, RelationDesc, ShardId, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::webhook::{BodyFormat, Check, Variable, VariableValue, Webhook};
-use state::catalog::{Column, ItemKind, Origin, Source};
 use std::collections::BTreeSet;
+use syntax::ast::{CheckValue, CheckVariable, ObjectKind, WebhookClauses};
+use syntax::name::{Name, quote};
+use syntax::parse::stored::has_subquery;
 
 impl StatementPlanner<'_> {
     pub(super) fn webhook(
@@ -178,7 +177,7 @@ pub fn plan_webhook_check(catalog: &Catalog, check: &Check) -> Result<ScalarExpr
         };
         (variable.name.clone(), ColumnType::new(ty, false))
     }));
-    let expr = crate::parse::parse_expr(&check.sql)?;
+    let expr = syntax::parse::parse_expr(&check.sql)?;
     // Without a database it can name nothing that could be dropped.
     let mut condition = stored_session(catalog, "", |session| {
         let planner = crate::query::QueryPlanner::of_stored(session);

@@ -19,11 +19,10 @@
 use crate::statement::{
     CopyToSource, DeclareSource, MergeKind, Plan, SelectPlan, is_given, plan_ordered_query,
 };
+use catalog::grants::Privileges;
+use catalog::{Catalog, Item, ItemKind};
 use plan::Mir;
 use repr::{GlobalId, RoleId, SqlError};
-use state::Catalog;
-use state::catalog::grants::Privileges;
-use state::catalog::{Item, ItemKind};
 use std::collections::BTreeSet;
 
 /// What a statement needs.
@@ -96,7 +95,7 @@ impl Needs {
         self.0.iter()
     }
 
-    pub(crate) fn extend(&mut self, other: &Needs) {
+    pub fn extend(&mut self, other: &Needs) {
         self.0.extend(&other.0);
     }
 
@@ -111,7 +110,7 @@ impl Needs {
         }
     }
 
-    pub(crate) fn read(&mut self, relation: GlobalId) {
+    pub fn read(&mut self, relation: GlobalId) {
         self.add(
             Holder::Session,
             relation,
@@ -132,7 +131,7 @@ impl Needs {
         Needs(self.0.iter().map(|need| Need { by, ..*need }).collect())
     }
 
-    pub(crate) fn lock(&mut self, relation: GlobalId, enough: Privileges) {
+    pub fn lock(&mut self, relation: GlobalId, enough: Privileges) {
         self.add(Holder::Session, relation, enough, AccessKind::Lock);
     }
 

@@ -1,10 +1,9 @@
 //! Names of constraints, as PostgreSQL chooses them.
 
-use crate::builtin::keys_of;
 use crate::statement::taken::free_name;
+use catalog::item::keys_of;
+use catalog::{Catalog, Item};
 use repr::{SchemaId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::Item;
 use std::collections::BTreeSet;
 
 /// The longest name, in bytes.

@@ -1,14 +1,15 @@
 //! What other statements have to know of foreign keys and UNIQUE indexes: DROP, TRUNCATE, SET CONSTRAINTS.
 
 use super::key::remove_key;
-use crate::ast::sql::ObjectName;
-use crate::ast::{Drop, ObjectKind};
-use crate::names::{Name, PathEntry};
+use crate::names::PathEntry;
 use crate::statement::{StatementPlanner, TableLoss, create_sql};
+use catalog::rules::{Deferral, ForeignKey};
+use catalog::{Item, ItemKind, KeyConstraint, Schema};
 use repr::{GlobalId, Notice, SqlError, SqlState};
-use state::catalog::rules::{Deferral, ForeignKey};
-use state::catalog::{Item, ItemKind, KeyConstraint, Schema};
 use std::sync::Arc;
+use syntax::ast::sql::ObjectName;
+use syntax::ast::{Drop, ObjectKind};
+use syntax::name::Name;
 
 impl<'a> StatementPlanner<'a> {
     /// The schemas in which a name without one is looked up, or its own.
@@ -33,7 +34,7 @@ impl<'a> StatementPlanner<'a> {
             let tables = catalog.items.with_key(&name.name);
             let mut tables = tables.filter(|table| table.schema == schema.id);
             tables.find_map(|item| {
-                let mut keys = crate::builtin::keys_of(item).iter();
+                let mut keys = catalog::item::keys_of(item).iter();
                 let named = keys.find(|key| key.name == name.name);
                 named.map(|key| (item, key))
             })

@@ -2,20 +2,20 @@
 
 use super::Subject;
 use super::constraint::Names;
-use crate::ast::position;
-use crate::ast::sql::{
+use crate::names::Relation;
+use crate::statement::StatementPlanner;
+use crate::types::cast::{CastContext, cast_context, is_string};
+use catalog::rules::{Action, Deferral, ForeignKey};
+use catalog::{Catalog, Item, ItemKind, KeyConstraint, Table};
+use repr::{GlobalId, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{
     ConstraintCharacteristics, ConstraintReferenceMatchKind, DeferrableInitial,
     ForeignKeyConstraint, Ident, ObjectName, ReferentialAction,
 };
-use crate::error::unsupported_feature;
-use crate::names::{Name, Relation, quote};
-use crate::parse::fold;
-use crate::statement::StatementPlanner;
-use crate::types::cast::{CastContext, cast_context, is_string};
-use repr::{GlobalId, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::rules::{Action, Deferral, ForeignKey};
-use state::catalog::{Item, ItemKind, KeyConstraint, Table};
+use syntax::error::unsupported_feature;
+use syntax::name::{Name, quote};
+use syntax::parse::fold;
 
 /// A FOREIGN KEY constraint as written.
 pub(in crate::statement) struct ForeignKeyDraft<'e> {
@@ -353,7 +353,7 @@ pub(in crate::statement) fn deferral(
 }
 
 /// The constraint as `pg_get_constraintdef` shows it. `with_schema`: the referenced table is named with its schema.
-pub(crate) fn foreign_key_definition(
+pub fn foreign_key_definition(
     catalog: &Catalog,
     table: &Table,
     key: &ForeignKey,
@@ -400,7 +400,7 @@ pub(crate) fn foreign_key_definition(
 }
 
 /// How the definition of a constraint ends.
-pub(crate) fn deferral_words(deferral: Deferral) -> &'static str {
+pub fn deferral_words(deferral: Deferral) -> &'static str {
     match deferral {
         Deferral::NotDeferrable => "",
         Deferral::InitiallyImmediate => " DEFERRABLE",

@@ -5,10 +5,10 @@
 //! contain, and a key with a NULL conflicts with nothing.
 
 use super::{generation_of, predicate_of};
-use crate::names::quote;
+use catalog::rules::Rule;
+use catalog::{Column, Item, KeyConstraint, Table};
 use repr::GlobalId;
-use state::catalog::rules::Rule;
-use state::catalog::{Column, Item, KeyConstraint, Table};
+use syntax::name::quote;
 
 /// A column of a key.
 #[derive(Clone, Debug, PartialEq)]

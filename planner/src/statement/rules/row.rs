@@ -1,7 +1,6 @@
 //! What every new row of a table passes, whatever writes it.
 
 use super::{boolean, generation};
-use crate::error::unsupported_feature;
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::names::item_desc;
@@ -13,12 +12,12 @@ use crate::statement::stored::{plan_default, stored_planner};
 use crate::statement::types::DomainRule;
 use crate::statement::types::domain::{conditions, field_conditions};
 use crate::types::cast::CastContext;
+use catalog::rules::Rule;
+use catalog::{Catalog, Item, ItemKind};
 use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use repr::{Row, RowArena, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::rules::Rule;
-use state::catalog::{Item, ItemKind};
+use syntax::error::unsupported_feature;
 
 /// The rules for new rows of one table, planned. Expressions are over the columns of the table.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -154,7 +153,7 @@ impl RowRules {
                 for rule in rules {
                     match rule {
                         Rule::Generated(rule) => {
-                            let expr = crate::parse::parse_expr(&rule.sql)?;
+                            let expr = syntax::parse::parse_expr(&rule.sql)?;
                             let typed = generation(planner, &expr, &scope)?;
                             let ty = &desc.types[rule.column].ty;
                             let context = CastContext::Assignment;
@@ -162,7 +161,7 @@ impl RowRules {
                             generated.push((rule.column, lower_scalar(value, &desc.types)?));
                         }
                         Rule::Check(rule) => {
-                            let expr = crate::parse::parse_expr(&rule.sql)?;
+                            let expr = syntax::parse::parse_expr(&rule.sql)?;
                             let condition = boolean(planner, &expr, &scope)?;
                             let condition = lower_scalar(condition, &desc.types)?;
                             checks.push((rule.name.clone(), condition));

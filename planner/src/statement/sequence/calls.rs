@@ -5,7 +5,6 @@
 //!
 //! That is only the same as in PostgreSQL for columns of the statement's own rows. Whatever else calls such a function is refused: each planned call has to be found here.
 
-use crate::error::unsupported_feature;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
 use crate::query::{QueryParts, QueryPlanner, SequenceUse};
@@ -14,6 +13,7 @@ use plan::scalar::sequence_calls::misplaced;
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
+use syntax::error::unsupported_feature;
 
 /// Values of rows that call sequence functions.
 #[derive(Clone, Debug, PartialEq)]

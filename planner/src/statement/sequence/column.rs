@@ -2,17 +2,17 @@
 
 use super::options::{Options, range};
 use super::{StatementPlanner, check_level, item, text};
-use crate::ast::sql::{ColumnDef, ColumnOption, DataType, GeneratedAs};
-use crate::ast::{Overriding, SequenceOption, position};
 use crate::hir::HirScalar;
-use crate::names::Name;
-use crate::parse::identity_options;
 use crate::query::QueryPlanner;
 use crate::statement::taken::{TakenNames, free_name};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use catalog::{Column, Identity, Item, Sequence, SequenceOwner};
 use repr::{Datum, GlobalId, SqlError, SqlState, SqlType};
-use state::catalog::{Column, Identity, Item, Sequence, SequenceOwner};
+use syntax::ast::sql::{ColumnDef, ColumnOption, DataType, GeneratedAs};
+use syntax::ast::{Overriding, SequenceOption, position};
+use syntax::name::Name;
+use syntax::parse::sequence::identity_options;
 
 /// A sequence that is made together with its column.
 pub(in crate::statement) struct ColumnSequence {

@@ -1,10 +1,10 @@
 //! The options of a sequence, checked in PostgreSQL's order and words.
 
-use crate::ast::SequenceOption;
-use crate::ast::sql::ObjectName;
 use crate::types::resolve_type;
+use catalog::Sequence;
 use repr::{SqlError, SqlState, SqlType};
-use state::catalog::Sequence;
+use syntax::ast::SequenceOption;
+use syntax::ast::sql::ObjectName;
 
 /// What is given, each at most once. `Some(None)` stands for NO MINVALUE and the like.
 #[derive(Default)]

@@ -2,12 +2,11 @@
 //!
 //! A default keeps the number of its sequence, `nextval('16400'::regclass)`, which stays the same when the sequence is renamed. Users see the name.
 
-use crate::names::quote;
+use catalog::{Catalog, Identity, Item, ItemKind, Sequence, SequenceOwner, Table};
 use plan::scalar::func::quote_literal;
 use repr::{GlobalId, SqlType};
-use state::Catalog;
-use state::catalog::{Identity, Item, ItemKind, Sequence, SequenceOwner, Table};
 use std::borrow::Cow;
+use syntax::name::quote;
 
 const CAST: &str = "::regclass";
 
@@ -65,12 +64,12 @@ fn numbers(sql: &str) -> impl Iterator<Item = (std::ops::Range<usize>, GlobalId)
 }
 
 /// The relations that a stored text refers to by number.
-pub(crate) fn relations_in(sql: &str) -> impl Iterator<Item = GlobalId> {
+pub fn relations_in(sql: &str) -> impl Iterator<Item = GlobalId> {
     numbers(sql).map(|(_, id)| id)
 }
 
 /// A stored text with names in place of numbers. `is_visible` tells whether a relation is found without its schema.
-pub(crate) fn with_names<'a>(
+pub fn with_names<'a>(
     catalog: &Catalog,
     sql: &'a str,
     is_visible: impl Fn(&Item) -> bool,
@@ -95,14 +94,14 @@ pub(crate) fn with_names<'a>(
     }
 }
 
-pub(crate) fn full_name(catalog: &Catalog, item: &Item) -> String {
+pub fn full_name(catalog: &Catalog, item: &Item) -> String {
     let schema = catalog.schemas.get(&item.schema);
     let schema = schema.map_or("?", |schema| schema.name.as_str());
     format!("{}.{}", quote(schema), quote(&item.name))
 }
 
 /// The identity column's sequence, if the column with this default is one.
-pub(crate) fn identity_of<'a>(
+pub fn identity_of<'a>(
     catalog: &'a Catalog,
     table: GlobalId,
     default: Option<&str>,
@@ -113,7 +112,7 @@ pub(crate) fn identity_of<'a>(
 }
 
 /// The column that owns a sequence. A default that is nothing but the sequence tells it surely.
-pub(crate) fn owner_column(table: &Table, sequence: GlobalId, owner: SequenceOwner) -> usize {
+pub fn owner_column(table: &Table, sequence: GlobalId, owner: SequenceOwner) -> usize {
     let own = |default: &str| sequence_of(default) == Some(sequence);
     let default = table.defaults.iter().find(|default| own(&default.sql));
     default.map_or(owner.column, |default| default.column)

@@ -1,10 +1,10 @@
 //! SHOW lists that are queries of system relations, because the catalog does not know what they show.
 
 use super::super::{ParamTypes, Plan, StatementPlanner};
-use crate::ast::sql::SetExpr;
-use crate::ast::{QueryStatement, ShowFilter, ShowKind};
-use crate::parse::parse_query;
 use repr::SqlError;
+use syntax::ast::sql::SetExpr;
+use syntax::ast::{QueryStatement, ShowFilter, ShowKind};
+use syntax::parse::parse_query;
 
 /// The query behind a list. Rows are ordered by its first two columns.
 pub(super) struct Listing {

@@ -1,16 +1,16 @@
 //! DROP ... CASCADE of types: the columns and the types that are made of them go, too.
 
 use super::usage::{has_name, is_of_type, text_of_rule, texts_of};
-use crate::ast::sql::Ident;
-use crate::ast::{AlterAction, ConstraintNotes, ObjectKind};
-use crate::error::unsupported_feature;
-use crate::names::quote;
 use crate::statement::{AlterPlan, Plan, StatementPlanner};
 use crate::types::declared::full_name;
+use catalog::ItemKind;
+use catalog::types::UserType;
 use repr::{GlobalId, Notice, SqlError};
-use state::catalog::ItemKind;
-use state::catalog::types::UserType;
 use std::collections::BTreeSet;
+use syntax::ast::sql::Ident;
+use syntax::ast::{AlterAction, ConstraintNotes, ObjectKind};
+use syntax::error::unsupported_feature;
+use syntax::name::quote;
 
 /// What is dropped before the types.
 #[derive(Default)]

@@ -4,11 +4,6 @@
 
 use super::usage::{has_name, texts_of_type, users};
 use super::{AlterTypePlan, TypePlan};
-use crate::ast::sql::{DataType, Ident, ObjectName};
-use crate::ast::{Attribute, AttributeChange, TypeChange, position};
-use crate::error::unsupported_feature;
-use crate::names::quote;
-use crate::parse::fold;
 use crate::statement::create_as::is_pseudo;
 use crate::statement::other::item_kind;
 use crate::statement::sequence::column::serial_type;
@@ -16,10 +11,15 @@ use crate::statement::table::COLUMNS_MAX;
 use crate::statement::{Plan, StatementPlanner};
 use crate::types::Declared;
 use crate::types::declared::full_name;
+use catalog::types::{TypeKind, UserType};
 use plan::scalar::catalog_fns::has_names;
 use repr::{CompositeType, GlobalId, Notice, SqlError, SqlState, SqlType};
-use state::catalog::types::{TypeKind, UserType};
 use std::sync::Arc;
+use syntax::ast::sql::{DataType, Ident, ObjectName};
+use syntax::ast::{Attribute, AttributeChange, TypeChange, position};
+use syntax::error::unsupported_feature;
+use syntax::name::quote;
+use syntax::parse::fold;
 
 /// How deep composite types contain each other. Rows may nest a little deeper.
 const DEPTH_MAX: usize = 16;

@@ -4,13 +4,8 @@
 //! domain has a rule, which every new value passes.
 
 use super::{AlterTypePlan, TypePlan};
-use crate::ast::sql::{ColumnOption, DataType, Expr, ObjectName, Spanned};
-use crate::ast::{DomainOption, TypeChange, position};
 use crate::hir::{ColumnRef, HirScalar};
 use crate::lower::lower_scalar;
-use crate::names::quote;
-use crate::parse::fold;
-use crate::parse::stored::has_subquery;
 use crate::query::{QueryPlanner, desc_scope};
 use crate::scope::Scope;
 use crate::statement::rules::without_parentheses;
@@ -19,12 +14,16 @@ use crate::statement::taken::free_name;
 use crate::statement::{ParamTypes, Plan, StatementPlanner};
 use crate::types::declared::type_sql;
 use crate::types::{Declared, cast};
+use catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
+use catalog::{Catalog, Column};
 use plan::ScalarExpr;
 use repr::{Datum, GlobalId, Notice, RelationDesc, SqlError, SqlState, SqlType};
-use state::Catalog;
-use state::catalog::Column;
-use state::catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
 use std::collections::BTreeSet;
+use syntax::ast::sql::{ColumnOption, DataType, Expr, ObjectName, Spanned};
+use syntax::ast::{DomainOption, TypeChange, position};
+use syntax::name::quote;
+use syntax::parse::fold;
+use syntax::parse::stored::has_subquery;
 
 /// A rule that values of a domain keep.
 #[derive(Clone, Debug, PartialEq)]
@@ -181,7 +180,7 @@ fn condition(
     domain: &DomainType,
     check: &DomainCheck,
 ) -> Result<Condition, SqlError> {
-    let expr = crate::parse::parse_expr(&check.sql)?;
+    let expr = syntax::parse::parse_expr(&check.sql)?;
     let scope = value_scope(&domain.base);
     let expr = schema_planner(catalog, ty.schema, |planner| {
         boolean(planner, &expr, &scope)

@@ -5,15 +5,15 @@
 use super::domain::not_composite;
 use super::usage::texts_of_type;
 use super::{AlterTypePlan, TypePlan};
-use crate::ast::sql::ObjectName;
-use crate::ast::{LabelPlace, TypeChange};
 use crate::statement::{Plan, StatementPlanner};
 use crate::types::declared::full_name;
+use catalog::Catalog;
+use catalog::types::{TypeKind, UserType};
 use repr::enumeration::LABEL_BYTES_MAX;
 use repr::{EnumKey, EnumLabel, EnumType, EnumValue, GlobalId, Notice, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::types::{TypeKind, UserType};
 use std::sync::Arc;
+use syntax::ast::sql::ObjectName;
+use syntax::ast::{LabelPlace, TypeChange};
 
 fn check_label(label: &str) -> Result<(), SqlError> {
     if label.len() <= LABEL_BYTES_MAX {

@@ -1,17 +1,16 @@
 //! What uses a type, so that it cannot be dropped.
 
-use crate::error::unsupported_feature;
-use crate::names::quote;
-use crate::parse::token_places;
 use crate::statement::StatementPlanner;
 use crate::statement::other::item_kind;
 use crate::types::declared::full_name;
+use catalog::rules::{CheckRule, GeneratedColumn, Rule};
+use catalog::types::UserType;
+use catalog::{Catalog, Column, Item, ItemKind, Schema};
 use repr::{GlobalId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::rules::{CheckRule, GeneratedColumn, Rule};
-use state::catalog::types::UserType;
-use state::catalog::{Column, Item, ItemKind, Schema};
 use std::sync::Arc;
+use syntax::error::unsupported_feature;
+use syntax::name::quote;
+use syntax::parse::token_places;
 
 /// The texts of an item's definition.
 pub(in crate::statement) fn texts_of(item: &Item) -> Vec<&str> {

@@ -44,7 +44,8 @@ mod tests {
     use repr::{ClusterId, Datum, NodeId, Row, ShardId};
 
     use super::*;
-    use crate::command::{Batch, Check, Gateway, Session, Token, Txn, Write};
+    use crate::command::{Batch, Check, Token, Txn, Write};
+    use catalog::session::{Gateway, Session};
 
     fn hex(bytes: &[u8]) -> String {
         bytes.iter().map(|b| format!("{b:02x}")).collect()

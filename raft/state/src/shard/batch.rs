@@ -389,7 +389,7 @@ pub(crate) struct Entry<'a> {
 
 impl<'a> Entry<'a> {
     #[inline]
-    pub(crate) fn new(row: RowRef<'a>, time: Timestamp, diff: Diff) -> Entry<'a> {
+    pub fn new(row: RowRef<'a>, time: Timestamp, diff: Diff) -> Entry<'a> {
         Entry {
             prefix: prefix(row),
             row,
@@ -488,7 +488,7 @@ impl BatchBuilder {
     }
 
     /// Updates must be added in the order of a batch: by row and then time.
-    pub(crate) fn push(&mut self, row: RowRef<'_>, time: Timestamp, diff: Diff) {
+    pub fn push(&mut self, row: RowRef<'_>, time: Timestamp, diff: Diff) {
         if self.last_row() == Some(row.as_bytes()) {
             *self.update_ends.last_mut().expect("a row has an end") += 1;
         } else {

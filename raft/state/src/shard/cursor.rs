@@ -37,7 +37,7 @@ impl Head {
 }
 
 impl Cursor {
-    pub(crate) fn new(batches: impl Iterator<Item = Arc<Batch>>) -> Cursor {
+    pub fn new(batches: impl Iterator<Item = Arc<Batch>>) -> Cursor {
         let heads = batches.filter(|batch| batch.rows() > 0).map(|batch| {
             let mut head = Head {
                 batch,

@@ -18,7 +18,7 @@ pub(crate) struct KeyIndex {
 
 impl KeyIndex {
     /// An index of rows that all exist at the end of the batch.
-    pub(crate) fn new(keys: &KeyList) -> KeyIndex {
+    pub fn new(keys: &KeyList) -> KeyIndex {
         KeyIndex {
             left: Table::new(keys, |_| true),
             gone: None,

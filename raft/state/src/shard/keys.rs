@@ -3,7 +3,7 @@
 use repr::{Row, RowArena, RowPacker, RowRef, SqlType};
 
 use super::Layout;
-use crate::catalog::{Item, ItemKind, KeyConstraint, Origin, Table};
+use catalog::{Item, ItemKind, KeyConstraint, Origin, Table};
 
 /// The columns of one PRIMARY KEY or UNIQUE constraint.
 ///
@@ -126,7 +126,7 @@ pub(crate) struct KeyList {
 }
 
 impl KeyList {
-    pub(crate) fn of<'a>(space: &KeySpace, rows: impl Iterator<Item = RowRef<'a>>) -> KeyList {
+    pub fn of<'a>(space: &KeySpace, rows: impl Iterator<Item = RowRef<'a>>) -> KeyList {
         let mut list = KeyList::default();
         rows.for_each(|row| list.push(space, row));
         list
@@ -141,7 +141,7 @@ impl KeyList {
             .push(whole.then(|| (self.packer.byte_len(), hash_key(bytes))));
     }
 
-    pub(crate) fn bytes(&self, index: usize) -> Option<&[u8]> {
+    pub fn bytes(&self, index: usize) -> Option<&[u8]> {
         self.keys[index].map(|(end, _)| &self.packer.as_bytes()[self.starts[index]..end])
     }
 
@@ -156,7 +156,7 @@ impl KeyList {
             .map(|bytes| unsafe { RowRef::from_bytes_unchecked(bytes) })
     }
 
-    pub(crate) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.keys.len()
     }
 }

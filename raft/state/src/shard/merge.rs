@@ -15,7 +15,7 @@ use repr::{ShardId, Timestamp};
 use super::batch::{Batch, BatchBuilder};
 use super::keys::KeySpace;
 use super::{Cursor, Layout, Shard};
-use crate::command::Session;
+use catalog::session::Session;
 
 /// Batches with at least this many updates are settled, so that a merge within apply takes only
 /// about a millisecond.
@@ -47,7 +47,7 @@ pub struct MergeJob {
 #[derive(Debug)]
 pub struct MergeDone {
     pub(crate) staged_by: Option<Session>,
-    pub(crate) shard: ShardId,
+    pub shard: ShardId,
     pub(crate) inputs: Vec<Arc<Batch>>,
     pub(crate) output: Vec<Arc<Batch>>,
     since: Timestamp,

@@ -7,8 +7,9 @@ use repr::{ShardId, Timestamp};
 
 use super::stage::Deleted;
 use super::{Applied, Changes, Signal, State};
-use crate::command::{Batch, Command, Gateway, Outcome, Session};
+use crate::command::{Batch, Command, Outcome};
 use crate::shard::{Batch as Updates, Layout};
+use catalog::session::{Gateway, Session};
 
 /// Timestamps stay below this, so that sums of them cannot overflow. Later clock values are
 /// ignored.

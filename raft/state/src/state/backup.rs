@@ -7,7 +7,7 @@ use super::State;
 use super::key_uses::KeyUses;
 use super::members::Members;
 use super::sessions::Sessions;
-use crate::catalog::Catalog;
+use catalog::Catalog;
 
 impl State {
     /// The catalog and the tables at the last timestamp. Copies only pointers. Leaves out

@@ -7,14 +7,14 @@ use repr::{ClusterId, GlobalId, Level, NodeId, RoleId, Row, ShardId, SqlType, Ti
 
 use super::stage::Stages;
 use super::{ROW_OVERHEAD_BYTES, State};
-use crate::catalog::access::{Membership, RoleDetails};
-use crate::catalog::grants::{DefaultsOf, Grant, Grants};
-use crate::catalog::{
+use crate::command::{CatalogOp, Outcome};
+use crate::shard::{KeySpace, Shard};
+use catalog::access::{Membership, RoleDetails};
+use catalog::grants::{DefaultsOf, Grant, Grants};
+use catalog::{
     Catalog, Cluster, Database, Item, ItemKind, KeyConstraint, Plan, Role, Schema, Sequence,
     Subject, Table,
 };
-use crate::command::{CatalogOp, Outcome};
-use crate::shard::{KeySpace, Shard};
 
 /// Ids that a transaction assigns. Each must be at least the next id of the catalog before the
 /// transaction, and must be used only once.

@@ -2,9 +2,9 @@
 
 use super::State;
 use super::ddl::Ids;
-use crate::catalog::Subject;
-use crate::catalog::external::External;
 use crate::command::Outcome;
+use catalog::Subject;
+use catalog::external::External;
 use repr::GlobalId;
 use std::sync::Arc;
 

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use repr::{ClusterId, ShardId, Timestamp};
 
 use super::{READ_WINDOW_US, State};
-use crate::catalog::{Item, Plan};
-use crate::command::Gateway;
+use catalog::session::Gateway;
+use catalog::{Item, Plan};
 
 /// A CLUSTER reads each shard only from its frontier on. The hold keeps the shard readable from
 /// there.

@@ -1,21 +1,17 @@
 //! The initial contents of a new environment.
 
-use std::sync::Arc;
-
-use repr::{ClusterId, DatabaseId, ReplicaId, RoleId, SchemaId};
-
 use super::State;
-use crate::catalog::{Catalog, Cluster, Database, FIRST_USER_ID, Role, Schema};
+use catalog::{
+    Catalog, Cluster, DEFAULT_CLUSTER, DEFAULT_ROLE, Database, FIRST_USER_ID, Role, Schema,
+};
+use repr::{DatabaseId, ReplicaId, RoleId, SchemaId};
+use std::sync::Arc;
 
 /// Database `clusterd`.
 pub const DEFAULT_DATABASE: DatabaseId = DatabaseId(1);
 /// Schema `public` in that database. PostgreSQL uses the same id.
 pub const DEFAULT_SCHEMA: SchemaId = SchemaId(2200);
-/// The first superuser, who owns the default objects. PostgreSQL uses the same id. Other superusers
-/// get user ids.
-pub const DEFAULT_ROLE: RoleId = RoleId(10);
-/// CLUSTER `quickstart`.
-pub const DEFAULT_CLUSTER: ClusterId = ClusterId(1);
+
 /// The replica of the default CLUSTER.
 pub const DEFAULT_REPLICA: ReplicaId = ReplicaId(1);
 

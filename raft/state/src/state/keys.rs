@@ -1,14 +1,13 @@
 //! Changes of the environment's keys: see [`crate::keys`].
 
-use repr::{GlobalId, NodeId};
-use std::sync::Arc;
-
 use super::State;
 use super::members::Refusal;
-use crate::catalog::external::{External, ExternalKind};
 use crate::command::Outcome;
-use crate::keys::{KeyHash, KeyOp, Keys, NodeKeys, Sealed, SealedAuthority};
+use crate::keys::{KeyHash, KeyOp, Keys, NodeKeys, SealedAuthority};
 use crate::node::JoinToken;
+use catalog::external::{External, ExternalKind, Sealed};
+use repr::{GlobalId, NodeId};
+use std::sync::Arc;
 
 impl State {
     /// The environment's keys. Empty before feature level 1.

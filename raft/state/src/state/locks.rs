@@ -12,12 +12,13 @@ use serde::{Deserialize, Serialize};
 
 use super::{Signal, State};
 use crate::audit::Audit;
-use crate::command::{CatalogOp, Gateway, Outcome, Session, Txn};
+use crate::command::{CatalogOp, Outcome, Txn};
 use crate::lock::{
-    AdvisoryKey, LockMode, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise,
-    Unlock,
+    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock,
 };
 use crate::shard::Shard;
+use catalog::lock_mode::LockMode;
+use catalog::session::{Gateway, Session};
 
 /// Maximum number of locks of one session.
 pub const LOCKS_MAX: usize = 10_000;

@@ -1,9 +1,8 @@
 //! Catalog operations on authentication rules and access tokens; see [`crate::catalog::logins`].
 
 use super::State;
-use crate::catalog::logins::{AccessToken, LoginRule, Logins};
 use crate::command::Outcome;
-use crate::node::TokenHash;
+use catalog::logins::{AccessToken, LoginRule, Logins, TokenHash};
 use repr::DatabaseId;
 use std::sync::Arc;
 

@@ -1,16 +1,16 @@
 //! Nodes, join tokens and placements: the members of the environment, and what runs where.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-
+use super::State;
+use crate::command::{NodeOp, Outcome};
+use crate::keys::Keys;
+use crate::node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement};
+use catalog::logins::TokenHash;
+use catalog::session::Gateway;
+use catalog::{Cluster, DEFAULT_CLUSTER};
 use repr::{ClusterId, Level, NodeId, ReplicaId};
 use serde::{Deserialize, Serialize};
-
-use super::{DEFAULT_CLUSTER, State};
-use crate::catalog::Cluster;
-use crate::command::{Gateway, NodeOp, Outcome};
-use crate::keys::Keys;
-use crate::node::{Authority, JoinToken, Leaving, Node, NodeStatus, Placement, TokenHash};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Maximum number of nodes in an environment, without removed ones.
 pub const NODES_MAX: usize = 256;

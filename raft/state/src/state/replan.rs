@@ -6,9 +6,9 @@ use std::sync::Arc;
 use repr::{GlobalId, Level, Timestamp};
 
 use super::State;
-use crate::catalog::replan::{EarlierPlan, NextPlan, Replans};
-use crate::catalog::{Item, ItemKind};
 use crate::command::Outcome;
+use catalog::replan::{EarlierPlan, NextPlan, Replans};
+use catalog::{Item, ItemKind};
 
 impl State {
     fn replans_mut(&mut self) -> &mut Replans {

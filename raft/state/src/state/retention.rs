@@ -9,11 +9,9 @@ use std::collections::BTreeSet;
 use repr::{GlobalId, ShardId, Timestamp};
 
 use super::State;
-use crate::catalog::{Item, ItemKind, Retention};
 use crate::command::Outcome;
+use catalog::{Item, ItemKind, Retention};
 
-/// The longest RETAIN HISTORY: 30 days. History is in memory and in every snapshot.
-pub const RETAINED_US_MAX: u64 = 30 * 86_400_000_000;
 /// How long changes are kept for a sink that stands still: 6 hours. Its outage must not fill the memory.
 const UNSENT_US_MAX: u64 = 6 * 3_600_000_000;
 

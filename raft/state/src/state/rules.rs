@@ -7,9 +7,9 @@ use repr::GlobalId;
 
 use super::State;
 use super::ddl::Ids;
-use crate::catalog::rules::{ForeignKey, Rule, Rules};
-use crate::catalog::{Item, ItemKind, Table};
 use crate::command::Outcome;
+use catalog::rules::{ForeignKey, Rule, Rules};
+use catalog::{Item, ItemKind, Table};
 
 impl State {
     pub(super) fn set_rules(

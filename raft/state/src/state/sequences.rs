@@ -10,8 +10,8 @@ use repr::GlobalId;
 use serde::{Deserialize, Serialize};
 
 use super::State;
-use crate::catalog::{ItemKind, Sequence, SequencePosition};
 use crate::command::Outcome;
+use catalog::{ItemKind, Sequence, SequencePosition};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SequenceValue {

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use repr::NodeId;
 
-use crate::command::{Gateway, Outcome, Session, Token};
+use crate::command::{Outcome, Token};
+use catalog::session::{Gateway, Session};
 
 /// Sessions are spread over this many maps, so that a write copies only a small part of them.
 const BUCKETS: u64 = 64;

@@ -8,36 +8,34 @@
 
 mod read;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
-use std::sync::Arc;
-
-use imbl::OrdMap;
-use repr::{ClusterId, Diff, GlobalId, Level, NodeId, Row, ShardId, Timestamp};
-use serde::{Deserialize, Serialize};
-use thiserror::Error;
-use xxhash_rust::xxh3::Xxh3;
-
-use super::SequenceValue;
-use super::State;
 use super::key_uses::{KeyUse, TableUse};
 use super::locks::{Owner, Waiting};
 use super::members::{LeavingReplicas, Members};
+use super::{SequenceValue, State};
 use crate::audit::AuditEvent;
-use crate::catalog::access::Access;
-use crate::catalog::external::External;
-use crate::catalog::grants::Grants;
-use crate::catalog::logins::Logins;
-use crate::catalog::replan::Replans;
-use crate::catalog::rules::Rule;
-use crate::catalog::settings::SessionSettings;
-use crate::catalog::temporary::Temporary;
-use crate::catalog::types::UserType;
-use crate::catalog::{Catalog, Item, Items, Retention, Subject};
-use crate::command::{Gateway, Outcome, Session, Write as RowWrite};
+use crate::command::{Outcome, Write as RowWrite};
 use crate::keys::Keys;
 use crate::node::Authority;
 use crate::shard::{Layout, Shard};
+use catalog::access::Access;
+use catalog::external::External;
+use catalog::grants::Grants;
+use catalog::logins::Logins;
+use catalog::replan::Replans;
+use catalog::rules::Rule;
+use catalog::session::{Gateway, Session};
+use catalog::settings::SessionSettings;
+use catalog::temporary::Temporary;
+use catalog::types::UserType;
+use catalog::{Catalog, Item, Items, Retention, Subject};
+use imbl::OrdMap;
+use repr::{ClusterId, Diff, GlobalId, Level, NodeId, Row, ShardId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Write};
+use std::sync::Arc;
+use thiserror::Error;
+use xxhash_rust::xxh3::Xxh3;
 
 /// Version of the encoding of parts; enums in it are append-only.
 const SNAPSHOT_VERSION: u8 = 1;

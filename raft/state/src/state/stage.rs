@@ -18,8 +18,9 @@ use imbl::OrdMap;
 use repr::{Diff, Level, ShardId};
 
 use super::{STAGED_BYTES_MAX, STAGED_BYTES_TOTAL_MAX, State};
-use crate::command::{Gateway, Outcome, Session, Token, Write};
+use crate::command::{Outcome, Token, Write};
 use crate::shard::{Batch, KeySpace, MergeDone, MergeJob, Shard};
+use catalog::session::{Gateway, Session};
 
 pub(super) use deletes::Deleted;
 pub(super) use shard::StagedShard;

@@ -7,9 +7,10 @@ use repr::{GlobalId, SchemaId};
 
 use super::State;
 use super::ddl::Ids;
-use crate::catalog::temporary::{OnCommit, Temporary};
-use crate::catalog::{Item, ItemKind, Schema};
-use crate::command::{Outcome, Session};
+use crate::command::Outcome;
+use catalog::session::Session;
+use catalog::temporary::{OnCommit, Temporary};
+use catalog::{Item, ItemKind, Schema};
 
 impl State {
     pub(super) fn create_temporary_schema(

@@ -9,9 +9,10 @@ use super::apply::Effects;
 use super::sessions::Admission;
 use super::stage::{StagedShard, Stages};
 use super::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX, Signal, State};
-use crate::command::{CatalogOp, Check, Outcome, Session, Txn};
+use crate::command::{CatalogOp, Check, Outcome, Txn};
 use crate::lock::NotLocked;
 use crate::shard::{BATCH_BYTES_MAX, Batch, Entry, KeyList, Shard, consolidate, row_hash};
+use catalog::session::Session;
 
 /// A table with at most this many updates is truncated row by row. Otherwise many ended batches
 /// could pile up, and skipping them would take longer than a few deletions.

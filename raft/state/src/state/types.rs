@@ -7,10 +7,10 @@ use repr::{CompositeType, GlobalId};
 
 use super::State;
 use super::ddl::Ids;
-use crate::catalog::Subject;
-use crate::catalog::rules::Rule;
-use crate::catalog::types::{TypeKind, UserType};
 use crate::command::Outcome;
+use catalog::Subject;
+use catalog::rules::Rule;
+use catalog::types::{TypeKind, UserType};
 
 impl State {
     pub(super) fn create_type(&mut self, ty: &Arc<UserType>, ids: &mut Ids) -> Result<(), Outcome> {

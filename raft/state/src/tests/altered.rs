@@ -5,9 +5,9 @@ use std::sync::Arc;
 use repr::{Datum, Diff, GlobalId, Row, ShardId, Timestamp};
 
 use super::build::{batch, key, row, token, txn, with_tables, write};
-use crate::catalog::{Column, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use crate::command::{CatalogOp, Command, Outcome};
 use crate::state::State;
+use catalog::{Column, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 
 const BAG: ShardId = ShardId(16400);
 

@@ -6,8 +6,9 @@ use repr::{NodeId, ShardId};
 
 use super::build::{admit, batch, gateway, index, row, token, txn, with_tables, write};
 use crate::command::{CatalogOp, Command, Outcome};
-use crate::state::{DEFAULT_CLUSTER, FIRST_NODE, State};
+use crate::state::{FIRST_NODE, State};
 use crate::{Authority, NodeOp, Placement};
+use catalog::DEFAULT_CLUSTER;
 
 const KEYED: ShardId = ShardId(16384);
 const SECRET: &str = "a private key";

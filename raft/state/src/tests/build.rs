@@ -1,19 +1,16 @@
 //! Short constructors for commands and catalog entries.
 
+use crate::command::{Batch, CatalogOp, Check, Command, NodeOp, Token, Txn, Write};
+use crate::state::{DEFAULT_DATABASE, DEFAULT_SCHEMA, State};
+use catalog::rules::{Action, Deferral, ForeignKey, Rule};
+use catalog::session::{Gateway, Session};
+use catalog::{
+    Cluster, Column, DEFAULT_CLUSTER, DEFAULT_ROLE, Index, Item, ItemKind, KeyConstraint,
+    KeyConstraintKind, Plan, Schema, Sequence, Table,
+};
+use repr::{ClusterId, Datum, Diff, GlobalId, NodeId, ReplicaId, Row, SchemaId, ShardId, SqlType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-use repr::{ClusterId, Datum, Diff, GlobalId, NodeId, ReplicaId, Row, SchemaId, ShardId, SqlType};
-
-use crate::catalog::rules::{Action, Deferral, ForeignKey, Rule};
-use crate::catalog::{
-    Cluster, Column, Index, Item, ItemKind, KeyConstraint, KeyConstraintKind, Plan, Schema,
-    Sequence, Table,
-};
-use crate::command::{
-    Batch, CatalogOp, Check, Command, Gateway, NodeOp, Session, Token, Txn, Write,
-};
-use crate::state::{DEFAULT_CLUSTER, DEFAULT_DATABASE, DEFAULT_ROLE, DEFAULT_SCHEMA, State};
 
 pub fn gateway(node: u64, incarnation: u64) -> Gateway {
     Gateway {

@@ -1,13 +1,11 @@
 //! What the catalog keeps of sources and sinks has a stored format.
 
-use crate::catalog::external::System;
-use crate::catalog::sink::Topic;
-use crate::catalog::source::{
-    Generator, GeneratorKind, KafkaSource, MySqlTable, TableOrigin, TopicTable,
-};
-use crate::catalog::topic::{Decoding, Encoding, Envelope, Format, Included, SinkFormat, Start};
-use crate::catalog::webhook::{BodyFormat, Check, HeaderFilter, Variable, VariableValue, Webhook};
-use crate::catalog::{ItemKind, Origin, Sink};
+use catalog::external::System;
+use catalog::sink::Topic;
+use catalog::source::{Generator, GeneratorKind, KafkaSource, MySqlTable, TableOrigin, TopicTable};
+use catalog::topic::{Decoding, Encoding, Envelope, Format, Included, SinkFormat, Start};
+use catalog::webhook::{BodyFormat, Check, HeaderFilter, Variable, VariableValue, Webhook};
+use catalog::{ItemKind, Origin, Sink};
 use repr::{ClusterId, GlobalId, ShardId};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -150,7 +148,7 @@ fn sink(format: SinkFormat) -> ItemKind {
         shard: ShardId(1),
         cluster: ClusterId(2),
         from: GlobalId(3),
-        sent: crate::progress::columns()[..1].to_vec(),
+        sent: catalog::progress::columns()[..1].to_vec(),
         connection: GlobalId(4),
         registry: Some(GlobalId(5)),
         topic: Topic {

@@ -2,43 +2,40 @@
 //! changes, the encoding has changed: append to enums, or raise the version and keep reading the
 //! old one.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-
-use repr::{
-    ClusterId, CompositeType, DatabaseId, Datum, EnumKey, EnumLabel, EnumType, EnumValue, GlobalId,
-    Level, NodeId, ReplicaId, RoleId, Row, SchemaId, ShardId, SqlType,
-};
-use xxhash_rust::xxh3::xxh3_64;
-
 use super::build::{
     admit, batch, in_schema, index, init, row, sequence, session, table, temporary_schema, token,
     txn, with_tables, write,
 };
-use crate::catalog::access::{Membership, RoleDetails, Verifier};
-use crate::catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges};
-use crate::catalog::logins::{AccessToken, ClientOrigin, LoginRule, Method};
-use crate::catalog::rules::{
-    Action, Attribute, CheckRule, Declared, Deferral, ForeignKey, GeneratedColumn, Part, Rule,
-};
-use crate::catalog::temporary::OnCommit;
-use crate::catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
-use crate::catalog::{
-    Cluster, Column, ColumnDefault, Database, Identity, Item, ItemKind, KeyConstraintKind,
-    MaterializedView, Origin, Plan, Role, Schema, SequenceOwner, SequencePosition, Source, Subject,
-    View,
-};
 use crate::command::{CatalogOp, Check, Command, NodeOp, Outcome, Txn, Write};
-use crate::keys::{KeyOp, NodeKeys, Sealed, SealedAuthority};
+use crate::keys::{KeyOp, NodeKeys, SealedAuthority};
 use crate::lock::{
-    AdvisoryKey, LockMode, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Notification,
+    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Notification,
     Otherwise, ReadRow, Unlock,
 };
 use crate::node::{Authority, NodeStatus, Placement};
-use crate::state::{
-    DEFAULT_CLUSTER, DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_ROLE, DEFAULT_SCHEMA,
-    ReservedNumbers, State,
+use crate::state::{DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_SCHEMA, ReservedNumbers, State};
+use catalog::access::{Membership, RoleDetails, Verifier};
+use catalog::external::Sealed;
+use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges};
+use catalog::lock_mode::LockMode;
+use catalog::logins::{AccessToken, ClientOrigin, LoginRule, Method};
+use catalog::rules::{
+    Action, Attribute, CheckRule, Declared, Deferral, ForeignKey, GeneratedColumn, Part, Rule,
 };
+use catalog::temporary::OnCommit;
+use catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
+use catalog::{
+    Cluster, Column, ColumnDefault, DEFAULT_CLUSTER, DEFAULT_ROLE, Database, Identity, Item,
+    ItemKind, KeyConstraintKind, MaterializedView, Origin, Plan, Role, Schema, SequenceOwner,
+    SequencePosition, Source, Subject, View,
+};
+use repr::{
+    ClusterId, CompositeType, DatabaseId, Datum, EnumKey, EnumLabel, EnumType, EnumValue, GlobalId,
+    Level, NodeId, ReplicaId, RoleId, Row, SchemaId, ShardId, SqlType,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_64;
 
 fn every_kind_of_item() -> Vec<Arc<Item>> {
     let columns = vec![Column {
@@ -602,7 +599,7 @@ fn an_authority_that_is_not_due_keeps_its_bytes_and_is_refused() {
 
 #[test]
 fn revisions_of_upstream_columns_keep_their_bytes() {
-    use crate::catalog::source::{PostgresRevision, PostgresTable, TableOrigin, UpstreamTable};
+    use catalog::source::{PostgresRevision, PostgresTable, TableOrigin, UpstreamTable};
 
     let table = PostgresTable {
         oid: 1,
@@ -636,8 +633,8 @@ fn revisions_of_upstream_columns_keep_their_bytes() {
 
 #[test]
 fn sources_and_their_tables_keep_their_bytes() {
-    use crate::catalog::external::{Connection, ConnectionValue, External, ExternalKind, System};
-    use crate::catalog::source::{
+    use catalog::external::{Connection, ConnectionValue, External, ExternalKind, System};
+    use catalog::source::{
         PostgresColumn, PostgresSource, PostgresTable, TableOrigin, UpstreamTable,
     };
 

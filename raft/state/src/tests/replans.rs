@@ -1,14 +1,12 @@
 //! Replacing an object's dataflow: which dataflow each reader uses, and what keeps history for it.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use repr::{ClusterId, GlobalId, Level, ShardId};
-
 use super::build::{batch, cluster, index, token, txn, with_tables};
-use crate::catalog::Plan;
-use crate::catalog::replan::{NextPlan, Replans};
 use crate::command::{CatalogOp, Command, Outcome};
-use crate::state::{DEFAULT_CLUSTER, State};
+use crate::state::State;
+use catalog::replan::{NextPlan, Replans};
+use catalog::{DEFAULT_CLUSTER, Plan};
+use repr::{ClusterId, GlobalId, Level, ShardId};
+use std::collections::{BTreeMap, BTreeSet};
 
 const TABLE: GlobalId = GlobalId(16400);
 const INDEX: GlobalId = GlobalId(16500);

@@ -13,18 +13,19 @@ use super::build::{
     admit, batch, cluster, foreign_key, gateway, in_schema, index, init, key, row, sequence, table,
     temporary_schema, txn, write,
 };
-use crate::catalog::SequencePosition;
-use crate::catalog::temporary::OnCommit;
-use crate::command::{
-    CatalogOp, Check, Command, Gateway, NodeOp, Outcome, Session, Token, Txn, Write,
-};
-use crate::keys::{KeyOp, Keys, NodeKeys, Sealed, SealedAuthority};
+use crate::command::{CatalogOp, Check, Command, NodeOp, Outcome, Token, Txn, Write};
+use crate::keys::{KeyOp, Keys, NodeKeys, SealedAuthority};
 use crate::lock::{
-    AdvisoryKey, LockMode, LockObject, LockRequest, LockScope, LockTarget, Notification, Otherwise,
-    ReadRow, Unlock,
+    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, Notification, Otherwise, ReadRow,
+    Unlock,
 };
 use crate::node::{Authority, Leaving, Node, NodeStatus, Placement};
 use crate::state::{DEFAULT_DATABASE, SequenceValue, Signal, State};
+use catalog::SequencePosition;
+use catalog::external::Sealed;
+use catalog::lock_mode::LockMode;
+use catalog::session::{Gateway, Session};
+use catalog::temporary::OnCommit;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 

@@ -6,7 +6,8 @@ use repr::{GlobalId, ShardId};
 
 use super::build::{batch, gateway, index, row, session, token, txn, with_tables, write};
 use crate::command::{CatalogOp, Command, Outcome};
-use crate::state::{DEFAULT_CLUSTER, State};
+use crate::state::State;
+use catalog::DEFAULT_CLUSTER;
 
 const KEYED: ShardId = ShardId(16384);
 
@@ -151,7 +152,7 @@ fn a_restored_state_goes_on_as_the_original() {
         batch(
             9_600_000,
             vec![txn(crate::command::Token {
-                session: crate::command::Session {
+                session: catalog::session::Session {
                     gateway: gateway(3, 3),
                     number: 1,
                 },

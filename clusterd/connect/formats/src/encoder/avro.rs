@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use catalog::Column;
 use num_bigint::BigInt;
 use repr::format::to_text;
 use repr::numeric::fit_typmod;
 use repr::time::UNIX_TO_PG_EPOCH_DAYS;
 use repr::{Datum, FormatCtx, NumericTypmod, RowArena, SqlType};
 use serde_json::{Value as Json, json};
-use state::catalog::Column;
 
 use super::field_names;
 use crate::Error;

@@ -2,10 +2,10 @@
 
 use std::fmt::{self, Write};
 
+use catalog::Column;
 use repr::format::{to_text, write_text};
 use repr::json::escape_into;
 use repr::{ArrayDim, Datum, DatumIter, FormatCtx, SqlType};
-use state::catalog::Column;
 
 use super::field_names;
 

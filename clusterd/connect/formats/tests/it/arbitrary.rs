@@ -1,12 +1,12 @@
 //! Arbitrary input, with a fixed seed.
 
+use catalog::topic::{Envelope, Format, SinkFormat};
 use formats::{Decoded, Decoder, Message, avro_format, layout, protobuf_format};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index;
 use proptest::test_runner::{Config, RngSeed, TestRunner};
 use repr::{Datum, Row, SqlType};
-use state::catalog::topic::{Envelope, Format, SinkFormat};
 
 use crate::{avro, decoding, encoding, envelopes, framed, protobuf, registered};
 

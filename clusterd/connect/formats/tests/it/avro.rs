@@ -1,9 +1,9 @@
 //! Avro, with data that the crate apache-avro has written.
 
 use apache_avro::types::Value;
+use catalog::topic::{Envelope, Format};
 use formats::{Registered, avro_format, layout};
 use serde_json::{Value as Json, json};
-use state::catalog::topic::{Envelope, Format};
 
 use crate::{Table, decoding, fails, framed, refused, registered};
 

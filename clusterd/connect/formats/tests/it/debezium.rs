@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use catalog::topic::{Envelope, Format};
 use formats::{Decoded, Message, avro_format, protobuf_format, typed};
 use fuzz::{Mutator, Unit};
 use serde_json::{Value as Json, json};
-use state::catalog::topic::{Envelope, Format};
 
 use crate::{Table, converters, decoding, fails, framed, registered};
 

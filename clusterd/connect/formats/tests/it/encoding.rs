@@ -1,10 +1,10 @@
 //! What sinks write.
 
+use catalog::Column;
+use catalog::topic::{Encoding, Envelope, SinkFormat};
 use formats::{Encoder, Record, avro_format};
 use repr::format::parse_datum;
 use repr::{Datum, Diff, FormatCtx, NumericTypmod, Row, RowArena, SqlType};
-use state::catalog::Column;
-use state::catalog::topic::{Encoding, Envelope, SinkFormat};
 
 use crate::{Table, decoding, fails, refused, registered};
 

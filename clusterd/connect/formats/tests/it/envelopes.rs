@@ -1,8 +1,8 @@
 //! The simple formats, keys, envelopes and included columns.
 
+use catalog::topic::{Decoding, Envelope, Format, Included};
 use formats::{Message, layout};
 use serde_json::json;
-use state::catalog::topic::{Decoding, Envelope, Format, Included};
 
 use crate::avro::{self, record};
 use crate::{Table, decoding, fails, framed, protobuf, refused};

@@ -1,10 +1,10 @@
 //! Damaged messages and schemas give a row or an error: no panic, no hang, no flood of memory.
 
+use catalog::topic::{Envelope, Format};
 use formats::{Decoded, Decoder, Message, avro_format};
 use fuzz::{Capped, Mutator, Unit};
 use repr::Row;
 use serde_json::json;
-use state::catalog::topic::{Envelope, Format};
 
 use crate::{avro, decoding, framed, protobuf, registered};
 

@@ -11,10 +11,10 @@ mod protobuf;
 
 use std::fmt::Debug;
 
+use catalog::topic::{Decoding, Envelope, Format};
 use formats::{Decoded, Decoder, Error, Message, Registered, layout};
 use repr::format::to_text;
 use repr::{FormatCtx, Row, SqlType};
-use state::catalog::topic::{Decoding, Envelope, Format};
 
 /// A decoder whose answers are text.
 struct Table {

@@ -1,9 +1,9 @@
 //! Protobuf, with data that the crate prost-reflect has written.
 
+use catalog::topic::{Envelope, Format};
 use formats::{Registered, is_protobuf_of_level_1, layout, protobuf_format, typed};
 use prost_reflect::prost::Message as _;
 use prost_reflect::{DescriptorPool, DynamicMessage};
-use state::catalog::topic::{Envelope, Format};
 
 use crate::{Table, decoding, fails, framed, refused, registered};
 

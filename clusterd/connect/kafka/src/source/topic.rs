@@ -1,8 +1,8 @@
 //! Makes sure that the topic is the one that the tables have read, and that it has what they need next.
 
+use catalog::topic::Start;
 use connect::{Failure, FailureKind, TableId};
 use host::Clock;
-use state::catalog::topic::Start;
 
 use super::{Position, Source};
 use crate::brokers::missing;

@@ -4,10 +4,10 @@ use super::variables::Slot;
 use super::{Flow, Frame};
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
-use planner::Parsed;
-use planner::ast::{Loop, LoopKind, Rows};
 use repr::error::Result;
 use repr::{Datum, Row, SqlError, SqlState, SqlType};
+use syntax::ast::{Loop, LoopKind, Rows};
+use syntax::parse::Parsed;
 
 impl Session {
     pub(super) async fn run_loop(&mut self, of: &Loop, frame: &mut Frame) -> Result<Flow> {

@@ -2,9 +2,9 @@
 
 use super::Frame;
 use crate::adapter::session::Session;
-use planner::ast::{Raise, RaiseOption, Severity};
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
+use syntax::ast::{Raise, RaiseOption, Severity};
 
 impl Session {
     pub(super) async fn raise(&mut self, raise: &Raise, frame: &Frame) -> Result<()> {

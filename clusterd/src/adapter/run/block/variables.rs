@@ -4,11 +4,11 @@ use super::Frame;
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
 use planner::Variable;
-use planner::ast::{Declaration, Target, VariableType};
 use repr::error::Result;
 use repr::format::FormatCtx;
 use repr::{Datum, Row, RowArena, SqlError, SqlState, SqlType};
 use std::sync::Arc;
+use syntax::ast::{Declaration, Target, VariableType};
 
 /// Whether the last statement has found or changed rows.
 pub(super) const FOUND: &str = "found";

@@ -5,10 +5,10 @@ use super::chunks::Chunks;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::consolidate;
 use crate::adapter::transaction::read_point::ReadPoint;
+use catalog::Item;
 use host::turn::block_in_place;
 use repr::error::Result;
 use state::Txn;
-use state::catalog::Item;
 use std::sync::Arc;
 
 /// Size of the chunks that are applied to the block's own state. Nobody merges them there, so they

@@ -3,9 +3,9 @@
 
 use super::decode::DecodedRow;
 use super::origins::Origins;
+use catalog::Table;
 use repr::{Diff, Row, Timestamp};
 use state::Shard;
-use state::catalog::Table;
 use state::shard::KeySpace;
 
 /// Hashes of the keys in one COPY FROM. The rows themselves have been moved into the transaction.

@@ -13,12 +13,12 @@ use crate::adapter::transaction::Block;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::upstream::Options;
 use host::turn::block_in_place;
-use planner::ast::{Copy, CopySource};
 use planner::statement::{CopyFormat, CopyOptions, CopyPlace};
 use repr::error::Result;
 use repr::{Row, SqlError};
 use std::pin::pin;
 use std::sync::Arc;
+use syntax::ast::{Copy, CopySource};
 
 /// What is read at a time. For S3 this is one request.
 const READ_BYTES: usize = 8 << 20;

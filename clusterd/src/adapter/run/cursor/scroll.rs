@@ -5,10 +5,10 @@ use crate::adapter::run::query::read::gather;
 use crate::adapter::session::registry::CancelHandle;
 use plan::memory::{Pool, Share};
 use plan::scalar::catalog_fns::CatalogFns;
-use planner::ast::FetchDirection;
 use repr::error::Result;
 use repr::{RelationDesc, Row};
 use std::sync::Arc;
+use syntax::ast::FetchDirection;
 
 pub(super) struct Scroll {
     pub desc: Arc<RelationDesc>,

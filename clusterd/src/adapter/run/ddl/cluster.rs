@@ -3,13 +3,12 @@
 
 use crate::adapter::run::nodes::present;
 use crate::adapter::session::Session;
+use catalog::{Catalog, Cluster, DEFAULT_ROLE, Item, Subject};
 use planner::statement::{AlterClusterPlan, CreateClusterPlan};
 use repr::error::Result;
 use repr::{ClusterId, Level, NodeId, Notice, ReplicaId, SqlError};
-use state::catalog::{Cluster, Item, Subject};
 use state::command::CatalogOp;
-use state::state::DEFAULT_ROLE;
-use state::{Catalog, NodeStatus, State};
+use state::{NodeStatus, State};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -4,11 +4,11 @@
 use crate::adapter::prepare::compile::evaluate_constant;
 use crate::adapter::session::{Session, secrecy};
 use crate::adapter::transaction::read_point::ReadPoint;
+use catalog::Catalog;
+use catalog::external::{External, ExternalKind};
 use planner::statement::{ExternalPlan, SecretValue};
 use repr::error::Result;
 use repr::{Datum, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::external::{External, ExternalKind};
 use state::command::CatalogOp;
 use std::sync::Arc;
 use std::time::Duration;

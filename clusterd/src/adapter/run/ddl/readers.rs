@@ -5,12 +5,11 @@
 //! its replica starts again.
 
 use super::{Maker, plan_again};
+use catalog::{Catalog, Item, ItemKind, Plan};
 use plan::Dataflow;
 use plan::lir::ExportKind;
 use repr::error::Result;
 use repr::{ColumnType, GlobalId, SqlError, SqlType};
-use state::Catalog;
-use state::catalog::{Item, ItemKind, Plan};
 use state::command::CatalogOp;
 use std::collections::BTreeSet;
 use std::sync::Arc;

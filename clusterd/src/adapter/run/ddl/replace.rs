@@ -2,10 +2,9 @@
 
 use super::readers::update_ops;
 use super::{Maker, plan_again};
+use catalog::{Catalog, Item, ItemKind};
 use repr::error::Result;
 use repr::{GlobalId, SqlType};
-use state::Catalog;
-use state::catalog::{Item, ItemKind};
 use state::command::CatalogOp;
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -7,20 +7,18 @@ use crate::adapter::session::Session;
 use crate::adapter::session::settings::setting_text;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::read_point::ReadPoint;
-use planner::ast::{RoleSetting, SetValue};
+use catalog::access::RoleDetails;
+use catalog::external::External;
+use catalog::logins::AccessToken;
+use catalog::settings::Values;
+use catalog::types::UserType;
+use catalog::{Catalog, DEFAULT_ROLE, Item, Schema, Subject};
 use planner::statement::{LoginChange, RoleChange, RolePlan};
 use repr::error::Result;
 use repr::{Datum, Notice, RelationDesc, RoleId, Row, SqlState};
-use state::Catalog;
-use state::catalog::access::RoleDetails;
-use state::catalog::external::External;
-use state::catalog::logins::AccessToken;
-use state::catalog::settings::Values;
-use state::catalog::types::UserType;
-use state::catalog::{Item, Schema, Subject};
 use state::command::CatalogOp;
-use state::state::DEFAULT_ROLE;
 use std::sync::Arc;
+use syntax::ast::{RoleSetting, SetValue};
 
 impl Session {
     pub(super) fn role_ops(

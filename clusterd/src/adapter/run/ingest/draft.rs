@@ -1,13 +1,13 @@
 //! The changes of the catalog that a statement about a source makes, whatever its kind.
 
 use crate::upstream;
+use catalog::rules::{Attribute, Declared, Rule};
+use catalog::source::{KafkaSource, TableOrigin};
+use catalog::topic::Start;
+use catalog::{Catalog, Column, Item, ItemKind, Origin, Source};
 use planner::statement::{IngestPlan, NewTable, WantedTable, WantedTables, create_sql, name_taken};
 use repr::error::Result;
 use repr::{GlobalId, PgTimestamp, RoleId, SqlError, SqlState, SqlType};
-use state::catalog::rules::{Attribute, Declared, Rule};
-use state::catalog::source::{KafkaSource, TableOrigin};
-use state::catalog::topic::Start;
-use state::catalog::{Catalog, Column, Item, ItemKind, Origin, Source};
 use state::command::CatalogOp;
 use std::sync::Arc;
 

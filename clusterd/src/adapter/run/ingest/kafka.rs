@@ -3,14 +3,14 @@
 use super::draft::Draft;
 use crate::upstream::kafka::{brokers, progress_topic, registry, unfit};
 use crate::upstream::{Options, Outside, refused};
+use catalog::Item;
+use catalog::source::{KafkaSource, TableOrigin, TopicTable};
+use catalog::topic::{Decoding, Format, Start};
 use formats::{Encoder, Registered};
-use planner::ast::FormatClause;
 use planner::statement::{IngestPlan, NewTable, WantedTables};
 use repr::error::Result;
 use repr::{GlobalId, Level, Notice, SqlError, SqlState};
-use state::catalog::Item;
-use state::catalog::source::{KafkaSource, TableOrigin, TopicTable};
-use state::catalog::topic::{Decoding, Format, Start};
+use syntax::ast::FormatClause;
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,

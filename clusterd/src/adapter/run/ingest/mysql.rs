@@ -3,12 +3,12 @@
 use super::draft::{Draft, changed, copied_columns};
 use crate::upstream::mysql::{source, stored};
 use crate::upstream::{Outside, refused};
+use catalog::source::TableOrigin;
 use host::Clock;
 use mysql::{Found, FoundTable, Source, Table, check_copy, inspect};
 use planner::statement::NewTable;
 use repr::error::Result;
 use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
-use state::catalog::source::TableOrigin;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -1,10 +1,13 @@
 //! The rows of `pg_locks`: the locks of all nodes' sessions.
 
-use planner::builtin::{Table, database_oid};
+use catalog::Catalog;
+use catalog::lock_mode::LockMode;
 use repr::Datum;
-use state::lock::{AdvisoryKey, LockMode, LockObject};
+use state::State;
+use state::lock::{AdvisoryKey, LockObject};
 use state::state::LockEntry;
-use state::{Catalog, State};
+use system_catalog::environment::database_oid;
+use system_catalog::table::Table;
 
 pub(super) fn pg_locks(state: &State, catalog: &Catalog, table: &mut Table) {
     for entry in state.locks().entries() {

@@ -4,13 +4,14 @@
 use crate::adapter::Adapter;
 use crate::lead::GroupInfo;
 use crate::node::Neighbour;
-use planner::builtin::Table;
+use catalog::Catalog;
 use protocol::cluster::ReplicaProgress;
 use raft::{GroupStatus, Progress};
 use repr::{Datum, NodeId, ReplicaId, RowArena};
-use state::{Catalog, Leaving, NodeStatus, State};
+use state::{Leaving, NodeStatus, State};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use system_catalog::table::Table;
 
 /// An id, an index or a count: all are far below 2^63.
 fn number(n: u64) -> Datum<'static> {

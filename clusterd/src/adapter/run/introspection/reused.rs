@@ -1,9 +1,9 @@
 //! Rows of system relations that follow from the catalog alone. They are computed once for each version of the catalog, and queries find them by OID or name.
 
-use plan::once::{Between, Index, Next, OpenIndex, See};
+use catalog::Catalog;
+use once::{Between, Index, Next, OpenIndex, See};
 use planner::builtin;
 use repr::{Datum, Diff, GlobalId, Row, RowRef, SqlError, SqlType};
-use state::Catalog;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::{Bound, Range};
@@ -106,7 +106,7 @@ fn value(row: &Row, column: usize) -> Datum<'_> {
 
 /// The columns by which the rows of a system relation can be found.
 pub(crate) fn indexes(id: GlobalId) -> Vec<Index> {
-    let Some(relation) = builtin::by_id(id).filter(|_| builtin::is_of_catalog(id)) else {
+    let Some(relation) = builtin::by_id(id).filter(|_| system_catalog::is_of_catalog(id)) else {
         return vec![];
     };
     let types = relation.desc.types.iter().enumerate();

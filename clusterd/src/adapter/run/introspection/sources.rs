@@ -2,14 +2,14 @@
 
 use crate::adapter::session::Session;
 use crate::upstream::{self, RunnerId};
-use planner::builtin::Table;
+use catalog::grants::Privileges;
+use catalog::{Item, Origin, Subject};
 use planner::statement::rights::Guard;
 use repr::{Datum, GlobalId, Level, NodeId, PgTimestamp};
 use state::State;
-use state::catalog::grants::Privileges;
-use state::catalog::{Item, Origin, Subject};
 use state::progress::{Progress, SourceProgress};
 use std::sync::Arc;
+use system_catalog::table::Table;
 
 const PAUSED_HINT: &str =
     "Its CLUSTER has no replica on any node. Give the CLUSTER a PLACEMENT with an active node.";

@@ -1,8 +1,8 @@
 //! The time zones that settings and AT TIME ZONE accept, as they are now.
 
-use planner::builtin::Table;
 use repr::time::{USECS_PER_SEC, listing};
 use repr::{Datum, Interval, PgTimestamp};
+use system_catalog::table::Table;
 
 fn offset(secs: i32) -> Datum<'static> {
     let micros = i64::from(secs) * USECS_PER_SEC;

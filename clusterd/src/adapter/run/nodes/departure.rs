@@ -5,13 +5,12 @@
 
 use crate::adapter::Adapter;
 use crate::adapter::session::registry::CancelHandle;
+use catalog::Cluster;
 use controller::placement::PATIENCE;
 use host::Instant;
 use protocol::cluster::LedCluster;
-use repr::SqlState;
 use repr::error::Result;
-use repr::{ClusterId, NodeId, SqlError};
-use state::catalog::Cluster;
+use repr::{ClusterId, NodeId, SqlError, SqlState};
 use state::{NodeStatus, Placement, State};
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 //! They run for one step of a query. Creating a thread takes about 50 microseconds, and it saves
 //! milliseconds. The workers of CLUSTERs are separate threads.
 
-use plan::once::Threads;
+use once::Threads;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::runtime::{Handle, RuntimeFlavor};
 

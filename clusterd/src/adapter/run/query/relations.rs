@@ -9,12 +9,12 @@ use crate::adapter::run::query::Budget;
 use crate::adapter::run::query::view::TableView;
 use crate::adapter::session::Session;
 use crate::adapter::session::registry::CancelHandle;
+use ::once::{self, Between, Index, Next, OpenIndex, See};
+use catalog::Catalog;
+use catalog::ItemKind;
 use plan::eval::Collections;
-use plan::once::{self, Between, Index, Next, OpenIndex, See};
 use repr::error::Result;
 use repr::{Datum, Diff, GlobalId, Row, RowRef, ShardId, SqlError, SqlState, Timestamp};
-use state::Catalog;
-use state::catalog::ItemKind;
 use state::shard::{Ordered, Shard};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -207,7 +207,7 @@ impl once::Relations for GatewayRelations<'_> {
             Some(ItemKind::Table(table)) => table.keys.as_slice(),
             _ => &[],
         };
-        let is_whole = |key: &state::catalog::KeyConstraint| key.columns == index.columns;
+        let is_whole = |key: &catalog::KeyConstraint| key.columns == index.columns;
         Ok(Box::new(TableIndex {
             shard,
             ts: self.view.ts,

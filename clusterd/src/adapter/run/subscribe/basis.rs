@@ -3,11 +3,10 @@
 
 use crate::adapter::run::ddl::alter::guarantees_less;
 use crate::adapter::transaction::replay::keeps_labels;
+use catalog::{Catalog, Column, Item, ItemKind, Table};
 use plan::{Dataflow, Mir};
 use repr::error::Result;
 use repr::{GlobalId, SqlError, SqlState};
-use state::Catalog;
-use state::catalog::{Column, Item, ItemKind, Table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

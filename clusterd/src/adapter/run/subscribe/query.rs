@@ -2,11 +2,11 @@
 
 use crate::adapter::prepare::compile::{StatementValues, ViewDefinitions, plan_check};
 use crate::adapter::transaction::read_point::ReadPoint;
+use catalog::Catalog;
+use optimizer::optimize::{CatalogOracle, DataflowExec, ExportSpec, optimize_dataflow};
 use plan::{Dataflow, Mir};
-use planner::optimize::{CatalogOracle, DataflowExec, ExportSpec, optimize_dataflow};
 use repr::error::Result;
 use repr::{ClusterId, GlobalId, ShardId, Timestamp};
-use state::Catalog;
 use std::collections::BTreeSet;
 
 /// What a subscription reads.

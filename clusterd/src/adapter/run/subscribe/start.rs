@@ -7,15 +7,16 @@ use crate::adapter::run::query::named;
 use crate::adapter::run::query::read::RESULT_BYTES_MAX;
 use crate::adapter::run::query::scan::TableScan;
 use crate::lead::{PeekRequest, Rows};
+use catalog::Catalog;
 use host::TaskHandle;
+use optimizer::optimize::DataflowExec;
 use plan::lir::Node;
 use plan::mir::Id;
 use plan::scalar::EvalCtx;
 use plan::{Dataflow, Mfp};
-use planner::optimize::DataflowExec;
 use repr::error::Result;
 use repr::{ClusterId, Diff, GlobalId, Row, ShardId, SqlError, Timestamp};
-use state::{Catalog, State};
+use state::State;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 

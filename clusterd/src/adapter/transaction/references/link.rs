@@ -3,15 +3,15 @@
 use super::{Name, Side};
 use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::transaction::rejection::violated;
-use planner::optimize::key_datum;
+use catalog::rules::ForeignKey;
+use catalog::{Catalog, Item, ItemKind, Table};
+use optimizer::optimize::key_datum;
 use repr::error::{Result, Violated};
 use repr::{
     Datum, Diff, GlobalId, Row, RowArena, RowRef, ShardId, SqlError, SqlState, SqlType, Timestamp,
 };
-use state::catalog::rules::ForeignKey;
-use state::catalog::{Item, ItemKind, Table};
+use state::State;
 use state::shard::KeySpace;
-use state::{Catalog, State};
 use std::sync::Arc;
 
 pub(super) struct Link<'c> {

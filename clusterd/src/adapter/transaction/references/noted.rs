@@ -3,11 +3,10 @@
 use super::Name;
 use super::link::{Link, Referred};
 use crate::adapter::transaction::Transaction;
+use catalog::rules::Action;
+use catalog::{Catalog, Item};
 use repr::error::Result;
 use repr::{Diff, Row, Timestamp};
-use state::Catalog;
-use state::catalog::Item;
-use state::catalog::rules::Action;
 use std::collections::BTreeMap;
 
 /// What a statement has done so far.

@@ -5,11 +5,10 @@
 //! that LIKE copies another constraint, or REFERENCES names another table. The version of a table that
 //! the block creates does not show that. So everything that its rows had to satisfy is compared.
 
+use catalog::rules::{ForeignKey, Rule};
+use catalog::types::DomainType;
+use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint};
 use repr::{EnumType, GlobalId, SqlType};
-use state::Catalog;
-use state::catalog::rules::{ForeignKey, Rule};
-use state::catalog::types::DomainType;
-use state::catalog::{Column, Item, ItemKind, KeyConstraint};
 use std::collections::BTreeMap;
 
 /// The catalog after all statements of a block, before and after they were planned again.

@@ -12,14 +12,15 @@ use super::{
     FRAME_BYTES_MAX, Header, Part, RowUpdates, SNAPSHOT_VERSION, ShardHeader, SnapshotError,
 };
 use crate::audit::Audit;
-use crate::catalog::{Catalog, Item};
-use crate::command::{Outcome, Session, Write};
+use crate::command::{Outcome, Write};
 use crate::shard::{BatchBuilder, KeySpace, Layout, Shard, row_hash};
 use crate::state::key_uses::KeyUses;
 use crate::state::members::Members;
 use crate::state::sessions::{Ended, Sessions};
 use crate::state::stage::{Staged, StagedShard, Stages};
 use crate::state::{InputHold, Locks, ROW_OVERHEAD_BYTES, SequenceValue, State};
+use catalog::session::Session;
+use catalog::{Catalog, Item};
 
 /// A batch is closed when its rows reach this many bytes.
 const BATCH_BYTES: usize = 1 << 30;

@@ -4,12 +4,11 @@ use crate::adapter::session::Session;
 use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::rejection::violated;
+use catalog::rules::{ForeignKey, Rule};
+use catalog::{Catalog, Item, ItemKind, KeyConstraint, Table};
 use planner::statement::{AlterPlan, RowRules};
 use repr::error::{Result, Violated};
 use repr::{GlobalId, Row, SqlError, SqlState, Timestamp};
-use state::Catalog;
-use state::catalog::rules::{ForeignKey, Rule};
-use state::catalog::{Item, ItemKind, KeyConstraint, Table};
 use state::shard::Shard;
 use std::sync::Arc;
 

@@ -14,6 +14,8 @@ use crate::adapter::transaction::places::ROW_BYTES;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::scratch::check_level;
 use crate::adapter::transaction::{SentAhead, TRANSACTION_BYTES_MAX, transaction_too_large};
+use catalog::rules::Rule;
+use catalog::{Catalog, Item, ItemKind, Table};
 use host::turn::block_in_place;
 use plan::ScalarExpr;
 use plan::memory::Share;
@@ -21,9 +23,6 @@ use plan::scalar::EvalCtx;
 use planner::statement::AlterPlan;
 use repr::error::Result;
 use repr::{Datum, Diff, Row, RowArena, ShardId, SqlError, Timestamp};
-use state::Catalog;
-use state::catalog::rules::Rule;
-use state::catalog::{Item, ItemKind, Table};
 use state::command::{Command, Write};
 use state::shard::{KeySpace, Shard, SnapshotCursor};
 use std::collections::HashSet;
@@ -104,7 +103,7 @@ impl Rewrite {
             ));
         };
         let shard = state.shard(before.shard).ok_or_else(SqlError::conflict)?;
-        let value = |(column, now): (usize, &state::catalog::Column)| {
+        let value = |(column, now): (usize, &catalog::Column)| {
             let mut retyped = plan.retyped.iter();
             match column.checked_sub(before.columns.len()) {
                 Some(at) if plan.added[at].differs => Value::Each(plan.added[at].value.clone()),

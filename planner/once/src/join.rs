@@ -1,0 +1,352 @@
+//! Joins: the rows of one input go by, and those of the others are found for each.
+
+use super::Query;
+use super::anti::unarranged;
+use super::group::canonical;
+use super::join_order::{Order, Way, order};
+use super::lookup::Lookup;
+use super::pipeline::{Pipeline, Step};
+use super::side::{From, Input};
+use plan::mfp::{Mfp, MfpPlan};
+use plan::mir::Mir;
+use plan::scalar::{Func, ScalarExpr};
+use repr::{ColumnType, SqlError, SqlType};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The classes of expressions that a join makes equal, over the columns of all inputs.
+pub(super) struct Classes<'m> {
+    pub members: &'m [Vec<ScalarExpr>],
+    pub types: Vec<ColumnType>,
+}
+
+impl Classes<'_> {
+    /// The first member of a class over these columns only.
+    pub fn member(&self, class: usize, within: &dyn Fn(usize) -> bool) -> Option<&ScalarExpr> {
+        let mut members = self.members[class].iter();
+        members.find(|e| !e.support().is_empty() && is_within(e, within))
+    }
+
+    /// A value of which equal ones are identical.
+    fn canonical(&self, e: &ScalarExpr) -> ScalarExpr {
+        canonical(e.clone(), &e.typ(&self.types).ty.without_typmod())
+    }
+
+    fn equal(&self, left: &ScalarExpr, right: &ScalarExpr) -> ScalarExpr {
+        let args = vec![self.canonical(left), self.canonical(right)];
+        ScalarExpr::call(Func::get("eq"), args, SqlType::Bool)
+    }
+}
+
+fn is_within(e: &ScalarExpr, within: &dyn Fn(usize) -> bool) -> bool {
+    e.support().iter().all(|c| within(*c))
+}
+
+/// What happens when an input is joined, over the columns of all inputs.
+#[derive(Default)]
+struct Stage {
+    /// Pairs that are equal because rows are found by them: of the rows so far, and of the input.
+    keys: Vec<(ScalarExpr, ScalarExpr)>,
+    /// What else must be true then.
+    tests: Vec<ScalarExpr>,
+}
+
+impl Stage {
+    /// The stage at which the columns `after` are known, and `before` were.
+    fn new(
+        classes: &Classes<'_>,
+        keys: Vec<(usize, ScalarExpr, ScalarExpr)>,
+        before: &dyn Fn(usize) -> bool,
+        after: &dyn Fn(usize) -> bool,
+    ) -> Stage {
+        let mut tests = vec![];
+        for (class, members) in classes.members.iter().enumerate() {
+            let key = keys.iter().find(|(of, ..)| *of == class);
+            let (old, new): (Vec<_>, Vec<_>) = members
+                .iter()
+                .filter(|e| is_within(e, after))
+                .partition(|e| !e.support().is_empty() && is_within(e, before));
+            // Constants were compared with those that were known before.
+            let is_compared = |e: &&ScalarExpr| e.support().is_empty() && !old.is_empty();
+            let new = new.into_iter().filter(|e| !is_compared(e));
+            let mut new = new.filter(|e| key.is_none_or(|(_, _, found)| found != *e));
+            let known = key.map(|(_, known, _)| known);
+            let Some(like) = known.or(old.first().copied()).or_else(|| new.next()) else {
+                continue;
+            };
+            // A class of one says that it is not NULL.
+            if members.len() == 1 && old.is_empty() {
+                tests.push(classes.equal(like, like));
+            }
+            tests.extend(new.map(|e| classes.equal(like, e)));
+        }
+        let keys = keys.into_iter().map(|(_, known, found)| (known, found));
+        Stage {
+            keys: keys.collect(),
+            tests,
+        }
+    }
+
+    /// The columns that it reads of rows that were there before, or come.
+    fn support_into(&self, columns: &mut BTreeSet<usize>) {
+        let keys = self.keys.iter().map(|(known, _)| known);
+        keys.chain(&self.tests)
+            .for_each(|e| e.support_into(columns));
+    }
+}
+
+/// The rows so far: which columns of the join they have, in order.
+struct Layout(Vec<usize>);
+
+impl Layout {
+    fn position(&self, column: usize) -> usize {
+        let at = self.0.iter().position(|c| *c == column);
+        at.expect("a column is kept until it is last read")
+    }
+
+    fn localize(&self, mut e: ScalarExpr) -> ScalarExpr {
+        e.permute(&|c| self.position(c));
+        e
+    }
+}
+
+/// A join whose order is known.
+struct Plan<'m> {
+    classes: Classes<'m>,
+    /// One for each input, in order.
+    stages: Vec<Stage>,
+    /// What becomes of the joined rows.
+    then: Mfp,
+    demand: BTreeSet<usize>,
+}
+
+impl Plan<'_> {
+    /// The columns that are read after this stage.
+    fn read_after(&self, stage: usize) -> BTreeSet<usize> {
+        let mut columns = self.demand.clone();
+        let later = self.stages.iter().skip(stage + 1);
+        later.for_each(|later| later.support_into(&mut columns));
+        columns
+    }
+
+    /// What is done with rows of this layout at the end of a stage: they begin with the key of the next one then.
+    fn end_of(&self, stage: usize, rows: Mfp, layout: &mut Layout) -> Mfp {
+        let tests = self.stages[stage].tests.iter().cloned();
+        let rows = rows.filter(tests.map(|e| layout.localize(e)));
+        let Some(next) = self.stages.get(stage + 1) else {
+            let mut then = self.then.clone();
+            then.permute_input(&|c| layout.position(c), layout.0.len());
+            return rows.compose(then);
+        };
+        let keys = next.keys.iter().map(|(known, _)| known);
+        let keys = keys.map(|e| layout.localize(self.classes.canonical(e)));
+        let keys: Vec<_> = keys.collect();
+        let later = self.read_after(stage);
+        let kept: Vec<usize> = layout
+            .0
+            .iter()
+            .copied()
+            .filter(|c| later.contains(c))
+            .collect();
+        let arity = layout.0.len();
+        let outputs = arity..arity + next.keys.len();
+        let outputs = outputs.chain(kept.iter().map(|c| layout.position(*c)));
+        let outputs: Vec<usize> = outputs.collect();
+        *layout = Layout(kept);
+        rows.map(keys).project(outputs)
+    }
+}
+
+impl<'q> Query<'q> {
+    /// The rows of a join after a block.
+    pub fn join(
+        &mut self,
+        inputs: &[Mir],
+        equivalences: &[Vec<ScalarExpr>],
+        then: Mfp,
+    ) -> Result<Pipeline<'q>, SqlError> {
+        let classes = Classes {
+            members: equivalences,
+            types: inputs.iter().flat_map(Mir::types).collect(),
+        };
+        let mut read = vec![];
+        for input in inputs {
+            let first = read.last().map_or(0, |before: &Input| before.columns.end);
+            read.push(self.input(unarranged(input), first, &classes)?);
+        }
+        let then = self.with_constants(&classes.types, &mut read, then)?;
+        let Order { first, then: order } =
+            order(&read.iter().map(|input| &input.side).collect::<Vec<_>>());
+        let order: Vec<(usize, Option<Way>)> = std::iter::once((first, None))
+            .chain(order.into_iter().map(|(next, way)| (next, Some(way))))
+            .collect();
+        let plan = Plan {
+            stages: stages(&classes, &read, &order),
+            classes,
+            demand: then.demand(),
+            then,
+        };
+        let mut read: Vec<Option<Input>> = read.into_iter().map(Some).collect();
+        let mut order = order.into_iter().enumerate();
+        let mut next = || {
+            let (stage, (input, way)) = order.next()?;
+            Some((stage, read[input].take()?, way))
+        };
+        let (_, first, _) = next().expect("a join has inputs");
+        let mut layout = Layout(first.columns.clone().collect());
+        let (rows, block) = first.from.read(layout.0.len());
+        let block = plan.end_of(0, block, &mut layout);
+        let mut joined = self.then(rows, block);
+        while let Some((stage, input, way)) = next() {
+            let step = self.join_input(&plan, stage, input, way, &mut layout)?;
+            joined.steps.push(step);
+        }
+        Ok(joined)
+    }
+
+    /// The values of an input that has a single row, such as a subquery, are constants for the rows of the others. Conditions on one relation and constants
+    /// become a part of its block, and an index may find the rows that they keep.
+    fn with_constants(
+        &mut self,
+        types: &[ColumnType],
+        inputs: &mut [Input],
+        mut then: Mfp,
+    ) -> Result<Mfp, SqlError> {
+        let mut constants = BTreeMap::new();
+        for input in &*inputs {
+            if let From::Rows(rows) = &input.from
+                && rows.rows.len() == 1
+                && rows.diffs.get(0) == 1
+            {
+                let values = input.columns.clone().zip(rows.rows.get(0).iter());
+                constants.extend(values.map(|(column, value)| {
+                    let ty = types[column].ty.clone();
+                    (column, ScalarExpr::literal(value, ty))
+                }));
+            }
+        }
+        if constants.is_empty() {
+            return Ok(then);
+        }
+        then.visit_expressions_mut(&mut |e| {
+            e.visit_mut_post(&mut |e| {
+                if let ScalarExpr::Column(column) = e
+                    && let Some(value) = constants.get(column)
+                {
+                    *e = value.clone();
+                }
+            });
+        });
+        let mut then = self.at_this_time(then);
+        for input in inputs {
+            let From::Relation(id, block) = &input.from else {
+                continue;
+            };
+            let is_own = |(_, e): &mut (usize, ScalarExpr)| {
+                !e.support().is_empty() && is_within(e, &|c| input.columns.contains(&c))
+            };
+            let own = then.predicates.extract_if(.., is_own).map(|(_, mut e)| {
+                e.permute(&|c| c - input.columns.start);
+                e
+            });
+            let block = block.clone().filter(own);
+            input.from = match self.search(*id, &block)? {
+                Some(found) => {
+                    let found = self.then(found, block);
+                    From::Rows(Arc::new(self.gather(&found)?))
+                }
+                None => From::Relation(*id, block),
+            };
+            if let From::Rows(rows) = &input.from {
+                (input.side.rows, input.side.scanned) = (rows.rows.len() as f64, 0.0);
+                input.side.indexes.clear();
+                input.indexes.clear();
+            }
+        }
+        Ok(then)
+    }
+
+    fn join_input(
+        &mut self,
+        plan: &Plan<'_>,
+        stage: usize,
+        input: Input,
+        way: Option<Way>,
+        layout: &mut Layout,
+    ) -> Result<Step<'q>, SqlError> {
+        let Input {
+            columns,
+            from,
+            indexes,
+            side: _,
+        } = input;
+        let mut read = plan.read_after(stage);
+        plan.stages[stage].support_into(&mut read);
+        let kept: Vec<usize> = columns.clone().filter(|c| read.contains(c)).collect();
+        let own: Vec<usize> = kept.iter().map(|c| c - columns.start).collect();
+        let keys = &plan.stages[stage].keys;
+        let key = keys.len();
+        let localized = keys.iter().map(|(_, found)| {
+            let mut e = plan.classes.canonical(found);
+            e.permute(&|c| c - columns.start);
+            e
+        });
+        layout.0.extend(&kept);
+        let then = Mfp::identity(layout.0.len());
+        let then = plan.end_of(stage, then, layout);
+        let then = MfpPlan::with_ctx(then, self.env.ctx.clone());
+        match (from, way) {
+            (From::Relation(id, block), Some(Way::Find { index, .. })) => {
+                let found = block.project(own);
+                Ok(Step::Find {
+                    key,
+                    with: self.env.relations.open(id, &indexes[index].0)?,
+                    found: MfpPlan::with_ctx(found, self.env.ctx.clone()),
+                    then,
+                })
+            }
+            (from, _) => {
+                let (rows, block) = from.read(columns.len());
+                let outputs = (columns.len()..columns.len() + key).chain(own);
+                let block = block.map(localized).project(outputs);
+                let rows = self.then(rows, block);
+                let with = Lookup::new(self.gather(&rows)?, key, self.env.limits.check)?;
+                Ok(Step::Join { key, with, then })
+            }
+        }
+    }
+}
+
+/// What happens at each input of an order.
+fn stages(classes: &Classes<'_>, inputs: &[Input], order: &[(usize, Option<Way>)]) -> Vec<Stage> {
+    let mut stages = vec![];
+    for (at, (input, way)) in order.iter().enumerate() {
+        let joined = |columns: usize, inputs_before: usize| {
+            let mut before = order[..inputs_before].iter();
+            before.any(|(i, _)| inputs[*i].columns.contains(&columns))
+        };
+        let before = |c: usize| joined(c, at);
+        let after = |c: usize| joined(c, at + 1);
+        let own = &inputs[*input].columns;
+        let keys = match way {
+            None => vec![],
+            Some(Way::Find { index, columns }) => {
+                let by = inputs[*input].indexes[*index].1[..*columns].iter();
+                by.filter_map(|by| {
+                    let known = classes.member(by.class, &before)?;
+                    Some((by.class, known.clone(), ScalarExpr::Column(by.column)))
+                })
+                .collect()
+            }
+            Some(Way::Gather) => (0..classes.members.len())
+                .filter_map(|class| {
+                    let known = classes.member(class, &before)?;
+                    let found = classes.member(class, &|c| own.contains(&c))?;
+                    Some((class, known.clone(), found.clone()))
+                })
+                .collect(),
+        };
+        stages.push(Stage::new(classes, keys, &before, &after));
+    }
+    stages
+}

@@ -1,0 +1,485 @@
+//! Queries that run once: what [`crate::eval`] says that a plan means, computed fast.
+//!
+//! What this is: a plan becomes *pipelines*. Rows go one by one from a source through steps to whoever gathers them; only what has to be is gathered: groups, the inputs
+//! that a join looks up, ordered rows. How the inputs of a join are found and in which order is decided when the query runs, when the parameters and the sizes of the tables are known.
+//!
+//! What this is not: nothing here can be maintained. That is what [`crate::lir`] is for.
+//!
+//! An error of evaluation ends the query. Which one does is not defined, as in SQL, if several rows have one.
+
+mod anti;
+mod consolidate;
+mod group;
+mod join;
+mod join_order;
+mod keyed;
+mod lookup;
+mod ordered;
+mod parallel;
+mod pipeline;
+mod recursive;
+mod running;
+mod search;
+mod side;
+mod top;
+mod window;
+
+use hashbrown::HashMap;
+use pipeline::{Gathered, Pipeline, Runner, Source, Step};
+use plan::memory::{Ledger, Pool};
+use plan::mfp::{Mfp, MfpPlan};
+use plan::mir::{Id, Mir};
+use plan::scalar::ScalarExpr;
+use plan::scalar::eval::EvalCtx;
+use repr::{Diff, GlobalId, Row, RowArena, RowRef, SqlError, SqlState, Timestamp};
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+/// Whether whoever is shown rows wants more of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Next {
+    More,
+    Enough,
+}
+
+/// Whoever takes rows: each with the number of its copies.
+pub type See<'a> = &'a mut dyn FnMut(RowRef<'_>, Diff) -> Result<Next, SqlError>;
+
+/// The relations that a query reads. Its threads may wait for them.
+pub trait Relations {
+    /// How many rows there are, about.
+    ///
+    /// # Errors
+    /// Whatever makes the relation unreadable; it becomes the query's error, here as below.
+    fn size(&self, id: GlobalId) -> Result<u64, SqlError>;
+
+    /// Shows all rows, in the same order each time. No row is shown twice.
+    ///
+    /// # Errors
+    /// Also those of `see`, here as below.
+    fn scan(&self, id: GlobalId, see: See<'_>) -> Result<Next, SqlError>;
+
+    /// The same rows in any order, to be read by several threads; `None`: one after another only.
+    ///
+    /// # Errors
+    /// As above.
+    fn parts<'a>(&'a self, _id: GlobalId) -> Result<Option<Box<dyn Parts + 'a>>, SqlError> {
+        Ok(None)
+    }
+
+    /// Shows about so many rows that stand for all.
+    ///
+    /// # Errors
+    /// As above.
+    fn sample(&self, id: GlobalId, rows: usize, see: See<'_>) -> Result<(), SqlError> {
+        let mut left = rows;
+        self.scan(id, &mut |row, diff| {
+            see(row, diff)?;
+            left = left.saturating_sub(1);
+            Ok(if left == 0 { Next::Enough } else { Next::More })
+        })?;
+        Ok(())
+    }
+
+    /// What rows can be found by, and read in order of.
+    fn indexes(&self, _id: GlobalId) -> Vec<Index> {
+        vec![]
+    }
+
+    /// Opens an index.
+    ///
+    /// # Errors
+    /// As above.
+    fn open<'a>(
+        &'a self,
+        id: GlobalId,
+        index: &Index,
+    ) -> Result<Box<dyn OpenIndex + 'a>, SqlError> {
+        let message = format!("{id} has no index {index:?}");
+        Err(SqlError::new(SqlState::INTERNAL_ERROR, message))
+    }
+}
+
+/// A relation whose rows have numbers.
+pub trait Parts: Sync {
+    /// How many numbers there are. Some may have no row.
+    fn count(&self) -> usize;
+
+    /// Shows the rows with these numbers.
+    ///
+    /// # Errors
+    /// As for [`Relations`].
+    fn scan(&self, numbers: Range<usize>, see: See<'_>) -> Result<Next, SqlError>;
+}
+
+/// Threads that may help with a query.
+pub trait Threads {
+    /// Runs `work` on this thread, and on up to so many others that are free. Returns when all have ended.
+    fn share(&self, others: usize, work: &(dyn Fn() + Sync));
+}
+
+/// No help.
+pub struct Alone;
+
+impl Threads for Alone {
+    fn share(&self, _others: usize, work: &(dyn Fn() + Sync)) {
+        work();
+    }
+}
+
+/// Rows in SQL's order of some columns, NULLs last.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Index {
+    pub columns: Vec<usize>,
+    /// No two rows have the same values in all of them, unless one is NULL.
+    pub is_unique: bool,
+}
+
+/// Between two values of the first columns of an index.
+#[derive(Clone, Debug)]
+pub struct Between {
+    pub from: Bound<Row>,
+    pub to: Bound<Row>,
+}
+
+impl Between {
+    /// The rows with these values.
+    pub fn equal(key: &Row) -> Between {
+        Between {
+            from: Bound::Included(key.clone()),
+            to: Bound::Included(key.clone()),
+        }
+    }
+}
+
+/// An index to be read.
+pub trait OpenIndex: Sync {
+    /// Shows the rows that have these values in the first columns; there is no NULL among them.
+    ///
+    /// # Errors
+    /// As for [`Relations`], here as below.
+    fn find(&self, key: RowRef<'_>, see: See<'_>) -> Result<Next, SqlError>;
+
+    /// How many rows there are, at most.
+    ///
+    /// # Errors
+    /// As above.
+    fn count(&self, between: &Between) -> Result<u64, SqlError>;
+
+    /// Shows them in order, or backwards.
+    ///
+    /// # Errors
+    /// As above.
+    fn scan(&self, between: &Between, backwards: bool, see: See<'_>) -> Result<Next, SqlError>;
+}
+
+/// What a query may cost, and when it has to stop.
+#[derive(Clone, Copy)]
+pub struct Limits<'a> {
+    /// The most bytes that a step may hold. All together may hold twice as many.
+    pub bytes_max: usize,
+    /// What all queries together may hold.
+    pub pool: Option<&'a Arc<Pool>>,
+    /// Asked now and then; an error ends the query.
+    pub check: &'a (dyn Fn() -> Result<(), SqlError> + Sync),
+}
+
+impl Limits<'_> {
+    /// No limit but memory: for tests.
+    pub const NONE: Limits<'static> = Limits {
+        bytes_max: usize::MAX,
+        pool: None,
+        check: &|| Ok(()),
+    };
+}
+
+/// What a query runs with.
+#[derive(Clone, Copy)]
+pub struct Env<'a> {
+    pub relations: &'a dyn Relations,
+    pub ctx: &'a EvalCtx,
+    pub limits: Limits<'a>,
+    pub threads: &'a dyn Threads,
+    /// What `mz_now()` is.
+    pub time: Option<Timestamp>,
+}
+
+/// The rows of a plan, or, if only so many are wanted, any that are at least as many. Those of VALUES lists and series come in their order; rows may repeat.
+///
+/// # Errors
+/// One of evaluation; a limit; what [`Limits::check`] says.
+pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
+    plan::guarded(|| {
+        let mut query = Query::new(env, wanted.is_some());
+        let mut left = wanted.unwrap_or(u64::MAX);
+        if left == 0 {
+            return Ok(vec![]);
+        }
+        let pipeline = query.build(plan)?;
+        let pipeline = query.settled(pipeline)?;
+        let (mut rows, mut held) = (vec![], query.ledger.held());
+        query.run(&pipeline, &mut |row, diff| {
+            let row = row.to_row();
+            held.add(size_of::<(Row, Diff)>() + row.heap_bytes())?;
+            rows.push((row, diff));
+            left = left.saturating_sub(diff.unsigned_abs());
+            Ok(if left == 0 { Next::Enough } else { Next::More })
+        })?;
+        Ok(rows)
+    })
+}
+
+/// Shows the rows of a plan one after another, without collecting them; rows may repeat. Unless they are to be `settled`, a row may also be shown with a negative
+/// number of copies, which takes away earlier or later ones: only the sum counts.
+///
+/// # Errors
+/// As for [`run`]; those of `see`.
+pub fn show(plan: &Mir, settled: bool, env: &Env<'_>, see: See<'_>) -> Result<(), SqlError> {
+    plan::guarded(|| {
+        let mut query = Query::new(env, false);
+        let mut pipeline = query.build(plan)?;
+        if settled {
+            pipeline = query.settled(pipeline)?;
+        }
+        query.run(&pipeline, see)?;
+        Ok(())
+    })
+}
+
+/// A query that runs.
+struct Query<'q> {
+    env: &'q Env<'q>,
+    runner: Runner<'q>,
+    ledger: Ledger,
+    locals: HashMap<u64, Arc<Gathered>>,
+    /// Somebody wants any rows, but the same ones when they ask again: relations are read in their order.
+    in_order: bool,
+}
+
+impl<'q> Query<'q> {
+    fn new(env: &'q Env<'q>, in_order: bool) -> Query<'q> {
+        Query {
+            env,
+            runner: Runner {
+                ctx: env.ctx,
+                check: env.limits.check,
+            },
+            ledger: Ledger::new(env.limits.bytes_max, env.limits.pool),
+            locals: HashMap::new(),
+            in_order,
+        }
+    }
+
+    /// Makes the pipeline of a plan. What it needs gathered is gathered here.
+    fn build(&mut self, plan: &Mir) -> Result<Pipeline<'q>, SqlError> {
+        plan::stack::check()?;
+        (self.env.limits.check)()?;
+        match plan {
+            Mir::Constant { rows, .. } => {
+                let rows = rows.as_ref().map_err(Clone::clone)?;
+                Ok(Pipeline {
+                    is_signed: rows.iter().any(|(_, diff)| *diff < 1),
+                    ..Pipeline::of_rows(Gathered::of(rows, &self.ledger)?)
+                })
+            }
+            Mir::Get { id, .. } => self.get(*id),
+            Mir::Let { id, value, body } => self.bind(*id, value, body),
+            Mir::Map { .. } | Mir::Filter { .. } | Mir::Project { .. } => {
+                let (mfp, base) = Mfp::extract_from(plan);
+                self.build_block(base, self.at_this_time(mfp))
+            }
+            Mir::FlatMap {
+                input, func, args, ..
+            } => {
+                let input = self.build(input)?;
+                let mut input = self.settled(input)?;
+                input.steps.push(Step::FlatMap {
+                    func: func.clone(),
+                    args: args.clone(),
+                });
+                Ok(input)
+            }
+            Mir::Join { .. } => self.build_block(plan, Mfp::identity(plan.arity())),
+            Mir::Reduce {
+                input,
+                group_key,
+                aggregates,
+            } => self.reduce(input, group_key, aggregates),
+            Mir::TopK {
+                input,
+                group_key,
+                order_key,
+                limit,
+                offset,
+            } => {
+                if group_key.is_empty()
+                    && let Some(first) = self.first_of_index(input, order_key, limit, *offset)?
+                {
+                    return Ok(first);
+                }
+                let types = input.types();
+                let input = self.build(input)?;
+                let input = self.settled(input)?;
+                self.top(
+                    &input,
+                    &types,
+                    group_key,
+                    order_key,
+                    limit.as_ref(),
+                    *offset,
+                )
+            }
+            Mir::Negate { input } => {
+                let mut input = self.build(input)?;
+                input.steps.push(Step::Negate);
+                input.is_signed = true;
+                Ok(input)
+            }
+            Mir::Threshold { input } => {
+                let input = self.build(input)?;
+                if !input.is_signed {
+                    return Ok(input);
+                }
+                let mut rows = self.consolidated(&input)?;
+                rows.keep_positive();
+                Ok(Pipeline::of_rows(rows))
+            }
+            Mir::Union { inputs } => self.union(inputs),
+            Mir::Recursive {
+                id,
+                base,
+                step,
+                distinct,
+                types,
+            } => self.recursive(*id, base, step, distinct.then_some(types.as_slice())),
+            Mir::ArrangeBy { input, .. } => self.build(input),
+            Mir::Window {
+                input,
+                partition_key,
+                order_key,
+                functions,
+            } => self.window(input, partition_key, order_key, functions),
+        }
+    }
+
+    /// The pipeline of a plan whose rows go through a block.
+    fn build_block(&mut self, base: &Mir, mfp: Mfp) -> Result<Pipeline<'q>, SqlError> {
+        if let Mir::Join {
+            inputs,
+            equivalences,
+            ..
+        } = base
+        {
+            return self.join(inputs, equivalences, mfp);
+        }
+        if let Mir::Get {
+            id: Id::Global(id), ..
+        } = base
+            && let Some(found) = self.search(*id, &mfp)?
+        {
+            return Ok(self.then(found, mfp));
+        }
+        let input = self.build(base)?;
+        // What comes and goes has no values to fail on.
+        let input = match mfp.expressions.is_empty() && mfp.predicates.is_empty() {
+            true => input,
+            false => self.settled(input)?,
+        };
+        Ok(self.then(input, mfp))
+    }
+
+    /// The pipeline with one more block, unless that does nothing.
+    fn then(&self, mut input: Pipeline<'q>, mfp: Mfp) -> Pipeline<'q> {
+        let block = MfpPlan::with_ctx(mfp, self.env.ctx.clone());
+        if !block.is_identity() {
+            input.steps.push(Step::Block(block));
+        }
+        input
+    }
+
+    /// The block with `mz_now()` replaced by the time of the read, and what depends on no row computed.
+    fn at_this_time(&self, mut mfp: Mfp) -> Mfp {
+        if let Some(time) = self.env.time {
+            mfp.fix_time(time);
+        }
+        mfp.visit_expressions_mut(&mut |e| self.fold(e));
+        mfp
+    }
+
+    /// Computes calls whose arguments are known. One that fails is left to the rows that need it.
+    fn fold(&self, e: &mut ScalarExpr) {
+        e.visit_mut_post(&mut |e| {
+            let ty = match e {
+                ScalarExpr::Call { args, ty, .. }
+                    if args.iter().all(|arg| arg.as_literal().is_some()) =>
+                {
+                    ty.clone()
+                }
+                _ => return,
+            };
+            let arena = RowArena::new();
+            let known = e.eval(self.env.ctx, &[], &arena);
+            let known = known.map(|value| ScalarExpr::literal(value, ty));
+            if let Ok(known) = known {
+                *e = known;
+            }
+        });
+    }
+
+    fn get(&mut self, id: Id) -> Result<Pipeline<'q>, SqlError> {
+        match id {
+            Id::Global(id) => Ok(Pipeline::new(Source::Relation(id))),
+            Id::Local(id) => match self.locals.get(&id) {
+                Some(rows) => Ok(Pipeline::of_shared(Arc::clone(rows))),
+                None => Err(SqlError::new(
+                    SqlState::INTERNAL_ERROR,
+                    format!("plan reads the unbound local collection {id}"),
+                )),
+            },
+        }
+    }
+
+    fn bind(&mut self, id: u64, value: &Mir, body: &Mir) -> Result<Pipeline<'q>, SqlError> {
+        let mut used = false;
+        body.visit(&mut |node| {
+            used |= matches!(node, Mir::Get { id: Id::Local(local), .. } if *local == id);
+        });
+        // What nobody reads cannot fail the query.
+        if !used {
+            return self.build(body);
+        }
+        let value = self.build(value)?;
+        let value = self.settled(value)?;
+        let rows = Arc::new(self.gather(&value)?);
+        let shadowed = self.locals.insert(id, rows);
+        let body = self.build(body);
+        match shadowed {
+            Some(shadowed) => self.locals.insert(id, shadowed),
+            None => self.locals.remove(&id),
+        };
+        body
+    }
+
+    fn union(&mut self, inputs: &[Mir]) -> Result<Pipeline<'q>, SqlError> {
+        let (unmatched, others) = anti::unmatched(inputs);
+        let unmatched = unmatched.into_iter().map(|of| self.anti_join(of));
+        let mut built = unmatched.collect::<Result<Vec<_>, _>>()?;
+        for input in others {
+            built.push(self.build(input)?);
+        }
+        let inputs = built;
+        let is_signed = inputs.iter().any(|input| input.is_signed);
+        Ok(Pipeline {
+            is_signed,
+            ..Pipeline::new(Source::Several(inputs))
+        })
+    }
+
+    /// The same rows, none of which comes and goes.
+    fn settled(&mut self, input: Pipeline<'q>) -> Result<Pipeline<'q>, SqlError> {
+        match input.is_signed {
+            true => Ok(Pipeline::of_rows(self.consolidated(&input)?)),
+            false => Ok(input),
+        }
+    }
+}

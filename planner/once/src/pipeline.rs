@@ -1,0 +1,508 @@
+//! Pipelines: rows on their way from a source through steps.
+
+use super::lookup::Lookup;
+use super::recursive::Recursion;
+use super::{Between, Next, OpenIndex, Query, See};
+use plan::effort;
+use plan::guard::guarded;
+use plan::memory::{Held, Ledger};
+use plan::mfp::{MfpPlan, MfpScratch};
+use plan::scalar::ScalarExpr;
+use plan::scalar::eval::EvalCtx;
+use plan::table_func::TableFunc;
+use repr::{Diff, GlobalId, Row, RowArena, RowList, RowPacker, RowRef, SqlError};
+use std::cell::Cell;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// Threads that share a relation take so many rows of it at a time.
+const SHARED_ROWS: usize = 16 * 1024;
+/// How many rows pass between two looks whether the query is to go on.
+const CHECK_ROWS: u32 = 1024;
+
+pub(super) struct Pipeline<'q> {
+    pub source: Source<'q>,
+    pub steps: Vec<Step<'q>>,
+    /// Whether rows may come that others take away again.
+    pub is_signed: bool,
+}
+
+pub(super) enum Source<'q> {
+    Relation(GlobalId),
+    /// The rows of a relation that have one of these keys,
+    Found {
+        by: Box<dyn OpenIndex + 'q>,
+        keys: Vec<Row>,
+    },
+    /// or that lie between two.
+    Between {
+        by: Box<dyn OpenIndex + 'q>,
+        keys: Between,
+    },
+    Rows(Arc<Gathered>),
+    /// One after another.
+    Several(Vec<Pipeline<'q>>),
+    /// What is found in steps, each of which reads the rows of the one before.
+    Recursive(Box<Recursion<'q>>),
+}
+
+pub(super) enum Step<'q> {
+    Block(MfpPlan),
+    Negate,
+    FlatMap {
+        func: TableFunc,
+        args: Vec<ScalarExpr>,
+    },
+    /// Each row begins with a key of so many columns. What follows goes on with each row that the lookup has for the key.
+    Join {
+        key: usize,
+        with: Lookup,
+        then: MfpPlan,
+    },
+    /// The same with the rows of a relation, of which `found` leaves what matters.
+    Find {
+        key: usize,
+        with: Box<dyn OpenIndex + 'q>,
+        found: MfpPlan,
+        then: MfpPlan,
+    },
+    /// Goes on with what follows the key if the lookup has no row for it.
+    Unmatched {
+        key: usize,
+        by: Lookup,
+    },
+    /// The same if the relation has none that `found` keeps.
+    Missing {
+        key: usize,
+        from: Box<dyn OpenIndex + 'q>,
+        found: MfpPlan,
+    },
+}
+
+/// Rows that were gathered, with how often each occurs.
+pub(super) struct Gathered {
+    pub rows: RowList,
+    pub diffs: Diffs,
+    held: Held,
+}
+
+/// Nearly always all of them are 1.
+#[derive(Default)]
+pub(super) struct Diffs(Vec<Diff>);
+
+impl Diffs {
+    #[inline]
+    pub fn push(&mut self, before: usize, diff: Diff) {
+        if !self.0.is_empty() {
+            self.0.push(diff);
+        } else if diff != 1 {
+            self.0.resize(before, 1);
+            self.0.push(diff);
+        }
+    }
+
+    #[inline]
+    pub fn get(&self, row: usize) -> Diff {
+        match self.0.is_empty() {
+            true => 1,
+            false => self.0[row],
+        }
+    }
+}
+
+impl Gathered {
+    pub fn new(ledger: &Ledger) -> Gathered {
+        Gathered {
+            rows: RowList::new(),
+            diffs: Diffs::default(),
+            held: ledger.held(),
+        }
+    }
+
+    pub fn of(rows: &[(Row, Diff)], ledger: &Ledger) -> Result<Gathered, SqlError> {
+        let mut gathered = Gathered::new(ledger);
+        for (row, diff) in rows {
+            gathered.push(row.as_ref(), *diff)?;
+        }
+        Ok(gathered)
+    }
+
+    #[inline]
+    pub fn push(&mut self, row: RowRef<'_>, diff: Diff) -> Result<(), SqlError> {
+        self.held.add(row.byte_len() + size_of::<usize>())?;
+        self.diffs.push(self.rows.len(), diff);
+        self.rows.push(row);
+        Ok(())
+    }
+
+    /// For what is kept beside the rows.
+    pub fn hold(&mut self, bytes: usize) -> Result<(), SqlError> {
+        self.held.add(bytes)
+    }
+
+    /// Adds what another thread has gathered.
+    pub fn append(&mut self, more: Gathered) -> Result<(), SqlError> {
+        self.held.add(more.rows.heap_bytes())?;
+        for at in 0..more.rows.len() {
+            self.diffs.push(self.rows.len() + at, more.diffs.get(at));
+        }
+        self.rows.append(&more.rows);
+        Ok(())
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (RowRef<'_>, Diff)> {
+        (0..self.rows.len()).map(|at| (self.rows.get(at), self.diffs.get(at)))
+    }
+
+    /// Drops rows with a multiplicity below one.
+    pub fn keep_positive(&mut self) {
+        let (mut rows, mut diffs) = (RowList::new(), Diffs::default());
+        for (row, diff) in self.iter().filter(|(_, diff)| *diff > 0) {
+            diffs.push(rows.len(), diff);
+            rows.push(row);
+        }
+        (self.rows, self.diffs) = (rows, diffs);
+    }
+}
+
+/// What a step needs for one row at a time.
+#[derive(Default)]
+struct Scratch {
+    mfp: MfpScratch,
+    found: RowPacker,
+    row: RowPacker,
+}
+
+impl<'q> Pipeline<'q> {
+    pub fn new(source: Source<'q>) -> Self {
+        Pipeline {
+            source,
+            steps: vec![],
+            is_signed: false,
+        }
+    }
+
+    pub fn of_rows(rows: Gathered) -> Self {
+        Pipeline::new(Source::Rows(Arc::new(rows)))
+    }
+
+    /// Rows that may be read elsewhere, too. Those of a binding may be the part of a union that is subtracted.
+    pub fn of_shared(rows: Arc<Gathered>) -> Self {
+        Pipeline {
+            is_signed: rows.diffs.0.iter().any(|diff| *diff < 1),
+            ..Pipeline::new(Source::Rows(rows))
+        }
+    }
+}
+
+/// What steps need, on whatever thread.
+#[derive(Clone, Copy)]
+pub(super) struct Runner<'q> {
+    pub ctx: &'q EvalCtx,
+    pub check: &'q (dyn Fn() -> Result<(), SqlError> + Sync),
+}
+
+/// The way of rows through steps, on one thread.
+struct Way<'r> {
+    runner: Runner<'r>,
+    steps: &'r [Step<'r>],
+    scratch: Vec<Scratch>,
+    until_check: Cell<u32>,
+}
+
+impl<'r> Way<'r> {
+    fn new(runner: Runner<'r>, steps: &'r [Step<'r>]) -> Self {
+        let mut scratch = Vec::new();
+        scratch.resize_with(steps.len(), Scratch::default);
+        Way {
+            runner,
+            steps,
+            scratch,
+            until_check: Cell::new(CHECK_ROWS),
+        }
+    }
+
+    #[inline]
+    fn take(&mut self, row: RowRef<'_>, diff: Diff, see: See<'_>) -> Result<Next, SqlError> {
+        self.runner.tick(&self.until_check)?;
+        let until_check = &self.until_check;
+        self.runner
+            .push(self.steps, row, diff, &mut self.scratch, until_check, see)
+    }
+}
+
+impl Query<'_> {
+    /// Shows `see` what comes out of a pipeline.
+    pub fn run(&self, pipeline: &Pipeline<'_>, see: See<'_>) -> Result<Next, SqlError> {
+        let mut way = Way::new(self.runner, &pipeline.steps);
+        let mut take = |row: RowRef<'_>, diff: Diff| way.take(row, diff, see);
+        match &pipeline.source {
+            Source::Relation(id) => {
+                let parts = match self.in_order {
+                    true => None,
+                    false => self.env.relations.parts(*id)?,
+                };
+                match parts {
+                    Some(parts) => parts.scan(0..parts.count(), &mut take),
+                    None => self.env.relations.scan(*id, &mut take),
+                }
+            }
+            Source::Found { by, keys } => {
+                for key in keys {
+                    if by.find(key.as_ref(), &mut take)? == Next::Enough {
+                        return Ok(Next::Enough);
+                    }
+                }
+                Ok(Next::More)
+            }
+            Source::Between { by, keys } => by.scan(keys, false, &mut take),
+            Source::Rows(rows) => {
+                for (row, diff) in rows.iter() {
+                    if take(row, diff)? == Next::Enough {
+                        return Ok(Next::Enough);
+                    }
+                }
+                Ok(Next::More)
+            }
+            Source::Recursive(recursion) => self.repeat(recursion, &mut take),
+            Source::Several(pipelines) => {
+                for input in pipelines {
+                    if self.run(input, &mut take)? == Next::Enough {
+                        return Ok(Next::Enough);
+                    }
+                }
+                Ok(Next::More)
+            }
+        }
+    }
+
+    /// Shows what comes out of a pipeline to several who gather it, each on a thread: `begin` makes one, and `see` gives it a row. Which gets which differs from time to time.
+    pub fn share<S: Send>(
+        &self,
+        pipeline: &Pipeline<'_>,
+        begin: &(dyn Fn() -> S + Sync),
+        see: &(dyn Fn(&mut S, RowRef<'_>, Diff) -> Result<Next, SqlError> + Sync),
+    ) -> Result<Vec<S>, SqlError> {
+        let parts = match &pipeline.source {
+            Source::Relation(id) => self.env.relations.parts(*id)?,
+            Source::Found { .. }
+            | Source::Between { .. }
+            | Source::Rows(_)
+            | Source::Several(_)
+            | Source::Recursive(_) => None,
+        };
+        let Some(parts) = parts.filter(|parts| parts.count() >= 2 * SHARED_ROWS) else {
+            let mut all = begin();
+            self.run(pipeline, &mut |row, diff| see(&mut all, row, diff))?;
+            return Ok(vec![all]);
+        };
+        let (parts, runner, steps) = (&*parts, self.runner, &pipeline.steps[..]);
+        let next = AtomicUsize::new(0);
+        let read = || {
+            let (mut own, mut way) = (begin(), Way::new(runner, steps));
+            loop {
+                let first = next.fetch_add(SHARED_ROWS, Ordering::Relaxed);
+                if first >= parts.count() {
+                    return Ok(own);
+                }
+                let numbers = first..parts.count().min(first + SHARED_ROWS);
+                let mut take = |row: RowRef<'_>, diff: Diff| {
+                    way.take(row, diff, &mut |row, diff| see(&mut own, row, diff))
+                };
+                parts.scan(numbers, &mut take)?;
+            }
+        };
+        let (all, interrupt) = (Mutex::new(vec![]), effort::current());
+        self.env
+            .threads
+            .share(parts.count() / SHARED_ROWS - 1, &|| {
+                let read = || guarded(read);
+                let own = match interrupt.clone() {
+                    Some(interrupt) => effort::interruptible(interrupt, read),
+                    None => read(),
+                };
+                if own.is_err() {
+                    next.store(parts.count(), Ordering::Relaxed);
+                }
+                let mut all = all.lock().unwrap_or_else(PoisonError::into_inner);
+                all.push(own);
+            });
+        let all = all.into_inner().unwrap_or_else(PoisonError::into_inner);
+        all.into_iter().collect()
+    }
+
+    /// Gathers what comes out of a pipeline.
+    pub fn gather(&self, pipeline: &Pipeline<'_>) -> Result<Gathered, SqlError> {
+        let ledger = &self.ledger;
+        let begin = || Gathered::new(ledger);
+        if self.in_order {
+            let mut all = begin();
+            self.run(pipeline, &mut |row, diff| {
+                all.push(row, diff)?;
+                Ok(Next::More)
+            })?;
+            return Ok(all);
+        }
+        let gathered = self.share(pipeline, &begin, &|gathered, row, diff| {
+            gathered.push(row, diff)?;
+            Ok(Next::More)
+        })?;
+        let mut gathered = gathered.into_iter();
+        let mut all = gathered.next().unwrap_or_else(begin);
+        gathered.try_for_each(|more| all.append(more))?;
+        Ok(all)
+    }
+}
+
+impl Runner<'_> {
+    /// Counts a row; now and then asks whether to go on.
+    #[inline]
+    fn tick(&self, until_check: &Cell<u32>) -> Result<(), SqlError> {
+        match until_check.get() {
+            0 => {
+                until_check.set(CHECK_ROWS);
+                (self.check)()
+            }
+            left => {
+                until_check.set(left - 1);
+                Ok(())
+            }
+        }
+    }
+
+    /// Takes a row through the steps that are left.
+    fn push(
+        &self,
+        steps: &[Step<'_>],
+        row: RowRef<'_>,
+        diff: Diff,
+        scratch: &mut [Scratch],
+        until_check: &Cell<u32>,
+        see: See<'_>,
+    ) -> Result<Next, SqlError> {
+        let (Some((step, steps)), Some((own, scratch))) =
+            (steps.split_first(), scratch.split_first_mut())
+        else {
+            return see(row, diff);
+        };
+        match step {
+            Step::Block(block) => {
+                own.row.clear();
+                match block.evaluate_into(row, &mut own.mfp, &mut own.row)? {
+                    true => {
+                        let row = own.row.as_row_ref();
+                        self.push(steps, row, diff, scratch, until_check, see)
+                    }
+                    false => Ok(Next::More),
+                }
+            }
+            Step::Negate => {
+                let diff = diff.checked_neg().ok_or_else(SqlError::too_many_rows)?;
+                self.push(steps, row, diff, scratch, until_check, see)
+            }
+            Step::FlatMap { func, args } => {
+                let arena = RowArena::new();
+                let columns = row.unpack();
+                let values = args
+                    .iter()
+                    .map(|arg| arg.eval(self.ctx, &columns, &arena))
+                    .collect::<Result<Vec<_>, _>>()?;
+                for (added, times) in func.eval(self.ctx, &values)? {
+                    self.tick(until_check)?;
+                    own.row.clear();
+                    own.row.extend_row(row);
+                    own.row.extend_row(added.as_ref());
+                    let row = own.row.as_row_ref();
+                    let diff = times_both(diff, times)?;
+                    if self.push(steps, row, diff, scratch, until_check, see)? == Next::Enough {
+                        return Ok(Next::Enough);
+                    }
+                }
+                Ok(Next::More)
+            }
+            Step::Join { key, with, then } => {
+                let (key, rest) = split(row, *key);
+                for (found, times) in with.find(key) {
+                    self.tick(until_check)?;
+                    own.row.clear();
+                    if !then.evaluate_pair_into([rest, found], &mut own.mfp, &mut own.row)? {
+                        continue;
+                    }
+                    let row = own.row.as_row_ref();
+                    let diff = times_both(diff, times)?;
+                    if self.push(steps, row, diff, scratch, until_check, see)? == Next::Enough {
+                        return Ok(Next::Enough);
+                    }
+                }
+                Ok(Next::More)
+            }
+            Step::Find {
+                key,
+                with,
+                found,
+                then,
+            } => {
+                let (key, rest) = split(row, *key);
+                if key.iter().any(|value| value.is_null()) {
+                    return Ok(Next::More);
+                }
+                let Scratch {
+                    mfp,
+                    found: packed,
+                    row,
+                } = own;
+                with.find(key, &mut |read, times| {
+                    self.tick(until_check)?;
+                    packed.clear();
+                    row.clear();
+                    let is_kept = found.evaluate_into(read, mfp, packed)?
+                        && then.evaluate_pair_into([rest, packed.as_row_ref()], mfp, row)?;
+                    if !is_kept {
+                        return Ok(Next::More);
+                    }
+                    let diff = times_both(diff, times)?;
+                    self.push(steps, row.as_row_ref(), diff, scratch, until_check, see)
+                })
+            }
+            Step::Unmatched { key, by } => {
+                let (key, rest) = split(row, *key);
+                match by.find(key).next() {
+                    Some(_) => Ok(Next::More),
+                    None => self.push(steps, rest, diff, scratch, until_check, see),
+                }
+            }
+            Step::Missing { key, from, found } => {
+                let (key, rest) = split(row, *key);
+                let mut is_missing = true;
+                // NULL equals nothing.
+                if !key.iter().any(|value| value.is_null()) {
+                    from.find(key, &mut |read, _| {
+                        own.row.clear();
+                        is_missing = !found.evaluate_into(read, &mut own.mfp, &mut own.row)?;
+                        Ok(match is_missing {
+                            true => Next::More,
+                            false => Next::Enough,
+                        })
+                    })?;
+                }
+                match is_missing {
+                    true => self.push(steps, rest, diff, scratch, until_check, see),
+                    false => Ok(Next::More),
+                }
+            }
+        }
+    }
+}
+
+/// The first columns, and the others.
+#[inline]
+pub(super) fn split(row: RowRef<'_>, key: usize) -> (RowRef<'_>, RowRef<'_>) {
+    let mut columns = row.iter();
+    let key = columns.take_packed(key);
+    (key, columns.remainder())
+}
+
+#[inline]
+fn times_both(left: Diff, right: Diff) -> Result<Diff, SqlError> {
+    left.checked_mul(right).ok_or_else(SqlError::too_many_rows)
+}

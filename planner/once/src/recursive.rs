@@ -1,0 +1,238 @@
+//! A plan that reads its own rows: they go on as they are found, so that whoever has enough of them ends the recursion.
+
+use super::keyed::Keyed;
+use super::pipeline::{Gathered, Pipeline, Source};
+use super::{Next, Query, See};
+use hashbrown::HashMap;
+use plan::memory::Held;
+use plan::mfp::Mfp;
+use plan::mir::{Id, Mir};
+use repr::{ColumnType, Diff, RowArena, RowPacker, RowRef, SqlError, SqlType};
+use std::sync::Arc;
+
+pub(super) struct Recursion<'q> {
+    id: u64,
+    base: Pipeline<'q>,
+    step: Mir,
+    /// What was bound around it.
+    locals: HashMap<u64, Arc<Gathered>>,
+    /// The types by which rows are equal to earlier ones and left out.
+    distinct: Option<Vec<SqlType>>,
+}
+
+/// Rows that were found before, in the form that is identical for equal ones.
+struct Seen<'r> {
+    types: &'r [SqlType],
+    rows: Keyed,
+    form: RowPacker,
+    held: Held,
+}
+
+impl Seen<'_> {
+    fn is_new(&mut self, row: RowRef<'_>) -> Result<bool, SqlError> {
+        let arena = RowArena::new();
+        self.form.clear();
+        for (value, ty) in row.iter().zip(self.types) {
+            self.form.push(value.key_canonical(ty, &arena));
+        }
+        let form = self.form.as_row_ref();
+        let (_, is_new) = self.rows.number(form);
+        if is_new {
+            self.held.add(form.byte_len() + Keyed::ROW_BYTES)?;
+        }
+        Ok(is_new)
+    }
+}
+
+impl<'q> Query<'q> {
+    pub(super) fn recursive(
+        &mut self,
+        id: u64,
+        base: &Mir,
+        step: &Mir,
+        distinct: Option<&[ColumnType]>,
+    ) -> Result<Pipeline<'q>, SqlError> {
+        let base = self.build(base)?;
+        let base = self.settled(base)?;
+        let types = |types: &[ColumnType]| types.iter().map(|t| t.ty.without_typmod()).collect();
+        Ok(Pipeline::new(Source::Recursive(Box::new(Recursion {
+            id,
+            base,
+            step: step.clone(),
+            locals: self.locals.clone(),
+            distinct: distinct.map(types),
+        }))))
+    }
+
+    /// Shows the rows of the base, then those of each step.
+    pub(super) fn repeat(&self, recursion: &Recursion<'_>, see: See<'_>) -> Result<Next, SqlError> {
+        let types = recursion.distinct.as_deref();
+        let mut seen = types.map(|types| Seen {
+            types,
+            rows: Keyed::default(),
+            form: RowPacker::new(),
+            held: self.ledger.held(),
+        });
+        let mut take = |row: RowRef<'_>, diff: Diff, last: &mut Gathered| {
+            let diff = match &mut seen {
+                None => diff,
+                Some(seen) => match seen.is_new(row)? {
+                    true => 1,
+                    false => return Ok(Next::More),
+                },
+            };
+            last.push(row, diff)?;
+            see(row, diff)
+        };
+        let mut last = Gathered::new(&self.ledger);
+        let base = &recursion.base;
+        if self.run(base, &mut |row, diff| take(row, diff, &mut last))? == Next::Enough {
+            return Ok(Next::Enough);
+        }
+        if last.rows.is_empty() {
+            return Ok(Next::More);
+        }
+        let mut steps = self.steps(recursion)?;
+        while !last.rows.is_empty() {
+            (self.runner.check)()?;
+            let step = steps.next(Arc::new(last))?;
+            last = Gathered::new(&self.ledger);
+            let mut take = |row: RowRef<'_>, diff: Diff| take(row, diff, &mut last);
+            if steps.query.run(&step, &mut take)? == Next::Enough {
+                return Ok(Next::Enough);
+            }
+            steps.give_back(step);
+        }
+        Ok(Next::More)
+    }
+
+    fn steps(&self, recursion: &Recursion<'_>) -> Result<Steps<'q>, SqlError> {
+        let mut query = Query {
+            env: self.env,
+            runner: self.runner,
+            ledger: self.ledger.clone(),
+            locals: recursion.locals.clone(),
+            in_order: self.in_order,
+        };
+        let mut plan = recursion.step.clone();
+        let bound = query.locals.keys().copied().max().unwrap_or(0);
+        let mut next_local = bound.max(recursion.id) + 1;
+        plan.visit(&mut |node| match node {
+            Mir::Get {
+                id: Id::Local(id), ..
+            }
+            | Mir::Let { id, .. }
+            | Mir::Recursive { id, .. } => next_local = next_local.max(id + 1),
+            _ => {}
+        });
+        // What does not depend on the rows found last is computed once.
+        let mut kept = vec![];
+        keep_apart(
+            &mut plan,
+            &mut vec![recursion.id],
+            &mut next_local,
+            &mut kept,
+        );
+        for (id, plan) in kept {
+            let rows = query.build(&plan)?;
+            let rows = query.settled(rows)?;
+            let rows = query.gather(&rows)?;
+            query.locals.insert(id, Arc::new(rows));
+        }
+        let mut reads = 0;
+        plan.visit(&mut |node| {
+            let read = matches!(node, Mir::Get { id: Id::Local(id), .. } if *id == recursion.id);
+            reads += usize::from(read);
+        });
+        Ok(Steps {
+            id: recursion.id,
+            plan,
+            query,
+            reads_once: reads == 1,
+            built: None,
+        })
+    }
+}
+
+/// The steps of a recursion, one after another.
+struct Steps<'q> {
+    id: u64,
+    plan: Mir,
+    query: Query<'q>,
+    reads_once: bool,
+    /// The last step, if the next one can go the same way with other rows.
+    built: Option<Pipeline<'q>>,
+}
+
+impl<'q> Steps<'q> {
+    /// The step that reads these rows.
+    fn next(&mut self, rows: Arc<Gathered>) -> Result<Pipeline<'q>, SqlError> {
+        if let Some(built) = self.built.take() {
+            return Ok(Pipeline {
+                source: Source::Rows(rows),
+                ..built
+            });
+        }
+        self.query.locals.insert(self.id, rows);
+        let step = self.query.build(&self.plan)?;
+        self.query.settled(step)
+    }
+
+    fn give_back(&mut self, step: Pipeline<'q>) {
+        // Its only place in the plan is where the rows start from: nothing else was made of them.
+        let starts_there = match (&step.source, self.query.locals.get(&self.id)) {
+            (Source::Rows(read), Some(bound)) => self.reads_once && Arc::ptr_eq(read, bound),
+            (Source::Rows(_), None) => true,
+            _ => false,
+        };
+        if starts_there {
+            self.query.locals.remove(&self.id);
+            self.built = Some(step);
+        }
+    }
+}
+
+/// Binds the parts of a plan that read none of these locals, unless they are as quickly read again.
+fn keep_apart(
+    plan: &mut Mir,
+    changing: &mut Vec<u64>,
+    next_local: &mut u64,
+    kept: &mut Vec<(u64, Mir)>,
+) {
+    let mut depends = false;
+    plan.visit(&mut |node| {
+        depends |= matches!(node, Mir::Get { id: Id::Local(id), .. } if changing.contains(id));
+    });
+    if !depends {
+        let (_, base) = Mfp::extract_from(plan);
+        if !matches!(base, Mir::Get { .. } | Mir::Constant { .. }) {
+            let id = *next_local;
+            *next_local += 1;
+            let get = Mir::Get {
+                id: Id::Local(id),
+                types: plan.types(),
+                keys: plan.keys(),
+            };
+            kept.push((id, std::mem::replace(plan, get)));
+        }
+        return;
+    }
+    match plan {
+        Mir::Let { id, value, body } => {
+            keep_apart(value, changing, next_local, kept);
+            changing.push(*id);
+            keep_apart(body, changing, next_local, kept);
+            changing.pop();
+        }
+        Mir::Recursive { id, base, step, .. } => {
+            keep_apart(base, changing, next_local, kept);
+            changing.push(*id);
+            keep_apart(step, changing, next_local, kept);
+            changing.pop();
+        }
+        other => {
+            let children = other.children_mut().into_iter();
+            children.for_each(|child| keep_apart(child, changing, next_local, kept));
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! Partial results of aggregates over rows that come one by one and never go: a query that runs once needs no more of a group.
+
+use hashbrown::HashSet;
+use plan::agg::{AggregateExpr, AggregateFunc};
+use repr::{Datum, Diff, Numeric, Row, RowPacker, SqlError};
+use std::cmp::Ordering;
+
+/// What is known of the values so far, enough for the aggregate over all of them.
+#[derive(Clone, Debug)]
+pub(super) enum Running {
+    /// How many there were that are not NULL.
+    Count(i128),
+    /// Of integers; `None`: there was none.
+    Sum(Option<i128>),
+    /// Of numerics, and partial sums that would not fit with it.
+    Numeric(Option<Numeric>, Vec<(Row, Diff)>),
+    /// The least or the greatest.
+    Best(Option<Row>),
+    /// How many were true, and false.
+    Truth(Diff, Diff),
+    /// Each value once.
+    Distinct(HashSet<Row>),
+    /// All of them: the aggregate depends on their order.
+    Values(Vec<(Row, Diff)>),
+}
+
+/// A power of two that products of sums stay far below.
+const LARGE: i64 = 1 << 62;
+
+impl Running {
+    /// At the beginning.
+    pub fn new(aggregate: &AggregateExpr) -> Running {
+        match &aggregate.func {
+            // It keeps NULLs, too.
+            AggregateFunc::ArrayAgg { .. } => Running::Values(vec![]),
+            _ if aggregate.distinct => Running::Distinct(HashSet::new()),
+            AggregateFunc::Count => Running::Count(0),
+            AggregateFunc::SumInt | AggregateFunc::SumInt8 => Running::Sum(None),
+            AggregateFunc::SumNumeric { .. } | AggregateFunc::SumDecimal { .. } => {
+                Running::Numeric(None, vec![])
+            }
+            AggregateFunc::Min(_) | AggregateFunc::Max(_) => Running::Best(None),
+            AggregateFunc::BoolAnd | AggregateFunc::BoolOr => Running::Truth(0, 0),
+            AggregateFunc::SumFloat32
+            | AggregateFunc::SumFloat64
+            | AggregateFunc::SumInterval
+            | AggregateFunc::StringAgg
+            | AggregateFunc::Spread { .. }
+            | AggregateFunc::SpreadDecimal { .. }
+            | AggregateFunc::SpreadFloat(_)
+            | AggregateFunc::BitAnd(_)
+            | AggregateFunc::BitOr(_)
+            | AggregateFunc::BitXor(_) => Running::Values(vec![]),
+        }
+    }
+
+    /// Takes in a value that occurs so many times; returns how many bytes more are kept.
+    #[inline]
+    pub fn add(&mut self, func: &AggregateFunc, value: Datum<'_>, times: Diff) -> usize {
+        if value.is_null() && !matches!(func, AggregateFunc::ArrayAgg { .. }) {
+            return 0;
+        }
+        match self {
+            Running::Count(count) => *count += i128::from(times),
+            Running::Sum(sum) => {
+                let value = match value {
+                    Datum::Int16(n) => i64::from(n),
+                    Datum::Int32(n) => i64::from(n),
+                    other => other.unwrap_int64(),
+                };
+                *sum.get_or_insert(0) += i128::from(value) * i128::from(times);
+            }
+            Running::Numeric(sum, rest) => {
+                let before = sum.unwrap_or(Numeric::ZERO);
+                let next = value.compact_numeric().and_then(|value| match times {
+                    1 => before.checked_add(value),
+                    times => before.checked_add(value.checked_mul(Numeric::from(times))?),
+                });
+                if let Ok(next) = next {
+                    *sum = Some(next);
+                    return 0;
+                }
+                return keep(rest, value, times);
+            }
+            Running::Best(best) => {
+                let wanted = match func {
+                    AggregateFunc::Min(_) => Ordering::Less,
+                    _ => Ordering::Greater,
+                };
+                let is_better = |best: &Row| func.compare(value, best.column(0)) == wanted;
+                if best.as_ref().is_none_or(is_better) {
+                    let next = Row::pack_slice(&[value]);
+                    let before = best.as_ref().map_or(0, Row::heap_bytes);
+                    let more = next.heap_bytes().saturating_sub(before);
+                    *best = Some(next);
+                    return more;
+                }
+            }
+            Running::Truth(truths, falsehoods) => match value.unwrap_bool() {
+                true => *truths += times,
+                false => *falsehoods += times,
+            },
+            Running::Distinct(values) => {
+                let value = Row::pack_slice(&[value]);
+                let bytes = size_of::<Row>() + value.heap_bytes();
+                if values.insert(value) {
+                    return 2 * bytes;
+                }
+            }
+            Running::Values(values) => return keep(values, value, times),
+        }
+        0
+    }
+
+    /// Takes in what is known of other values.
+    pub fn merge(&mut self, other: Running, func: &AggregateFunc) {
+        match (self, other) {
+            (Running::Count(count), Running::Count(more)) => *count += more,
+            (Running::Sum(sum), Running::Sum(Some(more))) => *sum.get_or_insert(0) += more,
+            (Running::Sum(_), Running::Sum(None)) => {}
+            (this @ Running::Numeric(..), Running::Numeric(sum, rest)) => {
+                for (row, times) in rest {
+                    this.add(func, row.column(0), times);
+                }
+                if let Some(sum) = sum {
+                    this.add(func, Datum::Numeric(sum), 1);
+                }
+            }
+            (this @ Running::Best(_), Running::Best(best)) => {
+                if let Some(best) = best {
+                    this.add(func, best.column(0), 1);
+                }
+            }
+            (Running::Truth(truths, falsehoods), Running::Truth(more_truths, more_falsehoods)) => {
+                *truths += more_truths;
+                *falsehoods += more_falsehoods;
+            }
+            (Running::Distinct(values), Running::Distinct(more)) => values.extend(more),
+            (Running::Values(values), Running::Values(more)) => values.extend(more),
+            (this, other) => unreachable!("one aggregate has {this:?} and {other:?}"),
+        }
+    }
+
+    /// Appends the aggregate: that of a few values that stand for all.
+    pub fn finish(&self, aggregate: &AggregateExpr, out: &mut RowPacker) -> Result<(), SqlError> {
+        let arena = repr::RowArena::new();
+        let values: Vec<(Datum<'_>, Diff)> = match self {
+            Running::Count(count) => {
+                let count = i64::try_from(*count).map_err(|_| SqlError::out_of_range("bigint"))?;
+                vec![(Datum::TRUE, count)]
+            }
+            Running::Sum(None) | Running::Best(None) => vec![],
+            Running::Sum(Some(sum)) => {
+                let sign = if *sum < 0 { -1 } else { 1 };
+                let (many, rest) = (sum.abs() / i128::from(LARGE), sum.abs() % i128::from(LARGE));
+                vec![
+                    (Datum::Int64(sign * LARGE), many as Diff),
+                    (Datum::Int64(sign * rest as i64), 1),
+                ]
+            }
+            Running::Best(Some(best)) => vec![(best.column(0), 1)],
+            Running::Truth(truths, falsehoods) => {
+                let counted = [(Datum::TRUE, *truths), (Datum::FALSE, *falsehoods)];
+                counted
+                    .into_iter()
+                    .filter(|(_, times)| *times > 0)
+                    .collect()
+            }
+            Running::Numeric(sum, rest) => {
+                let sum = sum.iter().map(|sum| (Datum::Numeric(*sum), 1));
+                sum.chain(rest.iter().map(|(row, times)| (row.column(0), *times)))
+                    .collect()
+            }
+            // Equal values may differ in their bytes: then they have to be sorted.
+            Running::Distinct(values)
+                if matches!(&aggregate.func, AggregateFunc::Count)
+                    && values
+                        .iter()
+                        .next()
+                        .is_none_or(|row| is_exact(row.column(0))) =>
+            {
+                out.push(Datum::Int64(values.len() as i64));
+                return Ok(());
+            }
+            Running::Distinct(values) => values.iter().map(|row| (row.column(0), 1)).collect(),
+            Running::Values(values) => {
+                let values = values.iter();
+                values.map(|(row, times)| (row.column(0), *times)).collect()
+            }
+        };
+        out.push(aggregate.eval(values, &arena)?);
+        Ok(())
+    }
+}
+
+/// Whether equal values of this kind are identical.
+fn is_exact(value: Datum<'_>) -> bool {
+    !matches!(
+        value,
+        Datum::Numeric(_)
+            | Datum::Decimal(_)
+            | Datum::Float32(_)
+            | Datum::Float64(_)
+            | Datum::Interval(_)
+            | Datum::Array(_)
+            | Datum::Record(_)
+            | Datum::Jsonb(_)
+    )
+}
+
+/// Adds a value to those that are kept; returns what it takes.
+fn keep(values: &mut Vec<(Row, Diff)>, value: Datum<'_>, times: Diff) -> usize {
+    let row = Row::pack_slice(&[value]);
+    let bytes = size_of::<(Row, Diff)>() + row.heap_bytes();
+    values.push((row, times));
+    bytes
+}

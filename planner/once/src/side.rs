@@ -1,0 +1,230 @@
+//! The inputs of a join, and what is known of them before an order is chosen.
+
+use super::anti::unarranged;
+use super::join::Classes;
+use super::join_order::Side;
+use super::pipeline::{Gathered, Pipeline, Source};
+use super::{Index, Next, Query};
+use hashbrown::HashMap;
+use plan::mfp::{Mfp, MfpPlan, MfpScratch};
+use plan::mir::{Id, Mir};
+use plan::scalar::ScalarExpr;
+use repr::{GlobalId, Row, RowArena, RowList, RowPacker, SqlError};
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Relations with fewer rows are gathered before an order is looked for: then their size is known.
+const SMALL_ROWS: u64 = 1_000;
+/// Rows from which the size of others is guessed.
+const SAMPLED_ROWS: usize = 128;
+
+/// One input of a join.
+pub(super) struct Input {
+    /// Its columns among those of all inputs.
+    pub columns: Range<usize>,
+    pub from: From,
+    pub side: Side,
+    /// As [`Side::indexes`].
+    pub indexes: Vec<(Index, Vec<IndexColumn>)>,
+}
+
+pub(super) enum From {
+    /// A relation with many rows, and the block that they go through.
+    Relation(GlobalId, Mfp),
+    Rows(Arc<Gathered>),
+}
+
+impl From {
+    /// The rows, and what is still to be done with them: they have so many columns then.
+    pub fn read<'q>(self, arity: usize) -> (Pipeline<'q>, Mfp) {
+        match self {
+            From::Relation(id, block) => (Pipeline::new(Source::Relation(id)), block),
+            From::Rows(rows) => (Pipeline::of_shared(rows), Mfp::identity(arity)),
+        }
+    }
+}
+
+/// A column of an index that the join makes equal to something.
+#[derive(Clone, Copy)]
+pub(super) struct IndexColumn {
+    pub class: usize,
+    /// Among the columns of all inputs.
+    pub column: usize,
+}
+
+/// Rows that stand for all of an input's.
+struct Sample {
+    rows: RowList,
+    /// How many the input has.
+    of: f64,
+    /// How many are read for them.
+    scanned: f64,
+}
+
+impl Query<'_> {
+    /// An input whose first column is number `first` of the join.
+    pub fn input(
+        &mut self,
+        plan: &Mir,
+        first: usize,
+        classes: &Classes<'_>,
+    ) -> Result<Input, SqlError> {
+        let columns = first..first + plan.arity();
+        let from = self.from(plan)?;
+        let sample = self.sample(&from)?;
+        let indexes = match &from {
+            From::Relation(id, block) => self.indexes(*id, block, &columns, classes),
+            From::Rows(_) => vec![],
+        };
+        let unique = plan.keys();
+        let (mut values, mut unique_classes) = (vec![], vec![]);
+        for class in 0..classes.members.len() {
+            let Some(member) = classes.member(class, &|c| columns.contains(&c)) else {
+                continue;
+            };
+            let mut member = member.clone();
+            member.permute(&|c| c - first);
+            let is_unique = matches!(&member, ScalarExpr::Column(c) if unique.contains(&vec![*c]));
+            let count = match is_unique {
+                true => sample.of,
+                false => self.count_values(&sample, &member),
+            };
+            values.push((class, count.max(1.0)));
+            unique_classes.extend(is_unique.then_some(class));
+        }
+        let side = Side {
+            rows: sample.of,
+            scanned: sample.scanned,
+            classes: values,
+            unique: unique_classes,
+            indexes: indexes
+                .iter()
+                .map(|(_, tied)| tied.iter().map(|column| column.class).collect())
+                .collect(),
+        };
+        Ok(Input {
+            columns,
+            from,
+            side,
+            indexes,
+        })
+    }
+
+    fn from(&mut self, plan: &Mir) -> Result<From, SqlError> {
+        let (block, base) = Mfp::extract_from(plan);
+        let block = self.at_this_time(block);
+        if let Mir::Get {
+            id: Id::Global(id), ..
+        } = unarranged(base)
+            && self.env.relations.size(*id)? > SMALL_ROWS
+            && self.search(*id, &block)?.is_none()
+        {
+            return Ok(From::Relation(*id, block));
+        }
+        let rows = self.build(plan)?;
+        let rows = self.settled(rows)?;
+        Ok(From::Rows(match rows {
+            Pipeline {
+                source: Source::Rows(rows),
+                steps,
+                ..
+            } if steps.is_empty() => rows,
+            rows => Arc::new(self.gather(&rows)?),
+        }))
+    }
+
+    fn sample(&self, from: &From) -> Result<Sample, SqlError> {
+        let mut rows = RowList::new();
+        match from {
+            From::Relation(id, block) => {
+                let block = MfpPlan::with_ctx(block.clone(), self.env.ctx.clone());
+                let (mut scratch, mut packer) = (MfpScratch::new(), RowPacker::new());
+                let mut seen = 0;
+                self.env
+                    .relations
+                    .sample(*id, SAMPLED_ROWS, &mut |row, _| {
+                        seen += 1;
+                        packer.clear();
+                        // Whoever reads all rows meets the error again.
+                        if matches!(
+                            block.evaluate_into(row, &mut scratch, &mut packer),
+                            Ok(true)
+                        ) {
+                            rows.push(packer.as_row_ref());
+                        }
+                        Ok(Next::More)
+                    })?;
+                let scanned = self.env.relations.size(*id)? as f64;
+                let kept = (rows.len() as f64).max(0.5) / f64::from(seen.max(1));
+                Ok(Sample {
+                    rows,
+                    of: scanned * kept,
+                    scanned,
+                })
+            }
+            From::Rows(gathered) => {
+                let all = gathered.rows.len();
+                let every = all.div_ceil(SAMPLED_ROWS).max(1);
+                let taken = (0..all).step_by(every);
+                taken.for_each(|at| rows.push(gathered.rows.get(at)));
+                Ok(Sample {
+                    rows,
+                    of: all as f64,
+                    scanned: all as f64,
+                })
+            }
+        }
+    }
+
+    /// How many different values an expression has, about: those that the sample has once stand for many.
+    fn count_values(&self, sample: &Sample, of: &ScalarExpr) -> f64 {
+        let mut times = HashMap::<Row, u32>::new();
+        for row in sample.rows.iter() {
+            let arena = RowArena::new();
+            if let Ok(value) = of.eval(self.env.ctx, &row.unpack(), &arena) {
+                *times.entry(Row::pack_slice(&[value])).or_default() += 1;
+            }
+        }
+        let once = times.values().filter(|times| **times == 1).count() as f64;
+        let (seen, all) = (sample.rows.len() as f64, sample.of.max(1.0));
+        let values = times.len() as f64;
+        match seen >= all {
+            true => values,
+            false => seen * values / (seen - once + once * seen / all),
+        }
+    }
+
+    /// The indexes of a relation whose first columns the join makes equal to something.
+    fn indexes(
+        &self,
+        id: GlobalId,
+        block: &Mfp,
+        columns: &Range<usize>,
+        classes: &Classes<'_>,
+    ) -> Vec<(Index, Vec<IndexColumn>)> {
+        let tied = |stored: &usize| {
+            let mut outputs = block.projection.iter();
+            let column = columns.start + outputs.position(|c| c == stored)?;
+            let is_exact = !classes.types[column]
+                .ty
+                .without_typmod()
+                .needs_key_canonical();
+            let is_in = |members: &Vec<ScalarExpr>| members.contains(&ScalarExpr::Column(column));
+            let class = classes.members.iter().position(is_in)?;
+            is_exact.then_some(IndexColumn { class, column })
+        };
+        let mut indexes = vec![];
+        for index in self.env.relations.indexes(id) {
+            let mut tied: Vec<IndexColumn> = index.columns.iter().map_while(tied).collect();
+            // One value cannot be two columns of a key.
+            let mut seen = BTreeSet::new();
+            let different = tied.iter().take_while(|column| seen.insert(column.class));
+            tied.truncate(different.count());
+            if !tied.is_empty() {
+                indexes.push((index, tied));
+            }
+        }
+        indexes
+    }
+}

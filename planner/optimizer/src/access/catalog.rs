@@ -1,0 +1,401 @@
+//! What the optimizer asks about the objects that a plan reads.
+
+use catalog::{Catalog, Column, ItemKind, KeyConstraint};
+use plan::{Mir, ScalarExpr};
+use planner::plans::level::scalar_at_level;
+use planner::statement::key_parts;
+use planner::statement::rules::predicate_of;
+use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// An arrangement that a CLUSTER keeps: an index, or a materialized view's own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Arrangement {
+    /// The index or the materialized view: what a peek names.
+    pub export: GlobalId,
+    /// Over the columns of the arranged relation.
+    pub key: Vec<ScalarExpr>,
+    pub cluster: ClusterId,
+}
+
+/// A durable collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredRelation {
+    pub shard: ShardId,
+    pub types: Vec<ColumnType>,
+    /// The PRIMARY KEY and UNIQUE constraints and UNIQUE indexes; the position is the key space of the shard.
+    pub keys: Vec<StoredKey>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredKey {
+    /// Over the columns of the relation.
+    pub parts: Vec<ScalarExpr>,
+    /// The conditions of a UNIQUE index with a WHERE clause. The keys of the rows that satisfy all of them end with TRUE.
+    pub conditions: Option<Vec<ScalarExpr>>,
+}
+
+impl StoredKey {
+    pub fn of_columns(columns: &[usize]) -> StoredKey {
+        StoredKey {
+            parts: columns.iter().map(|c| ScalarExpr::Column(*c)).collect(),
+            conditions: None,
+        }
+    }
+}
+
+/// The optimizer's view of one version of the catalog. Equal answers give equal plans.
+pub trait OptimizerCatalog {
+    /// The query that defines a view or a materialized view, over other catalog objects; `None` for anything else. The columns of a plain view may
+    /// be followed by its sort keys.
+    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>>;
+
+    /// How many columns of its own a plain view has; `None` for anything else.
+    fn view_arity(&self, _id: GlobalId) -> Option<usize> {
+        None
+    }
+
+    /// The CLUSTER that maintains this materialized view; `None` for anything else.
+    fn maintained_by(&self, id: GlobalId) -> Option<ClusterId>;
+
+    /// The indexes on a relation, and a materialized view's own arrangement (`arranged_by`), in id order.
+    fn arrangements(&self, id: GlobalId) -> Vec<Arrangement>;
+
+    /// Whether the rows of a view are kept for everybody, in a materialized view or under an index, wherever that is. They are computed
+    /// with the default settings then, not with those of who reads them.
+    fn has_kept_rows(&self, id: GlobalId) -> bool {
+        self.maintained_by(id).is_some() || !self.arrangements(id).is_empty()
+    }
+
+    /// The shard of a table or a source; `None` for anything else.
+    fn stored(&self, id: GlobalId) -> Option<StoredRelation>;
+
+    /// The base shards that the relation is computed from, transitively.
+    fn shards(&self, id: GlobalId) -> BTreeSet<ShardId>;
+
+    /// Whether this is a relation of the system, which only the interpreter can read.
+    fn is_builtin(&self, id: GlobalId) -> bool;
+
+    /// The object's name, for EXPLAIN.
+    fn name(&self, id: GlobalId) -> String;
+
+    /// What every node understands: plans name no newer functions.
+    fn level(&self) -> Level;
+
+    /// Whether whoever wants the plan still waits for it: asked now and then while it is made. An error ends the work and is its outcome.
+    fn check(&self) -> Result<(), SqlError> {
+        Ok(())
+    }
+}
+
+/// Says whether a plan is still waited for.
+pub type Check<'a> = &'a dyn Fn() -> Result<(), SqlError>;
+
+/// Gives meaning to the SQL that the catalog keeps: planning of names and expressions is not the optimizer's.
+pub trait Definitions {
+    /// The planned query of a view or a materialized view.
+    fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError>;
+
+    /// A key expression of an index over the columns of `on`.
+    fn index_key(&self, catalog: &Catalog, on: GlobalId, sql: &str)
+    -> Result<ScalarExpr, SqlError>;
+}
+
+/// [`OptimizerCatalog`] over the replicated catalog.
+pub struct CatalogOracle<'a> {
+    pub catalog: &'a Catalog,
+    pub definitions: &'a dyn Definitions,
+    /// Arrangements that do not count, such as indexes about to be dropped.
+    pub hidden: BTreeSet<GlobalId>,
+    /// The only indexes on tables and materialized views that count, for a query that would have to wait for the others. None: all of them.
+    pub built: Option<&'a BTreeSet<GlobalId>>,
+    /// Indexes that lack the time which is read. Unlike hidden ones they exist, so their views keep the default settings.
+    pub skipped: BTreeSet<GlobalId>,
+    /// Whether indexes count that may hold what an older release computed, and differently: for whoever plans stored plans again. A query would get an old answer.
+    pub with_outdated: bool,
+    pub check: Check<'a>,
+    /// The queries that were planned so far: one statement may read a view many times.
+    queries: RefCell<BTreeMap<GlobalId, Result<Arc<Mir>, SqlError>>>,
+}
+
+impl<'a> CatalogOracle<'a> {
+    pub fn new(catalog: &'a Catalog, definitions: &'a dyn Definitions) -> Self {
+        CatalogOracle {
+            catalog,
+            definitions,
+            hidden: BTreeSet::new(),
+            built: None,
+            skipped: BTreeSet::new(),
+            with_outdated: false,
+            check: &|| Ok(()),
+            queries: RefCell::default(),
+        }
+    }
+
+    fn kind(&self, id: GlobalId) -> Option<&'a ItemKind> {
+        self.catalog.item(id).map(|item| &item.kind)
+    }
+
+    /// [`OptimizerCatalog::arrangements`], with those that are outdated, not built or without some
+    /// columns.
+    fn stored_key(&self, id: GlobalId, key: &KeyConstraint) -> StoredKey {
+        let by_columns = StoredKey::of_columns(&key.columns);
+        let Some(item) = self.catalog.item(id) else {
+            return by_columns;
+        };
+        let columns = item.columns().unwrap_or_default();
+        if !key.columns.iter().any(|c| columns[*c].is_hidden()) {
+            return by_columns;
+        }
+        let rules = self.catalog.rules.of(id);
+        let plan = |sql: &str| {
+            let mut expr = self.definitions.index_key(self.catalog, id, sql)?;
+            scalar_at_level(&mut expr, self.catalog.level)?;
+            Ok::<_, SqlError>(expr)
+        };
+        let planned = || {
+            let parts = key_parts(rules, item, key).into_iter();
+            let parts = parts.map(|part| match part.is_plain {
+                true => Ok(ScalarExpr::Column(part.column)),
+                false => plan(&part.sql),
+            });
+            let predicate = predicate_of(rules, key.id).map(plan).transpose()?;
+            Ok::<_, SqlError>(StoredKey {
+                parts: parts.collect::<Result<_, _>>()?,
+                conditions: predicate.map(ScalarExpr::into_conjuncts),
+            })
+        };
+        // As with indexes: nothing finds rows by a key that cannot be planned any more.
+        planned().unwrap_or(by_columns)
+    }
+
+    pub fn all_arrangements(&self, id: GlobalId) -> Vec<Arrangement> {
+        let mut found = vec![];
+        if let Some(ItemKind::MaterializedView(view)) = self.kind(id)
+            && !self.hidden.contains(&id)
+        {
+            let key = view
+                .arranged_by
+                .iter()
+                .map(|c| ScalarExpr::Column(*c))
+                .collect();
+            found.push(Arrangement {
+                export: id,
+                key,
+                cluster: view.plan.cluster,
+            });
+        }
+        for (item, index) in self.catalog.indexes_on(id) {
+            let key: Result<Vec<_>, SqlError> = index
+                .keys
+                .iter()
+                .map(|key| match key.column {
+                    Some(column) => Ok(ScalarExpr::Column(column)),
+                    None => {
+                        let mut key = self.definitions.index_key(self.catalog, id, &key.sql)?;
+                        scalar_at_level(&mut key, self.catalog.level)?;
+                        Ok(key)
+                    }
+                })
+                .collect();
+            // An index whose key cannot be planned any more is of no use to a query; it must not make the query fail.
+            if let Ok(key) = key
+                && !self.hidden.contains(&item.id)
+            {
+                found.push(Arrangement {
+                    export: item.id,
+                    key,
+                    cluster: index.plan.cluster,
+                });
+            }
+        }
+        found
+    }
+
+    /// Whether the arrangement has computed keys or rows that this release may compute differently, and is yet to be planned again.
+    fn is_outdated(&self, on: GlobalId, arrangement: &Arrangement) -> bool {
+        let is_column = |key: &ScalarExpr| matches!(key, ScalarExpr::Column(_));
+        let computes = matches!(self.kind(on), Some(ItemKind::View(_)))
+            || !arrangement.key.iter().all(is_column);
+        let replans = &self.catalog.replans;
+        computes && replans.may_be_wrong(arrangement.export, self.catalog.level)
+    }
+}
+
+fn column_types(columns: &[Column]) -> Vec<ColumnType> {
+    columns
+        .iter()
+        .map(|c| ColumnType::new(c.ty.clone(), c.nullable))
+        .collect()
+}
+
+impl OptimizerCatalog for CatalogOracle<'_> {
+    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
+        let sql = match self.kind(id)? {
+            ItemKind::View(view) => &view.query_sql,
+            ItemKind::MaterializedView(view) => &view.query_sql,
+            ItemKind::Table(_)
+            | ItemKind::Source(_)
+            | ItemKind::Sink(_)
+            | ItemKind::Index(_)
+            | ItemKind::Sequence(_) => return None,
+        };
+        if let Some(known) = self.queries.borrow().get(&id) {
+            return Some(known.clone());
+        }
+        let planned = self.definitions.query(self.catalog, id, sql);
+        self.queries.borrow_mut().insert(id, planned.clone());
+        Some(planned)
+    }
+
+    fn view_arity(&self, id: GlobalId) -> Option<usize> {
+        let ItemKind::View(view) = self.kind(id)? else {
+            return None;
+        };
+        Some(view.columns.len())
+    }
+
+    fn maintained_by(&self, id: GlobalId) -> Option<ClusterId> {
+        match self.kind(id)? {
+            ItemKind::MaterializedView(view) => Some(view.plan.cluster),
+            ItemKind::View(_)
+            | ItemKind::Table(_)
+            | ItemKind::Source(_)
+            | ItemKind::Sink(_)
+            | ItemKind::Index(_)
+            | ItemKind::Sequence(_) => None,
+        }
+    }
+
+    fn arrangements(&self, id: GlobalId) -> Vec<Arrangement> {
+        let mut found = self.all_arrangements(id);
+        // What is stored can be read as well without the index. Whoever reads a view would compute all of it.
+        let is_stored = !matches!(self.kind(id), Some(ItemKind::View(_)));
+        let is_built = |a: &Arrangement| {
+            let counts = self.built.is_none_or(|built| built.contains(&a.export));
+            counts || !is_stored || a.export == id
+        };
+        found.retain(|a| is_built(a) && (self.with_outdated || !self.is_outdated(id, a)));
+        found.retain(|a| !self.skipped.contains(&a.export));
+        found.retain(|a| !self.catalog.narrow_indexes.contains(&a.export));
+        found
+    }
+
+    fn has_kept_rows(&self, id: GlobalId) -> bool {
+        self.maintained_by(id).is_some() || !self.all_arrangements(id).is_empty()
+    }
+
+    fn stored(&self, id: GlobalId) -> Option<StoredRelation> {
+        match self.kind(id)? {
+            ItemKind::Table(table) => Some(StoredRelation {
+                shard: table.shard,
+                types: column_types(&table.columns),
+                keys: table.keys.iter().map(|k| self.stored_key(id, k)).collect(),
+            }),
+            ItemKind::Source(source) => Some(StoredRelation {
+                shard: source.shard,
+                types: column_types(&source.columns),
+                keys: vec![],
+            }),
+            ItemKind::View(_)
+            | ItemKind::MaterializedView(_)
+            | ItemKind::Index(_)
+            | ItemKind::Sink(_)
+            | ItemKind::Sequence(_) => None,
+        }
+    }
+
+    fn shards(&self, id: GlobalId) -> BTreeSet<ShardId> {
+        let Some(item) = self.catalog.item(id) else {
+            return BTreeSet::new();
+        };
+        match &item.kind {
+            ItemKind::Table(table) => BTreeSet::from([table.shard]),
+            ItemKind::Source(source) => BTreeSet::from([source.shard]),
+            ItemKind::MaterializedView(view) => view.plan.shards.clone(),
+            ItemKind::Index(index) => index.plan.shards.clone(),
+            ItemKind::Sink(_) | ItemKind::Sequence(_) => BTreeSet::new(),
+            ItemKind::View(_) => item
+                .depends_on
+                .iter()
+                .flat_map(|id| self.shards(*id))
+                .collect(),
+        }
+    }
+
+    fn is_builtin(&self, id: GlobalId) -> bool {
+        id.is_system()
+    }
+
+    fn name(&self, id: GlobalId) -> String {
+        self.catalog
+            .item(id)
+            .map_or_else(|| id.to_string(), |item| item.name.clone())
+    }
+
+    fn level(&self) -> Level {
+        self.catalog.level
+    }
+
+    fn check(&self) -> Result<(), SqlError> {
+        (self.check)()
+    }
+}
+
+/// The catalog as an older object may see it: a maintained object reads no arrangement that was created after it, so that planning one
+/// anew never makes two dataflows wait for each other.
+pub(crate) struct CreatedBefore<'a> {
+    pub catalog: &'a dyn OptimizerCatalog,
+    pub id: GlobalId,
+}
+
+impl OptimizerCatalog for CreatedBefore<'_> {
+    fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>> {
+        self.catalog.definition(id)
+    }
+
+    fn view_arity(&self, id: GlobalId) -> Option<usize> {
+        self.catalog.view_arity(id)
+    }
+
+    fn maintained_by(&self, id: GlobalId) -> Option<ClusterId> {
+        self.catalog.maintained_by(id)
+    }
+
+    fn arrangements(&self, id: GlobalId) -> Vec<Arrangement> {
+        let mut found = self.catalog.arrangements(id);
+        found.retain(|a| a.export < self.id);
+        found
+    }
+
+    /// The whole plan is evaluated with the default settings: no part of it needs to be bound to them.
+    fn has_kept_rows(&self, _: GlobalId) -> bool {
+        false
+    }
+
+    fn stored(&self, id: GlobalId) -> Option<StoredRelation> {
+        self.catalog.stored(id)
+    }
+
+    fn shards(&self, id: GlobalId) -> BTreeSet<ShardId> {
+        self.catalog.shards(id)
+    }
+
+    fn is_builtin(&self, id: GlobalId) -> bool {
+        self.catalog.is_builtin(id)
+    }
+
+    fn name(&self, id: GlobalId) -> String {
+        self.catalog.name(id)
+    }
+
+    fn level(&self) -> Level {
+        self.catalog.level()
+    }
+
+    fn check(&self) -> Result<(), SqlError> {
+        self.catalog.check()
+    }
+}

@@ -1,0 +1,61 @@
+//! GRANT and REVOKE of privileges, and what else is said about all objects of a role.
+
+use catalog::grants::DefaultsFor;
+use sqlparser::ast::{Ident, ObjectName};
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum GrantStatement {
+    Objects {
+        terms: GrantTerms,
+        on: GrantedOn,
+    },
+    /// ALTER DEFAULT PRIVILEGES. Without `creators` for what the session's role makes, without
+    /// `schemas` in all of them.
+    Defaults {
+        terms: GrantTerms,
+        creators: Vec<Ident>,
+        schemas: Vec<Ident>,
+        kind: DefaultsFor,
+    },
+    /// REASSIGN OWNED
+    Reassign {
+        from: Vec<Ident>,
+        to: Ident,
+    },
+    DropOwned {
+        by: Vec<Ident>,
+        cascade: bool,
+    },
+}
+
+/// What is given to whom, or taken from them.
+#[derive(Clone, Debug, PartialEq)]
+pub struct GrantTerms {
+    pub revokes: bool,
+    /// `REVOKE GRANT OPTION FOR`
+    pub option_only: bool,
+    /// In upper case; empty: ALL.
+    pub privileges: Vec<String>,
+    /// `None`: PUBLIC.
+    pub roles: Vec<Option<Ident>>,
+    pub with_option: bool,
+    pub cascade: bool,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum GrantedOn {
+    /// Tables, views and the like, and sequences.
+    Relations(Vec<ObjectName>),
+    Sequences(Vec<ObjectName>),
+    AllRelationsIn(Vec<Ident>),
+    AllSequencesIn(Vec<Ident>),
+    /// There are none of users.
+    AllFunctionsIn(Vec<Ident>),
+    Schemas(Vec<Ident>),
+    Databases(Vec<Ident>),
+    Clusters(Vec<Ident>),
+    Types(Vec<ObjectName>),
+    Secrets(Vec<ObjectName>),
+    Connections(Vec<ObjectName>),
+    System,
+}

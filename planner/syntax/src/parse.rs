@@ -1,0 +1,812 @@
+//! From SQL text to [`Statement`]s.
+//!
+//! The front parser looks at the first words of a statement. Queries, expressions, DML and CREATE TABLE are handed to sqlparser; all
+//! other statements are parsed here with that parser's building blocks.
+//!
+//! Caveats: where sqlparser accepts more than PostgreSQL does, so do we, until planning refuses it. Its errors name another token than
+//! PostgreSQL's in some texts.
+
+mod alter;
+mod comment;
+pub mod conflict;
+mod constraint;
+mod copy;
+mod create;
+mod create_as;
+mod cursor;
+pub mod depth;
+mod dialect;
+mod do_block;
+mod escape;
+mod explain;
+mod external;
+pub mod fetch_first;
+mod grant;
+pub mod grouping;
+pub mod hoist;
+mod ingest;
+mod lex;
+mod like;
+mod lock;
+pub mod locking;
+mod login;
+mod merge;
+mod messages;
+mod missing;
+mod misspelled;
+pub mod node;
+mod notify;
+mod operand;
+mod option;
+mod query;
+pub mod records;
+mod relation;
+mod retain;
+mod role;
+mod select_list;
+pub mod sequence;
+mod set;
+mod show;
+mod sink;
+pub mod stored;
+pub mod subscript;
+mod transaction;
+mod types;
+mod unicode;
+pub mod walk;
+mod webhook;
+pub mod window;
+mod with;
+
+use crate::ast::{Discard, Drop, NoOp, ObjectKind, Prepare, Statement, Truncate, sql};
+use crate::error::unsupported_feature;
+use lex::Source;
+use plan::guard::without_panic;
+use repr::error::Cause;
+use repr::{SqlError, SqlState};
+use sqlparser::ast::{Ident, ObjectName};
+use sqlparser::keywords::Keyword;
+use sqlparser::parser::{Parser, ParserError};
+use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
+use std::collections::BTreeMap;
+use std::ops::Range;
+use subscript::Where;
+
+/// One statement of a text.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Parsed {
+    pub statement: Statement,
+    /// Bytes of the whole text that are this statement, without the semicolon.
+    pub span: Range<usize>,
+    /// The statement's own text.
+    pub text: String,
+}
+
+/// Cuts a text into statements and parses each. Nothing is returned if any of them is wrong.
+pub fn parse(sql: &str) -> Result<Vec<Parsed>, SqlError> {
+    without_panic(|| parse_statements(sql))
+}
+
+fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
+    let (source, tokens) = lex::tokenize(sql)?;
+    source.check_names(&tokens)?;
+    let mut parsed = vec![];
+    let mut end = 0;
+    for group in tokens.split(|t| t.token == Token::SemiColon) {
+        let semicolon = tokens.get(end + group.len());
+        end += group.len() + 1;
+        let significant = |t: &&TokenWithSpan| !matches!(t.token, Token::Whitespace(_));
+        let (Some(first), Some(last)) = (
+            group.iter().find(significant),
+            group.iter().rev().find(significant),
+        ) else {
+            continue;
+        };
+        let span = source.byte_range(first).start..source.byte_range(last).end;
+        depth::check(group)?;
+        let mut front = Front::new(&source, group.to_vec());
+        let statement = front.whole_statement();
+        let statement = statement.map_err(|error| ingest::not_supported(group, error));
+        let statement = statement.map_err(|error| missing::not_supported(group, error));
+        let statement = statement.map_err(|error| match semicolon {
+            Some(token) if error.cause == Some(Cause::EndOfInput) => source.syntax_error(token),
+            Some(_) | None => error,
+        })?;
+        // Nothing runs after a statement that fails.
+        let is_last =
+            matches!(statement, Statement::Unsupported { .. }) && missing::continues(group);
+        parsed.push(Parsed {
+            statement,
+            text: sql[span.clone()].to_owned(),
+            span,
+        });
+        if is_last {
+            break;
+        }
+    }
+    Ok(parsed)
+}
+
+/// Parses one expression, as stored for a column default or an index key.
+pub fn parse_expr(sql: &str) -> Result<sql::Expr, SqlError> {
+    let (source, tokens) = lex::tokenize(sql)?;
+    depth::check(&tokens)?;
+    let mut front = Front::new(&source, tokens);
+    let expr = front.expr()?;
+    front.expect_end()?;
+    Ok(expr)
+}
+
+/// The first characters of the tokens of a text with the ones after their last, counted from 1.
+pub fn token_places(sql: &str) -> Result<BTreeMap<usize, usize>, SqlError> {
+    let (_, tokens) = lex::tokenize(sql)?;
+    let spans = tokens.iter().map(|t| t.span);
+    Ok(spans
+        .map(|s| (s.start.column as usize, s.end.column as usize))
+        .collect())
+}
+
+/// Parses one query, as stored for a view.
+pub fn parse_query(sql: &str) -> Result<Box<sql::Query>, SqlError> {
+    let (source, tokens) = lex::tokenize(sql)?;
+    depth::check(&tokens)?;
+    let mut front = Front::new(&source, tokens);
+    let query = front.sql(|p| p.parse_query())?;
+    front.expect_end()?;
+    Ok(query)
+}
+
+/// An identifier's value: folded to lower case unless it was quoted, cut to 63 bytes.
+pub fn fold(ident: &Ident) -> String {
+    let mut name = match ident.quote_style {
+        Some(_) => ident.value.clone(),
+        None => ident.value.to_lowercase(),
+    };
+    if name.len() > IDENTIFIER_BYTES_MAX {
+        let cut = (0..=IDENTIFIER_BYTES_MAX)
+            .rev()
+            .find(|i| name.is_char_boundary(*i))
+            .unwrap_or(0);
+        name.truncate(cut);
+    }
+    name
+}
+
+/// PostgreSQL's NAMEDATALEN - 1.
+const IDENTIFIER_BYTES_MAX: usize = 63;
+
+/// How deep the library's recursive descent may go; its frames are large in builds without optimization.
+const NESTING_MAX: usize = 64;
+
+static DIALECT: dialect::Postgres = dialect::Postgres;
+
+/// A parser at some token of one statement.
+struct Front<'s> {
+    source: &'s Source<'s>,
+    /// The tokens of `parser`, whose indexes are those of `Parser::index`.
+    tokens: Vec<TokenWithSpan>,
+    parser: Parser<'static>,
+    /// Statements inside statements: EXPLAIN, PREPARE, COPY.
+    depth: usize,
+}
+
+type Parse<T> = Result<T, SqlError>;
+
+impl<'s> Front<'s> {
+    fn new(source: &'s Source<'s>, tokens: Vec<TokenWithSpan>) -> Front<'s> {
+        Front {
+            source,
+            parser: new_parser(&tokens),
+            tokens,
+            depth: 0,
+        }
+    }
+
+    fn whole_statement(&mut self) -> Parse<Statement> {
+        let statement = self.statement()?;
+        if !matches!(statement, Statement::Unsupported { .. }) {
+            self.expect_end()?;
+        }
+        Ok(statement)
+    }
+
+    fn statement(&mut self) -> Parse<Statement> {
+        const STATEMENT_DEPTH_MAX: usize = 8;
+        if self.depth == STATEMENT_DEPTH_MAX {
+            return Err(SqlError::too_complex());
+        }
+        self.depth += 1;
+        let statement = self.statement_inner();
+        self.depth -= 1;
+        statement
+    }
+
+    fn statement_inner(&mut self) -> Parse<Statement> {
+        let Some(word) = self.word(0) else {
+            return match self.parser.peek_token_ref().token {
+                Token::LParen => self.query_statement(),
+                _ => Err(self.unexpected()),
+            };
+        };
+        match word.as_str() {
+            "SELECT" | "VALUES" | "TABLE" => self.query_statement(),
+            "WITH" => self.with(),
+            "INSERT" | "UPDATE" | "DELETE" => self.dml(),
+            "MERGE" => self.merge(),
+            "CREATE" => self.create_retaining(),
+            "DROP" => self.drop(),
+            "ALTER" => self.alter(),
+            "TRUNCATE" => self.truncate(),
+            "COPY" => self.copy(),
+            "BACKUP" => self.backup(),
+            "SUBSCRIBE" => Ok(Statement::Subscribe(self.subscribe()?)),
+            "EXPLAIN" => self.explain(),
+            "SHOW" => self.show(),
+            "DECLARE" => self.declare(),
+            "FETCH" | "MOVE" => self.fetch(),
+            "CLOSE" => self.close(),
+            "PREPARE" => self.prepare(),
+            "EXECUTE" => self.execute(),
+            "DEALLOCATE" => self.deallocate(),
+            "DISCARD" => self.discard(),
+            "SET" => self.set(),
+            "RESET" => self.reset(),
+            "BEGIN" | "START" | "COMMIT" | "END" | "ROLLBACK" | "ABORT" | "SAVEPOINT"
+            | "RELEASE" => self.transaction(),
+            "ANALYZE" | "ANALYSE" | "VACUUM" | "REINDEX" | "CHECKPOINT" => {
+                Ok(self.maintenance(&word))
+            }
+            "LISTEN" | "UNLISTEN" | "NOTIFY" => self.notification(),
+            "COMMENT" => self.comment(),
+            "LOCK" => self.lock(),
+            "DO" => self.do_block(),
+            "REFRESH" => self.refresh(),
+            "VALIDATE" => self.validate(),
+            "GRANT" | "REVOKE" => self.grant(),
+            "REASSIGN" => self.reassign_owned(),
+            "CLUSTER" | "CALL" | "LOAD" | "SECURITY" | "IMPORT" => Ok(self.unsupported(&word)),
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    fn dml(&mut self) -> Parse<Statement> {
+        let overriding = match self.peek_words(&["INSERT"]) {
+            true => self.take_overriding(),
+            false => None,
+        };
+        let conflicts = self.take_conflict_targets()?;
+        let subscripts = self.take_subscripts(Where::Outside)?;
+        let mut statement = self.sql(|p| p.parse_statement())?;
+        subscript::put_back(&mut statement, &subscripts);
+        let locked = hoist::take_locking(&mut statement, 0)?;
+        let statement = match statement {
+            sql::Statement::Insert(mut insert) => {
+                conflict::put_back(&mut insert, &conflicts);
+                let insert = Box::new(insert);
+                match overriding {
+                    None => Statement::Insert(insert),
+                    Some(overriding) => Statement::InsertOverriding { insert, overriding },
+                }
+            }
+            sql::Statement::Update(update) => Statement::Update(Box::new(update)),
+            sql::Statement::Delete(delete) => Statement::Delete(Box::new(delete)),
+            _ => return Err(self.unexpected()),
+        };
+        Ok(with::preceded_by(locked, statement))
+    }
+
+    fn drop(&mut self) -> Parse<Statement> {
+        self.expect("DROP")?;
+        if self.accept(&["NODE"]) {
+            return self.drop_node();
+        }
+        if self.accept(&["AUTHENTICATION", "RULE"]) {
+            return self.drop_login_rule();
+        }
+        if self.accept(&["ACCESS", "TOKEN"]) {
+            return self.drop_access_token();
+        }
+        if self.accept(&["OWNED"]) {
+            return self.drop_owned();
+        }
+        if let Some(kind) = self.type_keyword() {
+            return self.drop_type(kind);
+        }
+        let Some(kind) = self.object_kind() else {
+            return self.drop_other();
+        };
+        if kind == ObjectKind::Index {
+            self.accept(&["CONCURRENTLY"]);
+        }
+        let if_exists = self.accept(&["IF", "EXISTS"]);
+        let names = self.object_names()?;
+        let mut force = false;
+        if kind == ObjectKind::Database && (self.accept(&["WITH"]) || self.peek_is(&Token::LParen))
+        {
+            self.expect_token(&Token::LParen)?;
+            self.expect("FORCE")?;
+            self.expect_token(&Token::RParen)?;
+            force = true;
+        }
+        let restrict = self.word(0).as_deref() == Some("RESTRICT");
+        let cascade = self.cascade() || kind == ObjectKind::Database && !restrict;
+        Ok(Statement::Drop(Drop {
+            kind,
+            if_exists,
+            names,
+            cascade,
+            force,
+        }))
+    }
+
+    /// Migrations and dumps drop things IF EXISTS before they make them. Of some kinds there never are any.
+    fn drop_other(&mut self) -> Parse<Statement> {
+        const TAGS: [&str; 13] = [
+            "DROP AGGREGATE",
+            "DROP EVENT TRIGGER",
+            "DROP EXTENSION",
+            "DROP FOREIGN TABLE",
+            "DROP FUNCTION",
+            "DROP POLICY",
+            "DROP PROCEDURE",
+            "DROP PUBLICATION",
+            "DROP ROUTINE",
+            "DROP RULE",
+            "DROP SERVER",
+            "DROP STATISTICS",
+            "DROP TRIGGER",
+        ];
+        for tag in TAGS {
+            let kind = &tag["DROP ".len()..];
+            let words: Vec<&str> = kind.split(' ').chain(["IF", "EXISTS"]).collect();
+            if self.accept(&words) {
+                let name = self.object_name()?;
+                self.skip_rest();
+                let warning = format!("{} {name} does not exist, skipping", kind.to_lowercase());
+                return Ok(Statement::NoOp(NoOp {
+                    tag,
+                    warning: Some(warning),
+                }));
+            }
+        }
+        self.unsupported_kind("DROP")
+    }
+
+    fn truncate(&mut self) -> Parse<Statement> {
+        self.expect("TRUNCATE")?;
+        self.accept(&["TABLE"]);
+        let names = self.tables()?;
+        let restart_identity = self.accept(&["RESTART", "IDENTITY"]);
+        if !restart_identity {
+            self.accept(&["CONTINUE", "IDENTITY"]);
+        }
+        let cascade = self.cascade();
+        Ok(Statement::Truncate(Truncate {
+            names,
+            cascade,
+            restart_identity,
+        }))
+    }
+
+    /// `[ONLY] name [*], ...`: no table inherits from another.
+    fn tables(&mut self) -> Parse<Vec<ObjectName>> {
+        let mut names = vec![];
+        loop {
+            self.accept(&["ONLY"]);
+            names.push(self.object_name()?);
+            self.accept_token(&Token::Mul);
+            if !self.accept_token(&Token::Comma) {
+                return Ok(names);
+            }
+        }
+    }
+
+    fn prepare(&mut self) -> Parse<Statement> {
+        self.expect("PREPARE")?;
+        if self.accept(&["TRANSACTION"]) {
+            self.string()?;
+            return Ok(Statement::PrepareTransaction);
+        }
+        let name = self.ident()?;
+        let mut types = vec![];
+        if self.peek_is(&Token::LParen) {
+            types = self.sql(|p| {
+                p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_data_type()))
+            })?;
+        }
+        self.expect("AS")?;
+        let start = self.source.byte_range(self.parser.peek_token_ref()).start;
+        let statement = Box::new(self.statement()?);
+        let end = self.source.byte_range(self.last_token()).end;
+        Ok(Statement::Prepare(Prepare {
+            name,
+            types,
+            statement,
+            text: self.source.text()[start..end].to_owned(),
+        }))
+    }
+
+    fn execute(&mut self) -> Parse<Statement> {
+        self.expect("EXECUTE")?;
+        let name = self.ident()?;
+        let args = if self.peek_is(&Token::LParen) {
+            self.sql(|p| p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_expr())))?
+        } else {
+            vec![]
+        };
+        Ok(Statement::Execute { name, args })
+    }
+
+    fn deallocate(&mut self) -> Parse<Statement> {
+        self.expect("DEALLOCATE")?;
+        self.accept(&["PREPARE"]);
+        let name = if self.accept(&["ALL"]) {
+            None
+        } else {
+            Some(self.ident()?)
+        };
+        Ok(Statement::Deallocate { name })
+    }
+
+    fn discard(&mut self) -> Parse<Statement> {
+        self.expect("DISCARD")?;
+        let Some(word) = self.word(0) else {
+            return Err(self.unexpected());
+        };
+        let what = match word.as_str() {
+            "ALL" => Discard::All,
+            "PLANS" => Discard::Plans,
+            "SEQUENCES" => Discard::Sequences,
+            "TEMP" | "TEMPORARY" => Discard::Temp,
+            _ => return Err(self.unexpected()),
+        };
+        self.parser.advance_token();
+        Ok(Statement::Discard(what))
+    }
+
+    fn refresh(&mut self) -> Parse<Statement> {
+        self.expect("REFRESH")?;
+        self.expect("MATERIALIZED")?;
+        self.expect("VIEW")?;
+        self.accept(&["CONCURRENTLY"]);
+        let name = self.object_name()?;
+        if self.accept(&["WITH", "NO", "DATA"]) {
+            return Ok(self.unsupported("REFRESH MATERIALIZED VIEW ... WITH NO DATA"));
+        }
+        self.accept(&["WITH", "DATA"]);
+        Ok(Statement::Refresh(name))
+    }
+
+    /// There are no statistics, no dead rows and no damaged indexes here, and what is committed is on disk.
+    fn maintenance(&mut self, word: &str) -> Statement {
+        self.skip_rest();
+        let tag = match word {
+            "VACUUM" => "VACUUM",
+            "REINDEX" => "REINDEX",
+            "CHECKPOINT" => "CHECKPOINT",
+            _ => "ANALYZE",
+        };
+        Statement::NoOp(NoOp {
+            tag,
+            warning: Some(format!("{tag} has no effect")),
+        })
+    }
+
+    fn unsupported(&mut self, what: &str) -> Statement {
+        self.skip_rest();
+        Statement::Unsupported {
+            what: what.to_owned(),
+            hint: None,
+        }
+    }
+
+    fn unsupported_with(&mut self, what: &str, hint: &str) -> Statement {
+        self.skip_rest();
+        Statement::Unsupported {
+            what: what.to_owned(),
+            hint: Some(hint.to_owned()),
+        }
+    }
+
+    /// `verb KIND` of a kind of object that is not supported here, or a syntax error if there is no further word.
+    fn unsupported_after(&mut self, verb: &str) -> Parse<Statement> {
+        match self.word(0) {
+            Some(word) => Ok(self.unsupported(&format!("{verb} {word}"))),
+            None if self.at_end() => Err(self.unexpected()),
+            None => Ok(self.unsupported(verb)),
+        }
+    }
+
+    /// The same after ALTER and DROP: a syntax error also if there is no such kind of object.
+    fn unsupported_kind(&mut self, verb: &str) -> Parse<Statement> {
+        const KINDS: [&str; 27] = [
+            "ACCESS",
+            "AGGREGATE",
+            "CAST",
+            "COLLATION",
+            "CONNECTION",
+            "CONVERSION",
+            "DEFAULT",
+            "EVENT",
+            "EXTENSION",
+            "FOREIGN",
+            "FUNCTION",
+            "LANGUAGE",
+            "LARGE",
+            "OPERATOR",
+            "OWNED",
+            "POLICY",
+            "PROCEDURE",
+            "PUBLICATION",
+            "ROUTINE",
+            "RULE",
+            "SERVER",
+            "STATISTICS",
+            "SUBSCRIPTION",
+            "SYSTEM",
+            "TABLESPACE",
+            "TEXT",
+            "TRIGGER",
+        ];
+        match self.word(0) {
+            Some(word) if !KINDS.contains(&word.as_str()) => Err(self.unexpected()),
+            _ => self.unsupported_after(verb),
+        }
+    }
+
+    fn skip_rest(&mut self) {
+        while !self.at_end() {
+            self.parser.advance_token();
+        }
+    }
+
+    fn object_kind(&mut self) -> Option<ObjectKind> {
+        let kinds: [(&[&str], ObjectKind); 15] = [
+            (&["TABLE"], ObjectKind::Table),
+            (&["VIEW"], ObjectKind::View),
+            (&["MATERIALIZED", "VIEW"], ObjectKind::MaterializedView),
+            (&["INDEX"], ObjectKind::Index),
+            (&["SOURCE"], ObjectKind::Source),
+            (&["SINK"], ObjectKind::Sink),
+            (&["SCHEMA"], ObjectKind::Schema),
+            (&["DATABASE"], ObjectKind::Database),
+            (&["CLUSTER"], ObjectKind::Cluster),
+            (&["ROLE"], ObjectKind::Role),
+            (&["USER"], ObjectKind::Role),
+            (&["GROUP"], ObjectKind::Role),
+            (&["SEQUENCE"], ObjectKind::Sequence),
+            (&["SECRET"], ObjectKind::Secret),
+            (&["CONNECTION"], ObjectKind::Connection),
+        ];
+        kinds
+            .into_iter()
+            .find(|(words, _)| self.accept(words))
+            .map(|(_, kind)| kind)
+    }
+
+    fn cascade(&mut self) -> bool {
+        let cascade = self.accept(&["CASCADE"]);
+        if !cascade {
+            self.accept(&["RESTRICT"]);
+        }
+        cascade
+    }
+
+    // Building blocks.
+
+    /// Runs a piece of sqlparser and translates its error.
+    fn sql<T>(
+        &mut self,
+        f: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
+    ) -> Parse<T> {
+        f(&mut self.parser).map_err(|e| self.translate(e))
+    }
+
+    fn expr(&mut self) -> Parse<sql::Expr> {
+        self.sql(|p| p.parse_expr())
+    }
+
+    fn ident(&mut self) -> Parse<Ident> {
+        match self.parser.peek_token_ref().token {
+            Token::Word(_) => self.sql(|p| p.parse_identifier()),
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    fn object_name(&mut self) -> Parse<ObjectName> {
+        self.sql(|p| p.parse_object_name(false))
+    }
+
+    fn object_names(&mut self) -> Parse<Vec<ObjectName>> {
+        self.sql(|p| p.parse_comma_separated(|p| p.parse_object_name(false)))
+    }
+
+    /// A name that cannot be qualified.
+    fn single(&self, name: ObjectName) -> Parse<Ident> {
+        match name.0.as_slice() {
+            [sql::ObjectNamePart::Identifier(ident)] => Ok(ident.clone()),
+            _ => Err(SqlError::new(
+                SqlState::INVALID_NAME,
+                format!("improper qualified name: {name}"),
+            )),
+        }
+    }
+
+    /// The unquoted word that comes after `n` tokens, in upper case.
+    fn word(&self, n: usize) -> Option<String> {
+        match &self.parser.peek_nth_token_ref(n).token {
+            Token::Word(Word {
+                value,
+                quote_style: None,
+                ..
+            }) => Some(value.to_uppercase()),
+            _ => None,
+        }
+    }
+
+    fn peek_words(&self, words: &[&str]) -> bool {
+        words
+            .iter()
+            .enumerate()
+            .all(|(i, w)| self.word(i).as_deref() == Some(w))
+    }
+
+    fn peek_is(&self, token: &Token) -> bool {
+        self.parser.peek_token_ref().token == *token
+    }
+
+    /// Consumes the words if all of them come next.
+    fn accept(&mut self, words: &[&str]) -> bool {
+        let found = self.peek_words(words);
+        if found {
+            words.iter().for_each(|_| self.parser.advance_token());
+        }
+        found
+    }
+
+    fn accept_token(&mut self, token: &Token) -> bool {
+        self.parser.consume_token(token)
+    }
+
+    fn expect(&mut self, word: &str) -> Parse<()> {
+        if self.accept(&[word]) {
+            Ok(())
+        } else {
+            Err(self.unexpected())
+        }
+    }
+
+    fn expect_token(&mut self, token: &Token) -> Parse<()> {
+        if self.accept_token(token) {
+            Ok(())
+        } else {
+            Err(self.unexpected())
+        }
+    }
+
+    fn string(&mut self) -> Parse<String> {
+        let value = match &self.parser.peek_token_ref().token {
+            Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s) => s.clone(),
+            Token::DollarQuotedString(s) => s.value.clone(),
+            _ => return Err(self.unexpected()),
+        };
+        self.parser.advance_token();
+        Ok(value)
+    }
+
+    fn at_end(&self) -> bool {
+        self.parser.peek_token_ref().token == Token::EOF
+    }
+
+    fn expect_end(&self) -> Parse<()> {
+        if self.at_end() {
+            Ok(())
+        } else {
+            Err(self.unexpected())
+        }
+    }
+
+    /// The token consumed last.
+    fn last_token(&self) -> &TokenWithSpan {
+        self.parser.get_current_token()
+    }
+
+    /// A syntax error at the next token.
+    fn unexpected(&self) -> SqlError {
+        self.error_at(self.parser.peek_token_ref())
+    }
+
+    /// PostgreSQL's syntax has more than the library knows: what follows from it is no mistake of the text.
+    fn error_at(&self, token: &TokenWithSpan) -> SqlError {
+        let before = self.tokens.iter().filter(lex::is_significant);
+        let before: Vec<_> = before
+            .take_while(|t| t.span.start < token.span.start)
+            .collect();
+        let refused = match before.as_slice() {
+            [.., current] if is_word(token, "of") && is_word(current, "current") => {
+                let error = unsupported_feature("WHERE CURRENT OF");
+                Some(error.with_hint("Name the row by its key."))
+            }
+            [.., close]
+                if close.token == Token::RParen
+                    && is_keyword(token, Keyword::WITH)
+                    && before
+                        .iter()
+                        .any(|t| is_word(t, "primary") || is_word(t, "unique")) =>
+            {
+                let error = unsupported_feature("a storage parameter of a key");
+                Some(error.with_hint("Leave WITH (...) out: it would change nothing."))
+            }
+            [.., mutually] if is_word(token, "recursive") && is_word(mutually, "mutually") => {
+                let error = unsupported_feature("WITH MUTUALLY RECURSIVE");
+                Some(error.with_hint("Use WITH RECURSIVE, in a query or a plain view."))
+            }
+            [.., close] if close.token == Token::RParen && is_keyword(token, Keyword::AS) => {
+                let mut depth = 0_usize;
+                let open = before.iter().rposition(|t| {
+                    match t.token {
+                        Token::RParen => depth += 1,
+                        Token::LParen => depth -= 1,
+                        _ => {}
+                    }
+                    depth == 0
+                });
+                let begins = open.and_then(|open| before.get(open.checked_sub(1)?));
+                let error = unsupported_feature("an alias of JOIN ... USING");
+                begins
+                    .is_some_and(|t| is_keyword(t, Keyword::USING))
+                    .then(|| error.with_hint("Name the column by a table."))
+            }
+            _ => None,
+        };
+        match refused {
+            Some(error) => error.at(crate::ast::position(token.span)),
+            None => misspelled::with_hint(self.source.syntax_error(token), &before, token),
+        }
+    }
+
+    fn translate(&self, error: ParserError) -> SqlError {
+        match error {
+            ParserError::RecursionLimitExceeded => SqlError::too_complex(),
+            ParserError::TokenizerError(message) => SqlError::new(SqlState::SYNTAX_ERROR, message),
+            ParserError::ParserError(message) => {
+                if let Some(position) = lex::position_in_message(&message) {
+                    let found = self
+                        .tokens
+                        .iter()
+                        .find(|t| crate::ast::position(t.span) == position);
+                    if let Some(token) = found {
+                        return self.error_at(token);
+                    }
+                }
+                if message.ends_with("found: EOF") {
+                    return self.source.end_of_input();
+                }
+                self.unexpected()
+            }
+        }
+    }
+
+    /// Continues with the tokens from `index` on.
+    fn restart_at(&mut self, index: usize) {
+        self.tokens.drain(..index);
+        self.parser = new_parser(&self.tokens);
+    }
+}
+
+fn new_parser(tokens: &[TokenWithSpan]) -> Parser<'static> {
+    plan::budget::checkpoint();
+    Parser::new(&DIALECT)
+        .with_recursion_limit(NESTING_MAX)
+        .with_tokens_with_locations(tokens.to_vec())
+}
+
+/// Whether the token is this word, unquoted.
+fn is_word(token: &TokenWithSpan, text: &str) -> bool {
+    matches!(&token.token, Token::Word(w) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case(text))
+}
+
+/// Whether the token is this keyword, unquoted.
+fn is_keyword(token: &TokenWithSpan, keyword: Keyword) -> bool {
+    matches!(&token.token, Token::Word(w) if w.keyword == keyword && w.quote_style.is_none())
+}

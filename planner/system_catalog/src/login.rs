@@ -1,0 +1,64 @@
+//! How clients log in: pg_hba_file_rules, mz_access_tokens.
+
+use super::BuiltinCtx;
+use super::table::{Table, array};
+use catalog::logins::ClientOrigin;
+use repr::{Datum, PgTimestamp, RowArena};
+
+/// The authentication rules, as the lines of `pg_hba.conf` that mean the same. A rule for the Unix socket
+/// and the network has the type `all`.
+pub(super) fn pg_hba_file_rules(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    let catalog = ctx.catalog;
+    for (number, rule) in &catalog.logins.rules {
+        let arena = RowArena::new();
+        let text = |text: String| Datum::String(arena.push_string(text));
+        let one = |name: Option<String>| {
+            let name = text(name.unwrap_or_else(|| "all".to_owned()));
+            array(std::iter::once(name), &arena)
+        };
+        let kind = match (rule.from, rule.encrypted) {
+            (Some(ClientOrigin::Local), _) => "local",
+            (_, Some(true)) => "hostssl",
+            (_, Some(false)) => "hostnossl",
+            (Some(ClientOrigin::Network(_)), None) => "host",
+            (None, None) => "all",
+        };
+        let (address, mask) = match rule.from {
+            Some(ClientOrigin::Network(network)) => (
+                text(network.first().to_string()),
+                text(network.mask().to_string()),
+            ),
+            Some(ClientOrigin::Local) => (Datum::Null, Datum::Null),
+            None => (Datum::String("all"), Datum::Null),
+        };
+        let database = rule.database.and_then(|id| catalog.databases.get(&id));
+        let role = rule.role.and_then(|id| catalog.role(id));
+        table.add(&[
+            ("line_number", Datum::Int32(number.cast_signed())),
+            ("type", Datum::String(kind)),
+            ("database", one(database.map(|d| d.name.clone()))),
+            ("user_name", one(role.map(|role| format!("+{}", role.name)))),
+            ("address", address),
+            ("netmask", mask),
+            ("auth_method", Datum::String(rule.method.name())),
+        ]);
+    }
+}
+
+/// The tokens of the roles whose privileges the reader has.
+pub(super) fn access_tokens(ctx: &BuiltinCtx<'_>, table: &mut Table) {
+    let tokens = ctx.catalog.logins.tokens.values();
+    for token in tokens.filter(|token| ctx.reader.is_none_or(|reader| reader.have(token.role))) {
+        let role = ctx.catalog.role(token.role);
+        let expires = token.expires_us.and_then(|us| i64::try_from(us).ok());
+        let expires = expires.and_then(|us| PgTimestamp::from_unix_micros(us).ok());
+        table.add(&[
+            ("role", Datum::String(role.map_or("", |role| &role.name))),
+            ("name", Datum::String(&token.name)),
+            (
+                "expires_at",
+                expires.map_or(Datum::Null, Datum::TimestampTz),
+            ),
+        ]);
+    }
+}

@@ -1,0 +1,54 @@
+//! Functions as objects: pg_proc, and looking functions up by name or OID.
+
+use super::object::SYSTEM_OWNER;
+use super::table::{Table, vector};
+use planner::builtin::functions::{Function, functions};
+use planner::builtin::schema_oid;
+use planner::query::table_function::is_table_function;
+use planner::session::PG_CATALOG;
+use repr::{Datum, RowArena, SqlType};
+
+pub(super) fn by_oid(oid: u32) -> Option<&'static Function> {
+    let all = functions();
+    all.binary_search_by_key(&oid, |f| f.oid)
+        .ok()
+        .map(|i| &all[i])
+}
+
+pub(super) fn pg_proc(table: &mut Table) {
+    let arena = RowArena::new();
+    for function in functions() {
+        let variadic = match function.variadic {
+            true => function.args.last().map_or(0, SqlType::oid),
+            false => 0,
+        };
+        table.add(&[
+            ("oid", Datum::Oid(function.oid)),
+            ("proname", Datum::String(function.name)),
+            (
+                "pronamespace",
+                Datum::Oid(schema_oid(PG_CATALOG).unwrap_or(0)),
+            ),
+            ("proowner", Datum::Oid(SYSTEM_OWNER)),
+            // The language `internal`.
+            ("prolang", Datum::Oid(12)),
+            ("procost", Datum::Float32(1.0)),
+            ("provariadic", Datum::Oid(variadic)),
+            ("prokind", Datum::String(function.kind)),
+            ("proisstrict", Datum::TRUE),
+            ("proretset", Datum::from(is_table_function(function.name))),
+            ("provolatile", Datum::String("i")),
+            ("proparallel", Datum::String("s")),
+            (
+                "pronargs",
+                Datum::Int16(i16::try_from(function.args.len()).unwrap_or(i16::MAX)),
+            ),
+            ("prorettype", Datum::Oid(function.ret.oid())),
+            (
+                "proargtypes",
+                vector(function.args.iter().map(|t| Datum::Oid(t.oid())), &arena),
+            ),
+            ("prosrc", Datum::String(function.source)),
+        ]);
+    }
+}
