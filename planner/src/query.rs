@@ -1,49 +1,14 @@
 //! Queries: from syntax to the HIR.
 
-mod any_time;
-mod array;
-mod bits;
-mod catalog_fn;
-mod domain;
-mod enum_fn;
-mod expr;
-mod from;
-mod function;
-mod group;
-mod grouping_sets;
-mod hypothetical;
-mod input_order;
-mod json;
-mod keep;
-mod literal;
-pub(crate) mod lock_fn;
-mod locking;
+pub(crate) mod expr;
+pub(crate) mod from;
+pub mod function;
 pub(crate) mod mentions;
 mod needs;
-pub(crate) mod operands;
 mod order;
-mod populate;
-mod project_set;
-mod record;
-mod recursion_order;
-mod recursive;
-mod regression;
-mod rows_from;
-mod select;
-mod sequence_fn;
+pub(crate) mod select;
 pub(crate) mod set_operation;
-mod special;
-mod sql_function;
-mod subquery;
-mod system_column;
-pub mod table_function;
-mod union_order;
-mod variable;
-mod view_order;
-mod walk;
-mod window;
-mod with;
-mod within_group;
+pub(crate) mod with;
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::scope::{Scope, ScopeColumn, ascending};
@@ -51,6 +16,7 @@ use crate::session::SessionView;
 use crate::statement::{Effect, ParamTypes};
 use crate::types::cast::CastContext;
 use crate::types::coerce::{Coercer, Rewritten, Typed};
+use function::window::Windows;
 use mentions::Mentions;
 use plan::Finishing;
 use plan::mir::ColumnOrder;
@@ -60,7 +26,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use syntax::ast::position;
 use syntax::ast::sql::{Expr, Query, SetExpr, Spanned, Values};
 use syntax::error::unsupported_feature;
-use window::Windows;
 
 /// Plans the queries of one statement.
 pub struct QueryPlanner<'a> {
@@ -96,8 +61,8 @@ pub struct QueryPlanner<'a> {
     keeps_order: Cell<bool>,
     /// The statement takes the first rows of its query, or writes them in their order.
     root_keeps_order: Cell<bool>,
-    view_orders: view_order::ViewOrders,
-    locking: RefCell<locking::Locking>,
+    view_orders: order::view_order::ViewOrders,
+    locking: RefCell<select::locking::Locking>,
 }
 
 /// What a VALUES list is for.
@@ -217,9 +182,9 @@ pub(crate) struct Cte<'e> {
 
 /// Where the rows of a WITH query are.
 enum CteRows<'e> {
-    Planned(Box<recursive::Planned>),
+    Planned(Box<with::recursive::Planned>),
     /// All queries of a WITH RECURSIVE, which see each other.
-    Group(Box<recursive::Group<'e>>),
+    Group(Box<with::recursive::Group<'e>>),
 }
 
 /// Where an expression stands.
@@ -264,7 +229,7 @@ impl<'e> Ctx<'e> {
 
 /// A scope in which an expression may find names.
 #[derive(Clone, Copy)]
-struct Place<'e> {
+pub(crate) struct Place<'e> {
     ctx: &'e Ctx<'e>,
     /// How many scopes further out it is.
     level: usize,
@@ -314,7 +279,7 @@ impl<'a> QueryPlanner<'a> {
             read_ctes: RefCell::default(),
             keeps_order: Cell::new(false),
             root_keeps_order: Cell::new(false),
-            view_orders: view_order::ViewOrders::default(),
+            view_orders: order::view_order::ViewOrders::default(),
             locking: RefCell::default(),
         }
     }
@@ -401,7 +366,7 @@ impl<'a> QueryPlanner<'a> {
     /// Plans a query that stands alone.
     pub fn root(&self, query: &Query) -> Result<PlannedQuery, SqlError> {
         // Rows of functions are not numbered for this LIMIT: it ends their computation early, and gets them as they come.
-        self.root_keeps_order.set(input_order::is_cut(query));
+        self.root_keeps_order.set(order::input::is_cut(query));
         let planned = self.query(query, Env::root(), false)?;
         self.concrete_outputs(planned)
     }
@@ -438,7 +403,7 @@ impl<'a> QueryPlanner<'a> {
     fn query(&self, query: &Query, env: Env<'_>, in_order: bool) -> Result<PlannedQuery, SqlError> {
         self.nested(|| {
             refuse_extensions(query)?;
-            let in_order = in_order || input_order::is_cut(query) && self.depth.get() > 1;
+            let in_order = in_order || order::input::is_cut(query) && self.depth.get() > 1;
             match &query.with {
                 None => self.query_body(query, env, in_order),
                 Some(with) if with.recursive => {
@@ -446,7 +411,7 @@ impl<'a> QueryPlanner<'a> {
                 }
                 Some(with) => {
                     check_names(&with.cte_tables)?;
-                    let ctes_in_order = in_order || input_order::any_observes_order(query);
+                    let ctes_in_order = in_order || order::input::any_observes_order(query);
                     self.with_ctes(&with.cte_tables, ctes_in_order, query, env, in_order)
                 }
             }
@@ -465,7 +430,7 @@ impl<'a> QueryPlanner<'a> {
         let Some((first, rest)) = ctes.split_first() else {
             return self.query_body(query, env, in_order);
         };
-        walk::refuse_clauses(first)?;
+        with::search_cycle::refuse_clauses(first)?;
         let name = syntax::parse::fold(&first.alias.name);
         let planned = self.query(&first.query, env, ctes_in_order)?;
         let planned = self.concrete_outputs(planned)?;
@@ -482,7 +447,7 @@ impl<'a> QueryPlanner<'a> {
             ..env
         };
         let planned = self.with_ctes(rest, ctes_in_order, query, inner, in_order)?;
-        Ok(recursive::with_bindings(planned, bound))
+        Ok(with::recursive::with_bindings(planned, bound))
     }
 
     fn query_body(
@@ -509,8 +474,8 @@ impl<'a> QueryPlanner<'a> {
                 let order_by = scope.order.clone();
                 PlannedQuery::sorted(hir, scope, arity, order_by)
             }
-            body => match union_order::branches(body).filter(|_| order_by.is_empty()) {
-                Some(branches) => union_order::plan(self, &branches, env, in_order)?,
+            body => match order::union_order::branches(body).filter(|_| order_by.is_empty()) {
+                Some(branches) => order::union_order::plan(self, &branches, env, in_order)?,
                 None => {
                     let (hir, scope) = self.set_expr(body, env)?;
                     let order_by = self.order_outputs(order_by, &scope)?;
@@ -885,17 +850,11 @@ fn refuse_extensions(query: &Query) -> Result<(), SqlError> {
     Ok(())
 }
 
-pub(crate) use from::check_duplicates;
+pub use expr::record::numbered as numbered_field;
+pub use expr::special::row_fields;
+pub use expr::system_column::OWN_TRANSACTION;
 pub use from::{desc_scope, relation_hir, stored_hir};
-pub use record::numbered as numbered_field;
-pub(crate) use recursive::mentions;
-pub(crate) use recursive::terms as recursive_terms;
-pub(crate) use select::is_grouped;
-pub(crate) use select::output_name;
-pub use sequence_fn::SequenceUse;
-pub use special::row_fields;
-pub use system_column::OWN_TRANSACTION;
-pub(crate) use table_function::is_table_function;
+pub use function::sequence_fn::SequenceUse;
 pub use with::{GivenRows, StatementCtes, check_names};
 
 // What statements around queries ask for.
@@ -913,7 +872,7 @@ impl QueryPlanner<'_> {
 
     /// The same with its order. Sort keys that are not among its columns follow them, without names.
     pub(crate) fn ordered_relation(&self, query: &Query) -> Result<(Hir, Scope), SqlError> {
-        let planned = self.query(query, Env::root(), input_order::is_cut(query))?;
+        let planned = self.query(query, Env::root(), order::input::is_cut(query))?;
         self.as_source(self.concrete_outputs(planned)?)
     }
 
@@ -932,7 +891,7 @@ impl QueryPlanner<'_> {
             return Ok((hir, scope, vec![]));
         }
         self.root_keeps_order.set(true);
-        let mut planned = self.query(query, Env::root(), input_order::is_cut(query))?;
+        let mut planned = self.query(query, Env::root(), order::input::is_cut(query))?;
         let (arity, order_by) = (planned.arity, planned.order_by.clone());
         planned.arity = planned.scope.columns.len();
         let (hir, mut scope) = self.as_relation(planned)?;

@@ -3,76 +3,42 @@
 //! [`plan_statement`] is the only entry. A plan holds everything that the catalog decides; what depends on stored rows, on the
 //! transaction or on the connection is left to the caller.
 
-pub mod alter;
-mod cluster;
-mod comment;
-mod conflict;
+mod access;
+pub mod connector;
 mod copy;
-mod copy_options;
-mod copy_place;
-mod create;
-mod create_as;
-pub mod declared;
-mod dml;
-mod drawn;
-mod drop;
-pub mod external;
-mod given;
-mod grant;
-pub mod index;
-mod ingest;
-mod like;
-mod locked;
-mod login;
-mod merge;
-mod method;
+pub mod ddl;
+pub mod definition;
+pub mod dml;
 mod node;
-mod other;
-mod owned;
-mod retain;
+mod query;
 pub mod rights;
-mod role;
-pub mod rules;
-pub mod sequence;
 mod show;
-pub mod shown;
-mod sink;
-pub mod stored;
-mod subfield;
-pub mod table;
-mod taken;
-mod temporary;
-pub(crate) mod types;
-mod view;
-mod with;
-pub mod writable;
 
-pub use cluster::bytes_of;
-pub use copy_place::{CopyPattern, CopyPlace};
-pub(crate) use declared::known_collation;
-pub use drawn::{DrawnDefault, with_drawn};
-pub use external::{ExternalPlan, SecretValue};
-pub use given::{PAIRS, is_given};
-pub use ingest::{
+pub use access::login::LoginChange;
+pub use access::role::{RoleChange, RolePlan};
+pub use connector::external::{ExternalPlan, SecretValue};
+pub use connector::ingest::{
     IngestPlan, NewTable, WantedTable, WantedTables, WantedTopic, name_taken, plan_webhook_check,
 };
-pub use locked::{LockWait, LockedKey, LockedRows, LockedTable};
-pub use login::LoginChange;
-pub use retain::can_retain;
-pub use role::{RoleChange, RolePlan};
-pub(crate) use rules::predicate_of;
-pub use rules::{Broken, KeyPart, RowRules, default_value, key_parts};
-pub use sequence::{
+pub use copy::place::{CopyPattern, CopyPlace};
+pub use ddl::cluster::bytes_of;
+pub use ddl::retain::can_retain;
+pub use ddl::rules::{Broken, KeyPart, RowRules, default_value, key_parts};
+pub use ddl::sequence::{
     AlterSequencePlan, CalledColumn, CalledValue, RowRange, RowStep, RowSteps, SequenceCalls,
     check_restart,
 };
+pub use ddl::temporary::TemporaryPlan;
+pub use ddl::types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, broken_rule};
+pub use definition::stored::{
+    lasting_query, plan_ordered_query, plan_stored_expr, plan_stored_query,
+};
+pub use dml::drawn::{DrawnDefault, with_drawn};
+pub use dml::given::{PAIRS, is_given};
+pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use show::create_sql;
-pub(crate) use stored::stored_view_session;
-pub use stored::{lasting_query, plan_ordered_query, plan_stored_expr, plan_stored_query};
-pub use temporary::TemporaryPlan;
-pub use types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, broken_rule};
 
-use crate::query::lock_fn::check_locks_are_known;
+use crate::query::function::lock_fn::check_locks_are_known;
 use crate::query::{QueryPlanner, StatementCtes};
 use crate::session::SessionView;
 use catalog::rules::{ForeignKey, Rule};

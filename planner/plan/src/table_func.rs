@@ -4,7 +4,8 @@ mod acl;
 mod in_step;
 
 use crate::scalar::eval::EvalCtx;
-use crate::scalar::func::{JsonRows, Rules};
+use crate::scalar::func::JsonRows;
+use crate::scalar::func::text::regex::Rules;
 use repr::{
     Datum, Decimal, Diff, Interval, PgTimestamp, Row, RowArena, SqlError, SqlState, SqlType,
     TimeError, TimeZone,
@@ -219,7 +220,7 @@ impl TableFunc {
                     TableFunc::RegexpMatches => Rules::First,
                     _ => Rules::Preferred,
                 };
-                let rows = crate::scalar::func::regexp_matches(args, rules)?;
+                let rows = crate::scalar::func::text::regex::regexp_matches(args, rules)?;
                 Box::new(rows.into_iter().map(|row| (row, 1)))
             }
             TableFunc::Json(rows) => {

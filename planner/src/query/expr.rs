@@ -1,19 +1,31 @@
 //! Expressions.
 
-use super::array::subscripted;
-use super::literal::{as_number, number};
-use super::operands::Operands;
-use super::special::row_fields;
+mod array;
+mod bits;
+mod domain;
+pub(super) mod json;
+pub(super) mod literal;
+pub(crate) mod operands;
+pub(super) mod record;
+pub(super) mod special;
+pub(super) mod subquery;
+pub(super) mod system_column;
+mod variable;
+
 use super::{Ctx, Place, QueryPlanner};
 use crate::func;
 use crate::hir::{ColumnRef, HirScalar};
 use crate::scope::{WholeRow, ambiguous_column};
-use crate::statement::known_collation;
+use crate::statement::definition::declared::known_collation;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::fields::FieldNames;
+use array::subscripted;
+use literal::{as_number, number};
+use operands::Operands;
 use repr::error::Cause;
 use repr::{SqlError, SqlState, SqlType};
+use special::row_fields;
 use sqlparser::tokenizer::Span;
 use syntax::ast::position;
 use syntax::ast::sql::{
@@ -138,7 +150,7 @@ impl QueryPlanner<'_> {
         {
             return Ok(value);
         }
-        super::system_column::refuse_in_definition(ctx, &name).map_err(|e| e.at(at))?;
+        system_column::refuse_in_definition(ctx, &name).map_err(|e| e.at(at))?;
         let error = SqlError::new(
             SqlState::UNDEFINED_COLUMN,
             format!("column \"{name}\" does not exist"),
@@ -374,7 +386,7 @@ impl QueryPlanner<'_> {
         let symbol = match op {
             UnaryOperator::Not => {
                 let inner = self.boolean(ctx, expr, "NOT")?;
-                return Ok(Typed::bool(super::subquery::not_in(inner)));
+                return Ok(Typed::bool(subquery::not_in(inner)));
             }
             UnaryOperator::Minus => {
                 // The least integer has no positive counterpart.
@@ -446,7 +458,7 @@ impl QueryPlanner<'_> {
         // PostgreSQL takes the ELSE branch first when it looks for the common type.
         let otherwise = match else_result {
             Some(expr) => self.expr(ctx, expr)?,
-            None => super::literal::unknown_null(),
+            None => literal::unknown_null(),
         };
         results.insert(0, otherwise);
         let parts = tests.iter().chain(results.iter().map(|t| &t.expr));
@@ -563,7 +575,7 @@ impl QueryPlanner<'_> {
                 AccessExpr::Dot(Expr::Identifier(field)) => {
                     value = subscripted(value, std::mem::take(&mut subscripts))?;
                     self.mention_field(&value.ty, field);
-                    value = super::record::field(value, field, root)?;
+                    value = record::field(value, field, root)?;
                     if let Some(part) = self.json_part(ctx, &value, &rest[i + 1..])? {
                         return Ok(part);
                     }

@@ -1,6 +1,10 @@
 //! FROM: relations, derived tables, joins.
 
-use super::{Ctx, Env, NameUse, Nearest, QueryPlanner, rows_from, view_order};
+mod any_time;
+pub(super) mod rows_from;
+
+use super::order::view_order;
+use super::{Ctx, Env, NameUse, Nearest, QueryPlanner};
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
 use crate::names::Relation;
 use crate::scope::{RelationName, Scope, ScopeColumn, TABLEOID, ascending};
@@ -32,7 +36,7 @@ impl QueryPlanner<'_> {
         env: Env<'_>,
     ) -> Result<(Hir, Scope), SqlError> {
         // Each item nests the tree one level deeper.
-        if from.len() > syntax::parse::depth::CHAIN_MAX {
+        if from.len() > syntax::parse::lex::depth::CHAIN_MAX {
             return Err(SqlError::too_complex());
         }
         let mut result: Option<(Hir, Scope)> = None;
@@ -516,7 +520,7 @@ impl QueryPlanner<'_> {
             Relation::Item(item) => {
                 let found = view_order::in_order(self, item, found);
                 match self.any_time.get() && item.sequence().is_none() {
-                    true => super::any_time::at_any_time(found),
+                    true => any_time::at_any_time(found),
                     false => found,
                 }
             }
@@ -539,7 +543,7 @@ pub fn relation_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope
     if let Relation::Item(item) = relation
         && item.sequence().is_some()
     {
-        return super::sequence_fn::sequence_relation(item, schema);
+        return super::function::sequence_fn::sequence_relation(item, schema);
     }
     let (hir, scope) = stored_hir(relation, schema)?;
     let is_visible = |column: &usize| !scope.columns[*column].hidden;

@@ -1,8 +1,19 @@
 //! Function calls.
 
-use super::input_order::is_collector;
-use super::window::Windows;
-use super::{Ctx, QueryPlanner, within_group};
+mod catalog_fn;
+mod enum_fn;
+mod hypothetical;
+pub(crate) mod lock_fn;
+mod populate;
+mod regression;
+pub(super) mod sequence_fn;
+mod sql_function;
+pub mod table_function;
+pub(super) mod window;
+mod within_group;
+
+use super::order::input::is_collector;
+use super::{Ctx, QueryPlanner};
 use crate::func::{self, AggregateCall};
 use crate::hir::{HirAggregate, HirScalar};
 use crate::names::is_system_schema;
@@ -23,7 +34,8 @@ use syntax::ast::sql::{
 use syntax::error::unsupported_feature;
 use syntax::extension;
 use syntax::parse::fold;
-use syntax::parse::records::is_variadic;
+use syntax::parse::rewrite::records::is_variadic;
+use window::Windows;
 
 /// Functions whose arguments have names and defaults.
 const DEFAULTS: [(&str, &[&str]); 1] = [(
@@ -38,7 +50,7 @@ fn parameters(function: &str) -> Option<&'static [&'static str]> {
         "make_time" => Some(&["hour", "min", "sec"]),
         "make_timestamp" => Some(&["year", "month", "mday", "hour", "min", "sec"]),
         "make_timestamptz" => Some(&["year", "month", "mday", "hour", "min", "sec", "timezone"]),
-        function => super::json::parameters(function),
+        function => super::expr::json::parameters(function),
     }
 }
 
@@ -76,7 +88,7 @@ pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlErr
 impl QueryPlanner<'_> {
     pub(super) fn function(&self, ctx: &Ctx<'_>, function: &Function) -> Result<Typed, SqlError> {
         let (name, at) = function_name(&function.name)?;
-        super::json::refuse_newer(&name).map_err(|e| e.at(at))?;
+        super::expr::json::refuse_newer(&name).map_err(|e| e.at(at))?;
         if function.null_treatment.is_some() {
             return Err(unsupported_feature("IGNORE NULLS and RESPECT NULLS").at(at));
         }
@@ -128,7 +140,7 @@ impl QueryPlanner<'_> {
         if let Some((array, first)) = variadic(args) {
             return self.with_variadic(ctx, &name, first, array, at);
         }
-        if func::is_aggregate(&name) || super::json::is_json_aggregate(&name) {
+        if func::is_aggregate(&name) || super::expr::json::is_json_aggregate(&name) {
             let mut order_by: &[OrderByExpr] = &[];
             for clause in list.iter().flat_map(|l| &l.clauses) {
                 match clause {
@@ -152,14 +164,14 @@ impl QueryPlanner<'_> {
         };
         if let Some(what) = of_aggregates {
             // That there is no such function comes first.
-            if !super::table_function::is_table_function(&name) {
+            if !table_function::is_table_function(&name) {
                 let args = self.call_args(ctx, &name, if star { &[] } else { args }, at)?;
                 self.call_function(ctx, &name, args, at)?;
             }
             let message = format!("{what} specified, but {name} is not an aggregate function");
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
         }
-        if super::table_function::is_table_function(&name) {
+        if table_function::is_table_function(&name) {
             self.last_table_function.set(at);
             if !ctx.table_functions {
                 return Err(self.no_table_function(ctx, at));
@@ -172,7 +184,7 @@ impl QueryPlanner<'_> {
                 None => Ok(call),
             };
         }
-        if super::rows_from::returns_relation(&name) {
+        if super::from::rows_from::returns_relation(&name) {
             let error = unsupported_feature(format!("{name}() outside of FROM"));
             return Err(error.with_hint("Write SELECT ... FROM it.").at(at));
         }
@@ -204,7 +216,7 @@ impl QueryPlanner<'_> {
             ] = args
         {
             let mut args = vec![self.expr(ctx, plain_arg(value)?)?];
-            args.push(super::literal::unknown_text(&form.value));
+            args.push(super::expr::literal::unknown_text(&form.value));
             return Ok(args);
         }
         if name == "row" {
@@ -224,7 +236,9 @@ impl QueryPlanner<'_> {
             Some(parameters) if args.iter().any(is_named) => {
                 self.args_with_defaults(ctx, name, parameters, args, at)
             }
-            Some(_) | None if super::json::is_record_function(name) => self.record_args(ctx, args),
+            Some(_) | None if super::expr::json::is_record_function(name) => {
+                self.record_args(ctx, args)
+            }
             Some(_) | None => self.function_args(ctx, args),
         }
     }
@@ -278,7 +292,7 @@ impl QueryPlanner<'_> {
                 Some(value) => value,
                 // The last one, of a function that also exists without it.
                 None if *parameter == "timezone" => break,
-                None => super::json::default_of(parameter).ok_or_else(refused)?,
+                None => super::expr::json::default_of(parameter).ok_or_else(refused)?,
             });
         }
         Ok(values)
@@ -385,7 +399,7 @@ impl QueryPlanner<'_> {
             let order = order.into_iter();
             keys.extend(order.map(|key| (self.column(&inner, 0, key.column, at), key)));
         }
-        if super::json::is_json_aggregate(&name) {
+        if super::expr::json::is_json_aggregate(&name) {
             return self.json_aggregate(&name, args, distinct, keys, filter, at);
         }
         if func::is_regression(&name) {

@@ -1,6 +1,8 @@
 //! Which tables and columns a definition names, and where in its text: to find what uses a column,
 //! and to write the text anew when names change.
 
+mod keep;
+
 use super::from::alias_scope;
 use super::{NameUse, QueryPlanner};
 use crate::scope::{RelationName, Scope, ScopeColumn};

@@ -1,5 +1,10 @@
 //! ORDER BY, LIMIT, OFFSET.
 
+pub(super) mod input;
+pub(super) mod recursion_order;
+pub(super) mod union_order;
+pub(super) mod view_order;
+
 use super::expr::unnested;
 use super::{Ctx, Env, QueryPlanner};
 use crate::hir::{Hir, HirScalar};
@@ -252,14 +257,15 @@ impl QueryPlanner<'_> {
                 let message = "WITH TIES cannot be specified without ORDER BY clause";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
-            let skips =
-                |lock| syntax::parse::locking::written_lock(lock).is_some_and(|lock| lock.skips);
+            let skips = |lock| {
+                syntax::parse::rewrite::locking::written_lock(lock).is_some_and(|lock| lock.skips)
+            };
             if fetch.with_ties && !self.stored && query.locks.iter().any(skips) {
                 let message = "SKIP LOCKED and WITH TIES options cannot be used together";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
             }
             limit = match &fetch.quantity {
-                Some(quantity) if syntax::parse::fetch_first::is_limit(quantity) => limit,
+                Some(quantity) if syntax::parse::rewrite::fetch_first::is_limit(quantity) => limit,
                 _ if limit.is_some() && !self.stored => {
                     return Err(SqlError::new(
                         SqlState::SYNTAX_ERROR,

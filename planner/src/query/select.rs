@@ -1,12 +1,14 @@
 //! SELECT.
 
-use super::group::Grouping;
-use super::grouping_sets::Grouped;
-use super::input_order::{expands_rows, observes_order};
+mod group;
+mod grouping_sets;
+pub(super) mod locking;
+mod project_set;
+
+use super::expr::subquery::column_type;
+use super::function::window::{Windows, expand_windows};
 use super::order::column_order;
-use super::project_set::{self, LateOutputs};
-use super::subquery::column_type;
-use super::window::{Windows, expand_windows};
+use super::order::input::{expands_rows, observes_order};
 use super::{Ctx, Env, PlannedQuery, QueryPlanner};
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::scope::{Scope, ScopeColumn, ascending};
@@ -14,7 +16,10 @@ use crate::types::coerce::Typed;
 use crate::types::declared::written_name;
 use crate::types::equality::{check_equality, check_order};
 use crate::types::scale::fixed_scale;
+use group::Grouping;
+use grouping_sets::Grouped;
 use plan::mir::ColumnOrder;
+use project_set::LateOutputs;
 use repr::{ColumnOrigin, ColumnType, Datum, SqlError, SqlState, SqlType};
 use syntax::ast::position;
 use syntax::ast::sql::{

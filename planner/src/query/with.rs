@@ -3,6 +3,9 @@
 //! A statement has several queries, each with a planner of its own. What a query reads of the WITH queries becomes a part of its plan; the
 //! rows of those that change rows come from the session.
 
+pub(crate) mod recursive;
+pub(super) mod search_cycle;
+
 use super::from::cte_scope;
 use super::{Env, QueryPlanner};
 use crate::hir::Hir;
@@ -221,7 +224,7 @@ impl<'a> QueryPlanner<'a> {
 
     /// A WITH query as a relation, under its name.
     pub(super) fn cte_relation(&self, cte: &Cte, env: Env<'_>) -> Result<(Hir, Scope), SqlError> {
-        super::walk::refuse_clauses(cte)?;
+        search_cycle::refuse_clauses(cte)?;
         let planned = self.query(&cte.query, env, false)?;
         let planned = self.concrete_outputs(planned)?;
         let (hir, scope) = self.as_source(planned)?;

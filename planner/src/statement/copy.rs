@@ -1,10 +1,12 @@
 //! COPY.
 
-use super::copy_options::{Copied, copy_options};
+mod options;
+pub(super) mod place;
+
+use super::ddl::rules::generated_columns;
+use super::ddl::sequence::calls::{asks, of_defaults};
 use super::dml::Target;
-use super::drawn::over_row_number;
-use super::rules::generated_columns;
-use super::sequence::calls::{asks, of_defaults};
+use super::dml::drawn::over_row_number;
 use super::{
     CopyFromPlan, CopyToPlan, CopyToSource, ParamTypes, Plan, SelectPlan, SequenceCalls,
     StatementPlanner,
@@ -13,6 +15,7 @@ use crate::lower::{lower, lower_scalar};
 use crate::names::Relation;
 use crate::query::{QueryPlanner, desc_scope, relation_hir};
 use catalog::ItemKind;
+use options::{Copied, copy_options};
 use plan::{Finishing, ScalarExpr};
 use repr::{RelationDesc, SqlError, SqlState};
 use syntax::ast::sql::Ident;

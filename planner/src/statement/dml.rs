@@ -1,13 +1,19 @@
 //! INSERT, UPDATE, DELETE.
 
-use super::drawn::DrawnDefault;
-use super::ingest::check_not_upstream;
-use super::rules::{RowRules, generated_columns};
-use super::sequence::calls::{lower_rows, take_calls};
-use super::stored::plan_default;
-use super::subfield::{field_target, with_field};
-use super::types::domain::inherited_default;
-use super::writable::Shown;
+mod conflict;
+pub(super) mod drawn;
+pub(super) mod given;
+pub(super) mod locked;
+mod merge;
+mod subfield;
+mod with;
+pub mod writable;
+
+use super::connector::ingest::check_not_upstream;
+use super::ddl::rules::{RowRules, generated_columns};
+use super::ddl::sequence::calls::{lower_rows, take_calls};
+use super::ddl::types::domain::inherited_default;
+use super::definition::stored::plan_default;
 use super::{DeletePlan, InsertPlan, ParamTypes, Plan, Returning, StatementPlanner, UpdatePlan};
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::lower::lower_scalar;
@@ -19,10 +25,12 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::rules::Rule;
 use catalog::{Item, ItemKind, Table, is_dropped};
+use drawn::DrawnDefault;
 use plan::mir::ColumnOrder;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::rc::Rc;
 use std::sync::Arc;
+use subfield::{field_target, with_field};
 use syntax::ast::position;
 use syntax::ast::sql::{
     AccessExpr, Assignment, AssignmentTarget, Delete, Expr, FromTable, Ident, Insert, ObjectName,
@@ -32,7 +40,8 @@ use syntax::ast::sql::{
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
-use syntax::parse::subscript::subscripts;
+use syntax::parse::rewrite::subscript::subscripts;
+use writable::Shown;
 
 /// A table to be written.
 pub(super) struct Target<'a> {
@@ -173,7 +182,7 @@ impl<'a> StatementPlanner<'a> {
                         let message = format!("\"{}\" is not a table", item.name);
                         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
                     }
-                    let kind = super::other::item_kind(item).name();
+                    let kind = super::query::item_kind(item).name();
                     let message = format!("cannot {verb} {kind} \"{}\"", item.name);
                     let sqlstate = if kind == "view" {
                         SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE

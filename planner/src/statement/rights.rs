@@ -13,12 +13,12 @@ mod needs;
 
 pub use needs::Needs;
 
-use super::external::{ExternalPlan, kind_of};
-use super::ingest::{IngestPlan, WantedTables};
+use super::connector::external::{ExternalPlan, kind_of};
+use super::connector::ingest::{IngestPlan, WantedTables};
 use super::{AlterPlan, CreateItemPlan, Plan, StatementPlanner, TypeStep};
 use crate::builtin;
 use crate::session::SessionView;
-use crate::statement::other::item_kind;
+use crate::statement::query::item_kind;
 use catalog::access::SIGNAL_BACKEND;
 use catalog::external::{ConnectionValue, External};
 use catalog::grants::{Privileges, Rights};

@@ -3,10 +3,12 @@
 
 mod relations;
 
-use super::external::{connection_sql, kind_of, system_name};
-use super::ingest::{from_source_sql, source_sql};
-use super::rules::{key_parts, predicate_of};
-use super::sink::sink_sql;
+use super::connector::external::options::system_name;
+use super::connector::external::{connection_sql, kind_of};
+use super::connector::ingest::origin::source_sql;
+use super::connector::ingest::table::from_source_sql;
+use super::connector::sink::sink_sql;
+use super::ddl::rules::{key_parts, predicate_of};
 use super::{ParamTypes, Plan, SelectPlan, StatementPlanner};
 use crate::func;
 use crate::hir::{Hir, HirScalar};
@@ -84,7 +86,7 @@ impl StatementPlanner<'_> {
                     }
                     _ => item.create_sql.clone(),
                 };
-                let sql = super::retain::with_retention(self.session.catalog, item, sql);
+                let sql = super::ddl::retain::with_retention(self.session.catalog, item, sql);
                 Ok((self.session.full_name(item), sql))
             }
             ObjectKind::Cluster => {
@@ -195,7 +197,7 @@ impl StatementPlanner<'_> {
                     .items(show, None)?
                     .iter()
                     .map(|i| {
-                        let kind = super::other::item_kind(i).name().replace(' ', "-");
+                        let kind = super::query::item_kind(i).name().replace(' ', "-");
                         vec![Cell::Text(i.name.clone()), Cell::Text(kind)]
                     })
                     .collect(),
@@ -260,7 +262,7 @@ impl StatementPlanner<'_> {
         };
         let wanted = |i: &&Arc<Item>| {
             i.schema == schema
-                && kind.is_none_or(|k| super::other::item_kind(i) == k)
+                && kind.is_none_or(|k| super::query::item_kind(i) == k)
                 && cluster.is_none_or(|c| i.cluster() == Some(c))
         };
         Ok(self
@@ -511,12 +513,12 @@ pub fn create_sql(catalog: &Catalog, item: &Item) -> String {
     match &item.kind {
         ItemKind::Table(table) => {
             let rules = catalog.rules.of(item.id);
-            let definition = super::table::definition(catalog, table, rules);
+            let definition = super::ddl::table::definition(catalog, table, rules);
             let sql = format!("CREATE TABLE {name} {definition}");
-            super::sequence::text::create_table(catalog, item, sql)
+            super::ddl::sequence::text::create_table(catalog, item, sql)
         }
         ItemKind::Sequence(sequence) => {
-            super::sequence::text::create_sequence(catalog, item, sequence)
+            super::ddl::sequence::text::create_sequence(catalog, item, sequence)
         }
         ItemKind::View(view) => {
             format!(

@@ -3,8 +3,8 @@
 use super::cast::{self, CastContext, cast_context};
 use super::fields::FieldNames;
 use crate::hir::HirScalar;
+use crate::query::expr::operands::Operands;
 use crate::query::mentions::{EnumMention, Mentions};
-use crate::query::operands::Operands;
 use crate::statement::ParamTypes;
 use plan::scalar::EvalCtx;
 use repr::format::{read_datum, to_text};

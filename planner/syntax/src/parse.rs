@@ -6,57 +6,20 @@
 //! Caveats: where sqlparser accepts more than PostgreSQL does, so do we, until planning refuses it. Its errors name another token than
 //! PostgreSQL's in some texts.
 
-mod alter;
-mod comment;
-pub mod conflict;
-mod constraint;
-mod copy;
-mod create;
-mod create_as;
-mod cursor;
-pub mod depth;
+mod access;
+mod connector;
+mod control;
+pub mod ddl;
 mod dialect;
 mod do_block;
-mod escape;
-mod explain;
-mod external;
-pub mod fetch_first;
-mod grant;
-pub mod grouping;
-pub mod hoist;
-mod ingest;
-mod lex;
-mod like;
-mod lock;
-pub mod locking;
-mod login;
-mod merge;
-mod messages;
+pub mod lex;
 mod missing;
 mod misspelled;
 pub mod node;
-mod notify;
-mod operand;
 mod option;
 mod query;
-pub mod records;
-mod relation;
-mod retain;
-mod role;
-mod select_list;
-pub mod sequence;
-mod set;
-mod show;
-mod sink;
+pub mod rewrite;
 pub mod stored;
-pub mod subscript;
-mod transaction;
-mod types;
-mod unicode;
-pub mod walk;
-mod webhook;
-pub mod window;
-mod with;
 
 use crate::ast::{Discard, Drop, NoOp, ObjectKind, Prepare, Statement, Truncate, sql};
 use crate::error::unsupported_feature;
@@ -64,13 +27,13 @@ use lex::Source;
 use plan::guard::without_panic;
 use repr::error::Cause;
 use repr::{SqlError, SqlState};
+use rewrite::subscript::Where;
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 use std::collections::BTreeMap;
 use std::ops::Range;
-use subscript::Where;
 
 /// One statement of a text.
 #[derive(Clone, Debug, PartialEq)]
@@ -103,10 +66,10 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
             continue;
         };
         let span = source.byte_range(first).start..source.byte_range(last).end;
-        depth::check(group)?;
+        lex::depth::check(group)?;
         let mut front = Front::new(&source, group.to_vec());
         let statement = front.whole_statement();
-        let statement = statement.map_err(|error| ingest::not_supported(group, error));
+        let statement = statement.map_err(|error| connector::ingest::not_supported(group, error));
         let statement = statement.map_err(|error| missing::not_supported(group, error));
         let statement = statement.map_err(|error| match semicolon {
             Some(token) if error.cause == Some(Cause::EndOfInput) => source.syntax_error(token),
@@ -130,7 +93,7 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
 /// Parses one expression, as stored for a column default or an index key.
 pub fn parse_expr(sql: &str) -> Result<sql::Expr, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
-    depth::check(&tokens)?;
+    lex::depth::check(&tokens)?;
     let mut front = Front::new(&source, tokens);
     let expr = front.expr()?;
     front.expect_end()?;
@@ -149,7 +112,7 @@ pub fn token_places(sql: &str) -> Result<BTreeMap<usize, usize>, SqlError> {
 /// Parses one query, as stored for a view.
 pub fn parse_query(sql: &str) -> Result<Box<sql::Query>, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
-    depth::check(&tokens)?;
+    lex::depth::check(&tokens)?;
     let mut front = Front::new(&source, tokens);
     let query = front.sql(|p| p.parse_query())?;
     front.expect_end()?;
@@ -277,11 +240,11 @@ impl<'s> Front<'s> {
         let conflicts = self.take_conflict_targets()?;
         let subscripts = self.take_subscripts(Where::Outside)?;
         let mut statement = self.sql(|p| p.parse_statement())?;
-        subscript::put_back(&mut statement, &subscripts);
-        let locked = hoist::take_locking(&mut statement, 0)?;
+        rewrite::subscript::put_back(&mut statement, &subscripts);
+        let locked = rewrite::hoist::take_locking(&mut statement, 0)?;
         let statement = match statement {
             sql::Statement::Insert(mut insert) => {
-                conflict::put_back(&mut insert, &conflicts);
+                rewrite::conflict::put_back(&mut insert, &conflicts);
                 let insert = Box::new(insert);
                 match overriding {
                     None => Statement::Insert(insert),
@@ -292,7 +255,7 @@ impl<'s> Front<'s> {
             sql::Statement::Delete(delete) => Statement::Delete(Box::new(delete)),
             _ => return Err(self.unexpected()),
         };
-        Ok(with::preceded_by(locked, statement))
+        Ok(query::with::preceded_by(locked, statement))
     }
 
     fn drop(&mut self) -> Parse<Statement> {

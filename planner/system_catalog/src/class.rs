@@ -10,9 +10,9 @@ use catalog::item::keys_of;
 use catalog::rules::{Part, Rule};
 use catalog::{Identity, ItemKind, Subject, is_dropped};
 use planner::builtin::types::storage;
-use planner::statement::declared::{collation_of, index_form, parameters_of};
-use planner::statement::index::index_column_names;
-use planner::statement::shown::shown_expr;
+use planner::statement::ddl::index::index_column_names;
+use planner::statement::definition::declared::{collation_of, index_form, parameters_of};
+use planner::statement::definition::shown::shown_expr;
 use repr::{Datum, GlobalId, RowArena, SqlType};
 use std::collections::BTreeSet;
 

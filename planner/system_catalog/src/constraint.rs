@@ -8,8 +8,8 @@ use super::{BuiltinCtx, rules};
 use catalog::{ItemKind, KeyConstraintKind};
 use planner::builtin::lookup;
 use planner::session::PG_CATALOG;
-use planner::statement::alter::constraint::keys_of_view;
-use planner::statement::stored::mentions_of_expr;
+use planner::statement::ddl::alter::constraint::keys_of_view;
+use planner::statement::definition::stored::mentions_of_expr;
 use repr::{Datum, RowArena};
 use std::collections::BTreeSet;
 

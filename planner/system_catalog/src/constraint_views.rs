@@ -6,7 +6,7 @@ use super::rules::{RuleConstraint, RuleKind, check_text, deferral};
 use super::table::{Table, attribute_number, yes_or_no};
 use catalog::rules::{Action, ForeignKey};
 use catalog::{Item, ItemKind, KeyConstraint, Schema, Subject};
-use planner::statement::shown::shown_expr;
+use planner::statement::definition::shown::shown_expr;
 use repr::Datum;
 
 /// A constraint as the standard sees it: NOT NULL is a check, too.

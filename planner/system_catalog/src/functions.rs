@@ -13,8 +13,8 @@ use plan::scalar::catalog_fns::{CatalogFns, FunctionPart, PrivilegeOf, RegKind, 
 use planner::builtin::{by_id, lookup, schema_oid};
 use planner::names::{PathEntry, search_entries};
 use planner::session::{MZ_CATALOG, NoSettings, PG_CATALOG, PG_TEMP, SessionView, Settings};
+use planner::statement::ddl::sequence::text::{full_name, owner_column};
 use planner::statement::rights::check_lookup;
-use planner::statement::sequence::text::{full_name, owner_column};
 use repr::{Datum, EnumType, GlobalId, RoleId, SchemaId, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::fmt;

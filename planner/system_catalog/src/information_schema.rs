@@ -6,7 +6,7 @@ use super::table::{Table, yes_or_no};
 use super::{BuiltinCtx, acl, constraint_views, usage};
 use catalog::access::predefined_roles;
 use catalog::{Identity, Item, Subject, is_dropped};
-use planner::statement::writable::WritableRelations;
+use planner::statement::dml::writable::WritableRelations;
 use repr::{Datum, NumericTypmod, SqlType};
 
 /// Relations that are not listed here describe objects that do not exist in this system; they are empty.
@@ -180,7 +180,7 @@ fn columns(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             let default = default.map(|sql| ctx.shown_default(sql, &column.ty));
             let on = repr::GlobalId(object.oid.into());
             let generation_text = column.generation.map(|sql| {
-                let shown = planner::statement::shown::shown_expr(ctx.catalog, on, sql);
+                let shown = planner::statement::definition::shown::shown_expr(ctx.catalog, on, sql);
                 ctx.with_short_types(shown.unwrap_or_else(|| sql.to_owned()))
             });
             let generation = identity.map(|(_, identity)| match identity {

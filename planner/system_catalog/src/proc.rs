@@ -4,7 +4,7 @@ use super::object::SYSTEM_OWNER;
 use super::table::{Table, vector};
 use planner::builtin::functions::{Function, functions};
 use planner::builtin::schema_oid;
-use planner::query::table_function::is_table_function;
+use planner::query::function::table_function::is_table_function;
 use planner::session::PG_CATALOG;
 use repr::{Datum, RowArena, SqlType};
 

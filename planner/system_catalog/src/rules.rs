@@ -7,9 +7,9 @@ use super::table::{Table, array, attribute_number};
 use catalog::rules::{Action, CheckRule, Deferral, ForeignKey, Rule};
 use catalog::{Item, ItemKind, KeyConstraint, Schema};
 use plan::scalar::pretty::pretty;
-use planner::statement::rules::check_definition;
-use planner::statement::rules::foreign_key::foreign_key_definition;
-use planner::statement::shown::shown_expr;
+use planner::statement::ddl::rules::check_definition;
+use planner::statement::ddl::rules::foreign_key::foreign_key_definition;
+use planner::statement::definition::shown::shown_expr;
 use repr::{Datum, RowArena};
 
 /// A constraint that is not a key of its table.

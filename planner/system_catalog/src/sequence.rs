@@ -7,8 +7,10 @@ use super::object::oid;
 use super::table::{Table, attribute_number, yes_or_no};
 use catalog::{Identity, Item, ItemKind, Schema, Sequence, SequencePosition};
 use planner::builtin::lookup;
-use planner::statement::sequence::text::{identity_of, owner_column, relations_in, with_names};
-use planner::statement::shown::shown_constant;
+use planner::statement::ddl::sequence::text::{
+    identity_of, owner_column, relations_in, with_names,
+};
+use planner::statement::definition::shown::shown_constant;
 use repr::{Datum, GlobalId, SqlType};
 use std::borrow::Cow;
 

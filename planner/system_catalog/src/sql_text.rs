@@ -3,9 +3,9 @@
 use super::object::{IndexInfo, Object};
 use catalog::Item;
 use plan::scalar::pretty::pretty;
-use planner::statement::declared::IndexForm;
-use planner::statement::rules::foreign_key::deferral_words;
-use planner::statement::table::key_words;
+use planner::statement::ddl::rules::foreign_key::deferral_words;
+use planner::statement::ddl::table::key_words;
+use planner::statement::definition::declared::IndexForm;
 use syntax::name::quote;
 
 /// `CREATE INDEX`. Indexes here are arrangements; to clients they are what orders and finds by equality: btrees.

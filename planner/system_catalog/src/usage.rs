@@ -7,7 +7,7 @@ use super::rules::RuleKind;
 use super::table::Table;
 use catalog::{Item, ItemKind, Schema, is_dropped};
 use planner::session::PG_CATALOG;
-use planner::statement::stored::{mentions_of_expr, mentions_of_query};
+use planner::statement::definition::stored::{mentions_of_expr, mentions_of_query};
 use repr::{Datum, GlobalId};
 use std::collections::BTreeSet;
 

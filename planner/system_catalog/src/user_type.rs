@@ -10,7 +10,7 @@ use catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
 use catalog::{Schema, Subject};
 use planner::builtin::types::{ARRAY_SUBSCRIPT, DOMAIN_IO, ENUM_STORAGE, storage};
 use planner::session::PG_CATALOG;
-use planner::statement::shown::shown_condition;
+use planner::statement::definition::shown::shown_condition;
 use planner::types::declared::{Declared, full_name};
 use repr::{Datum, GlobalId, RowArena, SqlType};
 use std::sync::Arc;

@@ -3,8 +3,8 @@
 use catalog::{Catalog, Column, ItemKind, KeyConstraint};
 use plan::{Mir, ScalarExpr};
 use planner::plans::level::scalar_at_level;
+use planner::statement::ddl::rules::predicate_of;
 use planner::statement::key_parts;
-use planner::statement::rules::predicate_of;
 use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};

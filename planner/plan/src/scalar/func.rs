@@ -17,65 +17,26 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::OnceLock;
 
+mod aggregate;
 mod array;
-mod array_cast;
-mod array_part;
-mod array_search;
-mod array_text;
-mod bit_text;
-mod bits;
 mod boolean;
-mod bucket;
 mod bytes;
-mod cast_number;
-mod cast_text;
-mod cast_time;
+mod cast;
 mod catalog;
 mod compare;
-mod convert;
-mod date;
-mod datetime_format;
-mod degrees;
 mod enumeration;
-mod extract;
-mod float;
-mod format_text;
-mod fraction;
-mod hash;
-mod hypothetical;
-mod identifier;
 mod inet;
-mod integer;
-mod interval;
 mod json;
-mod lookup_hash;
-mod normal_form;
-mod numeric;
-mod ordered;
-mod overlaps;
-mod pad;
-mod pattern;
-mod quote;
-mod random;
-mod reach;
-mod regex;
-mod regression;
+mod number;
 mod sequence;
 mod session;
-mod similar;
-mod text;
-mod timestamp;
-mod to_char;
-mod to_date;
-mod to_number;
-mod typmod;
+pub(crate) mod text;
+mod time;
 mod uuid;
-mod zone;
 
 pub use enumeration::lists_labels;
 pub use json::{JsonRows, RecordColumn};
-pub use quote::{quote_ident, quote_literal};
-pub(crate) use regex::{Rules, regexp_matches};
+pub use text::quote::{quote_ident, quote_literal};
 
 /// What an implementation returns.
 pub type EvalResult<'a> = Result<Datum<'a>, SqlError>;
@@ -269,62 +230,62 @@ impl FuncDef {
 pub fn all() -> impl Iterator<Item = &'static FuncDef> {
     let tables = [
         array::TABLE,
-        array_cast::TABLE,
-        array_part::TABLE,
-        array_search::TABLE,
-        array_text::TABLE,
-        bit_text::TABLE,
-        bits::TABLE,
+        cast::array::TABLE,
+        array::part::TABLE,
+        array::search::TABLE,
+        array::delimited::TABLE,
+        bytes::bit_text::TABLE,
+        bytes::bits::TABLE,
         boolean::TABLE,
-        bucket::TABLE,
+        number::bucket::TABLE,
         bytes::TABLE,
-        cast_number::TABLE,
-        cast_text::TABLE,
-        cast_time::TABLE,
+        cast::number::TABLE,
+        cast::text::TABLE,
+        cast::time::TABLE,
         catalog::TABLE,
         super::catalog_fns::TABLE,
         compare::TABLE,
-        convert::TABLE,
-        date::TABLE,
-        degrees::TABLE,
+        text::convert::TABLE,
+        time::date::TABLE,
+        number::degrees::TABLE,
         enumeration::TABLE,
-        extract::TABLE,
-        format_text::TABLE,
-        fraction::TABLE,
-        hash::TABLE,
-        hypothetical::TABLE,
-        identifier::TABLE,
+        time::extract::TABLE,
+        text::format_text::TABLE,
+        aggregate::fraction::TABLE,
+        bytes::hash::TABLE,
+        aggregate::hypothetical::TABLE,
+        text::identifier::TABLE,
         inet::TABLE,
-        interval::TABLE,
-        lookup_hash::TABLE,
-        normal_form::TABLE,
-        numeric::TABLE,
-        numeric::COMPACT,
-        ordered::TABLE,
-        regression::TABLE,
-        overlaps::TABLE,
-        pad::TABLE,
-        pattern::TABLE,
-        quote::TABLE,
-        random::TABLE,
-        reach::TABLE,
-        regex::TABLE,
+        time::interval::TABLE,
+        bytes::lookup_hash::TABLE,
+        text::normal_form::TABLE,
+        number::numeric::TABLE,
+        number::numeric::compact::TABLE,
+        aggregate::ordered::TABLE,
+        aggregate::regression::TABLE,
+        time::overlaps::TABLE,
+        text::pad::TABLE,
+        text::pattern::TABLE,
+        text::quote::TABLE,
+        number::random::TABLE,
+        aggregate::reach::TABLE,
+        text::regex::TABLE,
         sequence::TABLE,
         session::TABLE,
-        similar::TABLE,
+        text::similar::TABLE,
         text::TABLE,
-        timestamp::TABLE,
-        to_char::TABLE,
-        to_date::TABLE,
-        to_number::TABLE,
-        typmod::TABLE,
+        time::timestamp::TABLE,
+        time::to_char::TABLE,
+        time::to_date::TABLE,
+        number::to_number::TABLE,
+        cast::typmod::TABLE,
         uuid::TABLE,
-        zone::TABLE,
+        time::zone::TABLE,
     ];
     tables
         .into_iter()
-        .chain(integer::TABLES)
-        .chain(float::TABLES)
+        .chain(number::integer::TABLES)
+        .chain(number::float::TABLES)
         .chain(json::TABLES)
         .flatten()
         .chain(super::catalog_fns::REG.iter().flatten())

@@ -3,8 +3,10 @@
 //! The library's dialect of PostgreSQL is right about nearly everything else, so all other questions are passed on to it. It is asked
 //! method by method: a new version of the library may have more of them, and each has a default that suits no database in particular.
 
+mod operand;
+
 use super::lex::keyword;
-use super::operand::{opens_query, operand};
+use operand::{opens_query, operand};
 use sqlparser::ast::{BinaryOperator, ColumnOption, Expr, UnaryOperator};
 use sqlparser::dialect::{Dialect, PostgreSqlDialect, Precedence};
 use sqlparser::keywords::Keyword;
@@ -41,7 +43,7 @@ impl Dialect for Postgres {
     }
 
     fn parse_prefix(&self, parser: &mut Parser) -> Option<Result<Expr, ParserError>> {
-        if let Err(error) = super::depth::begin_operand(parser) {
+        if let Err(error) = super::lex::depth::begin_operand(parser) {
             return Some(Err(error));
         }
         let token = parser.peek_token_ref();
@@ -120,7 +122,7 @@ impl Dialect for Postgres {
         &self,
         parser: &mut Parser,
     ) -> Result<Option<Result<Option<ColumnOption>, ParserError>>, ParserError> {
-        let identity = super::sequence::identity_option(parser)?;
+        let identity = super::ddl::sequence::identity_option(parser)?;
         Ok(identity.map(|option| Ok(Some(option))))
     }
 

@@ -1,5 +1,9 @@
 //! Tokens and their places in the text.
 
+pub mod depth;
+mod escape;
+mod unicode;
+
 use repr::{SqlError, SqlState};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer, Whitespace};
@@ -60,7 +64,7 @@ pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), Sq
         let Err(error) = tokenized else { break };
         let start = absolute(error.location);
         let rest = &sql[source.bytes_of(start.column, u64::MAX)];
-        let Some(string) = super::escape::escaped_string(rest, start.column as usize)? else {
+        let Some(string) = escape::escaped_string(rest, start.column as usize)? else {
             return Err(source.lexical_error(&error.message, start));
         };
         read = start.column - 1 + rest[..string.bytes].chars().count() as u64;
@@ -75,16 +79,17 @@ pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), Sq
     let mut tokens = source.continued_strings(tokens);
     // Each blank is a token. Passes that look for the neighbours of every token would take quadratic time for a run of them.
     tokens.dedup_by(|next, first| !is_significant(&&*next) && !is_significant(&&*first));
-    let tokens = super::unicode::decoded(tokens)?;
-    let tokens = super::fetch_first::plain_fetch(plain_names(tokens));
+    let tokens = unicode::decoded(tokens)?;
+    let tokens = super::rewrite::fetch_first::plain_fetch(plain_names(tokens));
     let tokens = plain_operators(signs_apart(tokens));
-    let tokens = super::relation::plain_relations(plain_tables(tokens));
+    let tokens = super::rewrite::relation::plain_relations(plain_tables(tokens));
     let tokens = plain_substring(plain_between(plain_national(tokens)));
-    let tokens = super::grouping::plain_group_by(plain_interval(tokens));
-    let tokens = super::records::plain_records(super::walk::plain_walks(tokens)?);
-    let tokens = super::select_list::plain_empty_lists(tokens);
-    let tokens = super::window::with_window_heads(tokens);
-    let tokens = super::locking::plain_locks(tokens);
+    let tokens = super::rewrite::grouping::plain_group_by(plain_interval(tokens));
+    let tokens =
+        super::rewrite::records::plain_records(super::rewrite::search_cycle::plain_walks(tokens)?);
+    let tokens = super::rewrite::select_list::plain_empty_lists(tokens);
+    let tokens = super::rewrite::window::with_window_heads(tokens);
+    let tokens = super::rewrite::locking::plain_locks(tokens);
     Ok((source, tokens))
 }
 

@@ -1,6 +1,6 @@
 //! Syntax of PostgreSQL that is not supported and that the parser does not read: its syntax error becomes 0A000.
 
-use super::records::{is_no_alias, is_rows_from};
+use super::rewrite::records::{is_no_alias, is_rows_from};
 use crate::error::unsupported_feature;
 use repr::{SqlError, SqlState};
 use sqlparser::ast::Ident;

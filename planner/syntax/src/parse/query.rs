@@ -1,5 +1,10 @@
 //! SELECT with AS OF, and SUBSCRIBE.
 
+mod copy;
+mod explain;
+mod merge;
+pub(super) mod with;
+
 use super::{Front, Parse, is_keyword, new_parser};
 use crate::ast::{AsOf, QueryStatement, Statement, Subscribe, SubscribeRelation};
 use sqlparser::keywords::Keyword;

@@ -1,5 +1,9 @@
 //! Arrays: making, taking apart, measuring.
 
+pub(super) mod delimited;
+pub(super) mod part;
+pub(super) mod search;
+
 use super::{EvalResult, FuncDef};
 use crate::scalar::eval::EvalCtx;
 use repr::{ArrayDim, ArrayRef, Datum, RowArena, SqlError, SqlState, SqlType};

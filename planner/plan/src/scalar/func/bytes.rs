@@ -1,12 +1,16 @@
 //! bytea: parts, and its encodings as text.
 
 use super::text::{check_length, too_long};
-use super::{EvalResult, FuncDef, hash};
+use super::{EvalResult, FuncDef};
 use crate::scalar::eval::EvalCtx;
 use repr::format::text_of;
 use repr::{Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
+pub(super) mod bit_text;
+pub(super) mod bits;
+pub(super) mod hash;
 mod level_0;
+pub(super) mod lookup_hash;
 
 pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("byteacat", |_, _, a, arena| {
@@ -91,7 +95,7 @@ fn like(a: &[Datum<'_>]) -> Result<bool, SqlError> {
         let bytes = d.unwrap_bytes().iter();
         bytes.map(|b| char::from(*b)).collect::<String>()
     };
-    super::pattern::like(&latin(a[0]), &latin(a[1]))
+    super::text::pattern::like(&latin(a[0]), &latin(a[1]))
 }
 
 fn substr<'a>(bytes: &'a [u8], start: i32, length: Option<i32>) -> EvalResult<'a> {

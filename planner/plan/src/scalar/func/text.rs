@@ -1,6 +1,17 @@
 //! Text: parts, search, case, concatenation. Positions and lengths count characters.
 
-use super::{EvalResult, FuncDef, hash};
+pub(super) mod convert;
+pub(super) mod format_text;
+pub(super) mod identifier;
+pub(super) mod normal_form;
+pub(super) mod pad;
+pub(super) mod pattern;
+pub(super) mod quote;
+pub(crate) mod regex;
+pub(super) mod similar;
+
+use super::bytes::hash;
+use super::{EvalResult, FuncDef};
 use crate::effort::wanted;
 use crate::scalar::eval::EvalCtx;
 use repr::{Datum, RowArena, SqlError, SqlState, SqlType};

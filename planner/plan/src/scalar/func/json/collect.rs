@@ -2,7 +2,7 @@
 
 use super::build::{Shape, json_text, push_escaped, put, write_json, write_jsonb};
 use super::{FuncDef, invalid, make};
-use crate::scalar::func::ordered::sorted;
+use crate::scalar::func::aggregate::ordered::sorted;
 use crate::scalar::func::text::check_length;
 use repr::{Datum, Level, SqlError};
 

@@ -1,10 +1,10 @@
 //! Following a path. The rules are those of PostgreSQL's executor: in lax mode, arrays are opened where a single value is wanted, and members that are not there are no errors.
 
-use super::super::super::regex::like_regex;
 use super::super::make;
 use super::time::Moment;
 use crate::effort::effort;
 use crate::scalar::eval::EvalCtx;
+use crate::scalar::func::text::regex::like_regex;
 use crate::scalar::func::{Func, Kind};
 use repr::json::path::{Comparison, JsonPath, LAST_LEVEL, Method, Operator, PathItem, PathKind};
 use repr::json::{JsonValue, too_deep};

@@ -1,0 +1,9 @@
+//! Numbers.
+
+pub(super) mod bucket;
+pub(super) mod degrees;
+pub(super) mod float;
+pub(super) mod integer;
+pub(super) mod numeric;
+pub(super) mod random;
+pub(super) mod to_number;

@@ -1,0 +1,152 @@
+//! Fields of records: `(row).field`, `(row).*`.
+
+use super::special::row_fields;
+use crate::hir::HirScalar;
+use crate::query::{Ctx, QueryPlanner};
+use crate::types::cast::{self, CastContext};
+use crate::types::coerce::Typed;
+use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::position;
+use syntax::ast::sql::{AccessExpr, Expr, Ident, Spanned};
+use syntax::parse::fold;
+use syntax::parse::rewrite::records::is_all_fields;
+
+/// A field by its name. `root` is what the value is written as.
+pub(super) fn field(value: Typed, field: &Ident, root: &Expr) -> Result<Typed, SqlError> {
+    let (name, at) = (fold(field), position(field.span));
+    if is_all_fields(field) {
+        let message = "row expansion via \"*\" is not supported here";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    }
+    let Some(types) = value.ty.fields() else {
+        let message = format!(
+            "column notation .{name} applied to type {}, which is not a composite type",
+            value.ty.base_name()
+        );
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
+    };
+    let mut names = value.names.fields().iter();
+    match names.position(|field| field.name == name) {
+        Some(i) if i < types.len() => numbered(&value, i),
+        Some(_) | None => {
+            let is_column = matches!(value.expr, HirScalar::Column(_));
+            let message = match root {
+                _ if matches!(value.ty, SqlType::Composite(_)) => {
+                    let ty = value.ty.base_name();
+                    format!("column \"{name}\" not found in data type {ty}")
+                }
+                Expr::Nested(inner) if !is_column && matches!(**inner, Expr::Identifier(_)) => {
+                    format!("column {inner}.{name} does not exist")
+                }
+                _ => format!("could not identify column \"{name}\" in record data type"),
+            };
+            Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(value.position))
+        }
+    }
+}
+
+/// Field `i`, from 0 on, of a record that has it.
+pub fn numbered(value: &Typed, i: usize) -> Result<Typed, SqlError> {
+    let Some(types) = value.ty.fields() else {
+        return Err(SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            "a value that is no record has no fields",
+        ));
+    };
+    let ty = types[i].clone();
+    let expr = match &value.expr {
+        HirScalar::Call { func, args, .. } if func.is("make_record") => args[i].clone(),
+        record => {
+            let index = i32::try_from(i).map_err(|_| SqlError::too_complex())?;
+            let index = HirScalar::literal(Datum::Int32(index), SqlType::Int32);
+            cast::call("record_get", vec![record.clone(), index], ty.clone())?
+        }
+    };
+    let own = value.names.fields().get(i);
+    let names = own.map(|field| field.names.clone()).unwrap_or_default();
+    Ok(Typed::new(expr, ty).named(names).at(value.position))
+}
+
+/// What stands before `.*` if the expression ends in it.
+fn before_star(expr: &Expr) -> Option<Expr> {
+    let expr = super::unnested(expr);
+    if let Expr::QualifiedWildcard(..) = expr {
+        return Some(expr.clone());
+    }
+    let Expr::CompoundFieldAccess { root, access_chain } = expr else {
+        return None;
+    };
+    let (last, before) = access_chain.split_last()?;
+    if !matches!(last, AccessExpr::Dot(Expr::Identifier(field)) if is_all_fields(field)) {
+        return None;
+    }
+    Some(match before.is_empty() {
+        true => (**root).clone(),
+        false => Expr::CompoundFieldAccess {
+            root: root.clone(),
+            access_chain: before.to_vec(),
+        },
+    })
+}
+
+impl QueryPlanner<'_> {
+    /// An expression in a place that wants a type. The fields of a row that is written out take their types from it, as a literal does.
+    pub(crate) fn wanted(
+        &self,
+        ctx: &Ctx<'_>,
+        expr: &Expr,
+        to: &SqlType,
+        context: CastContext,
+    ) -> Result<Typed, SqlError> {
+        let written =
+            row_fields(expr).filter(|fields| !fields.iter().any(|f| before_star(f).is_some()));
+        let (SqlType::Composite(composite), Some(written)) = (to, written) else {
+            return self.expr(ctx, expr);
+        };
+        let mut fields = vec![];
+        for (i, field) in written.into_iter().enumerate() {
+            fields.push(match composite.types.get(i) {
+                Some(ty) => self.wanted(ctx, field, ty, context)?,
+                None => self.expr(ctx, field)?,
+            });
+        }
+        let at = position(expr.span());
+        let row = self.coercer().composite(fields, composite, context, at)?;
+        Ok(Typed::new(row, to.clone()).at(at))
+    }
+
+    /// The items of a row or of VALUES, where `t.*` and `(record).*` stand for several.
+    pub(crate) fn expanded(&self, ctx: &Ctx<'_>, items: &[Expr]) -> Result<Vec<Typed>, SqlError> {
+        let mut values = Vec::with_capacity(items.len());
+        for item in items {
+            match self.all_fields(ctx, item)? {
+                Some(fields) => values.extend(fields.into_iter().map(|(_, field)| field)),
+                None => values.push(self.expr(ctx, item)?),
+            }
+        }
+        Ok(values)
+    }
+
+    /// The fields that an item `(record).*` of a select list stands for, with their names; none if it is no such item.
+    pub(crate) fn all_fields(
+        &self,
+        ctx: &Ctx<'_>,
+        item: &Expr,
+    ) -> Result<Option<Vec<(String, Typed)>>, SqlError> {
+        let Some(record) = before_star(item) else {
+            return Ok(None);
+        };
+        let value = self.expr(ctx, &record)?;
+        let Some(types) = value.ty.fields() else {
+            let message = format!("type {} is not composite", value.ty.base_name());
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
+        };
+        if !value.names.are_known() {
+            let message = "record type has not been registered";
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
+        }
+        let fields = value.names.fields().iter().take(types.len()).enumerate();
+        let fields = fields.map(|(i, field)| Ok((field.name.clone(), numbered(&value, i)?)));
+        fields.collect::<Result<_, _>>().map(Some)
+    }
+}

@@ -1,0 +1,239 @@
+//! Functions of the system's schemas that PostgreSQL defines in SQL, too: mostly those by which information_schema reads `pg_attribute`.
+
+use crate::hir::{ColumnRef, Hir, HirScalar};
+use crate::query::expr::operands::{Operands, binds_operands};
+use crate::query::{Ctx, Env, QueryPlanner};
+use crate::scope::{Scope, ScopeColumn};
+use crate::statement::ParamTypes;
+use crate::types::cast::CastContext;
+use crate::types::coerce::Typed;
+use repr::{SqlError, SqlType};
+
+/// A function: its name, the names and types of its arguments (a row has none), the type of its value, its definition.
+struct Definition {
+    name: &'static str,
+    args: &'static [(&'static str, &'static str)],
+    returns: &'static str,
+    body: &'static str,
+}
+
+const TYPE: &[(&str, &str)] = &[("typid", "oid"), ("typmod", "int4")];
+const ROWS: &[(&str, &str)] = &[("a", ""), ("t", "")];
+
+const DEFINITIONS: &[Definition] = &[
+    Definition {
+        name: "_pg_truetypid",
+        args: ROWS,
+        returns: "oid",
+        body: "case when (t).typtype = 'd' then (t).typbasetype else (a).atttypid end",
+    },
+    Definition {
+        name: "_pg_truetypmod",
+        args: ROWS,
+        returns: "int4",
+        body: "case when (t).typtype = 'd' then (t).typtypmod else (a).atttypmod end",
+    },
+    Definition {
+        name: "_pg_char_max_length",
+        args: TYPE,
+        returns: "int4",
+        body: "case when typmod <> -1 and typid in (1042, 1043) then typmod - 4 end",
+    },
+    Definition {
+        name: "_pg_char_octet_length",
+        args: TYPE,
+        returns: "int4",
+        body: "case when typid in (25, 1042, 1043) then case when typmod = -1 then 1073741824 else (typmod - 4) * 4 end end",
+    },
+    Definition {
+        name: "_pg_numeric_precision",
+        args: TYPE,
+        returns: "int4",
+        body: "case when typid = 21 then 16 when typid = 23 then 32 when typid = 20 then 64 when typid = 700 then 24
+            when typid = 701 then 53 when typid = 1700 and typmod <> -1 then ((typmod - 4) >> 16) & 65535 end",
+    },
+    Definition {
+        name: "_pg_numeric_precision_radix",
+        args: TYPE,
+        returns: "int4",
+        body: "case when typid in (20, 21, 23, 700, 701) then 2 when typid = 1700 then 10 end",
+    },
+    Definition {
+        name: "_pg_numeric_scale",
+        args: TYPE,
+        returns: "int4",
+        body: "case when typid in (20, 21, 23) then 0 when typid = 1700 and typmod <> -1 then (typmod - 4) & 65535 end",
+    },
+    Definition {
+        name: "_pg_datetime_precision",
+        args: TYPE,
+        returns: "int4",
+        body: "case when typid = 1082 then 0 when typid in (1083, 1114, 1184, 1266) then case when typmod < 0 then 6 else typmod end
+            when typid = 1186 then case when typmod < 0 or typmod & 65535 = 65535 then 6 else typmod & 65535 end end",
+    },
+    Definition {
+        name: "_pg_index_position",
+        args: &[("index", "oid"), ("attribute", "int2")],
+        returns: "int4",
+        body: "(select (keys.k).n from (select information_schema._pg_expandarray(indkey) as k from pg_catalog.pg_index where indexrelid = index) keys
+            where (keys.k).x = attribute)",
+    },
+    // The bits of the commands: 4 for UPDATE, 8 for INSERT, 16 for DELETE.
+    Definition {
+        name: "pg_relation_is_updatable",
+        args: &[("relation", "regclass"), ("include_triggers", "bool")],
+        returns: "int4",
+        body: "(select case when c.relkind = 'r' then 28 when v.is_updatable = 'YES' then 28 else 0 end
+            from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+            left join information_schema.views v on v.table_schema = n.nspname and v.table_name = c.relname where c.oid = relation)",
+    },
+    Definition {
+        name: "pg_column_is_updatable",
+        args: &[
+            ("relation", "regclass"),
+            ("attribute", "int2"),
+            ("include_triggers", "bool"),
+        ],
+        returns: "bool",
+        body: "(select c.is_updatable = 'YES' from pg_catalog.pg_attribute a join pg_catalog.pg_class r on r.oid = a.attrelid
+            join pg_catalog.pg_namespace n on n.oid = r.relnamespace
+            join information_schema.columns c on c.table_schema = n.nspname and c.table_name = r.relname and c.column_name = a.attname
+            where a.attrelid = relation and a.attnum = attribute)",
+    },
+    // The session tells the microseconds since 2000.
+    Definition {
+        name: "pg_postmaster_start_time",
+        args: &[],
+        returns: "timestamptz",
+        body: "timestamptz '2000-01-01 00:00:00+00' + current_setting('pg_postmaster_start_time')::int8 * interval '1 microsecond'",
+    },
+    // As `SnapshotId` has it.
+    Definition {
+        name: "pg_export_snapshot",
+        args: &[],
+        returns: "text",
+        body: "lpad(upper(to_hex(pg_backend_pid())), 8, '0') || '-' || mz_now()::text",
+    },
+    // The configuration is read when the node starts.
+    Definition {
+        name: "pg_conf_load_time",
+        args: &[],
+        returns: "timestamptz",
+        body: "pg_postmaster_start_time()",
+    },
+    Definition {
+        name: "pg_blocking_pids",
+        args: &[("session", "int4")],
+        returns: "_int4",
+        body: "coalesce((select array_agg(w.blocked_by) from mz_internal.mz_lock_waits w where w.pid = session), '{}'::int4[])",
+    },
+    // A part of the next one: no definition may call itself.
+    Definition {
+        name: "_describe_relation",
+        args: &[("objid", "oid"), ("objsubid", "int4")],
+        returns: "text",
+        body: "(select case when objsubid = 0 then '' else 'column ' || a.attname || ' of ' end
+                || case c.relkind when 'r' then 'table ' when 'i' then 'index ' when 'S' then 'sequence ' when 'v' then 'view '
+                    when 'm' then 'materialized view ' when 'c' then 'composite type ' else 'relation ' end
+                || c.oid::regclass::text
+                from pg_catalog.pg_class c left join pg_catalog.pg_attribute a on a.attrelid = c.oid and a.attnum = objsubid
+                where c.oid = objid)",
+    },
+    Definition {
+        name: "pg_describe_object",
+        args: &[("classid", "oid"), ("objid", "oid"), ("objsubid", "int4")],
+        returns: "text",
+        body: "case classid
+            when 1259 then _describe_relation(objid, objsubid)
+            when 1247 then (select 'type ' || t.oid::regtype::text from pg_catalog.pg_type t where t.oid = objid)
+            when 1255 then (select 'function ' || p.oid::regprocedure::text from pg_catalog.pg_proc p where p.oid = objid)
+            when 1260 then (select 'role ' || r.rolname from pg_catalog.pg_roles r where r.oid = objid)
+            when 1262 then (select 'database ' || d.datname from pg_catalog.pg_database d where d.oid = objid)
+            when 1213 then (select 'tablespace ' || s.spcname from pg_catalog.pg_tablespace s where s.oid = objid)
+            when 2601 then (select 'access method ' || m.amname from pg_catalog.pg_am m where m.oid = objid)
+            when 2604 then (select 'default value for ' || _describe_relation(d.adrelid, d.adnum::int4)
+                from pg_catalog.pg_attrdef d where d.oid = objid)
+            when 2605 then (select 'cast from ' || k.castsource::regtype::text || ' to ' || k.casttarget::regtype::text
+                from pg_catalog.pg_cast k where k.oid = objid)
+            when 2606 then (select 'constraint ' || k.conname
+                || case when k.conrelid = 0 then '' else ' on ' || _describe_relation(k.conrelid, 0) end
+                from pg_catalog.pg_constraint k where k.oid = objid)
+            when 2612 then (select 'language ' || l.lanname from pg_catalog.pg_language l where l.oid = objid)
+            when 2615 then (select 'schema ' || n.nspname from pg_catalog.pg_namespace n where n.oid = objid)
+            when 2616 then (select 'operator class ' || o.opcname || ' for access method ' || m.amname
+                from pg_catalog.pg_opclass o join pg_catalog.pg_am m on m.oid = o.opcmethod where o.oid = objid)
+            when 2618 then (select 'rule ' || r.rulename || ' on ' || _describe_relation(r.ev_class, 0)
+                from pg_catalog.pg_rewrite r where r.oid = objid)
+            when 3079 then (select 'extension ' || e.extname from pg_catalog.pg_extension e where e.oid = objid)
+            when 3456 then (select 'collation ' || quote_ident(l.collname) from pg_catalog.pg_collation l where l.oid = objid)
+            end",
+    },
+];
+
+impl QueryPlanner<'_> {
+    /// The value of a call, if the function is one of these.
+    pub(super) fn function_in_sql(
+        &self,
+        name: &str,
+        args: &[Typed],
+    ) -> Result<Option<Typed>, SqlError> {
+        let mut all = DEFINITIONS.iter();
+        let Some(definition) = all.find(|d| d.name == name && d.args.len() == args.len()) else {
+            return Ok(None);
+        };
+        let (mut scope, mut values) = (Scope::default(), vec![]);
+        for (i, ((name, ty), arg)) in definition.args.iter().zip(args).enumerate() {
+            let ty = SqlType::from_typname(ty).unwrap_or_else(|| arg.ty.clone());
+            let coercer = self.coercer();
+            values.push(coercer.coerce(arg.clone(), &ty, CastContext::Implicit)?);
+            if arg.names.are_known() {
+                scope.field_names.push((i, arg.names.clone()));
+            }
+            scope.columns.push(ScopeColumn {
+                relation: None,
+                name: (*name).to_owned(),
+                ty: ty.nullable(true),
+                scale: None,
+                origin: None,
+                hidden: false,
+                is_function_result: false,
+            });
+        }
+        let body = syntax::parse::parse_expr(definition.body)?;
+        // A planner of its own: what it notes about its text is not about the statement's.
+        let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
+        planner.next_cte.set(self.next_cte.get());
+        let value = planner.expr(&Ctx::new(&scope, Env::root(), "SELECT"), &body);
+        self.next_cte.set(planner.next_cte.get());
+        // Places in the definition are none in the statement.
+        let value = value.map_err(|error| error.without_position())?;
+        let ty = SqlType::from_typname(definition.returns).unwrap_or(SqlType::Text);
+        let mut expr = self.coercer().coerce(value, &ty, CastContext::Explicit)?;
+        if expr.has_subquery() {
+            // Its subqueries read the arguments as columns of the row that they are evaluated for.
+            let width = values.len();
+            let values = values.into_iter().map(|value| value.shifted(1)).collect();
+            let row = Hir::unit().map(values).map(vec![expr]);
+            expr = HirScalar::Subquery(Box::new(row.project(vec![width])), ty.clone());
+        } else {
+            let mut operands = Operands::default();
+            if !binds_operands(&expr) {
+                let typed = values.into_iter().zip(&scope.columns);
+                values = typed.map(|(v, c)| operands.add(v, &c.ty.ty)).collect();
+            }
+            put_arguments(&mut expr, &values);
+            expr = operands.around(expr, &ty);
+        }
+        Ok(Some(Typed::new(expr, ty)))
+    }
+}
+
+fn put_arguments(expr: &mut HirScalar, values: &[HirScalar]) {
+    if let HirScalar::Column(ColumnRef { level: 0, index }) = expr {
+        *expr = values[*index].clone();
+        return;
+    }
+    for child in expr.children_mut() {
+        put_arguments(child, values);
+    }
+}

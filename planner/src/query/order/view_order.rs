@@ -1,0 +1,131 @@
+//! The order of a view's rows.
+//!
+//! A view stays a name until the optimizer puts its definition in place, so the query that reads it plans the view's text once more to learn its order.
+//! If the view is sorted by values that are not among its columns, the `Get` has further columns for them, as
+//! [`plan_ordered_query`](crate::statement::plan_ordered_query) has.
+
+use crate::hir::Hir;
+use crate::query::QueryPlanner;
+use crate::scope::{Scope, ScopeColumn};
+use crate::statement::definition::stored::stored_view_session;
+use catalog::{Catalog, Item, ItemKind};
+use plan::mir::ColumnOrder;
+use repr::{GlobalId, SqlError, SqlType};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+/// An order passes through so many views. Each of them is planned for it.
+const VIEWS_MAX: usize = 8;
+
+/// The orders that were found for one statement.
+#[derive(Clone, Default)]
+pub(crate) struct ViewOrders {
+    known: Rc<RefCell<BTreeMap<GlobalId, ViewOrder>>>,
+    /// How many views lie between the statement and the text that is being planned.
+    depth: usize,
+}
+
+#[derive(Clone, Default)]
+struct ViewOrder {
+    keys: Vec<ColumnOrder>,
+    /// The types of the keys that follow the view's own columns.
+    hidden: Vec<SqlType>,
+}
+
+/// Gives the rows of a view their order. Other relations stay as they are.
+pub(crate) fn in_order(
+    planner: &QueryPlanner<'_>,
+    item: &Item,
+    (mut hir, mut scope): (Hir, Scope),
+) -> (Hir, Scope) {
+    // Whoever collects mentions runs nothing.
+    let (Hir::Get { types, .. }, None) = (&mut hir, &planner.mentions) else {
+        return (hir, scope);
+    };
+    let arity = types.len();
+    let ViewOrder { mut keys, hidden } = order_of(planner, item, arity);
+    // Rows that are kept have no hidden columns. An index is passed over only if the order decides about more than how the rows are shown.
+    let is_decisive = planner.keeps_order.get() || planner.root_keeps_order.get();
+    let is_indexed = || planner.session.catalog.indexes_on(item.id).next().is_some();
+    if matches!(item.kind, ItemKind::View(_)) && (is_decisive || !is_indexed()) {
+        for ty in hidden {
+            types.push(ty.clone().nullable(true));
+            scope.columns.push(ScopeColumn::nameless(ty.nullable(true)));
+        }
+    } else {
+        keys.truncate(keys.iter().take_while(|key| key.column < arity).count());
+    }
+    scope.order = keys;
+    (hir, scope)
+}
+
+fn order_of(planner: &QueryPlanner<'_>, item: &Item, arity: usize) -> ViewOrder {
+    let orders = &planner.view_orders;
+    if let Some(known) = orders.known.borrow().get(&item.id) {
+        return known.clone();
+    }
+    let is_worth = orders.depth < VIEWS_MAX && may_be_sorted(planner.session.catalog, item);
+    let Some(sql) = query_of(item).filter(|_| is_worth) else {
+        return ViewOrder::default();
+    };
+    // If the text cannot be planned, the optimizer says so where it needs the text.
+    let order = planned(planner, item.id, sql, arity).unwrap_or_default();
+    orders.known.borrow_mut().insert(item.id, order.clone());
+    order
+}
+
+fn planned(
+    outside: &QueryPlanner<'_>,
+    id: GlobalId,
+    sql: &str,
+    arity: usize,
+) -> Result<ViewOrder, SqlError> {
+    let query = syntax::parse::parse_query(sql)?;
+    stored_view_session(outside.session.catalog, id, |session| {
+        let mut planner = QueryPlanner::of_stored(session);
+        planner.view_orders = outside.view_orders.clone();
+        planner.view_orders.depth += 1;
+        planner.depth.set(outside.depth.get());
+        let (_, scope) = planner.ordered_relation(&query)?;
+        let hidden = scope.columns.iter().filter(|column| column.is_nameless());
+        let hidden: Vec<SqlType> = hidden.map(|column| column.ty.ty.clone()).collect();
+        // A star of release 0.1.0 may have come to stand for more columns.
+        Ok(match scope.columns.len() == arity + hidden.len() {
+            true => ViewOrder {
+                keys: scope.order,
+                hidden,
+            },
+            false => ViewOrder::default(),
+        })
+    })
+}
+
+fn query_of(item: &Item) -> Option<&str> {
+    match &item.kind {
+        ItemKind::View(view) => Some(&view.query_sql),
+        ItemKind::MaterializedView(view) => Some(&view.query_sql),
+        ItemKind::Table(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Index(_)
+        | ItemKind::Sequence(_) => None,
+    }
+}
+
+/// Whether the word ORDER or UNION is in the text of the view, or of one that it reads.
+fn may_be_sorted(catalog: &Catalog, item: &Item) -> bool {
+    let (mut waiting, mut seen) = (vec![item], BTreeSet::new());
+    while let Some(item) = waiting.pop() {
+        let Some(sql) = query_of(item) else { continue };
+        let mut words = sql.split(|c: char| !c.is_alphanumeric() && c != '_');
+        if words
+            .any(|word| word.eq_ignore_ascii_case("order") || word.eq_ignore_ascii_case("union"))
+        {
+            return true;
+        }
+        let read = item.depends_on.iter().filter(|id| seen.insert(**id));
+        waiting.extend(read.filter_map(|id| catalog.item(*id)).map(|item| &**item));
+    }
+    false
+}

@@ -1,0 +1,6 @@
+//! Statements about roles, privileges and logins. The check of privileges is in [`super::rights`].
+
+mod grant;
+pub(super) mod login;
+mod owned;
+pub(super) mod role;

@@ -1,0 +1,361 @@
+//! GRANT and REVOKE of privileges on objects, and ALTER DEFAULT PRIVILEGES.
+
+use super::role::RolePlan;
+use crate::names::Relation;
+use crate::statement::StatementPlanner;
+use crate::statement::rights::name_of;
+use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges, add, usual_for_new};
+use catalog::{Item, Subject};
+use repr::{Notice, RoleId, SqlError, SqlState};
+use sqlparser::ast::{Ident, ObjectName};
+use syntax::ast::{GrantStatement, GrantTerms, GrantedOn, ObjectKind, TypeKeyword, position};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
+
+/// What messages call an object.
+struct Object {
+    full: String,
+    kind: String,
+    name: String,
+}
+
+impl Object {
+    fn of(full: String) -> Object {
+        let (kind, name) = full.rsplit_once(' ').unwrap_or(("", &full));
+        Object {
+            kind: kind.to_owned(),
+            name: name.to_owned(),
+            full,
+        }
+    }
+}
+
+/// Who has a privilege from whom.
+type Parties = (Option<RoleId>, RoleId);
+
+impl StatementPlanner<'_> {
+    pub(super) fn grant_statement(&self, statement: &GrantStatement) -> Result<RolePlan, SqlError> {
+        match statement {
+            GrantStatement::Objects { terms, on } => self.grant_on_objects(terms, on),
+            GrantStatement::Defaults {
+                terms,
+                creators,
+                schemas,
+                kind,
+            } => self.default_privileges(terms, creators, schemas, *kind),
+            GrantStatement::Reassign { from, to } => self.reassign_owned(from, to),
+            GrantStatement::DropOwned { by, cascade } => self.drop_owned(by, *cascade),
+        }
+    }
+
+    fn receivers(&self, terms: &GrantTerms) -> Result<Vec<Option<RoleId>>, SqlError> {
+        let roles = terms.roles.iter().map(|role| match role {
+            Some(role) => self.role_named(role).map(Some),
+            None => Ok(None),
+        });
+        let roles: Vec<Option<RoleId>> = roles.collect::<Result<_, _>>()?;
+        match terms.with_option && roles.contains(&None) {
+            true => Err(SqlError::new(
+                SqlState::INVALID_GRANT_OPERATION,
+                "grant options can only be granted to roles",
+            )),
+            false => Ok(roles),
+        }
+    }
+
+    fn grant_on_objects(&self, terms: &GrantTerms, on: &GrantedOn) -> Result<RolePlan, SqlError> {
+        let catalog = self.session.catalog;
+        let mut plan = RolePlan::of_members(if terms.revokes { "REVOKE" } else { "GRANT" });
+        let roles = self.receivers(terms)?;
+        for on in self.granted_objects(on)? {
+            let what = Object::of(name_of(catalog, &on));
+            let all = catalog.privileges_on(&on);
+            let wanted = wanted(terms, all, &what.kind)?;
+            let mut grants = catalog.grants_on(&on);
+            let (by, may) = self.grantor(on, &grants, all)?;
+            let given = wanted.both(may);
+            let Object { full, name, .. } = &what;
+            let rights = catalog.rights_of(self.session.role()?.id);
+            if given.is_empty() && !catalog.permits_any(&rights, &on, all) {
+                let message = format!("permission denied for {full}");
+                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+            }
+            if given.is_empty() || given != wanted && !terms.privileges.is_empty() {
+                let (code, done) = match terms.revokes {
+                    true => (SqlState::PRIVILEGE_NOT_REVOKED, "revoked"),
+                    false => (SqlState::PRIVILEGE_NOT_GRANTED, "granted"),
+                };
+                let some = if given.is_empty() { "no" } else { "not all" };
+                let message = format!("{some} privileges were {done} for \"{name}\"");
+                plan.notices.push(Notice::warning(code, message));
+            }
+            if given.is_empty() {
+                continue;
+            }
+            change(&mut grants, terms, &roles, by, given);
+            if terms.revokes {
+                settle(&mut grants, catalog.owner_of(&on), terms.cascade)?;
+            }
+            plan.grants.push((on, grants));
+        }
+        Ok(plan)
+    }
+
+    /// Who gives the privileges, and which of them it can give. The owner's roles act for the owner.
+    fn grantor(
+        &self,
+        on: Subject,
+        grants: &[Grant],
+        all: Privileges,
+    ) -> Result<(RoleId, Privileges), SqlError> {
+        let (catalog, own) = (self.session.catalog, self.session.role()?);
+        let rights = catalog.rights_of(own.id);
+        let owner = catalog.owner_of(&on).unwrap_or(own.id);
+        if catalog.owns(&rights, &on) {
+            return Ok((owner, all));
+        }
+        let mut roles = rights
+            .roles
+            .iter()
+            .map(|role| (*role, can_give(grants, *role)));
+        let found = roles.find(|(_, may)| !may.is_empty());
+        Ok(found.unwrap_or((own.id, Privileges::NONE)))
+    }
+
+    fn granted_objects(&self, on: &GrantedOn) -> Result<Vec<Subject>, SqlError> {
+        let catalog = self.session.catalog;
+        let in_schemas = |schemas: &[Ident], sequences: bool| {
+            let mut found = vec![];
+            for schema in schemas {
+                let schema = self.session.schema(&fold(schema))?.id;
+                let items = catalog.items.values().filter(|i| i.schema == schema);
+                let items = items.filter(|i| i.columns().is_some() || i.sequence().is_some());
+                let items = items.filter(|i| i.sequence().is_some() == sequences);
+                found.extend(items.map(|item| Subject::Item(item.id)));
+            }
+            Ok(found)
+        };
+        let named = |kind: ObjectKind, names: &[Ident]| {
+            let object = |name: &Ident| {
+                let name = Name::new(&ObjectName::from(vec![name.clone()]))?;
+                self.object(kind, &name)
+            };
+            names.iter().map(object).collect()
+        };
+        match on {
+            GrantedOn::Relations(names) => {
+                let relation = |name| self.granted(name).map(|item| Subject::Item(item.id));
+                names.iter().map(relation).collect()
+            }
+            GrantedOn::Sequences(names) => {
+                let sequence = |name| {
+                    let item = self.granted(name)?;
+                    match item.sequence() {
+                        Some(_) => Ok(Subject::Item(item.id)),
+                        None => {
+                            let message = format!("\"{}\" is not a sequence", item.name);
+                            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+                        }
+                    }
+                };
+                names.iter().map(sequence).collect()
+            }
+            GrantedOn::AllRelationsIn(schemas) => in_schemas(schemas, false),
+            GrantedOn::AllSequencesIn(schemas) => in_schemas(schemas, true),
+            GrantedOn::AllFunctionsIn(schemas) => {
+                let mut schemas = schemas.iter();
+                schemas.try_for_each(|schema| self.session.schema(&fold(schema)).map(drop))?;
+                Ok(vec![])
+            }
+            GrantedOn::Schemas(names) => named(ObjectKind::Schema, names),
+            GrantedOn::Databases(names) => named(ObjectKind::Database, names),
+            GrantedOn::Clusters(names) => named(ObjectKind::Cluster, names),
+            GrantedOn::Types(names) => {
+                let ty = |name| {
+                    let ty = self.named_type(TypeKeyword::Type, &Name::new(name)?)?;
+                    Ok(Subject::Type(ty.id))
+                };
+                names.iter().map(ty).collect()
+            }
+            GrantedOn::Secrets(names) => {
+                let secret = |name| self.object(ObjectKind::Secret, &Name::new(name)?);
+                names.iter().map(secret).collect()
+            }
+            GrantedOn::Connections(names) => {
+                let connection = |name| self.object(ObjectKind::Connection, &Name::new(name)?);
+                names.iter().map(connection).collect()
+            }
+            GrantedOn::System => Ok(vec![Subject::System]),
+        }
+    }
+
+    fn granted(&self, name: &ObjectName) -> Result<&Item, SqlError> {
+        let name = Name::new(name)?;
+        match self.session.resolve(&name)? {
+            Relation::Item(item) if item.columns().is_some() || item.sequence().is_some() => {
+                Ok(item)
+            }
+            Relation::Item(item) => {
+                let message = format!("\"{}\" is an index", item.name);
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position))
+            }
+            Relation::Builtin(builtin) => {
+                let what = format!("GRANT on {}", builtin.name);
+                let hint = "Everybody may read system relations, except those with passwords.";
+                Err(unsupported_feature(what).at(name.position).with_hint(hint))
+            }
+        }
+    }
+
+    /// What the objects have that the roles make from now on.
+    fn default_privileges(
+        &self,
+        terms: &GrantTerms,
+        creators: &[Ident],
+        schemas: &[Ident],
+        kind: DefaultsFor,
+    ) -> Result<RolePlan, SqlError> {
+        let catalog = self.session.catalog;
+        let own = self.session.role()?.id;
+        let database = self.session.database()?.id;
+        let creators = match creators {
+            [] => vec![own],
+            names => {
+                let ids = names.iter().map(|name| self.owner_named(name));
+                ids.collect::<Result<_, _>>()?
+            }
+        };
+        if kind == DefaultsFor::Schemas && !schemas.is_empty() {
+            let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+        }
+        let mut places = vec![];
+        for name in schemas {
+            let schema = self.session.schema(&fold(name));
+            places.push(Some(schema.map_err(|e| e.at(position(name.span)))?.id));
+        }
+        if places.is_empty() {
+            places.push(None);
+        }
+        let roles = self.receivers(terms)?;
+        let mut plan = RolePlan::of_members("ALTER DEFAULT PRIVILEGES");
+        for creator in creators {
+            self.session.guard()?.check_member(creator)?;
+            let usual = usual_for_new(kind, creator);
+            let all = usual.first().map_or(Privileges::NONE, |own| own.privileges);
+            let wanted = wanted(terms, all, kind.name())?;
+            for schema in &places {
+                let of = DefaultsOf {
+                    creator,
+                    database,
+                    schema: *schema,
+                    kind,
+                };
+                // Those of a schema are added to the others.
+                let before = match schema {
+                    None => usual.clone(),
+                    Some(_) => vec![],
+                };
+                let known = catalog.grants.defaults_of(&of);
+                let mut grants = known.map_or_else(|| before.clone(), <[Grant]>::to_vec);
+                change(&mut grants, terms, &roles, creator, wanted);
+                grants.retain(|grant| !grant.privileges.is_empty());
+                plan.defaults
+                    .push((of, (grants != before).then_some(grants)));
+            }
+        }
+        Ok(plan)
+    }
+}
+
+/// The privileges that are named, out of all that there are on such an object.
+fn wanted(terms: &GrantTerms, all: Privileges, kind: &str) -> Result<Privileges, SqlError> {
+    if terms.privileges.is_empty() {
+        return Ok(all);
+    }
+    let mut wanted = Privileges::NONE;
+    for name in &terms.privileges {
+        let Some(privilege) = Privileges::named(name) else {
+            let message = format!("unrecognized privilege type \"{}\"", name.to_lowercase());
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        };
+        if !all.contains(privilege) {
+            let message = format!("invalid privilege type {name} for {kind}");
+            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+        }
+        wanted = wanted.and(privilege);
+    }
+    Ok(wanted)
+}
+
+/// What a role may pass on that is not the owner.
+fn can_give(grants: &[Grant], role: RoleId) -> Privileges {
+    let own = grants.iter().filter(|grant| grant.to == Some(role));
+    own.fold(Privileges::NONE, |all, grant| all.and(grant.grantable))
+}
+
+fn change(
+    grants: &mut Vec<Grant>,
+    terms: &GrantTerms,
+    roles: &[Option<RoleId>],
+    by: RoleId,
+    privileges: Privileges,
+) {
+    for to in roles {
+        match terms.revokes {
+            true => revoke(grants, (*to, by), privileges, terms.option_only),
+            false => add(
+                grants,
+                Grant {
+                    to: *to,
+                    by,
+                    privileges,
+                    grantable: match terms.with_option {
+                        true => privileges,
+                        false => Privileges::NONE,
+                    },
+                },
+            ),
+        }
+    }
+}
+
+fn revoke(grants: &mut [Grant], (to, by): Parties, taken: Privileges, option_only: bool) {
+    for grant in grants.iter_mut().filter(|g| (g.to, g.by) == (to, by)) {
+        grant.grantable = grant.grantable.without(taken);
+        if !option_only {
+            grant.privileges = grant.privileges.without(taken);
+        }
+    }
+}
+
+/// Takes away what was passed on by roles that may no longer do so.
+///
+/// # Errors
+/// 2BP01 if there is such a privilege, without CASCADE.
+fn settle(grants: &mut Vec<Grant>, owner: Option<RoleId>, cascade: bool) -> Result<(), SqlError> {
+    let stale = |grants: &[Grant]| {
+        grants.iter().enumerate().find_map(|(at, grant)| {
+            let lost = match Some(grant.by) == owner {
+                true => Privileges::NONE,
+                false => grant.privileges.without(can_give(grants, grant.by)),
+            };
+            (!lost.is_empty()).then_some((at, lost))
+        })
+    };
+    while let Some((at, lost)) = stale(grants) {
+        if !cascade {
+            return Err(SqlError::new(
+                SqlState::DEPENDENT_OBJECTS_STILL_EXIST,
+                "dependent privileges exist",
+            )
+            .with_hint("Use CASCADE to revoke them too."));
+        }
+        let grant = &mut grants[at];
+        grant.privileges = grant.privileges.without(lost);
+        grant.grantable = grant.grantable.without(lost);
+    }
+    grants.retain(|grant| !grant.privileges.is_empty());
+    Ok(())
+}

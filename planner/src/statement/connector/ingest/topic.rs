@@ -1,0 +1,77 @@
+//! Tables for the messages of a Kafka topic.
+
+use super::WantedTables;
+use crate::statement::StatementPlanner;
+use crate::statement::ddl::temporary::check_lasting;
+use catalog::external::System;
+use catalog::topic::{Envelope, Included};
+use repr::{GlobalId, SchemaId, SqlError};
+use syntax::ast::sql::ObjectName;
+use syntax::ast::{FormatClause, MessageClauses};
+use syntax::name::Name;
+
+/// Its columns are known when the session has the schemas.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WantedTopic {
+    pub into: (SchemaId, String),
+    pub key: Option<FormatClause<GlobalId>>,
+    pub value: FormatClause<GlobalId>,
+    pub included: Vec<(Included, Option<String>)>,
+    pub envelope: Envelope,
+    /// One more new table.
+    pub errors_into: Option<(SchemaId, String)>,
+}
+
+impl WantedTopic {
+    pub fn registries(&self) -> impl Iterator<Item = GlobalId> {
+        let formats = self.key.iter().chain([&self.value]);
+        formats.filter_map(FormatClause::registry).copied()
+    }
+}
+
+impl StatementPlanner<'_> {
+    pub(super) fn wanted_topic(
+        &self,
+        into: (SchemaId, String),
+        clauses: &MessageClauses,
+    ) -> Result<WantedTables, SqlError> {
+        let MessageClauses {
+            key,
+            value,
+            included,
+            envelope,
+            errors_into,
+        } = clauses;
+        let placed = |name: &ObjectName| {
+            let name = Name::new(name)?;
+            let schema = self.session.schema_for(&name)?;
+            check_lasting(schema).map(|()| (schema.id, name.name))
+        };
+        Ok(WantedTables::Topic(Box::new(WantedTopic {
+            into,
+            key: key.as_ref().map(|key| self.format(key)).transpose()?,
+            value: self.format(value)?,
+            included: included.clone(),
+            envelope: *envelope,
+            errors_into: errors_into.as_ref().map(placed).transpose()?,
+        })))
+    }
+
+    fn format(
+        &self,
+        format: &FormatClause<ObjectName>,
+    ) -> Result<FormatClause<GlobalId>, SqlError> {
+        let registry = |name| {
+            self.connection_to(System::SchemaRegistry, name)
+                .map(|found| found.id)
+        };
+        Ok(match format {
+            FormatClause::Complete(format) => FormatClause::Complete(format.clone()),
+            FormatClause::AvroSchema(schema) => FormatClause::AvroSchema(schema.clone()),
+            FormatClause::AvroRegistry(name) => FormatClause::AvroRegistry(registry(name)?),
+            FormatClause::ProtobufRegistry(name, message) => {
+                FormatClause::ProtobufRegistry(registry(name)?, message.clone())
+            }
+        })
+    }
+}

@@ -1,0 +1,216 @@
+//! CREATE SINK.
+
+use super::external::{external_sql, literal, qualified};
+use super::ingest::Connector;
+use super::ingest::origin::{number, text, topic_name, unknown_option};
+use crate::names::{Relation, item_desc};
+use crate::statement::{Plan, StatementPlanner};
+use catalog::external::System;
+use catalog::sink::Topic;
+use catalog::topic::{Encoding, Envelope, SinkFormat};
+use catalog::{Catalog, Column, Item, ItemKind, Sink};
+use repr::{ShardId, SqlError, SqlState};
+use syntax::ast::{CreateSink, WithOption};
+use syntax::name::{Name, quote};
+use syntax::parse::fold;
+
+const COMPRESSIONS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
+
+impl<'a> StatementPlanner<'a> {
+    pub(crate) fn create_sink(&self, create: &CreateSink) -> Result<Plan, SqlError> {
+        self.new_connector(&create.head, "CREATE SINK", |new| self.sink(new, create))
+    }
+
+    fn sink(&self, new: Connector, create: &CreateSink) -> Result<Plan, SqlError> {
+        let from = self.sinkable(&Name::new(&create.from)?)?;
+        let columns = from.columns().unwrap_or_default().iter();
+        let sent: Vec<Column> = columns
+            .filter(|column| !column.is_dropped())
+            .cloned()
+            .collect();
+        let connection = self.connection_to(System::Kafka, &create.connection)?.id;
+        let registry = create.registry.as_ref();
+        let registry = registry.map(|name| self.connection_to(System::SchemaRegistry, name));
+        let registry = registry.transpose()?.map(|registry| registry.id);
+        let encoding = Encoding {
+            key: key_of(create, from, &sent)?,
+            format: match registry {
+                Some(_) => SinkFormat::Avro,
+                None => SinkFormat::Json,
+            },
+            envelope: create.envelope,
+        };
+        let sink = Sink {
+            shard: ShardId(new.id.0),
+            cluster: new.cluster,
+            from: from.id,
+            sent,
+            connection,
+            registry,
+            topic: topic(&create.options)?,
+            encoding,
+            has_snapshot: has_snapshot(&create.with)?,
+            as_of: 0,
+        };
+        let depends_on = [from.id, connection].into_iter().chain(registry).collect();
+        let item = self.connector_item(new, ItemKind::Sink(Box::new(sink)), depends_on)?;
+        Ok(Plan::CreateSink(Box::new(item)))
+    }
+
+    /// A relation whose history can be kept.
+    fn sinkable(&self, name: &Name) -> Result<&'a Item, SqlError> {
+        let fits = |item: &Item| {
+            let is_stored = matches!(
+                item.kind,
+                ItemKind::Table(_) | ItemKind::MaterializedView(_) | ItemKind::Source(_)
+            );
+            is_stored && self.session.catalog.temporary_schema_of(item).is_none()
+        };
+        match self.session.resolve(name)? {
+            Relation::Item(item) if fits(item) => Ok(item),
+            Relation::Item(_) | Relation::Builtin(_) => Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("a sink cannot read \"{}\"", name.name),
+            )
+            .at(name.position)
+            .with_hint(
+                "Sinks read materialized views, sources, and tables that are not temporary.",
+            )),
+        }
+    }
+}
+
+/// The places of the key's columns in `sent`.
+fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize>, SqlError> {
+    let names: Vec<String> = create.key.iter().map(fold).collect();
+    let mut key = vec![];
+    for name in &names {
+        match sent.iter().position(|column| column.name == *name) {
+            None => {
+                return Err(SqlError::new(
+                    SqlState::UNDEFINED_COLUMN,
+                    format!("column \"{name}\" named in key does not exist"),
+                ));
+            }
+            Some(at) if key.contains(&at) => {
+                return Err(SqlError::new(
+                    SqlState::DUPLICATE_COLUMN,
+                    format!("column \"{name}\" appears twice in key"),
+                ));
+            }
+            Some(at) => key.push(at),
+        }
+    }
+    if create.envelope != Envelope::Upsert || create.is_key_trusted {
+        return Ok(key);
+    }
+    if key.is_empty() {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "ENVELOPE UPSERT needs a KEY",
+        ));
+    }
+    let desc = item_desc(from).unwrap_or_default();
+    let is_covered = |unique: &Vec<usize>| unique.iter().all(|at| names.contains(&desc.names[*at]));
+    match desc.keys.iter().any(is_covered) {
+        true => Ok(key),
+        false => Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, format!("the key is not known to be unique in \"{}\"", from.name))
+            .with_hint("Use the columns of a primary key or of GROUP BY. Or write KEY (...) NOT ENFORCED: the sink then fails when a key occurs twice.")),
+    }
+}
+
+fn topic(options: &[WithOption]) -> Result<Topic, SqlError> {
+    let mut topic = Topic {
+        name: topic_name(options)?,
+        ..Topic::default()
+    };
+    let count = |option| number(option, |n| *n > 0, "a whole number above 0").map(Some);
+    for option in options {
+        match option.name.as_str() {
+            "topic" => {}
+            "topic partition count" => topic.partitions = count(option)?,
+            "topic replication factor" => topic.replication_factor = count(option)?,
+            "compression type" => {
+                let name = text(option).to_lowercase();
+                if !COMPRESSIONS.contains(&name.as_str()) {
+                    return Err(SqlError::new(
+                        SqlState::INVALID_PARAMETER_VALUE,
+                        "invalid value for the option COMPRESSION TYPE",
+                    )
+                    .with_hint(format!("Available values: {}.", COMPRESSIONS.join(", "))));
+                }
+                topic.compression = Some(name);
+            }
+            _ => {
+                let known =
+                    "TOPIC, TOPIC PARTITION COUNT, TOPIC REPLICATION FACTOR and COMPRESSION TYPE";
+                return Err(unknown_option("KAFKA", option, known));
+            }
+        }
+    }
+    Ok(topic)
+}
+
+fn has_snapshot(with: &[WithOption]) -> Result<bool, SqlError> {
+    with.iter().try_fold(true, |_, option| {
+        match (option.name.as_str(), option.as_bool()) {
+            ("snapshot", Some(value)) => Ok(value),
+            ("snapshot", None) => Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "SNAPSHOT requires a Boolean value",
+            )),
+            _ => Err(unknown_option("CREATE SINK", option, "SNAPSHOT")),
+        }
+    })
+}
+
+/// What comes after FROM in SHOW CREATE SINK.
+pub(crate) fn sink_sql(catalog: &Catalog, sink: &Sink) -> String {
+    let from = catalog.item(sink.from);
+    let from = from.map_or_else(String::new, |from| {
+        qualified(catalog, from.schema, &from.name)
+    });
+    let Topic {
+        name,
+        partitions,
+        replication_factor,
+        compression,
+    } = &sink.topic;
+    let mut options = vec![format!("TOPIC {}", literal(name))];
+    options.extend(partitions.map(|n| format!("TOPIC PARTITION COUNT {n}")));
+    options.extend(replication_factor.map(|n| format!("TOPIC REPLICATION FACTOR {n}")));
+    options.extend(
+        compression
+            .iter()
+            .map(|name| format!("COMPRESSION TYPE '{name}'")),
+    );
+    let connection = external_sql(catalog, sink.connection);
+    let mut sql = format!(
+        "{from} INTO KAFKA CONNECTION {connection} ({})",
+        options.join(", ")
+    );
+    let key: Vec<String> = sink
+        .encoding
+        .key
+        .iter()
+        .map(|at| quote(&sink.sent[*at].name))
+        .collect();
+    if !key.is_empty() {
+        sql += &format!(" KEY ({}) NOT ENFORCED", key.join(", "));
+    }
+    sql += &match sink.registry {
+        None => " FORMAT JSON".to_owned(),
+        Some(id) => format!(
+            " FORMAT AVRO USING CONFLUENT SCHEMA REGISTRY CONNECTION {}",
+            external_sql(catalog, id)
+        ),
+    };
+    sql += match sink.encoding.envelope == Envelope::Upsert {
+        true => " ENVELOPE UPSERT",
+        false => " ENVELOPE DEBEZIUM",
+    };
+    if !sink.has_snapshot {
+        sql += " WITH (SNAPSHOT = false)";
+    }
+    sql
+}

@@ -1,0 +1,18 @@
+//! Statements that create, change and drop objects.
+
+pub mod alter;
+pub(super) mod cluster;
+mod comment;
+mod create;
+mod create_as;
+pub(super) mod drop;
+pub mod index;
+mod like;
+pub(super) mod retain;
+pub mod rules;
+pub mod sequence;
+pub mod table;
+pub(super) mod taken;
+pub(super) mod temporary;
+pub(crate) mod types;
+pub(super) mod view;

@@ -1,0 +1,288 @@
+//! CREATE CLUSTER, ALTER CLUSTER.
+
+use super::create::{count, taken};
+use super::drop::skipping;
+use crate::statement::{AlterClusterPlan, CreateClusterPlan, Plan, StatementPlanner};
+use catalog::{Cluster, Item};
+use repr::{NodeId, SqlError, SqlState};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use syntax::ast::sql::Ident;
+use syntax::ast::{ClusterChange, CreateCluster, ObjectKind, OptionValue, WithOption, position};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
+use syntax::parse::node::node_number;
+
+/// A CLUSTER may wait for more nodes than there are, but not for any number of them.
+const REPLICATION_FACTOR_MAX: u32 = 64;
+
+/// Each worker of each replica is a thread, and exchanges rows with all others of its replica.
+const WORKERS_MAX: u32 = 64;
+
+/// Less than what an empty replica's buffers and a small view take: it could hold nothing.
+const MEMORY_LIMIT_BYTES_MIN: u64 = 1 << 20;
+
+/// What was said about a CLUSTER.
+#[derive(Default)]
+struct Options {
+    workers: Option<u32>,
+    memory_limit_bytes: Option<u64>,
+    replication_factor: Option<u32>,
+    placement: Option<BTreeSet<NodeId>>,
+}
+
+impl StatementPlanner<'_> {
+    pub(crate) fn create_cluster(&self, create: &CreateCluster) -> Result<Plan, SqlError> {
+        let name = fold(&create.name);
+        if self.session.catalog.cluster_by_name(&name).is_some() {
+            let skip = create.if_not_exists;
+            return taken(
+                "cluster",
+                &name,
+                SqlState::DUPLICATE_OBJECT,
+                skip,
+                "CREATE CLUSTER",
+            );
+        }
+        let Options {
+            workers,
+            memory_limit_bytes,
+            replication_factor,
+            placement,
+        } = options(&create.name, &create.options)?;
+        Ok(Plan::CreateCluster(CreateClusterPlan {
+            name,
+            workers,
+            memory_limit_bytes,
+            replication_factor,
+            placement: placement.unwrap_or_default(),
+        }))
+    }
+
+    /// The number of replicas and what each may hold change in place; with other WORKERS all replicas are made anew, with another PLACEMENT those that it does not allow.
+    pub(crate) fn alter_cluster(
+        &self,
+        name: &Ident,
+        if_exists: bool,
+        change: &ClusterChange,
+    ) -> Result<Plan, SqlError> {
+        let folded = fold(name);
+        if if_exists && self.session.catalog.cluster_by_name(&folded).is_none() {
+            return Ok(Plan::NoOp {
+                tag: "ALTER CLUSTER".to_owned(),
+                notices: vec![skipping(ObjectKind::Cluster, &folded)],
+            });
+        }
+        let id = self.session.cluster(Some(&folded))?.id;
+        let plan = match change {
+            ClusterChange::Set(given) => {
+                let Options {
+                    workers,
+                    memory_limit_bytes,
+                    replication_factor,
+                    placement,
+                } = options(name, given)?;
+                AlterClusterPlan {
+                    id,
+                    workers,
+                    memory_limit_bytes: memory_limit_bytes.map(Some),
+                    replication_factor,
+                    placement,
+                }
+            }
+            ClusterChange::Reset(given) => {
+                check_reset(name, given)?;
+                let has = |name| given.iter().any(|option| option.name == name);
+                AlterClusterPlan {
+                    id,
+                    workers: None,
+                    memory_limit_bytes: has("memory limit").then_some(None),
+                    replication_factor: None,
+                    placement: has("placement").then(BTreeSet::new),
+                }
+            }
+        };
+        Ok(Plan::AlterCluster(plan))
+    }
+
+    pub(super) fn rename_cluster(&self, name: &Name, to: String) -> Result<Plan, SqlError> {
+        if name.schema.is_some() {
+            let message = "a cluster name cannot be qualified";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(name.position));
+        }
+        let cluster = self.session.cluster(Some(&name.name))?;
+        if self.session.catalog.cluster_by_name(&to).is_some() {
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_OBJECT,
+                format!("cluster \"{to}\" already exists"),
+            ));
+        }
+        let mut catalog = self.session.catalog.clone();
+        let renamed = Cluster {
+            name: to.clone(),
+            ..Cluster::clone(cluster)
+        };
+        catalog.clusters.insert(cluster.id, Arc::new(renamed));
+        let items = catalog.items.values();
+        let updates = items
+            .filter(|item| item.cluster() == Some(cluster.id))
+            .map(|item| Item {
+                create_sql: crate::statement::create_sql(&catalog, item),
+                ..Item::clone(item)
+            });
+        Ok(Plan::RenameCluster {
+            id: cluster.id,
+            name: to,
+            updates: updates.collect(),
+        })
+    }
+
+    /// 42501 unless the session's role may do what concerns all users: `deed`.
+    pub(crate) fn check_superuser(&self, deed: &str) -> Result<(), SqlError> {
+        if self.session.role()?.superuser {
+            return Ok(());
+        }
+        let message = format!("permission denied to {deed}");
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+            .with_detail("Only superusers may do that."))
+    }
+}
+
+/// Only a MEMORY LIMIT and a PLACEMENT have something to go back to: none.
+fn check_reset(name: &Ident, given: &[WithOption]) -> Result<(), SqlError> {
+    for option in given {
+        let what = option.name.to_uppercase();
+        if !["memory limit", "placement"].contains(&option.name.as_str()) {
+            let error = unsupported_feature(format!("RESET of the option {what} of a CLUSTER"));
+            return Err(error
+                .at(position(name.span))
+                .with_hint("SET the option to what it should be."));
+        }
+        if option.value.is_some() {
+            let message = "RESET must not include values for parameters";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+    }
+    Ok(())
+}
+
+fn options(name: &Ident, given: &[WithOption]) -> Result<Options, SqlError> {
+    let mut options = Options::default();
+    for (place, option) in given.iter().enumerate() {
+        if given[..place]
+            .iter()
+            .any(|before| before.name == option.name)
+        {
+            let what = option.name.to_uppercase();
+            return Err(
+                SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options")
+                    .at(position(name.span))
+                    .with_detail(format!("{what} is given more than once.")),
+            );
+        }
+        match option.name.as_str() {
+            "workers" => options.workers = Some(workers(option)?),
+            "replication factor" => options.replication_factor = Some(replicas(option)?),
+            "memory limit" => options.memory_limit_bytes = Some(bytes(option)?),
+            "placement" => options.placement = Some(nodes(option)?),
+            other => {
+                let other = other.to_uppercase();
+                let error = unsupported_feature(format!("the option {other} of a CLUSTER"));
+                return Err(error
+                    .at(position(name.span))
+                    .with_detail(
+                        "The options are WORKERS, MEMORY LIMIT, REPLICATION FACTOR and PLACEMENT.",
+                    )
+                    .with_hint(match other.as_str() {
+                        // Sizes of other systems name machines.
+                        "SIZE" => "A replica has WORKERS and a MEMORY LIMIT instead.",
+                        _ => "Leave the option out.",
+                    }));
+            }
+        }
+    }
+    Ok(options)
+}
+
+fn replicas(option: &WithOption) -> Result<u32, SqlError> {
+    match count(option)? {
+        n @ 1..=REPLICATION_FACTOR_MAX => Ok(n),
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("REPLICATION FACTOR must be between 1 and {REPLICATION_FACTOR_MAX}"),
+        )),
+    }
+}
+
+fn workers(option: &WithOption) -> Result<u32, SqlError> {
+    match count(option)? {
+        n @ 1..=WORKERS_MAX => Ok(n),
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("WORKERS must be between 1 and {WORKERS_MAX}"),
+        )),
+    }
+}
+
+/// A list of nodes: `(1, 3)`. Whether they are there is known when the change is made.
+fn nodes(option: &WithOption) -> Result<BTreeSet<NodeId>, SqlError> {
+    let listed = match &option.value {
+        Some(OptionValue::List(list)) => {
+            let numbers = list.iter().map(|node| node_number(node.as_str()?));
+            numbers.map(|number| number.map(NodeId)).collect()
+        }
+        _ => None,
+    };
+    listed.ok_or_else(|| {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "PLACEMENT must be a list of nodes such as (1, 3)",
+        )
+    })
+}
+
+/// What a size such as `1GB` means.
+pub fn bytes_of(size: &str) -> Option<u64> {
+    let size = size.trim();
+    let split = size.find(|c: char| !c.is_ascii_digit());
+    let (digits, unit) = size.split_at(split.unwrap_or(size.len()));
+    let factor: u64 = match unit.trim().to_lowercase().as_str() {
+        "" | "b" => 1,
+        "kb" | "k" | "kib" => 1 << 10,
+        "mb" | "m" | "mib" => 1 << 20,
+        "gb" | "g" | "gib" => 1 << 30,
+        "tb" | "t" | "tib" => 1 << 40,
+        _ => return None,
+    };
+    digits.parse::<u64>().ok()?.checked_mul(factor)
+}
+
+/// A number of bytes, with a unit: `1GB`.
+fn bytes(option: &WithOption) -> Result<u64, SqlError> {
+    let wrong = || {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!(
+                "{} must be a size such as '1GB'",
+                option.name.to_uppercase()
+            ),
+        )
+    };
+    let text = option
+        .value
+        .as_ref()
+        .and_then(OptionValue::as_str)
+        .ok_or_else(wrong)?
+        .trim();
+    let bytes = bytes_of(text).ok_or_else(wrong)?;
+    if bytes < MEMORY_LIMIT_BYTES_MIN {
+        let least = MEMORY_LIMIT_BYTES_MIN >> 20;
+        let message = format!(
+            "{} must be at least '{least}MB'",
+            option.name.to_uppercase()
+        );
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,131 @@
+//! CREATE TABLE AS and SELECT INTO.
+
+use super::temporary::{TemporaryPlan, on_commit};
+use crate::statement::{CreateItemPlan, CreateTableAsPlan, ParamTypes, Plan, StatementPlanner};
+use catalog::{Column, Item, ItemKind, Table};
+use repr::{GlobalId, RelationDesc, ShardId, SqlError, SqlState, SqlType};
+use std::collections::BTreeSet;
+use syntax::ast::sql::Ident;
+use syntax::ast::{CreateTableAs, TableSource, position};
+use syntax::name::Name;
+use syntax::parse::fold;
+
+impl StatementPlanner<'_> {
+    pub(crate) fn create_table_as(
+        &self,
+        create: &CreateTableAs,
+        temporary: bool,
+        params: &mut ParamTypes,
+    ) -> Result<Plan, SqlError> {
+        let query = match &create.source {
+            TableSource::Query(query) => query,
+            TableSource::Prepared { name, args } => {
+                return Ok(Plan::CreateTableFromPrepared {
+                    create: Box::new(create.clone()),
+                    name: fold(name),
+                    args: self.arguments(args, params)?,
+                });
+            }
+        };
+        let (rows, desc) = self.with_queries(params, |planner| {
+            let (hir, desc) = planner.root_relation(query)?;
+            if !create.with_data {
+                // Nothing is read.
+                planner.take_needs();
+            }
+            Ok((planner.lower(hir)?, desc))
+        })?;
+        let name = Name::new(&create.name)?;
+        let schema = self.schema_of_new(&name, temporary)?;
+        if let Some(plan) =
+            self.check_free(schema.id, &name, create.if_not_exists, "CREATE TABLE AS")?
+        {
+            return Ok(plan);
+        }
+        let on_commit = on_commit(create.on_commit.as_ref(), temporary)?;
+        let id = self.session.catalog.next_id;
+        let mut item = Item {
+            id: GlobalId(id),
+            schema: schema.id,
+            name: name.name,
+            owner: self.session.role()?.id,
+            create_sql: String::new(),
+            depends_on: BTreeSet::new(),
+            version: 1,
+            kind: ItemKind::Table(Table {
+                shard: ShardId(id),
+                columns: columns(&desc, &create.columns)?,
+                defaults: vec![],
+                keys: vec![],
+            }),
+        };
+        item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
+        Ok(Plan::CreateTableAs(CreateTableAsPlan {
+            create: CreateItemPlan {
+                item,
+                replaces: None,
+                notices: vec![],
+                with: vec![],
+                rules: vec![],
+                temporary: TemporaryPlan {
+                    schema: None,
+                    on_commit,
+                },
+            },
+            rows,
+            desc,
+            with_data: create.with_data,
+            tag: create.tag,
+        }))
+    }
+}
+
+/// The columns of a query as those of a table, the first ones with other names.
+fn columns(desc: &RelationDesc, names: &[Ident]) -> Result<Vec<Column>, SqlError> {
+    if names.len() > desc.arity() {
+        let message = "too many column names were specified";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    if desc.arity() > super::table::COLUMNS_MAX {
+        let message = format!(
+            "tables can have at most {} columns",
+            super::table::COLUMNS_MAX
+        );
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    let mut columns: Vec<Column> = vec![];
+    for (i, (name, ty)) in desc.columns().enumerate() {
+        let (name, at) = match names.get(i) {
+            Some(ident) => (fold(ident), position(ident.span)),
+            None => (name.to_owned(), 0),
+        };
+        if columns.iter().any(|c| c.name == name) {
+            let message = format!("column \"{name}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(at));
+        }
+        if is_pseudo(&ty.ty) {
+            let message = format!("column \"{name}\" has pseudo-type {}", ty.ty.base_name());
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message).at(at));
+        }
+        columns.push(Column {
+            name,
+            ty: ty.ty.clone(),
+            nullable: true,
+        });
+    }
+    Ok(columns)
+}
+
+/// Whether no column of a table can have this type.
+pub(super) fn is_pseudo(ty: &SqlType) -> bool {
+    match ty {
+        SqlType::Array(element) => is_pseudo(element),
+        SqlType::Record(_)
+        | SqlType::Void
+        | SqlType::AnyArray
+        | SqlType::AnyElement
+        | SqlType::Any
+        | SqlType::Unknown => true,
+        _ => false,
+    }
+}

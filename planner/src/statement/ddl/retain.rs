@@ -1,0 +1,139 @@
+//! RETAIN HISTORY: how long an object can be read in the past.
+
+use super::alter::skipped;
+use super::rules::predicate_of;
+use crate::statement::{ParamTypes, Plan, StatementPlanner};
+use catalog::{Catalog, Item, ItemKind, RETAINED_US_MAX};
+use repr::{SqlError, SqlState};
+use std::sync::Arc;
+use syntax::ast::{ObjectKind, Retain, Statement};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+
+const DAY_US: u64 = 86_400_000_000;
+const KINDS_HINT: &str =
+    "Tables, materialized views, indexes and sources with rows of their own can retain history.";
+
+impl StatementPlanner<'_> {
+    pub(crate) fn retain(
+        &self,
+        retain: &Retain,
+        params: &mut ParamTypes,
+    ) -> Result<Plan, SqlError> {
+        self.check_rules_known("RETAIN HISTORY")?;
+        match retain {
+            Retain::Create { create, interval } => {
+                let for_us = self.retained_us(interval)?;
+                self.create_retaining(create, for_us, params)
+            }
+            Retain::Alter {
+                kind,
+                name,
+                if_exists,
+                interval,
+            } => {
+                let for_us = interval.as_deref().map(|text| self.retained_us(text));
+                self.alter_retain(*kind, &Name::new(name)?, *if_exists, for_us.transpose()?)
+            }
+        }
+    }
+
+    fn create_retaining(
+        &self,
+        create: &Statement,
+        for_us: u64,
+        params: &mut ParamTypes,
+    ) -> Result<Plan, SqlError> {
+        match self.plan(create, params)? {
+            // IF NOT EXISTS
+            exists @ Plan::NoOp { .. } => Ok(exists),
+            create @ (Plan::CreateTable(_)
+            | Plan::CreateTableAs(_)
+            | Plan::CreateTableLike { .. }
+            | Plan::CreateTableFromPrepared { .. }
+            | Plan::CreateMaterializedView(_)
+            | Plan::CreateIndex(_)
+            | Plan::CreateSource(_)
+            | Plan::Ingest(_)) => Ok(Plan::CreateRetaining {
+                create: Arc::new(create),
+                for_us,
+            }),
+            Plan::Alter(_) => Err(unsupported_feature("RETAIN HISTORY of a UNIQUE index")
+                .with_hint("It is a part of its table: set RETAIN HISTORY there.")),
+            _ => Err(SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                "this kind of object has no history",
+            )
+            .with_hint(KINDS_HINT)),
+        }
+    }
+
+    fn alter_retain(
+        &self,
+        kind: ObjectKind,
+        name: &Name,
+        if_exists: bool,
+        for_us: Option<u64>,
+    ) -> Result<Plan, SqlError> {
+        let Some(item) = self.altered(name, kind, if_exists)? else {
+            return Ok(skipped(kind, name));
+        };
+        if !can_retain(item) {
+            let message = format!("\"{}\" has no history of its own", item.name);
+            let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position);
+            return Err(error.with_hint(KINDS_HINT));
+        }
+        let id = item.id;
+        Ok(Plan::Retain { id, kind, for_us })
+    }
+
+    fn retained_us(&self, interval: &str) -> Result<u64, SqlError> {
+        let for_us = self.duration_us("RETAIN HISTORY", interval)?;
+        if for_us > RETAINED_US_MAX {
+            let days = RETAINED_US_MAX / DAY_US;
+            let message = format!("RETAIN HISTORY can be at most {days} days");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+                .with_hint("History is kept in memory. Keep older versions as rows of a table."));
+        }
+        Ok(for_us)
+    }
+}
+
+/// Whether RETAIN HISTORY applies to the item. The rows of sinks and some sources are their progress.
+pub fn can_retain(item: &Item) -> bool {
+    item.plan().is_some() || item.shard().is_some() && !item.has_progress()
+}
+
+/// Adds the item's RETAIN HISTORY to the statement that creates it. The stored text does not have it.
+pub(crate) fn with_retention(catalog: &Catalog, item: &Item, sql: String) -> String {
+    let Some(retention) = catalog.retentions.get(&item.id) else {
+        return sql;
+    };
+    let last = if let ItemKind::Index(index) = &item.kind {
+        let predicate = predicate_of(catalog.rules.of(index.on), item.id);
+        predicate.map(|predicate| format!(" WHERE ({predicate})"))
+    } else {
+        item.query_sql().map(|query| format!(" AS {query}"))
+    };
+    let first = last.and_then(|last| sql.strip_suffix(&last));
+    let (first, last) = sql.split_at(first.map_or(sql.len(), str::len));
+    let interval = interval_text(retention.for_us);
+    format!("{first} WITH (RETAIN HISTORY = FOR '{interval}'){last}")
+}
+
+/// In the largest unit that gives a whole number.
+fn interval_text(us: u64) -> String {
+    let units = [
+        (DAY_US, "day"),
+        (3_600_000_000, "hour"),
+        (60_000_000, "minute"),
+        (1_000_000, "second"),
+        (1000, "millisecond"),
+    ];
+    let whole = units.into_iter().find(|(unit, _)| us.is_multiple_of(*unit));
+    let (unit, name) = whole.unwrap_or((1, "microsecond"));
+    match us / unit {
+        1 => format!("1 {name}"),
+        count => format!("{count} {name}s"),
+    }
+}

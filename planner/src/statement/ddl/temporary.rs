@@ -1,0 +1,156 @@
+//! Temporary tables, views and sequences.
+//!
+//! They are made in the schema of their session. A session has none before its first temporary
+//! object, so that the statement which makes this object also makes the schema.
+
+use crate::session::SessionView;
+use crate::statement::ddl::sequence::text::relations_in;
+use crate::statement::{ParamTypes, Plan, StatementPlanner};
+use catalog::temporary::OnCommit;
+use catalog::{Catalog, Item, ItemKind, Schema};
+use repr::{GlobalId, Level, SchemaId, SqlError, SqlState};
+use std::sync::Arc;
+use syntax::ast::sql::{ObjectName, OnCommit as Clause};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+
+/// What is made for a temporary object, beside the object.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TemporaryPlan {
+    /// The schema of the session, if it has none yet. It is made before the object.
+    pub schema: Option<Schema>,
+    /// What COMMIT does with the table.
+    pub on_commit: Option<OnCommit>,
+}
+
+impl StatementPlanner<'_> {
+    /// Plans a statement that makes an object of this name. `make` is told whether it is a temporary
+    /// one.
+    pub(crate) fn creating(
+        &self,
+        name: &ObjectName,
+        temporary: bool,
+        params: &mut ParamTypes,
+        make: impl FnOnce(&StatementPlanner<'_>, bool, &mut ParamTypes) -> Result<Plan, SqlError>,
+    ) -> Result<Plan, SqlError> {
+        let temporary = temporary || self.session.creates_temporary(&Name::new(name)?);
+        if !temporary || self.session.temporary.is_some() {
+            return make(self, temporary, params);
+        }
+        if self.session.catalog.level < Level(1) {
+            let message = "temporary objects cannot be used until all nodes run this release";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("SHOW NODES lists the version that each node runs."));
+        }
+        // Planned as if the schema was there.
+        let mut catalog = Catalog::clone(self.session.catalog);
+        let id = SchemaId(catalog.next_id);
+        catalog.next_id += 1;
+        let schema = Arc::new(Schema {
+            id,
+            database: self.session.database()?.id,
+            name: Schema::temporary_name(id),
+            owner: self.session.role()?.id,
+        });
+        catalog.schemas.insert(id, Arc::clone(&schema));
+        let session = SessionView {
+            catalog: &catalog,
+            temporary: Some(&schema),
+            ..*self.session
+        };
+        let planner = StatementPlanner {
+            session: &session,
+            needs: self.needs,
+            overriding: self.overriding,
+            ctes: self.ctes,
+            apart: self.apart,
+        };
+        let mut plan = make(&planner, true, params)?;
+        let create = match &mut plan {
+            Plan::CreateTable(create) | Plan::CreateView(create) | Plan::CreateSequence(create) => {
+                Some(create)
+            }
+            Plan::CreateTableAs(create) => Some(&mut create.create),
+            Plan::CreateTableLike { table, .. } => Some(table),
+            _ => None,
+        };
+        if let Some(create) = create {
+            create.temporary.schema = Some(Schema::clone(&schema));
+        }
+        Ok(plan)
+    }
+
+    /// The schema for an object to be created.
+    pub(super) fn schema_of_new(
+        &self,
+        name: &Name,
+        temporary: bool,
+    ) -> Result<&Arc<Schema>, SqlError> {
+        match temporary {
+            true => self.session.temporary_schema_for(name),
+            false => self.session.schema_for(name),
+        }
+    }
+
+    /// Whether one of the items is a temporary one.
+    pub(super) fn are_temporary<'i>(&self, ids: impl IntoIterator<Item = &'i GlobalId>) -> bool {
+        let catalog = self.session.catalog;
+        let items = ids.into_iter().filter_map(|id| catalog.item(*id));
+        let mut schemas = items.map(|item| catalog.temporary_schema_of(item));
+        schemas.any(|schema| schema.is_some())
+    }
+
+    /// Refuses a default that would outlive the sequence that it calls.
+    pub(super) fn check_defaults_last(&self, item: &Item) -> Result<(), SqlError> {
+        let ItemKind::Table(table) = &item.kind else {
+            return Ok(());
+        };
+        if self.session.catalog.temporary_schema_of(item).is_some() {
+            return Ok(());
+        }
+        let defaults = table.defaults.iter();
+        let called: Vec<GlobalId> = defaults.flat_map(|d| relations_in(&d.sql)).collect();
+        match self.are_temporary(&called) {
+            false => Ok(()),
+            true => Err(unsupported_feature(
+                "a temporary sequence in the default of a permanent table",
+            )),
+        }
+    }
+}
+
+/// The ON COMMIT clause of a table.
+pub(super) fn on_commit(
+    clause: Option<&Clause>,
+    temporary: bool,
+) -> Result<Option<OnCommit>, SqlError> {
+    match clause {
+        Some(_) if !temporary => Err(SqlError::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            "ON COMMIT can only be used on temporary tables",
+        )),
+        None | Some(Clause::PreserveRows) => Ok(None),
+        Some(Clause::DeleteRows) => Ok(Some(OnCommit::DeleteRows)),
+        Some(Clause::Drop) => Ok(Some(OnCommit::Drop)),
+    }
+}
+
+/// Refuses to change a schema that ends with its session.
+pub(crate) fn check_lasting(schema: &Schema) -> Result<(), SqlError> {
+    match schema.is_temporary() {
+        false => Ok(()),
+        true => Err(
+            unsupported_feature("changing or dropping the schema of temporary objects")
+                .with_hint("DISCARD TEMP drops the temporary objects of the session."),
+        ),
+    }
+}
+
+/// Refuses to move an item between a session's own schema and one that lasts.
+pub(super) fn check_move(catalog: &Catalog, item: &Item, to: &Schema) -> Result<(), SqlError> {
+    if to.id == item.schema || !to.is_temporary() && catalog.temporary_schema_of(item).is_none() {
+        return Ok(());
+    }
+    let message = "cannot move objects into or out of temporary schemas";
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+}

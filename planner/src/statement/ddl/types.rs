@@ -1,0 +1,325 @@
+//! CREATE, ALTER and DROP of enum types, composite types and domains.
+//!
+//! Each kind of type has its file; what they have in common is here. [`usage`] finds what uses a type.
+
+mod cascade;
+mod composite;
+pub(crate) mod domain;
+mod enumeration;
+pub(super) mod usage;
+
+use super::alter::names::after_type_change;
+use crate::names::is_system_schema;
+use crate::statement::{AlterPlan, Plan, StatementPlanner};
+use cascade::Cascade;
+use catalog::rules::Rule;
+use catalog::types::{TypeKind, UserType};
+use catalog::{Catalog, Item};
+pub use domain::{DomainRule, DomainScan, broken_rule};
+use repr::{GlobalId, Level, Notice, SchemaId, SqlError, SqlState};
+use std::sync::Arc;
+use syntax::ast::sql::{Ident, ObjectName};
+use syntax::ast::{TypeChange, TypeKeyword, TypeStatement, position};
+use syntax::name::Name;
+use syntax::parse::fold;
+
+/// A statement about a type.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TypePlan {
+    pub tag: &'static str,
+    pub notices: Vec<Notice>,
+    pub step: TypeStep,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum TypeStep {
+    Create(UserType),
+    Alter(Box<AlterTypePlan>),
+    Drop {
+        types: Vec<GlobalId>,
+        /// Tables that lose their columns of the types before.
+        tables: Vec<AlterPlan>,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct AlterTypePlan {
+    /// With its new definition.
+    pub ty: UserType,
+    /// Items and rules of tables whose texts name the type or its labels, with their new texts.
+    pub updates: Vec<Item>,
+    pub rules: Vec<(GlobalId, Vec<Rule>)>,
+    /// What dataflows that are to be planned again have in their plans: the value that RENAME VALUE
+    /// changes, or the old name of an attribute.
+    pub renamed: Option<Vec<u8>>,
+    /// What existing values have to satisfy.
+    pub scan: Option<DomainScan>,
+}
+
+impl AlterTypePlan {
+    /// The tables whose rows are checked for a new condition, or searched for a renamed label.
+    pub fn tables_read(&self, catalog: &catalog::Catalog) -> Vec<GlobalId> {
+        let scanned = self.scan.iter().flat_map(|scan| &scan.columns);
+        let mut tables: Vec<GlobalId> = scanned.map(|(table, _)| *table).collect();
+        if self.renamed.is_some() && self.ty.as_enum().is_some() {
+            let stored = catalog.items.values().filter(|item| item.shard().is_some());
+            let with_type = stored.filter(|item| item.has_type(self.ty.id.oid()));
+            tables.extend(with_type.map(|item| item.id));
+        }
+        tables
+    }
+}
+
+impl TypePlan {
+    fn create(tag: &'static str, ty: UserType) -> Plan {
+        Plan::Type(Box::new(TypePlan {
+            tag,
+            notices: vec![],
+            step: TypeStep::Create(ty),
+        }))
+    }
+}
+
+impl AlterTypePlan {
+    fn of(ty: UserType) -> AlterTypePlan {
+        AlterTypePlan {
+            ty,
+            updates: vec![],
+            rules: vec![],
+            renamed: None,
+            scan: None,
+        }
+    }
+}
+
+fn alter_tag(kind: TypeKeyword) -> &'static str {
+    match kind {
+        TypeKeyword::Type => "ALTER TYPE",
+        TypeKeyword::Domain => "ALTER DOMAIN",
+    }
+}
+
+fn drop_tag(kind: TypeKeyword) -> &'static str {
+    match kind {
+        TypeKeyword::Type => "DROP TYPE",
+        TypeKeyword::Domain => "DROP DOMAIN",
+    }
+}
+
+impl<'a> StatementPlanner<'a> {
+    pub(crate) fn type_statement(&self, statement: &TypeStatement) -> Result<Plan, SqlError> {
+        match statement {
+            TypeStatement::CreateEnum { name, labels } => {
+                self.check_types_known()?;
+                self.create_enum(name, labels)
+            }
+            TypeStatement::CreateComposite { name, attributes } => {
+                self.check_types_known()?;
+                self.create_composite(name, attributes)
+            }
+            TypeStatement::CreateDomain {
+                name,
+                base,
+                options,
+            } => {
+                self.check_types_known()?;
+                self.create_domain(name, base, options)
+            }
+            TypeStatement::Alter { kind, name, change } => self.alter_type(*kind, name, change),
+            TypeStatement::Drop {
+                kind,
+                if_exists,
+                names,
+                cascade,
+            } => self.drop_types(*kind, *if_exists, names, *cascade),
+        }
+    }
+
+    /// Types of users are stored from feature level 1 on.
+    fn check_types_known(&self) -> Result<(), SqlError> {
+        if self.session.catalog.level >= Level(1) {
+            return Ok(());
+        }
+        let message = "types cannot be created until all nodes run this release";
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("SHOW NODES lists the version that each node runs."))
+    }
+
+    /// The schema and the name of a new type.
+    fn new_type(&self, name: &ObjectName) -> Result<(SchemaId, String), SqlError> {
+        let name = Name::new(name)?;
+        let schema = self.session.schema_for(&name)?.id;
+        self.check_type_free(schema, &name.name)?;
+        Ok((schema, name.name))
+    }
+
+    /// Each relation has a type of its name, so their names must differ.
+    fn check_type_free(&self, schema: SchemaId, name: &str) -> Result<(), SqlError> {
+        let catalog = self.session.catalog;
+        let taken = catalog.types.by_name(schema, name).is_some()
+            || catalog.item_by_name(schema, name).is_some();
+        match taken {
+            true => Err(type_exists(name)),
+            false => Ok(()),
+        }
+    }
+
+    /// The type that a name means; 42809 if it is of the wrong kind.
+    pub(crate) fn named_type(
+        &self,
+        kind: TypeKeyword,
+        name: &Name,
+    ) -> Result<&'a Arc<UserType>, SqlError> {
+        let Some(ty) = self.session.find_type(name)? else {
+            return Err(SqlError::type_not_found(&name.to_string()));
+        };
+        if kind == TypeKeyword::Domain && ty.as_domain().is_none() {
+            let message = format!("\"{}\" is not a domain", ty.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        Ok(ty)
+    }
+
+    fn alter_type(
+        &self,
+        kind: TypeKeyword,
+        name: &ObjectName,
+        change: &TypeChange,
+    ) -> Result<Plan, SqlError> {
+        let ty = self.named_type(kind, &Name::new(name)?)?;
+        // Also if it turns out that there is nothing to do.
+        (self.session.guard()?).check_owner(catalog::Subject::Type(ty.id))?;
+        let mut changed = UserType::clone(ty);
+        let mut notices = vec![];
+        let alter = match change {
+            TypeChange::Owner(owner) => {
+                changed.owner = self.owner_named(owner)?;
+                AlterTypePlan::of(changed)
+            }
+            TypeChange::Rename(to) => {
+                changed.name = fold(to);
+                self.check_type_free(changed.schema, &changed.name)?;
+                self.renamed_type(ty, changed)?
+            }
+            TypeChange::SetSchema(to) => {
+                changed.schema = self.target_schema(to)?;
+                if changed.schema != ty.schema {
+                    self.check_type_free(changed.schema, &changed.name)?;
+                }
+                self.renamed_type(ty, changed)?
+            }
+            other => match &ty.kind {
+                TypeKind::Enum(labels) => {
+                    match self.alter_enum(ty, labels, other, &mut notices)? {
+                        Some(alter) => alter,
+                        None => {
+                            let tag = alter_tag(kind).to_owned();
+                            return Ok(Plan::NoOp { tag, notices });
+                        }
+                    }
+                }
+                TypeKind::Domain(domain) => self.alter_domain(ty, domain, other, &mut notices)?,
+                TypeKind::Composite(old) => self.alter_composite(ty, old, other, &mut notices)?,
+            },
+        };
+        Ok(Plan::Type(Box::new(TypePlan {
+            tag: alter_tag(kind),
+            notices,
+            step: TypeStep::Alter(Box::new(alter)),
+        })))
+    }
+
+    fn target_schema(&self, to: &Ident) -> Result<SchemaId, SqlError> {
+        let name = fold(to);
+        if is_system_schema(&name) {
+            let message = format!("permission denied for schema {name}");
+            return Err(
+                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(position(to.span))
+            );
+        }
+        Ok(self.session.schema(&name)?.id)
+    }
+
+    /// Gives a type another name, also where texts have it.
+    fn renamed_type(&self, old: &UserType, mut new: UserType) -> Result<AlterTypePlan, SqlError> {
+        let name = new.name.clone();
+        match &mut new.kind {
+            TypeKind::Enum(ty) => Arc::make_mut(ty).name = name,
+            TypeKind::Composite(ty) => Arc::make_mut(ty).name = name,
+            TypeKind::Domain(_) => {}
+        }
+        self.with_texts(new, &old.name, |_| true)
+    }
+
+    /// The change of a type with everything whose text has the word and means the type or a label by it.
+    fn with_texts(
+        &self,
+        new: UserType,
+        word: &str,
+        is_meant: impl Fn(&UserType) -> bool,
+    ) -> Result<AlterTypePlan, SqlError> {
+        let before = self.session.catalog;
+        let mut after = Catalog::clone(before);
+        after.change_type(&Arc::new(new.clone()));
+        let (updates, rules) = after_type_change(before, &after, word, is_meant)?;
+        Ok(AlterTypePlan {
+            updates,
+            rules,
+            ..AlterTypePlan::of(new)
+        })
+    }
+
+    fn drop_types(
+        &self,
+        kind: TypeKeyword,
+        if_exists: bool,
+        names: &[ObjectName],
+        cascade: bool,
+    ) -> Result<Plan, SqlError> {
+        let (mut ids, mut notices) = (vec![], vec![]);
+        for name in names {
+            let name = Name::new(name)?;
+            match self.named_type(kind, &name) {
+                Ok(ty) if ids.contains(&ty.id) => {}
+                Ok(ty) => ids.push(ty.id),
+                Err(error)
+                    if if_exists
+                        && (error.is_missing_object()
+                            || error.sqlstate == SqlState::INVALID_SCHEMA_NAME) =>
+                {
+                    let message = format!("{}, skipping", error.message);
+                    notices.push(Notice::plain(message));
+                }
+                Err(mut error) => {
+                    error.position = None;
+                    return Err(error);
+                }
+            }
+        }
+        let cascaded = match cascade {
+            true => self.cascade(&mut ids, &mut notices)?,
+            false => Cascade::default(),
+        };
+        self.check_types_unused(&ids, &cascaded.freed, cascade)?;
+        let tag = drop_tag(kind);
+        if ids.is_empty() {
+            let tag = tag.to_owned();
+            return Ok(Plan::NoOp { tag, notices });
+        }
+        Ok(Plan::Type(Box::new(TypePlan {
+            tag,
+            notices,
+            step: TypeStep::Drop {
+                types: ids,
+                tables: cascaded.tables,
+            },
+        })))
+    }
+}
+
+pub(super) fn type_exists(name: &str) -> SqlError {
+    SqlError::new(
+        SqlState::DUPLICATE_OBJECT,
+        format!("type \"{name}\" already exists"),
+    )
+}

@@ -1,0 +1,443 @@
+//! CREATE VIEW and CREATE MATERIALIZED VIEW.
+
+use super::temporary::TemporaryPlan;
+use crate::lower::lower;
+use crate::plans::visit_scalars;
+use crate::query::{NameUse, NaturalUse, QueryPlanner};
+use crate::statement::definition::stored::plan_query;
+use crate::statement::{CreateDataflowPlan, CreateItemPlan, Plan, StatementPlanner};
+use crate::types::coerce::Rewritten;
+use catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View};
+use plan::scalar::Unmaterializable;
+use plan::scalar::func::{JsonRows, lists_labels, quote_literal};
+use plan::{Mir, ScalarExpr, TableFunc};
+use repr::{GlobalId, Notice, RelationDesc, SqlError, SqlState, SqlType};
+use std::collections::BTreeSet;
+use syntax::ast::{CreateView, position};
+use syntax::error::unsupported_feature;
+use syntax::name::Name;
+use syntax::parse::fold;
+
+impl StatementPlanner<'_> {
+    pub(crate) fn create_view(
+        &self,
+        create: &CreateView,
+        temporary: bool,
+    ) -> Result<Plan, SqlError> {
+        if temporary && create.materialized {
+            return Err(unsupported_feature("a temporary materialized view"));
+        }
+        let name = Name::new(&create.name)?;
+        let schema = self.schema_of_new(&name, temporary)?;
+        let tag = match create.materialized {
+            true => "CREATE MATERIALIZED VIEW",
+            false => "CREATE VIEW",
+        };
+        let existing = self.session.catalog.item_by_name(schema.id, &name.name);
+        let replaced = match (existing, create.or_replace) {
+            (Some(old), true) => {
+                if create.materialized || !matches!(old.kind, ItemKind::View(_)) {
+                    return Err(unsupported_feature(
+                        "OR REPLACE of anything but a plain view",
+                    ));
+                }
+                Some(old)
+            }
+            (_, _) => {
+                if let Some(plan) = self.check_free(schema.id, &name, create.if_not_exists, tag)? {
+                    return Ok(plan);
+                }
+                None
+            }
+        };
+        let planner = QueryPlanner::of_definition(self.session);
+        let (hir, mut desc) = planner.root_relation(&create.query)?;
+        if planner.is_random() {
+            // The view would mean something else each time it is used.
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use random() in a view",
+            )
+            .with_detail("Its value is drawn once for a statement that is run.")
+            .with_hint("Call it in the queries that read the view."));
+        }
+        let query_sql = independent_text(&create.query_text, create.query_start, &planner)?;
+        let mir = match create.materialized {
+            // What is maintained is what the stored text means: a query may compute the view from that.
+            true => plan_query(self.session.catalog, self.session.database, &query_sql)?,
+            false => lower(hir)?,
+        };
+        name_columns(&mut desc, create)?;
+        for column in &desc.types {
+            crate::plans::level::check_type(&column.ty, self.session.catalog.level)?;
+        }
+        let depends_on: BTreeSet<GlobalId> = mir
+            .depends_on()
+            .into_iter()
+            .filter(|id| id.is_user())
+            .collect();
+        if !schema.is_temporary() && self.are_temporary(&depends_on) {
+            return self.create_view_of_temporary(create, &name);
+        }
+        let id = replaced.map_or(GlobalId(self.session.catalog.next_id), |old| old.id);
+        if depends_on.contains(&id) || self.reaches(&depends_on, id) {
+            return Err(SqlError::new(
+                SqlState::INVALID_OBJECT_DEFINITION,
+                format!(
+                    "infinite recursion detected in rules for relation \"{}\"",
+                    name.name
+                ),
+            ));
+        }
+        let columns: Vec<Column> = desc
+            .columns()
+            .map(|(name, ty)| Column {
+                name: name.to_owned(),
+                ty: ty.ty.clone(),
+                nullable: ty.nullable,
+            })
+            .collect();
+        if let Some(old) = replaced {
+            check_replacement(old, &columns)?;
+            let maintained = |item: &&std::sync::Arc<Item>| item.plan().is_some();
+            let items = self.session.catalog.items.values();
+            if items
+                .filter(maintained)
+                .any(|item| self.reaches(&item.depends_on, id))
+            {
+                self.check_materializable(&mir)?;
+                // Dataflows begin to read the new inputs at once.
+                for input in &depends_on {
+                    self.needs.borrow_mut().read_by(old, *input);
+                }
+            }
+        }
+        let kind = match create.materialized {
+            false => ItemKind::View(View { columns, query_sql }),
+            true => {
+                self.check_materializable(&mir)?;
+                self.needs.borrow_mut().extend(&planner.take_needs());
+                let cluster = create.cluster.as_ref().map(fold);
+                ItemKind::MaterializedView(MaterializedView {
+                    columns,
+                    query_sql,
+                    plan: empty_plan(self.session.cluster(cluster.as_deref())?.id),
+                    arranged_by: vec![],
+                    unique_keys: vec![],
+                })
+            }
+        };
+        let mut item = Item {
+            id,
+            schema: schema.id,
+            name: name.name,
+            owner: replaced.map_or(self.session.role()?.id, |old| old.owner),
+            create_sql: String::new(),
+            depends_on,
+            version: 1,
+            kind,
+        };
+        item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
+        Ok(match create.materialized {
+            true => Plan::CreateMaterializedView(CreateDataflowPlan { item, mir, desc }),
+            false => Plan::CreateView(CreateItemPlan {
+                item,
+                rules: vec![],
+                replaces: replaced.map(|old| old.id),
+                notices: vec![],
+                with: vec![],
+                temporary: TemporaryPlan::default(),
+            }),
+        })
+    }
+
+    /// A view ends with the temporary relations that it reads.
+    fn create_view_of_temporary(&self, create: &CreateView, name: &Name) -> Result<Plan, SqlError> {
+        if create.materialized {
+            let message = "materialized views must not use temporary tables or views";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        let mut plan = self.create_view(create, true)?;
+        if let Plan::CreateView(create) = &mut plan {
+            let message = format!("view \"{}\" will be a temporary view", name.name);
+            create.notices.push(Notice::plain(message));
+        }
+        Ok(plan)
+    }
+
+    /// Whether one of the items depends on `id`, transitively.
+    fn reaches(&self, from: &BTreeSet<GlobalId>, id: GlobalId) -> bool {
+        let mut seen: BTreeSet<GlobalId> = from.clone();
+        let mut queue: Vec<GlobalId> = from.iter().copied().collect();
+        while let Some(next) = queue.pop() {
+            if next == id {
+                return true;
+            }
+            for dependency in self
+                .session
+                .catalog
+                .item(next)
+                .iter()
+                .flat_map(|i| &i.depends_on)
+            {
+                if seen.insert(*dependency) {
+                    queue.push(*dependency);
+                }
+            }
+        }
+        false
+    }
+
+    /// A maintained dataflow reads durable collections, and nothing of the session that made it.
+    pub(super) fn check_materializable(&self, mir: &Mir) -> Result<(), SqlError> {
+        check_scalars(mir)?;
+        for id in mir.depends_on() {
+            if let Some(builtin) = crate::builtin::by_id(id) {
+                let message = format!(
+                    "cannot materialize a query over the system relation \"{}.{}\"",
+                    builtin.schema, builtin.name
+                );
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            let Some(item) = self.session.catalog.item(id) else {
+                continue;
+            };
+            if let ItemKind::View(view) = &item.kind {
+                let inner =
+                    crate::statement::plan_stored_query(self.session.catalog, id, &view.query_sql)?;
+                self.check_materializable(&inner)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Refuses values that change from statement to statement; `mz_now()` may become a temporal filter.
+fn check_scalars(mir: &Mir) -> Result<(), SqlError> {
+    let (mut found, mut labels) = (None, false);
+    mir.visit(&mut |node| {
+        visit_scalars(node, &mut |scalar| {
+            scalar.visit(&mut |e| {
+                if let ScalarExpr::Unmaterializable(value) = e
+                    && *value != Unmaterializable::MzNow
+                {
+                    found = Some(function_name(value));
+                }
+                if let ScalarExpr::Call { func, ty, .. } = e {
+                    labels |= lists_labels(func.name()) || reads_labels(func.name(), ty);
+                    if func.def().reads_catalog {
+                        found = Some(func.name());
+                    }
+                }
+            });
+        });
+        if let Mir::FlatMap {
+            func: TableFunc::Json(JsonRows::Record { columns, .. }),
+            ..
+        } = node
+        {
+            labels |= columns.iter().any(|column| column.ty.as_enum().is_some());
+        }
+    });
+    if labels {
+        // The dataflow would not know labels that are added later.
+        let what =
+            "a materialized view that reads values of an enum type from text, or lists its labels,";
+        return Err(unsupported_feature(what)
+            .with_hint("Compare the text instead: write the enum value as status::text."));
+    }
+    match found {
+        None => Ok(()),
+        Some(name) => Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot materialize call to {name}")).with_hint(
+            "Its value depends on the session or the statement. For the current time use mz_now() in a WHERE clause.",
+        )),
+    }
+}
+
+/// Whether the function makes values of an enum type from something else.
+fn reads_labels(func: &str, ty: &SqlType) -> bool {
+    ty.as_enum().is_some() && (func == "text_to_value" || func.contains("json"))
+}
+
+fn function_name(value: &Unmaterializable) -> &'static str {
+    match value {
+        Unmaterializable::MzNow => "mz_now",
+        Unmaterializable::Now => "now",
+        Unmaterializable::CurrentDatabase => "current_database",
+        Unmaterializable::CurrentUser => "current_user",
+        Unmaterializable::SessionUser => "session_user",
+        Unmaterializable::CurrentSchema => "current_schema",
+        Unmaterializable::CurrentSchemas { .. } => "current_schemas",
+        Unmaterializable::Version => "version",
+        Unmaterializable::BackendPid => "pg_backend_pid",
+        Unmaterializable::Setting(_) => "current_setting",
+        Unmaterializable::Random { .. } => "random",
+        Unmaterializable::SequenceNumber { sequence: None } => "lastval",
+        Unmaterializable::SequenceNumber { sequence: Some(_) } => "currval",
+    }
+}
+
+/// A plan that is still to be made.
+pub(super) fn empty_plan(cluster: repr::ClusterId) -> StoredPlan {
+    StoredPlan {
+        cluster,
+        bytes: vec![],
+        hash: 0,
+        shards: BTreeSet::new(),
+        as_of: 0,
+    }
+}
+
+/// The text of a planned definition as it means the same to every session: relations are named with their schema, and constants that
+/// depend on settings (`'2024-01-01 00:00'::timestamptz`) have the form that the default ones understand. `start` is the position of the
+/// text's first character.
+pub(crate) fn independent_text(
+    text: &str,
+    start: usize,
+    planner: &QueryPlanner<'_>,
+) -> Result<String, SqlError> {
+    let mut uses = planner.take_uses();
+    let rewritten = planner.take_rewritten();
+    if !rewritten.is_empty() {
+        let places = syntax::parse::token_places(text)?;
+        for Rewritten { position, text } in rewritten.into_iter().rev() {
+            if position == 0 {
+                return Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    format!("a constant that means {} has no type of its own", quote_literal(&text)),
+                )
+                .with_hint("What it means depends on the session's settings. Write its type with it, as in DATE '2024-12-25'."));
+            }
+            let first = (position + 1).saturating_sub(start);
+            if let Some(after) = places.get(&first) {
+                uses.push(NameUse {
+                    start: position,
+                    end: after + start - 1,
+                    full_name: quote_literal(&text),
+                });
+            }
+        }
+    }
+    uses.extend(without_natural(text, start, planner.take_naturals()));
+    Ok(replaced(text, start, uses))
+}
+
+/// The changes that turn NATURAL joins into such with a condition.
+fn without_natural(text: &str, start: usize, naturals: Vec<NaturalUse>) -> Vec<NameUse> {
+    const NATURAL: &str = "natural";
+    let chars: Vec<char> = text.chars().map(|c| c.to_ascii_lowercase()).collect();
+    let mut changes = vec![];
+    for natural in naturals {
+        let before = natural.start.saturating_sub(start).min(chars.len());
+        let is_word = |place: &usize| {
+            let word = chars[*place..before].iter().take(NATURAL.len());
+            word.copied().eq(NATURAL.chars())
+        };
+        let Some(place) = (0..before).rev().find(is_word) else {
+            continue;
+        };
+        let word = start + place;
+        changes.push(NameUse {
+            start: word,
+            // With the space after it.
+            end: word + NATURAL.len() + 1,
+            full_name: String::new(),
+        });
+        changes.push(NameUse {
+            start: natural.end,
+            end: natural.end,
+            full_name: format!(" {}", natural.condition),
+        });
+    }
+    changes
+}
+
+/// The text with other words in some places.
+fn replaced(text: &str, start: usize, mut uses: Vec<NameUse>) -> String {
+    uses.sort_by_key(|u| u.start);
+    uses.dedup();
+    let chars: Vec<char> = text.chars().collect();
+    let mut out = String::with_capacity(text.len());
+    let mut done = 0;
+    for name in uses {
+        let (Some(from), Some(to)) = (name.start.checked_sub(start), name.end.checked_sub(start))
+        else {
+            continue;
+        };
+        if from < done || to > chars.len() {
+            continue;
+        }
+        out.extend(&chars[done..from]);
+        out.push_str(&name.full_name);
+        done = to;
+    }
+    out.extend(&chars[done..]);
+    out
+}
+
+/// Applies the view's own column names.
+fn name_columns(desc: &mut RelationDesc, create: &CreateView) -> Result<(), SqlError> {
+    if create.columns.len() > desc.arity() {
+        let what = if create.materialized {
+            "CREATE MATERIALIZED VIEW"
+        } else {
+            "CREATE VIEW"
+        };
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            format!("{what} specifies more column names than columns"),
+        ));
+    }
+    for (name, ident) in desc.names.iter_mut().zip(&create.columns) {
+        *name = fold(ident);
+    }
+    for (i, name) in desc.names.iter().enumerate() {
+        if desc.names[..i].contains(name) {
+            let at = create.columns.get(i).map_or(0, |c| position(c.span));
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_COLUMN,
+                format!("column \"{name}\" specified more than once"),
+            )
+            .at(at));
+        }
+    }
+    if let Some((name, _)) = desc.columns().find(|(_, ty)| ty.ty == SqlType::Void) {
+        return Err(SqlError::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            format!("column \"{name}\" has pseudo-type void"),
+        ));
+    }
+    Ok(())
+}
+
+/// OR REPLACE may only add columns at the end.
+fn check_replacement(old: &Item, columns: &[Column]) -> Result<(), SqlError> {
+    let Some(before) = old.columns() else {
+        return Ok(());
+    };
+    if before.len() > columns.len() {
+        return Err(SqlError::new(
+            SqlState::INVALID_TABLE_DEFINITION,
+            "cannot drop columns from view",
+        ));
+    }
+    for (old, new) in before.iter().zip(columns) {
+        if old.name != new.name {
+            let message = format!(
+                "cannot change name of view column \"{}\" to \"{}\"",
+                old.name, new.name
+            );
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        if old.ty != new.ty {
+            let message = format!(
+                "cannot change data type of view column \"{}\" from {} to {}",
+                old.name,
+                old.ty.pg_name(),
+                new.ty.pg_name()
+            );
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+    }
+    Ok(())
+}

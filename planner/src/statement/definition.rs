@@ -1,0 +1,6 @@
+//! Definitions as the catalog keeps them and as clients are shown them.
+
+pub mod declared;
+pub(super) mod method;
+pub mod shown;
+pub mod stored;

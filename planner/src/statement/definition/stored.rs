@@ -1,0 +1,314 @@
+//! Definitions that the catalog keeps as SQL, planned again.
+
+use crate::hir::{Hir, HirScalar};
+use crate::lower::{lower, lower_scalar};
+use crate::names::{Relation, item_desc};
+use crate::query::mentions::Mentions;
+use crate::query::{QueryPlanner, desc_scope, relation_hir};
+use crate::scope::Scope;
+use crate::session::{NoSettings, SessionView};
+use crate::statement::ddl::sequence::column::next_number;
+use crate::statement::ddl::sequence::text::sequence_of;
+use crate::types::cast::CastContext;
+use crate::types::coerce::Typed;
+use catalog::{Catalog, ItemKind};
+use plan::scalar::EvalCtx;
+use plan::{Mir, ScalarExpr};
+use repr::{ColumnType, GlobalId, RelationDesc, SchemaId, SqlError, SqlType};
+
+/// The database of an item; none if there is no such item.
+fn database_of(catalog: &Catalog, id: GlobalId) -> &str {
+    let schema = catalog
+        .item(id)
+        .and_then(|item| catalog.schemas.get(&item.schema));
+    let database = schema.and_then(|s| catalog.databases.get(&s.database));
+    database.map_or("", |d| d.name.as_str())
+}
+
+/// Runs `f` in a session that sees names only with their schema, and has the default settings.
+pub(crate) fn stored_session<T>(
+    catalog: &Catalog,
+    database: &str,
+    f: impl FnOnce(&SessionView<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let eval = EvalCtx::default();
+    let session = SessionView {
+        catalog,
+        database,
+        search_path: &[],
+        temporary: None,
+        current_user: "",
+        session_user: "",
+        cluster: "",
+        backend_pid: 0,
+        version: "",
+        eval: &eval,
+        settings: &NoSettings,
+    };
+    // Positions would be those of a text that the user does not see.
+    f(&session).map_err(|mut e| {
+        e.position = None;
+        e
+    })
+}
+
+/// [`stored_session`] for the text of a view.
+pub(crate) fn stored_view_session<T>(
+    catalog: &Catalog,
+    view: GlobalId,
+    f: impl FnOnce(&SessionView<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    stored_session(catalog, database_of(catalog, view), f)
+}
+
+/// The query of a view or a materialized view. Relations in it are named with their schema. Its columns are those that the view was stored with, and have the same
+/// types: an older release may have found others, and whatever reads the view relies on them.
+pub fn plan_stored_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Mir, SqlError> {
+    let view = catalog.item(id).and_then(|item| item_desc(item));
+    let database = database_of(catalog, id);
+    plan_as(
+        catalog,
+        database,
+        sql,
+        &view.unwrap_or_default(),
+        ViewReadOptions::default(),
+    )
+}
+
+/// As [`plan_stored_query`]. The columns of a plain view are followed by the sort keys that are not among them. `any_time`: for a statement
+/// with AS OF, whose plan must rely on no constraint.
+pub fn plan_ordered_query(
+    catalog: &Catalog,
+    id: GlobalId,
+    sql: &str,
+    any_time: bool,
+) -> Result<Mir, SqlError> {
+    let item = catalog.item(id);
+    let is_plain = item.is_some_and(|item| matches!(item.kind, ItemKind::View(_)));
+    let view = item.and_then(|item| item_desc(item)).unwrap_or_default();
+    let reading = ViewReadOptions {
+        with_sort_keys: is_plain,
+        any_time,
+    };
+    plan_as(catalog, database_of(catalog, id), sql, &view, reading)
+}
+
+/// How a view is read: see [`plan_ordered_query`].
+#[derive(Clone, Copy, Default)]
+struct ViewReadOptions {
+    with_sort_keys: bool,
+    any_time: bool,
+}
+
+/// The text of a stored query with its stars written out: release 0.1.0 stored them. It means the same when what it reads gets more columns.
+pub fn lasting_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String, SqlError> {
+    let query = syntax::parse::parse_query(sql)?;
+    stored_session(catalog, database_of(catalog, id), |session| {
+        let planner = QueryPlanner::of_stored_definition(session);
+        planner.root_relation(&query)?;
+        crate::statement::ddl::view::independent_text(sql, 1, &planner)
+    })
+}
+
+/// What the text of a stored query names.
+pub fn mentions_of_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Mentions, SqlError> {
+    let query = syntax::parse::parse_query(sql)?;
+    stored_session(catalog, database_of(catalog, id), |session| {
+        let planner = QueryPlanner::of_stored(session).with_mentions();
+        planner.root_relation(&query)?;
+        Ok(planner.take_mentions())
+    })
+}
+
+/// What an expression over the columns of a relation names.
+pub fn mentions_of_expr(catalog: &Catalog, on: GlobalId, sql: &str) -> Result<Mentions, SqlError> {
+    let expr = syntax::parse::parse_expr(sql)?;
+    let Some(item) = catalog.item(on) else {
+        return Err(SqlError::relation_not_found(&on.to_string()));
+    };
+    let (_, scope) = relation_hir(&Relation::Item(item), "")?;
+    stored_session(catalog, database_of(catalog, on), |session| {
+        let planner = QueryPlanner::of_stored(session).with_mentions();
+        planner.mention_scope(&scope, 0..0, false);
+        planner.scalar(&expr, &scope, "index expressions")?;
+        Ok(planner.take_mentions())
+    })
+}
+
+/// As [`plan_stored_query`], for a view that is about to be stored.
+pub(crate) fn plan_query(catalog: &Catalog, database: &str, sql: &str) -> Result<Mir, SqlError> {
+    plan_as(
+        catalog,
+        database,
+        sql,
+        &RelationDesc::default(),
+        ViewReadOptions::default(),
+    )
+}
+
+fn plan_as(
+    catalog: &Catalog,
+    database: &str,
+    sql: &str,
+    stored: &RelationDesc,
+    reading: ViewReadOptions,
+) -> Result<Mir, SqlError> {
+    let query = syntax::parse::parse_query(sql)?;
+    stored_session(catalog, database, |session| {
+        let planner = QueryPlanner::of_stored(session);
+        if reading.any_time {
+            planner.read_at_any_time();
+        }
+        let (mut hir, scope) = planner.ordered_relation(&query)?;
+        let desc = scope.named_columns();
+        let width = scope.columns.len();
+        let columns = match stored.arity() > 0 && desc.arity() > stored.arity() {
+            true => stored_columns(&desc, stored),
+            false if reading.with_sort_keys => (0..width).collect(),
+            false => (0..desc.arity()).collect(),
+        };
+        let types = columns.iter().map(|c| scope.columns[*c].ty.clone());
+        let types: Vec<ColumnType> = types.collect();
+        if !columns.iter().copied().eq(0..width) {
+            hir = hir.project(columns);
+        }
+        lower(cast_columns(&planner, hir, &types, &stored.types)?)
+    })
+}
+
+/// The view's own columns where a star has come to stand for more: release 0.1.0 let views grow below one.
+fn stored_columns(desc: &RelationDesc, stored: &RelationDesc) -> Vec<usize> {
+    let place = |name: &String| desc.names.iter().position(|n| n == name);
+    let by_name: Option<Vec<usize>> = stored.names.iter().map(place).collect();
+    by_name.unwrap_or_else(|| (0..stored.arity()).collect())
+}
+
+/// Casts the columns of a relation that have another type than wanted. Modifiers do not count.
+fn cast_columns(
+    planner: &QueryPlanner<'_>,
+    hir: Hir,
+    types: &[ColumnType],
+    wanted: &[ColumnType],
+) -> Result<Hir, SqlError> {
+    let mut outputs: Vec<usize> = (0..types.len()).collect();
+    let mut casts = vec![];
+    for (i, (own, wanted)) in types.iter().zip(wanted).enumerate() {
+        let is_row = matches!(wanted.ty, SqlType::Record(_));
+        if is_row || own.ty.same_base(&wanted.ty) {
+            continue;
+        }
+        let column = Typed::new(HirScalar::column(i), own.ty.clone());
+        let coercer = planner.coercer();
+        let cast = coercer.coerce(column, &wanted.ty, CastContext::Assignment)?;
+        outputs[i] = types.len() + casts.len();
+        casts.push(cast);
+    }
+    Ok(match casts.is_empty() {
+        true => hir,
+        false => hir.map(casts).project(outputs),
+    })
+}
+
+/// Runs `f` with a planner for the stored expressions of an object in a schema.
+pub(crate) fn schema_planner<T>(
+    catalog: &Catalog,
+    schema: SchemaId,
+    f: impl FnOnce(&QueryPlanner<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let schema = catalog.schemas.get(&schema);
+    let database = schema.and_then(|schema| catalog.databases.get(&schema.database));
+    let database = database.map_or("", |database| database.name.as_str());
+    stored_session(catalog, database, |session| {
+        f(&QueryPlanner::of_stored(session))
+    })
+}
+
+/// What the default of a column of this type names.
+pub(crate) fn mentions_of_default(
+    catalog: &Catalog,
+    table: GlobalId,
+    sql: &str,
+    ty: &SqlType,
+) -> Result<Mentions, SqlError> {
+    let expr = syntax::parse::parse_expr(sql)?;
+    stored_session(catalog, database_of(catalog, table), |session| {
+        let planner = QueryPlanner::of_stored(session).with_mentions();
+        let typed = planner.scalar_for(&expr, &Scope::default(), "DEFAULT expressions", ty)?;
+        let coercer = planner.coercer();
+        coercer.coerce(typed, ty, CastContext::Assignment)?;
+        Ok(planner.take_mentions())
+    })
+}
+
+/// Runs `f` with a planner for the stored expressions of a table.
+pub(crate) fn stored_planner<T>(
+    catalog: &Catalog,
+    table: GlobalId,
+    f: impl FnOnce(&QueryPlanner<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    stored_session(catalog, database_of(catalog, table), |session| {
+        f(&QueryPlanner::of_stored(session))
+    })
+}
+
+/// An expression over the columns of a relation: an index key.
+pub fn plan_stored_expr(
+    catalog: &Catalog,
+    on: GlobalId,
+    sql: &str,
+) -> Result<ScalarExpr, SqlError> {
+    let expr = syntax::parse::parse_expr(sql)?;
+    let Some(item) = catalog.item(on) else {
+        return Err(SqlError::relation_not_found(&on.to_string()));
+    };
+    let desc = item_desc(item).unwrap_or_default();
+    let scope = desc_scope(&desc, None, Relation::Item(item).name());
+    stored_session(catalog, database_of(catalog, on), |session| {
+        let planner = QueryPlanner::of_stored(session);
+        let typed = planner.scalar(&expr, &scope, "index expressions")?;
+        let typed = planner.coercer().concrete(typed)?;
+        lower_scalar(typed.expr, &desc.types)
+    })
+}
+
+/// The text of an expression that a definition keeps, as it means the same to every session. `plan` plans it as it is used.
+pub(crate) fn independent_expr<'a>(
+    session: &'a SessionView<'a>,
+    sql: String,
+    plan: impl FnOnce(&QueryPlanner<'a>, &syntax::ast::sql::Expr) -> Result<(), SqlError>,
+) -> Result<String, SqlError> {
+    let planner = QueryPlanner::of_definition(session);
+    // Places are those in this text, not in the statement.
+    plan(&planner, &syntax::parse::parse_expr(&sql)?)?;
+    crate::statement::ddl::view::independent_text(&sql, 1, &planner)
+}
+
+/// The default of a column, as a value of the column's type, in a statement that `statement` plans.
+pub(crate) fn plan_default(
+    statement: &QueryPlanner<'_>,
+    session: &SessionView<'_>,
+    sql: &str,
+    ty: &repr::SqlType,
+) -> Result<crate::hir::HirScalar, SqlError> {
+    if let Some(sequence) = sequence_of(sql) {
+        return next_number(statement, sequence, ty);
+    }
+    let expr = syntax::parse::parse_expr(sql)?;
+    // Constants are what they were when the default was made; functions go by the session that runs the plan.
+    let eval = EvalCtx::default();
+    let session = SessionView {
+        eval: &eval,
+        ..*session
+    };
+    let planner = QueryPlanner::of_stored(&session);
+    planner.count_calls_from(statement);
+    let typed = planner.scalar_for(&expr, &Scope::default(), "DEFAULT expressions", ty)?;
+    statement.count_calls_from(&planner);
+    planner
+        .coercer()
+        .coerce(typed, ty, crate::types::CastContext::Assignment)
+        .map_err(|mut e| {
+            e.position = None;
+            e
+        })
+}

@@ -1,0 +1,278 @@
+//! WITH before a statement that changes rows, and WITH queries that change or lock rows.
+
+use super::given::{is_given, returned_by};
+use crate::query::with::recursive::{mentions, terms as recursive_terms};
+use crate::query::{GivenRows, StatementCtes, check_names};
+use crate::statement::{ParamTypes, Plan, RecursionPlan, StatementPlanner, WithPlan, WrittenPlan};
+use plan::Mir;
+use plan::mir::Id;
+use repr::error::Cause;
+use repr::{GlobalId, RelationDesc, SqlError, SqlState};
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use syntax::ast::sql::{self, Cte, Query, SetExpr, Statement as SqlStatement};
+use syntax::ast::{QueryStatement, Statement, With, position};
+use syntax::error::unsupported_feature;
+use syntax::parse::rewrite::hoist::{Apart, TAKEN, apart, is_apart, query_of};
+use syntax::parse::{fold, parse_query};
+
+impl StatementPlanner<'_> {
+    /// Plans a statement whose subqueries lock something, so that each of them runs once, before it.
+    pub(crate) fn in_parts(
+        &self,
+        statement: &Statement,
+        params: &mut ParamTypes,
+        mut refused: SqlError,
+    ) -> Result<Plan, SqlError> {
+        let planner = StatementPlanner {
+            apart: true,
+            ..*self
+        };
+        for which in [Apart::Calling, Apart::All] {
+            let Some(with) = apart(statement, which)? else {
+                continue;
+            };
+            match planner.with(&with, params) {
+                Ok(plan) => return Ok(plan),
+                Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => refused = error,
+                // It reads rows of what is around it.
+                Err(_) => {}
+            }
+        }
+        Err(refused)
+    }
+
+    pub(crate) fn with(&self, with: &With, params: &mut ParamTypes) -> Result<Plan, SqlError> {
+        if self.ctes.is_some() {
+            return Err(unsupported_feature(
+                "WITH inside a data-modifying WITH query",
+            ));
+        }
+        if with.clause.recursive && matches!(with.statement, Statement::Merge(_)) {
+            let message = "WITH RECURSIVE is not supported for MERGE statement";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        check_names(&with.clause.cte_tables)?;
+        let ctes = StatementCtes::default();
+        let planner = StatementPlanner {
+            ctes: Some(&ctes),
+            ..*self
+        };
+        let mut written: Vec<WrittenPlan> = vec![];
+        for (n, cte) in with.clause.cte_tables.iter().enumerate() {
+            let returned = returned_by(written.len())?;
+            if with.clause.recursive && self.apart && mentions(&cte.query, &fold(&cte.alias.name)) {
+                written.push(planner.recursion(cte, returned, &ctes, params)?);
+                continue;
+            }
+            let is_later = |error: &SqlError| {
+                let mut later = with.clause.cte_tables[n + 1..].iter();
+                later.any(|cte| error.cause == Some(Cause::NoRelation(fold(&cte.alias.name))))
+            };
+            let planned = match planner.data_modifying(&cte.query, params) {
+                Err(error) if with.clause.recursive && is_later(&error) => {
+                    let what = "a data-modifying WITH query that reads a later one";
+                    Err(unsupported_feature(what).with_hint("Put the later query first."))
+                }
+                planned => planned,
+            };
+            match planned.map_err(|error| of_taken(cte, error))? {
+                None => {
+                    let alone = match with.clause.recursive {
+                        true => Cow::Owned(recursive(&with.clause, n)?),
+                        false => Cow::Borrowed(cte),
+                    };
+                    planner.with_queries(params, |queries| queries.add_statement_cte(&alone))?;
+                }
+                Some(plan) => {
+                    let kind = match plan {
+                        Plan::Select(_) => GivenRows::Locked,
+                        _ => GivenRows::Returned,
+                    };
+                    ctes.add_written(&cte.alias, returned, plan.desc().as_ref(), kind)?;
+                    written.push(WrittenPlan {
+                        name: fold(&cte.alias.name),
+                        returned,
+                        plan,
+                        recursion: None,
+                    });
+                }
+            }
+        }
+        let main = planner.plan(&with.statement, params)?;
+        for query in &mut written {
+            if let Some(recursion) = &mut query.recursion {
+                recursion.is_cut = takes_first(&main, query.returned);
+            }
+        }
+        if written.is_empty() {
+            return Ok(main);
+        }
+        if let Statement::Query(query) = &with.statement
+            && query.as_of.is_some()
+        {
+            let message = "AS OF is not allowed in a statement that changes rows";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        // What the main query reads runs before it, the rest after it, as in PostgreSQL. That decides who changes a row that several want to change.
+        let mut read = given_to(&main);
+        for query in written.iter().rev() {
+            if read.contains(&query.returned) {
+                read.extend(given_to(&query.plan));
+            }
+        }
+        let is_read = |query: &WrittenPlan| read.contains(&query.returned);
+        let (before, mut after): (Vec<_>, Vec<_>) = written.into_iter().partition(is_read);
+        // A query that nobody reads does not run.
+        after.retain(|query| !matches!(query.plan, Plan::Select(_)));
+        Ok(Plan::With(WithPlan {
+            before,
+            main: Box::new(main),
+            after,
+        }))
+    }
+
+    /// A query that runs before the others.
+    fn part(&self, query: Query, params: &mut ParamTypes) -> Result<Plan, SqlError> {
+        let query = QueryStatement {
+            query: Box::new(query),
+            as_of: None,
+        };
+        self.locking_select(&query, params).map(Plan::Select)
+    }
+
+    /// A WITH query that names itself, and calls functions of locks.
+    fn recursion(
+        &self,
+        cte: &Cte,
+        returned: GlobalId,
+        ctes: &StatementCtes,
+        params: &mut ParamTypes,
+    ) -> Result<WrittenPlan, SqlError> {
+        let name = fold(&cte.alias.name);
+        let (base, step, distinct) = recursive_terms(&name, &cte.query)?;
+        if distinct {
+            let what = "a recursive query with UNION that calls functions of locks";
+            return Err(unsupported_feature(what).with_hint("Use UNION ALL."));
+        }
+        let plan = self.part(query_of(base)?, params)?;
+        let mut desc = plan.desc().unwrap_or_else(RelationDesc::empty);
+        desc.types.iter_mut().for_each(|ty| ty.nullable = true);
+        desc.origins.clear();
+        ctes.add_written(&cte.alias, returned, Some(&desc), GivenRows::Recursive)?;
+        let step = self.part(query_of(step)?, params)?;
+        let types = |plan: &Plan| {
+            let desc = plan.desc().unwrap_or_else(RelationDesc::empty);
+            let types = desc.types.into_iter();
+            types.map(|ty| ty.ty.without_typmod()).collect::<Vec<_>>()
+        };
+        if types(&plan) != types(&step) {
+            let what =
+                "a recursive query that calls functions of locks, with terms of different types,";
+            return Err(unsupported_feature(what).with_hint("Cast the columns to the same types."));
+        }
+        Ok(WrittenPlan {
+            name,
+            returned,
+            plan,
+            recursion: Some(RecursionPlan {
+                step,
+                is_cut: false,
+            }),
+        })
+    }
+
+    /// The plan of a WITH query that changes or locks rows; `None` if it only reads.
+    fn data_modifying(
+        &self,
+        query: &Query,
+        params: &mut ParamTypes,
+    ) -> Result<Option<Plan>, SqlError> {
+        let changes_rows = matches!(
+            *query.body,
+            SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_)
+        );
+        if let Some(with) = query.with.as_ref().filter(|_| changes_rows) {
+            let refused = unsupported_feature("WITH inside a data-modifying WITH query");
+            return Err(refused.at(position(with.with_token.0.span)));
+        }
+        if !query.locks.is_empty() || self.apart && !changes_rows && is_apart(query) {
+            return self.part(query.clone(), params).map(Some);
+        }
+        match query.body.as_ref() {
+            SetExpr::Insert(SqlStatement::Insert(insert)) => self.insert(insert, params).map(Some),
+            SetExpr::Update(SqlStatement::Update(update)) => self.update(update, params).map(Some),
+            SetExpr::Delete(SqlStatement::Delete(delete)) => self.delete(delete, params).map(Some),
+            SetExpr::Merge(_) => Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "MERGE not supported in WITH query",
+            )),
+            _ => Ok(None),
+        }
+    }
+}
+
+/// A query of a WITH RECURSIVE clause as one that may stand in a plain WITH clause.
+fn recursive(clause: &sql::With, number: usize) -> Result<Cte, SqlError> {
+    let cte = &clause.cte_tables[number];
+    let names = |other: &Cte| mentions(&cte.query, &other.alias.name.value);
+    if let Some(later) = clause.cte_tables[number + 1..]
+        .iter()
+        .find(|cte| names(cte))
+    {
+        let what = format!(
+            "a WITH query that names \"{}\" before it",
+            later.alias.name.value
+        );
+        return Err(unsupported_feature(what).with_hint("Change the order of the WITH queries."));
+    }
+    if !names(cte) {
+        return Ok(cte.clone());
+    }
+    let mut alone = cte.clone();
+    alone.query = parse_query(&format!("SELECT * FROM {}", cte.alias.name))?;
+    alone.query.with = Some(sql::With {
+        cte_tables: vec![cte.clone()],
+        ..clause.clone()
+    });
+    // The query inside has them.
+    alone.alias.columns.clear();
+    Ok(alone)
+}
+
+/// The error of a subquery that was made a WITH query and cannot be one.
+fn of_taken(cte: &Cte, error: SqlError) -> SqlError {
+    let is_correlated = error.cause == Some(Cause::NoFromItem);
+    match is_correlated && cte.alias.name.value.starts_with(TAKEN) {
+        true => unsupported_feature("a subquery that locks rows and reads the row around it")
+            .with_hint("Write it so that it can run once, before the statement.")
+            .at(error.position.unwrap_or(0)),
+        false => error,
+    }
+}
+
+/// Whether a query only passes on rows of one relation, in any order, until it has as many as it wants.
+fn takes_first(plan: &Plan, relation: GlobalId) -> bool {
+    let Plan::Select(select) = plan else {
+        return false;
+    };
+    let mut mir = &select.mir;
+    while let Mir::Project { input, .. } | Mir::Map { input, .. } | Mir::Filter { input, .. } = mir
+    {
+        mir = input;
+    }
+    let is_cut = select.limit.is_some() || select.finishing.limit.is_some();
+    is_cut
+        && select.offset.is_none()
+        && select.finishing.offset == 0
+        && select.effects.is_empty()
+        && select.finishing.order_by.is_empty()
+        && matches!(mir, Mir::Get { id: Id::Global(id), .. } if *id == relation)
+}
+
+/// The relations among those that a plan reads whose rows come from the session.
+fn given_to(plan: &Plan) -> BTreeSet<GlobalId> {
+    let mut read = plan.reads();
+    read.retain(|id| is_given(*id));
+    read
+}

@@ -1,0 +1,5 @@
+//! Roles, privileges and logins.
+
+mod grant;
+mod login;
+mod role;

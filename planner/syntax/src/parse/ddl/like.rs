@@ -1,0 +1,129 @@
+//! CREATE TABLE with LIKE among its columns.
+//!
+//! The clauses are cut out, and the rest is parsed like any CREATE TABLE.
+
+use crate::ast::{ConstraintNotes, CreateTableLike, Like, Statement, sql};
+use crate::parse::{Front, Parse, new_parser};
+use sqlparser::tokenizer::{Token, TokenWithSpan};
+
+impl Front<'_> {
+    /// `None`: there is no LIKE.
+    pub(super) fn create_table_like(
+        &mut self,
+        notes: &ConstraintNotes,
+    ) -> Parse<Option<Statement>> {
+        let elements = elements(&self.tokens);
+        if !elements
+            .iter()
+            .any(|element| is(&self.tokens, element, &["LIKE"]))
+        {
+            return Ok(None);
+        }
+        let (mut likes, mut rest, mut at) = (vec![], vec![], 0);
+        for element in &elements {
+            if is(&self.tokens, element, &["LIKE"]) {
+                let tokens = self.tokens[element.clone()].to_vec();
+                likes.push(Front::new(self.source, tokens).like(at)?);
+                continue;
+            }
+            let is_constraint = is(
+                &self.tokens,
+                element,
+                &[
+                    "CONSTRAINT",
+                    "PRIMARY",
+                    "UNIQUE",
+                    "CHECK",
+                    "FOREIGN",
+                    "EXCLUDE",
+                ],
+            );
+            at += usize::from(!is_constraint);
+            rest.push(element.clone());
+        }
+        let (Some(first), Some(last)) = (elements.first(), elements.last()) else {
+            return Ok(None);
+        };
+        let mut tokens = self.tokens[..first.start].to_vec();
+        for (i, element) in rest.into_iter().enumerate() {
+            if i > 0 {
+                // The comma before it.
+                tokens.push(self.tokens[element.start - 1].clone());
+            }
+            tokens.extend_from_slice(&self.tokens[element]);
+        }
+        tokens.extend_from_slice(&self.tokens[last.end..]);
+        self.parser = new_parser(&tokens);
+        self.tokens = tokens;
+        match self.sql(|p| p.parse_statement())? {
+            sql::Statement::CreateTable(create) => {
+                let like = CreateTableLike {
+                    create,
+                    likes,
+                    notes: notes.clone(),
+                };
+                Ok(Some(Statement::CreateTableLike(Box::new(like))))
+            }
+            _ => Err(self.unexpected()),
+        }
+    }
+
+    fn like(&mut self, at: usize) -> Parse<Like> {
+        self.expect("LIKE")?;
+        let relation = self.object_name()?;
+        let mut options = vec![];
+        while !self.at_end() {
+            let includes = self.accept(&["INCLUDING"]);
+            if !includes {
+                self.expect("EXCLUDING")?;
+            }
+            options.push((includes, crate::parse::fold(&self.ident()?)));
+        }
+        Ok(Like {
+            relation,
+            at,
+            options,
+        })
+    }
+}
+
+/// Where the columns and constraints of a CREATE TABLE are: between the first parenthesis and its
+/// end, separated by commas.
+fn elements(tokens: &[TokenWithSpan]) -> Vec<std::ops::Range<usize>> {
+    let (mut found, mut start, mut depth) = (vec![], 0, 0usize);
+    for (at, token) in tokens.iter().enumerate() {
+        match token.token {
+            Token::LParen => {
+                depth += 1;
+                if depth == 1 {
+                    start = at + 1;
+                }
+            }
+            Token::RParen => {
+                depth = depth.saturating_sub(1);
+                if depth == 0 {
+                    found.push(start..at);
+                    return found;
+                }
+            }
+            Token::Comma if depth == 1 => {
+                found.push(start..at);
+                start = at + 1;
+            }
+            _ => {}
+        }
+    }
+    vec![]
+}
+
+/// Whether an element begins with one of these words, not quoted.
+fn is(tokens: &[TokenWithSpan], element: &std::ops::Range<usize>, words: &[&str]) -> bool {
+    let mut tokens = tokens[element.clone()].iter();
+    let first = tokens.find(|token| !matches!(token.token, Token::Whitespace(_)));
+    match first.map(|token| &token.token) {
+        Some(Token::Word(word)) if word.quote_style.is_none() => {
+            words.iter().any(|w| word.value.eq_ignore_ascii_case(w))
+        }
+        Some(_) | None => false,
+    }
+}

@@ -1,0 +1,117 @@
+//! RETAIN HISTORY.
+//!
+//! The option means the same in every CREATE, so it is cut out before the rest is parsed.
+
+use crate::ast::{ObjectKind, Retain, Statement};
+use crate::parse::{Front, Parse, is_word};
+use repr::{SqlError, SqlState};
+use sqlparser::ast::ObjectName;
+use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
+use std::ops::Range;
+
+impl Front<'_> {
+    /// Any CREATE, with or without the option.
+    pub(crate) fn create_retaining(&mut self) -> Parse<Statement> {
+        let start = self.parser.index();
+        let Some((option, cut)) = find_option(&self.tokens, start) else {
+            return self.create();
+        };
+        let mut front = Front::new(self.source, self.tokens[option].to_vec());
+        let interval = front.retain_history()?;
+        front.expect_end()?;
+        for token in &mut self.tokens[cut] {
+            token.token = Token::Whitespace(Whitespace::Space);
+        }
+        if find_option(&self.tokens, start).is_some() {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "conflicting or redundant options",
+            ));
+        }
+        self.restart_at(start);
+        Ok(match self.create()? {
+            unsupported @ Statement::Unsupported { .. } => unsupported,
+            create => Statement::Retain(Box::new(Retain::Create { create, interval })),
+        })
+    }
+
+    /// Whether `SET (RETAIN HISTORY` or `RESET (RETAIN HISTORY` comes next.
+    pub(super) fn peek_retain(&self) -> bool {
+        matches!(self.word(0).as_deref(), Some("SET" | "RESET"))
+            && self.parser.peek_nth_token_ref(1).token == Token::LParen
+            && self.word(2).as_deref() == Some("RETAIN")
+            && self.word(3).as_deref() == Some("HISTORY")
+    }
+
+    pub(super) fn alter_retain(
+        &mut self,
+        kind: ObjectKind,
+        name: ObjectName,
+        if_exists: bool,
+    ) -> Parse<Statement> {
+        let resets = self.peek_words(&["RESET"]);
+        self.parser.advance_token();
+        self.expect_token(&Token::LParen)?;
+        let interval = match resets && self.accept(&["RETAIN", "HISTORY"]) {
+            true => None,
+            false => Some(self.retain_history()?),
+        };
+        self.expect_token(&Token::RParen)?;
+        Ok(Statement::Retain(Box::new(Retain::Alter {
+            kind,
+            name,
+            if_exists,
+            interval,
+        })))
+    }
+
+    /// `RETAIN HISTORY [=] FOR 'interval'`
+    fn retain_history(&mut self) -> Parse<String> {
+        self.expect("RETAIN")?;
+        self.expect("HISTORY")?;
+        self.accept_token(&Token::Eq);
+        let interval = self.expect("FOR").and_then(|()| {
+            self.accept(&["INTERVAL"]);
+            self.string()
+        });
+        interval.map_err(|error| error.with_hint("Write RETAIN HISTORY FOR '1 hour'."))
+    }
+}
+
+/// The tokens of the option in a `WITH (...)` of the statement itself, and those to cut out with
+/// it: a comma, or the whole clause if it has no other option.
+fn find_option(tokens: &[TokenWithSpan], start: usize) -> Option<(Range<usize>, Range<usize>)> {
+    let all = tokens.iter().enumerate().skip(start);
+    let all: Vec<_> = all
+        .filter(|(_, t)| !matches!(t.token, Token::Whitespace(_)))
+        .collect();
+    let is = |at: usize, word| all.get(at).is_some_and(|(_, token)| is_word(token, word));
+    // `with` is the WITH of the clause that is open; `before` precedes its current option.
+    let (mut depth, mut with, mut before) = (0_usize, None, 0);
+    for (at, (end, token)) in all.iter().enumerate() {
+        let ends_option = depth == 1 && matches!(token.token, Token::Comma | Token::RParen);
+        if let Some(with) = with.filter(|_| ends_option)
+            && is(before + 1, "retain")
+            && is(before + 2, "history")
+        {
+            let (first, separator) = all[before];
+            let cut = match (&separator.token, &token.token) {
+                (Token::Comma, _) => first..*end,
+                (_, Token::Comma) => first + 1..end + 1,
+                (_, _) => with..end + 1,
+            };
+            return Some((first + 1..*end, cut));
+        }
+        match token.token {
+            Token::LParen if depth == 0 => {
+                with = (at > 0 && is(at - 1, "with")).then(|| all[at - 1].0);
+                (depth, before) = (1, at);
+            }
+            Token::LParen => depth += 1,
+            Token::RParen => depth = depth.saturating_sub(1),
+            Token::Comma if depth == 1 => before = at,
+            _ => {}
+        }
+    }
+    None
+}
