@@ -13,7 +13,9 @@ pub mod explain_hir;
 pub mod func;
 pub mod hir;
 pub mod lower;
+pub mod mir;
 pub mod names;
+pub mod params;
 pub mod plans;
 pub mod query;
 pub mod scope;
@@ -21,5 +23,7 @@ pub mod session;
 pub mod statement;
 pub mod types;
 
+pub use params::{ParamTypes, Variable};
+pub use plans::Plan;
 pub use session::{SessionView, Settings};
-pub use statement::{ParamTypes, Plan, Variable, bytes_of, plan_statement};
+pub use statement::{bytes_of, plan_statement};

@@ -1,103 +1,115 @@
-//! What all stages share that work on relational plans (MIR): parts of a plan as one block, expressions, feature levels, visitors.
+//! Statements as planned: names resolved, types checked, ready for the session to carry out.
+//!
+//! A plan holds everything that the catalog decides; what depends on stored rows, on the transaction or on the connection is left to the caller.
 
-pub mod expr;
-pub mod level;
+mod admin;
+mod control;
+mod copy;
+mod ddl;
+mod query;
+mod write;
 
-use plan::mir::JoinImplementation;
-use plan::{Mir, ScalarExpr};
-use repr::FormatCtx;
+pub use admin::*;
+pub use control::*;
+pub use copy::*;
+pub use ddl::*;
+pub use query::*;
+pub use write::*;
 
-/// Visits the scalar expressions of one node.
-pub fn visit_scalars_mut(node: &mut Mir, f: &mut dyn FnMut(&mut ScalarExpr)) {
-    match node {
-        Mir::Constant { .. }
-        | Mir::Get { .. }
-        | Mir::Let { .. }
-        | Mir::Project { .. }
-        | Mir::Negate { .. }
-        | Mir::Threshold { .. }
-        | Mir::Union { .. }
-        | Mir::Recursive { .. }
-        | Mir::Window { .. } => {}
-        Mir::Map { scalars, .. } => scalars.iter_mut().for_each(f),
-        Mir::FlatMap { args, .. } => args.iter_mut().for_each(f),
-        Mir::Filter { predicates, .. } => predicates.iter_mut().for_each(f),
-        Mir::Join {
-            equivalences,
-            implementation,
-            ..
-        } => {
-            equivalences.iter_mut().flatten().for_each(&mut *f);
-            match implementation {
-                JoinImplementation::Unimplemented | JoinImplementation::Dependent { .. } => {}
-                JoinImplementation::Linear { order, .. } => {
-                    order.iter_mut().flat_map(|(_, key)| key).for_each(f)
+use repr::{GlobalId, Notice, RelationDesc, SqlType};
+use std::collections::BTreeSet;
+use syntax::ast::ExplainFormat;
+
+/// A planned statement, by kind. Each kind is run by one module.
+// Shared behind an `Arc` once it is compiled: the size of the largest does not matter.
+#[allow(clippy::large_enum_variant)]
+#[derive(Clone, Debug, PartialEq)]
+pub enum Plan {
+    Query(QueryPlan),
+    Write(WritePlan),
+    Ddl(DdlPlan),
+    Control(ControlPlan),
+    Admin(AdminPlan),
+    /// Nothing to do but to answer with the tag and the notices.
+    NoOp {
+        tag: String,
+        notices: Vec<Notice>,
+    },
+}
+
+impl Plan {
+    /// The relations that a query or a statement that changes rows reads; none for other statements.
+    pub fn reads(&self) -> BTreeSet<GlobalId> {
+        match self {
+            Plan::Query(QueryPlan::Select(select)) => select.mir.depends_on(),
+            Plan::Write(write) => match write {
+                WritePlan::Insert(insert) => {
+                    let mut read = insert.rows.depends_on();
+                    let conflict = insert.on_conflict.as_ref();
+                    if let Some(update) = conflict.and_then(|conflict| conflict.update.as_ref()) {
+                        read.extend(update.rows.depends_on());
+                    }
+                    read
                 }
-                JoinImplementation::Delta { paths } => paths
-                    .iter_mut()
-                    .flatten()
-                    .flat_map(|(_, key)| key)
-                    .for_each(f),
+                WritePlan::Update(update) => update.rows.depends_on(),
+                WritePlan::Delete(delete) => delete.rows.depends_on(),
+                WritePlan::Merge(merge) => merge.rows.depends_on(),
+                WritePlan::With(with) => {
+                    let written = with.before.iter().chain(&with.after);
+                    let mut read = with.main.reads();
+                    read.extend(written.flat_map(WrittenPlan::plans).flat_map(Plan::reads));
+                    read
+                }
+                WritePlan::CopyFrom(_) | WritePlan::SetConstraints { .. } => BTreeSet::new(),
+            },
+            Plan::Ddl(ddl) => ddl.reads(),
+            Plan::Query(_) | Plan::Control(_) | Plan::Admin(_) | Plan::NoOp { .. } => {
+                BTreeSet::new()
             }
         }
-        Mir::Reduce {
-            group_key,
-            aggregates,
-            ..
-        } => {
-            group_key.iter_mut().for_each(&mut *f);
-            aggregates.iter_mut().for_each(|a| f(&mut a.expr));
+    }
+
+    /// The columns of the answer, if the statement returns rows. Rows of FETCH and EXECUTE are known to the session only.
+    pub fn desc(&self) -> Option<RelationDesc> {
+        match self {
+            Plan::Query(query) => match query {
+                QueryPlan::Select(select) => Some(select.desc.clone()),
+                QueryPlan::Subscribe(subscribe) => Some(subscribe.output_desc()),
+                QueryPlan::Explain(explain) => {
+                    let ty = match explain.format {
+                        ExplainFormat::Text => SqlType::Text,
+                        ExplainFormat::Json => SqlType::Json,
+                    };
+                    let columns = [("QUERY PLAN".to_owned(), ty.nullable(false))];
+                    Some(RelationDesc::from_columns(columns))
+                }
+                QueryPlan::CopyTo(_) | QueryPlan::Declare(_) => None,
+            },
+            Plan::Write(write) => match write {
+                WritePlan::Insert(InsertPlan { returning, .. })
+                | WritePlan::Update(UpdatePlan { returning, .. })
+                | WritePlan::Delete(DeletePlan { returning, .. }) => {
+                    returning.as_ref().map(|r| r.desc.clone())
+                }
+                WritePlan::With(with) => with.main.desc(),
+                WritePlan::Merge(_) | WritePlan::CopyFrom(_) | WritePlan::SetConstraints { .. } => {
+                    None
+                }
+            },
+            Plan::Ddl(DdlPlan::Role(plan)) => plan.desc(),
+            Plan::Admin(admin) => admin.desc(),
+            Plan::Control(ControlPlan::ShowVariable { name }) => {
+                Some(text_column(crate::session::display_name(name)))
+            }
+            Plan::Control(ControlPlan::ShowAll) => Some(RelationDesc::from_columns(
+                ["name", "setting", "description"].map(|n| (n, SqlType::Text.nullable(true))),
+            )),
+            Plan::Ddl(_) | Plan::Control(_) | Plan::NoOp { .. } => None,
         }
-        Mir::TopK { limit, .. } => limit.iter_mut().for_each(f),
-        Mir::ArrangeBy { keys, .. } => keys.iter_mut().flatten().for_each(f),
     }
 }
 
-/// Binds what depends on settings to these, in the whole plan.
-pub fn bind_settings(mir: &mut Mir, settings: &FormatCtx) {
-    mir.visit_mut_post(&mut |node| {
-        visit_scalars_mut(node, &mut |e| e.bind_settings(settings));
-    });
-}
-
-/// Boxes, for building plans.
-pub fn boxed(mir: Mir) -> Box<Mir> {
-    Box::new(mir)
-}
-
-/// A collection without rows.
-pub fn empty(types: Vec<repr::ColumnType>) -> Mir {
-    Mir::Constant {
-        rows: Ok(vec![]),
-        types,
-    }
-}
-
-/// Visits the scalar expressions of one node.
-pub fn visit_scalars<'a>(node: &'a Mir, f: &mut dyn FnMut(&'a ScalarExpr)) {
-    match node {
-        Mir::Constant { .. }
-        | Mir::Get { .. }
-        | Mir::Let { .. }
-        | Mir::Project { .. }
-        | Mir::Negate { .. }
-        | Mir::Threshold { .. }
-        | Mir::Union { .. }
-        | Mir::Recursive { .. }
-        | Mir::Window { .. } => {}
-        Mir::Map { scalars, .. } => scalars.iter().for_each(f),
-        Mir::FlatMap { args, .. } => args.iter().for_each(f),
-        Mir::Filter { predicates, .. } => predicates.iter().for_each(f),
-        Mir::Join { equivalences, .. } => equivalences.iter().flatten().for_each(f),
-        Mir::Reduce {
-            group_key,
-            aggregates,
-            ..
-        } => {
-            group_key.iter().for_each(&mut *f);
-            aggregates.iter().for_each(|a| f(&a.expr));
-        }
-        Mir::TopK { limit, .. } => limit.iter().for_each(f),
-        Mir::ArrangeBy { keys, .. } => keys.iter().flatten().for_each(f),
-    }
+/// The columns of an answer that is one text.
+pub(crate) fn text_column(name: &str) -> RelationDesc {
+    RelationDesc::from_columns([(name.to_owned(), SqlType::Text.nullable(false))])
 }

@@ -11,9 +11,10 @@ pub(crate) mod set_operation;
 pub(crate) mod with;
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
+use crate::params::ParamTypes;
+use crate::plans::Effect;
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::session::SessionView;
-use crate::statement::{Effect, ParamTypes};
 use crate::types::cast::CastContext;
 use crate::types::coerce::{Coercer, Rewritten, Typed};
 use function::window::Windows;

@@ -11,9 +11,12 @@ use plan::eval::{Collections, Env, Limits};
 use plan::explain::{NoNames, explain_mir};
 use plan::scalar::{EvalCtx, Unmaterializable};
 use plan::{Mir, ScalarExpr};
+use planner::plans::{
+    AddedColumn, CopyToSource, DdlPlan, DropPlan, InsertPlan, Plan, QueryPlan, Returning,
+    SelectPlan, WritePlan,
+};
 use planner::statement::{
-    AddedColumn, AlterTypePlan, CopyToSource, DrawnDefault, DropPlan, InsertPlan, Plan, Returning,
-    RowRules, SelectPlan, TypePlan, TypeStep, create_sql, with_drawn,
+    AlterTypePlan, DrawnDefault, RowRules, TypePlan, TypeStep, create_sql, with_drawn,
 };
 use planner::{ParamTypes, SessionView, Settings, plan_statement};
 use repr::format::DateOrder;
@@ -132,24 +135,24 @@ impl Runner {
 
     fn carry_out(&mut self, plan: Plan, tags: &[&str], out: &mut String) -> Result<(), SqlError> {
         match plan {
-            Plan::Select(select) => self.select(select, tags, out)?,
-            Plan::CopyTo(copy) => match copy.source {
+            Plan::Query(QueryPlan::Select(select)) => self.select(select, tags, out)?,
+            Plan::Query(QueryPlan::CopyTo(copy)) => match copy.source {
                 CopyToSource::Select(select) => self.select(*select, tags, out)?,
                 CopyToSource::Subscribe(_) | CopyToSource::Statement(_) => {
                     writeln!(out, "{:?}", copy.options).expect("a string")
                 }
             },
             // Finding the existing rows is not the planner's part.
-            Plan::Insert(InsertPlan {
+            Plan::Write(WritePlan::Insert(InsertPlan {
                 on_conflict: Some(conflict),
                 ..
-            }) => {
+            })) => {
                 writeln!(out, "arbiters: {:?}", conflict.arbiters).expect("a string");
                 if let Some(update) = conflict.update {
                     out.push_str(&explain_mir(&update.rows, &NoNames));
                 }
             }
-            Plan::Insert(insert) => {
+            Plan::Write(WritePlan::Insert(insert)) => {
                 self.show_plan(&insert.rows, tags, out);
                 let rows = self.eval(&insert.rows)?;
                 let rows = self.with_drawn(rows, insert.drawn)?;
@@ -158,7 +161,7 @@ impl Runner {
                     rows.into_iter().map(new).collect::<Result<_, SqlError>>()?;
                 self.tables.entry(insert.table).or_default().extend(rows);
             }
-            Plan::Delete(delete) => {
+            Plan::Write(WritePlan::Delete(delete)) => {
                 self.show_plan(&delete.rows, tags, out);
                 let rows = self.eval(&delete.rows)?;
                 let arity = self.arity(delete.table);
@@ -168,7 +171,7 @@ impl Runner {
                     table.push((Row::pack_slice(&row.unpack()[..arity]), -diff));
                 }
             }
-            Plan::Update(update) => {
+            Plan::Write(WritePlan::Update(update)) => {
                 self.show_plan(&update.rows, tags, out);
                 let rows = self.eval(&update.rows)?;
                 let arity = self.arity(update.table);
@@ -183,10 +186,12 @@ impl Runner {
                 let table = self.tables.entry(update.table).or_default();
                 table.extend(changes);
             }
-            Plan::CreateTable(create)
-            | Plan::CreateView(create)
-            | Plan::CreateSource(create)
-            | Plan::CreateSequence(create) => {
+            Plan::Ddl(
+                DdlPlan::CreateTable(create)
+                | DdlPlan::CreateView(create)
+                | DdlPlan::CreateSource(create)
+                | DdlPlan::CreateSequence(create),
+            ) => {
                 self.begin_temporary(create.temporary.schema);
                 let mut item = create.item;
                 self.set_rules(item.id, create.rules);
@@ -199,11 +204,11 @@ impl Runner {
                     .into_iter()
                     .for_each(|item| self.create(item, out));
             }
-            Plan::CreateMaterializedView(create) => {
+            Plan::Ddl(DdlPlan::CreateMaterializedView(create)) => {
                 self.show_plan(&create.mir, tags, out);
                 self.create(create.item, out);
             }
-            Plan::CreateIndex(create) => {
+            Plan::Ddl(DdlPlan::CreateIndex(create)) => {
                 if tags.contains(&"plan") {
                     writeln!(
                         out,
@@ -217,19 +222,19 @@ impl Runner {
                 }
                 self.create(create.item, out);
             }
-            Plan::Type(plan) => {
+            Plan::Ddl(DdlPlan::Type(plan)) => {
                 if let TypeStep::Drop { tables, .. } = &plan.step {
                     for table in tables.clone() {
-                        self.carry_out(Plan::Alter(table), tags, out)?;
+                        self.carry_out(Plan::Ddl(DdlPlan::Alter(table)), tags, out)?;
                     }
                 }
                 self.change_type(*plan, out);
             }
-            Plan::Drop(drop) | Plan::DiscardTemp(drop) => {
+            Plan::Ddl(DdlPlan::Drop(drop) | DdlPlan::DiscardTemp(drop)) => {
                 show_notices(&drop.notices, out);
                 self.drop(drop, out);
             }
-            Plan::Alter(alter) => {
+            Plan::Ddl(DdlPlan::Alter(alter)) => {
                 show_notices(&alter.notices, out);
                 if let Some(drop) = alter.drop {
                     self.drop(drop, out);
@@ -253,23 +258,23 @@ impl Runner {
                     .into_iter()
                     .for_each(|item| self.update(item, out));
             }
-            Plan::AlterSchema { schema, updates } => {
+            Plan::Ddl(DdlPlan::AlterSchema { schema, updates }) => {
                 writeln!(out, "schema {}", schema.name).expect("a string");
                 self.catalog.schemas.insert(schema.id, Arc::new(schema));
                 updates.into_iter().for_each(|item| self.update(item, out));
             }
-            Plan::Comment { on, text } => {
+            Plan::Ddl(DdlPlan::Comment { on, text }) => {
                 let comments = Arc::make_mut(&mut self.catalog.comments);
                 match text {
                     Some(text) => comments.insert(on, text),
                     None => comments.remove(&on),
                 };
             }
-            Plan::CreateTableLike {
+            Plan::Ddl(DdlPlan::CreateTableLike {
                 table,
                 indexes,
                 comments,
-            } => {
+            }) => {
                 self.begin_temporary(table.temporary.schema);
                 self.set_rules(table.item.id, table.rules);
                 self.create(table.item, out);
@@ -282,7 +287,11 @@ impl Runner {
                 show_notices(&notices, out);
                 writeln!(out, "{tag}").expect("a string");
             }
-            other => writeln!(out, "{other:?}").expect("a string"),
+            Plan::Query(other) => writeln!(out, "{other:?}").expect("a string"),
+            Plan::Write(other) => writeln!(out, "{other:?}").expect("a string"),
+            Plan::Ddl(other) => writeln!(out, "{other:?}").expect("a string"),
+            Plan::Control(other) => writeln!(out, "{other:?}").expect("a string"),
+            Plan::Admin(other) => writeln!(out, "{other:?}").expect("a string"),
         }
         Ok(())
     }
@@ -565,7 +574,7 @@ impl Runner {
     fn eval(&self, mir: &Mir) -> Result<Vec<(Row, Diff)>, SqlError> {
         let mut mir = mir.clone();
         mir.visit_mut_post(&mut |node| {
-            planner::plans::visit_scalars_mut(node, &mut bind_session_values)
+            planner::mir::visit_scalars_mut(node, &mut bind_session_values)
         });
         let ctx = self.eval_context();
         let env = Env {

@@ -28,8 +28,9 @@ use crate::adapter::transaction::read_point::ReadPoint;
 use catalog::Catalog;
 use optimizer::optimize::Execution;
 use plan::memory::Share;
+use planner::plans::{ControlPlan, SelectPlan};
+use planner::statement::plan_with_needs;
 use planner::statement::rights::Needs;
-use planner::statement::{SelectPlan, plan_with_needs};
 use planner::{ParamTypes, Plan, SessionView};
 use repr::error::Result;
 use repr::format::FormatCtx;
@@ -437,8 +438,10 @@ impl Session {
             return Ok(None);
         };
         match &**plan {
-            Plan::Execute { name, .. } => Ok(self.statements.get(name)?.desc.clone()),
-            Plan::Fetch(fetch) if !fetch.is_move => {
+            Plan::Control(ControlPlan::Execute { name, .. }) => {
+                Ok(self.statements.get(name)?.desc.clone())
+            }
+            Plan::Control(ControlPlan::Fetch(fetch)) if !fetch.is_move => {
                 Ok(self.cursors.get(&fetch.name).map(|c| c.desc()))
             }
             _ => Ok(None),

@@ -1,5 +1,6 @@
 //! Runs planned statements: `Session::attempt` calls the module for the kind of statement.
 
+mod admin;
 mod advisory;
 pub mod backup;
 mod block;
@@ -38,7 +39,7 @@ use crate::adapter::transaction::fair::Contended;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{Block, Queued};
 use planner::Plan;
-use planner::statement::{CopyToSource, DeclareSource};
+use planner::plans::{CopyToSource, DeclareSource, QueryPlan, WritePlan};
 use repr::SqlError;
 use repr::error::{ErrorKind, Result};
 use std::pin::pin;
@@ -231,43 +232,36 @@ impl Session {
         point: &ReadPoint,
     ) -> Result<Output, Failure> {
         match &**plan {
-            Plan::Subscribe(subscribe) => Ok(Output::Subscribe(Box::new(
-                self.subscribe(subscribe, params, point, None).await?,
-            ))),
-            Plan::CopyFrom(copy) => Ok(Output::CopyIn(Box::new(self.copy_from(copy, point)?))),
-            Plan::CopyTo(copy) => Ok(self.copy_to(copy, params, point).await?),
-            Plan::CreateTableAs(create) => self.create_table_as(plan, create, params, point).await,
-            Plan::CreateTableFromPrepared { create, name, args } => {
-                self.create_table_from_prepared(create, name, args, params, point)
-                    .await
+            Plan::Query(query) => match query {
+                QueryPlan::Subscribe(subscribe) => Ok(Output::Subscribe(Box::new(
+                    self.subscribe(subscribe, params, point, None).await?,
+                ))),
+                QueryPlan::CopyTo(copy) => Ok(self.copy_to(copy, params, point).await?),
+                QueryPlan::Explain(explain) => Ok(self.explain(explain, params, point).await?),
+                QueryPlan::Declare(declare) => {
+                    Ok(self.declare(declare, text, params, point).await?)
+                }
+                QueryPlan::Select(_) => Err(SqlError::internal("a query was not compiled").into()),
+            },
+            Plan::Write(write) => match write {
+                WritePlan::CopyFrom(copy) => {
+                    Ok(Output::CopyIn(Box::new(self.copy_from(copy, point)?)))
+                }
+                WritePlan::SetConstraints { keys, deferred } => {
+                    Ok(self.set_constraints(keys.as_deref(), *deferred, point)?)
+                }
+                WritePlan::Insert(_)
+                | WritePlan::Update(_)
+                | WritePlan::Delete(_)
+                | WritePlan::With(_)
+                | WritePlan::Merge(_) => Err(SqlError::internal("a query was not compiled").into()),
+            },
+            Plan::Ddl(ddl) => self.run_ddl(ddl, params, point).await,
+            Plan::Admin(admin) => Ok(self.run_admin(admin, point).await?),
+            Plan::NoOp { tag, notices } => Ok(self.skip(tag, notices)),
+            Plan::Control(_) => {
+                Err(SqlError::internal("a control statement got a read point").into())
             }
-            Plan::CreateRetaining { create, for_us } => {
-                let first = self.txn.catalog_ops.len();
-                let output = Box::pin(self.run_plan(create, text, params, point)).await?;
-                self.retain_created(first, *for_us, point)?;
-                Ok(output)
-            }
-            Plan::Backup => Ok(Output::Backup(self.backup(point)?)),
-            Plan::Explain(explain) => Ok(self.explain(explain, params, point).await?),
-            Plan::SetConstraints { keys, deferred } => {
-                Ok(self.set_constraints(keys.as_deref(), *deferred, point)?)
-            }
-            Plan::Declare(declare) => Ok(self.declare(declare, text, params, point).await?),
-            Plan::ChangeNode(change) => Ok(self.change_node(change, point).await?),
-            Plan::CreateSink(sink) => Ok(Box::pin(self.create_sink(sink, point)).await?),
-            Plan::Ingest(ingest) => Ok(Box::pin(self.ingest(ingest, point)).await?),
-            Plan::Validate(connection) => Ok(self.validate_connection(*connection, point).await?),
-            Plan::RenewKeys(renew) => Ok(self.renew_keys(*renew, point).await?),
-            Plan::CreateJoinToken { valid_for_us } => {
-                Ok(self.create_join_token(*valid_for_us, plan, point).await?)
-            }
-            Plan::Select(_)
-            | Plan::Insert(_)
-            | Plan::Update(_)
-            | Plan::Delete(_)
-            | Plan::With(_)
-            | Plan::Merge(_) => Err(SqlError::internal("a query was not compiled").into()),
-            _ => Ok(self.ddl(plan, point).await?),
         }
     }
 }
@@ -353,11 +347,11 @@ fn only_reads(compiled: &Compiled) -> bool {
         Compiled::Select(select) => return select.effects.is_empty(),
         Compiled::Dml(_) | Compiled::With(_) => return false,
         Compiled::Plan(plan) => match &**plan {
-            Plan::CopyTo(copy) if copy.place.is_none() => match &copy.source {
+            Plan::Query(QueryPlan::CopyTo(copy)) if copy.place.is_none() => match &copy.source {
                 CopyToSource::Select(select) => select,
                 CopyToSource::Subscribe(_) | CopyToSource::Statement(_) => return false,
             },
-            Plan::Declare(declare) => match &declare.source {
+            Plan::Query(QueryPlan::Declare(declare)) => match &declare.source {
                 DeclareSource::Select(select) => select,
                 DeclareSource::Subscribe(_) => return false,
             },

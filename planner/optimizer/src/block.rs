@@ -1,7 +1,7 @@
 //! A chain of Map, Filter and Project as one value.
 
 use plan::{Mir, ScalarExpr};
-use planner::plans::expr;
+use planner::mir::expr;
 
 /// Appends `scalars`, keeps rows for which all predicates are true, then takes the `projection` columns.
 ///

@@ -2,7 +2,7 @@
 
 use super::{Signature, functions, operator};
 use crate::hir::HirScalar;
-use crate::statement::ParamTypes;
+use crate::params::ParamTypes;
 use crate::types::cast::{CastContext, cast_context};
 use crate::types::coerce::{Coercer, Typed};
 use plan::scalar::EvalCtx;

@@ -3,7 +3,7 @@
 use super::scalar::column;
 use super::{Lower, Lowered, Outer, bind, get_local, identity, map, same_key};
 use crate::hir::{ColumnRef, Hir};
-use crate::plans::expr::{self, filtered};
+use crate::mir::expr::{self, filtered};
 use plan::{Mir, ScalarExpr};
 use repr::SqlType;
 use std::collections::BTreeMap;

@@ -8,7 +8,7 @@
 //! changes of the guard cost nothing.
 
 use crate::hir::{Hir, HirScalar};
-use crate::plans::expr;
+use crate::mir::expr;
 use plan::{Func, ScalarExpr};
 use repr::SqlType;
 

@@ -9,7 +9,7 @@ use super::{
     union,
 };
 use crate::hir::{ColumnRef, Hir, HirScalar};
-use crate::plans::expr::filtered;
+use crate::mir::expr::filtered;
 use plan::scalar::Unmaterializable;
 use plan::{AggregateExpr, AggregateFunc, Func, Mir, ScalarExpr};
 use repr::{Datum, SqlError, SqlState, SqlType};

@@ -3,4 +3,4 @@
 mod grant;
 pub(super) mod login;
 mod owned;
-pub(super) mod role;
+pub(crate) mod role;

@@ -1,5 +1,5 @@
 //! Secrets, connections, sources and sinks.
 
 pub mod external;
-pub(super) mod ingest;
+pub(crate) mod ingest;
 pub(super) mod sink;

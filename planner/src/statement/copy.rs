@@ -1,18 +1,19 @@
 //! COPY.
 
 mod options;
-pub(super) mod place;
+pub(crate) mod place;
 
 use super::ddl::rules::generated_columns;
 use super::ddl::sequence::calls::{asks, of_defaults};
 use super::dml::Target;
 use super::dml::drawn::over_row_number;
-use super::{
-    CopyFromPlan, CopyToPlan, CopyToSource, ParamTypes, Plan, SelectPlan, SequenceCalls,
-    StatementPlanner,
-};
+use super::{SequenceCalls, StatementPlanner};
 use crate::lower::{lower, lower_scalar};
 use crate::names::Relation;
+use crate::params::ParamTypes;
+use crate::plans::{
+    CopyFromPlan, CopyToPlan, CopyToSource, Plan, QueryPlan, SelectPlan, WritePlan,
+};
 use crate::query::{QueryPlanner, desc_scope, relation_hir};
 use catalog::ItemKind;
 use options::{Copied, copy_options};
@@ -81,7 +82,7 @@ impl StatementPlanner<'_> {
             relation: Some((&target.item.name, &target.desc)),
         };
         let options = copy_options(&copy.options, copied, true)?;
-        Ok(Plan::CopyFrom(CopyFromPlan {
+        Ok(Plan::Write(WritePlan::CopyFrom(CopyFromPlan {
             table: target.item.id,
             place: self.copy_place(copy, options.format)?,
             options,
@@ -90,7 +91,7 @@ impl StatementPlanner<'_> {
             sequences,
             rules: self.row_rules(&target, |_| true)?,
             selection,
-        }))
+        })))
     }
 
     /// The table's row over the columns of the data and the number of the line, and what sequences give to it.
@@ -161,11 +162,11 @@ impl StatementPlanner<'_> {
         let relation = relation.as_ref().map(|(name, desc)| (name.as_str(), desc));
         let desc = &desc;
         let options = copy_options(&copy.options, Copied { desc, relation }, false)?;
-        Ok(Plan::CopyTo(CopyToPlan {
+        Ok(Plan::Query(QueryPlan::CopyTo(CopyToPlan {
             source,
             place: self.copy_place(copy, options.format)?,
             options,
-        }))
+        })))
     }
 
     /// `COPY table (columns) TO`.

@@ -13,6 +13,6 @@ pub mod rules;
 pub mod sequence;
 pub mod table;
 pub(super) mod taken;
-pub(super) mod temporary;
+pub(crate) mod temporary;
 pub(crate) mod types;
 pub(super) mod view;

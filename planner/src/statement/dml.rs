@@ -1,23 +1,25 @@
 //! INSERT, UPDATE, DELETE.
 
 mod conflict;
-pub(super) mod drawn;
+pub(crate) mod drawn;
 pub(super) mod given;
-pub(super) mod locked;
+pub(crate) mod locked;
 mod merge;
 mod subfield;
 mod with;
 pub mod writable;
 
+use super::StatementPlanner;
 use super::connector::ingest::check_not_upstream;
 use super::ddl::rules::{RowRules, generated_columns};
 use super::ddl::sequence::calls::{lower_rows, take_calls};
 use super::ddl::types::domain::inherited_default;
 use super::definition::stored::plan_default;
-use super::{DeletePlan, InsertPlan, ParamTypes, Plan, Returning, StatementPlanner, UpdatePlan};
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::lower::lower_scalar;
 use crate::names::{Relation, item_desc, visible_columns};
+use crate::params::ParamTypes;
+use crate::plans::{DeletePlan, InsertPlan, Plan, Returning, UpdatePlan, WritePlan};
 use crate::query::set_operation::item_position;
 use crate::query::{QueryPlanner, desc_scope, row_fields, stored_hir};
 use crate::scope::{RelationName, Scope, ScopeColumn, Written};
@@ -211,7 +213,7 @@ impl<'a> StatementPlanner<'a> {
     }
 
     /// The value of a column that is not given.
-    pub(super) fn default(
+    pub(crate) fn default(
         &self,
         planner: &QueryPlanner<'_>,
         target: &Target<'_>,
@@ -280,7 +282,7 @@ impl<'a> StatementPlanner<'a> {
             };
             let items = insert.returning.as_deref();
             let returning = self.returning(planner, &target, &scope, written, items)?;
-            Ok(Plan::Insert(InsertPlan {
+            Ok(Plan::Write(WritePlan::Insert(InsertPlan {
                 table: target.item.id,
                 views: target.views(),
                 rows,
@@ -290,7 +292,7 @@ impl<'a> StatementPlanner<'a> {
                 rules: self.row_rules(&target, |_| true)?,
                 on_conflict,
                 returning,
-            }))
+            })))
         })
     }
 
@@ -525,7 +527,7 @@ impl<'a> StatementPlanner<'a> {
         schema.map_or_else(String::new, |s| s.name.clone())
     }
 
-    pub(super) fn update(
+    pub(crate) fn update(
         &self,
         update: &Update,
         params: &mut ParamTypes,
@@ -573,7 +575,7 @@ impl<'a> StatementPlanner<'a> {
             let rows = planner.lower(rows)?;
             let sequences = calls.map(|calls| calls.lower(&rows.types())).transpose()?;
             let (item, table) = (target.item, target.table);
-            Ok(Plan::Update(UpdatePlan {
+            Ok(Plan::Write(WritePlan::Update(UpdatePlan {
                 table: target.item.id,
                 views: target.views(),
                 finds_locked: self.finds_locked(item, table, &all, &conditions, &rows),
@@ -582,7 +584,7 @@ impl<'a> StatementPlanner<'a> {
                 rules: self.row_rules(&target, |c| assigned.contains(&c))?,
                 assigned,
                 returning,
-            }))
+            })))
         })
     }
 
@@ -779,13 +781,13 @@ impl<'a> StatementPlanner<'a> {
             let returning = self.returning(planner, &target, &all, Written::Deleted, items)?;
             let rows = planner.lower(hir)?;
             let (item, table) = (target.item, target.table);
-            Ok(Plan::Delete(DeletePlan {
+            Ok(Plan::Write(WritePlan::Delete(DeletePlan {
                 table: target.item.id,
                 views: target.views(),
                 finds_locked: self.finds_locked(item, table, &all, &conditions, &rows),
                 rows,
                 returning,
-            }))
+            })))
         })
     }
 

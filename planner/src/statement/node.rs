@@ -1,6 +1,7 @@
 //! ALTER NODE, DROP NODE, CREATE JOIN TOKEN, ALTER SYSTEM ROTATE. Nodes are not in the catalog: whether there is such a node is known when the change is made.
 
-use super::{Plan, StatementPlanner};
+use super::StatementPlanner;
+use crate::plans::{AdminPlan, Plan};
 use repr::{SqlError, SqlState};
 use syntax::ast::{ChangeNode, CreateJoinToken, NodeChange, RenewKeys};
 
@@ -15,12 +16,12 @@ impl StatementPlanner<'_> {
             NodeChange::Drain | NodeChange::Undrain => "alter a node",
             NodeChange::Drop { .. } => "drop a node",
         })?;
-        Ok(Plan::ChangeNode(change.clone()))
+        Ok(Plan::Admin(AdminPlan::ChangeNode(change.clone())))
     }
 
     pub(super) fn renew_keys(&self, renew: RenewKeys) -> Result<Plan, SqlError> {
         self.check_superuser("replace keys of the environment")?;
-        Ok(Plan::RenewKeys(renew))
+        Ok(Plan::Admin(AdminPlan::RenewKeys(renew)))
     }
 
     pub(super) fn create_join_token(&self, create: &CreateJoinToken) -> Result<Plan, SqlError> {
@@ -39,7 +40,7 @@ impl StatementPlanner<'_> {
                 us
             }
         };
-        Ok(Plan::CreateJoinToken { valid_for_us })
+        Ok(Plan::Admin(AdminPlan::CreateJoinToken { valid_for_us }))
     }
 }
 

@@ -1,14 +1,16 @@
 //! Statements around queries: SELECT itself, SUBSCRIBE, EXPLAIN, cursors, prepared statements.
 
+use super::StatementPlanner;
 use super::ddl::sequence::calls::lower_parts;
 use super::ddl::sequence::steps::lower_in_steps;
-use super::{
-    AsOfPlan, DeclarePlan, DeclareSource, Effect, ExplainPlan, FetchPlan, ParamTypes, Plan,
-    PreparePlan, SelectPlan, StatementPlanner, SubscribePlan,
-};
 use crate::hir::HirScalar;
 use crate::lower::{lower, lower_scalar};
 use crate::names::Relation;
+use crate::params::ParamTypes;
+use crate::plans::{
+    AsOfPlan, ControlPlan, DdlPlan, DeclarePlan, DeclareSource, Effect, ExplainPlan, FetchPlan,
+    Plan, PreparePlan, QueryPlan, SelectPlan, SubscribePlan,
+};
 use crate::query::{QueryPlanner, relation_hir};
 use crate::scope::Scope;
 use crate::types::cast::CastContext;
@@ -200,11 +202,15 @@ impl<'a> StatementPlanner<'a> {
                     raw = Some(Box::new(hir));
                 }
                 let plan = match self.plan(statement, params)? {
-                    Plan::CreateRetaining { create, .. } => std::sync::Arc::unwrap_or_clone(create),
+                    Plan::Ddl(DdlPlan::CreateRetaining { create, .. }) => {
+                        Plan::Ddl(std::sync::Arc::unwrap_or_clone(create))
+                    }
                     plan => plan,
                 };
                 match plan {
-                    Plan::CreateTableAs(create) => Plan::Select(create.into_select()),
+                    Plan::Ddl(DdlPlan::CreateTableAs(create)) => {
+                        Plan::Query(QueryPlan::Select(create.into_select()))
+                    }
                     plan => plan,
                 }
             }
@@ -214,12 +220,12 @@ impl<'a> StatementPlanner<'a> {
             }
             ExplainTarget::Index(name) => self.explain_item(name, ObjectKind::Index)?,
         };
-        Ok(Plan::Explain(ExplainPlan {
+        Ok(Plan::Query(QueryPlan::Explain(ExplainPlan {
             stage: explain.stage,
             format: explain.format,
             target: Box::new(target),
             raw,
-        }))
+        })))
     }
 
     /// The plan that made an existing object.
@@ -234,7 +240,7 @@ impl<'a> StatementPlanner<'a> {
             ItemKind::View(view) => {
                 let mir = super::plan_stored_query(self.session.catalog, item.id, &view.query_sql)?;
                 let desc = crate::names::item_desc(item).unwrap_or_default();
-                Ok(Plan::Select(SelectPlan {
+                Ok(Plan::Query(QueryPlan::Select(SelectPlan {
                     finishing: plan::Finishing::trivial(mir.arity()),
                     mir,
                     limit: None,
@@ -242,15 +248,17 @@ impl<'a> StatementPlanner<'a> {
                     desc,
                     as_of: None,
                     effects: vec![],
-                }))
+                })))
             }
             ItemKind::MaterializedView(view) => {
                 let mir = super::plan_stored_query(self.session.catalog, item.id, &view.query_sql)?;
-                Ok(Plan::CreateMaterializedView(super::CreateDataflowPlan {
-                    desc: crate::names::item_desc(item).unwrap_or_default(),
-                    item: item.as_ref().clone(),
-                    mir,
-                }))
+                Ok(Plan::Ddl(DdlPlan::CreateMaterializedView(
+                    crate::plans::CreateDataflowPlan {
+                        desc: crate::names::item_desc(item).unwrap_or_default(),
+                        item: item.as_ref().clone(),
+                        mir,
+                    },
+                )))
             }
             ItemKind::Index(index) => {
                 let mut keys = vec![];
@@ -260,13 +268,15 @@ impl<'a> StatementPlanner<'a> {
                         None => super::plan_stored_expr(self.session.catalog, index.on, &key.sql)?,
                     });
                 }
-                Ok(Plan::CreateIndex(super::CreateIndexPlan {
-                    item: item.as_ref().clone(),
-                    on: index.on,
-                    keys,
-                    rules: None,
-                    notices: vec![],
-                }))
+                Ok(Plan::Ddl(DdlPlan::CreateIndex(
+                    crate::plans::CreateIndexPlan {
+                        item: item.as_ref().clone(),
+                        on: index.on,
+                        keys,
+                        rules: None,
+                        notices: vec![],
+                    },
+                )))
             }
             ItemKind::Table(_)
             | ItemKind::Source(_)
@@ -299,13 +309,13 @@ impl<'a> StatementPlanner<'a> {
                 DeclareSource::Subscribe(Box::new(self.subscribe(subscribe, params)?))
             }
         };
-        Ok(Plan::Declare(DeclarePlan {
+        Ok(Plan::Query(QueryPlan::Declare(DeclarePlan {
             name: fold(&declare.name),
             hold: declare.hold,
             binary: declare.binary,
             scroll: declare.scroll,
             source,
-        }))
+        })))
     }
 
     pub(super) fn fetch(&self, fetch: &Fetch) -> Result<Plan, SqlError> {
@@ -327,12 +337,12 @@ impl<'a> StatementPlanner<'a> {
                 }
             }
         };
-        Ok(Plan::Fetch(FetchPlan {
+        Ok(Plan::Control(ControlPlan::Fetch(FetchPlan {
             name: fold(&fetch.name),
             direction: fetch.direction,
             is_move: fetch.is_move,
             timeout_us,
-        }))
+        })))
     }
 
     pub(super) fn prepare(&self, prepare: &Prepare) -> Result<Plan, SqlError> {
@@ -344,12 +354,12 @@ impl<'a> StatementPlanner<'a> {
         for ty in &prepare.types {
             declared.push(Some(self.session.plain_type(ty)?.without_typmod()));
         }
-        Ok(Plan::Prepare(PreparePlan {
+        Ok(Plan::Control(ControlPlan::Prepare(PreparePlan {
             name: fold(&prepare.name),
             statement: prepare.statement.as_ref().clone(),
             text: prepare.text.clone(),
             declared,
-        }))
+        })))
     }
 
     pub(super) fn execute(
@@ -358,10 +368,10 @@ impl<'a> StatementPlanner<'a> {
         args: &[Expr],
         params: &mut ParamTypes,
     ) -> Result<Plan, SqlError> {
-        Ok(Plan::Execute {
+        Ok(Plan::Control(ControlPlan::Execute {
             name: fold(name),
             args: self.arguments(args, params)?,
-        })
+        }))
     }
 
     /// The arguments of EXECUTE.

@@ -15,8 +15,11 @@ pub use needs::Needs;
 
 use super::connector::external::{ExternalPlan, kind_of};
 use super::connector::ingest::{IngestPlan, WantedTables};
-use super::{AlterPlan, CreateItemPlan, Plan, StatementPlanner, TypeStep};
+use super::{StatementPlanner, TypeStep};
 use crate::builtin;
+use crate::plans::{
+    AdminPlan, AlterPlan, ControlPlan, CreateItemPlan, DdlPlan, Plan, QueryPlan, WritePlan,
+};
 use crate::session::SessionView;
 use crate::statement::query::item_kind;
 use catalog::access::SIGNAL_BACKEND;
@@ -301,45 +304,72 @@ impl<'a> Guard<'a> {
     /// What a plan needs beside its [`Needs`].
     fn check_plan(&self, plan: &Plan) -> Result<(), SqlError> {
         match plan {
-            // They only use relations.
-            Plan::Select(_)
-            | Plan::Insert(_)
-            | Plan::Update(_)
-            | Plan::Delete(_)
-            | Plan::Merge(_)
-            | Plan::With(_)
-            | Plan::Subscribe(_)
-            | Plan::Declare(_)
-            | Plan::Lock { .. } => Ok(()),
-            Plan::CreateTable(create) | Plan::CreateView(create) | Plan::CreateSequence(create) => {
-                self.check_creates(create)
-            }
-            Plan::CreateSource(create) => {
+            Plan::Query(query) => match query {
+                // They only use relations.
+                QueryPlan::Select(_) | QueryPlan::Subscribe(_) | QueryPlan::Declare(_) => Ok(()),
+                QueryPlan::CopyTo(copy) => self.check_place(copy.place.as_deref()),
+                QueryPlan::Explain(explain) => self.check_plan(&explain.target),
+            },
+            Plan::Write(write) => match write {
+                // They only use relations.
+                WritePlan::Insert(_)
+                | WritePlan::Update(_)
+                | WritePlan::Delete(_)
+                | WritePlan::Merge(_)
+                | WritePlan::With(_) => Ok(()),
+                WritePlan::CopyFrom(copy) => self.check_place(copy.place.as_deref()),
+                // About the transaction itself.
+                WritePlan::SetConstraints { .. } => Ok(()),
+            },
+            Plan::Ddl(ddl) => self.check_ddl(ddl),
+            Plan::Admin(admin) => match admin {
+                AdminPlan::Validate(connection) => {
+                    self.check(Subject::External(*connection), Privileges::USAGE)
+                }
+                // For superusers, which was checked when they were planned.
+                AdminPlan::ChangeNode(_)
+                | AdminPlan::CreateJoinToken { .. }
+                | AdminPlan::RenewKeys(_)
+                | AdminPlan::Backup => Ok(()),
+            },
+            // About the session itself. A prepared statement is planned again when it is executed.
+            Plan::Control(_) | Plan::NoOp { .. } => Ok(()),
+        }
+    }
+
+    fn check_ddl(&self, plan: &DdlPlan) -> Result<(), SqlError> {
+        match plan {
+            // It only uses relations.
+            DdlPlan::Lock { .. } => Ok(()),
+            DdlPlan::CreateTable(create)
+            | DdlPlan::CreateView(create)
+            | DdlPlan::CreateSequence(create) => self.check_creates(create),
+            DdlPlan::CreateSource(create) => {
                 self.check_creates(create)?;
                 self.check_connector(&create.item)
             }
-            Plan::CreateSink(sink) => self.check_connector(sink),
-            Plan::CreateTableAs(create) => self.check_creates(&create.create),
-            Plan::CreateMaterializedView(create) => {
+            DdlPlan::CreateSink(sink) => self.check_connector(sink),
+            DdlPlan::CreateTableAs(create) => self.check_creates(&create.create),
+            DdlPlan::CreateMaterializedView(create) => {
                 self.check_creates_in(create.item.schema)?;
                 self.check_types(&create.item, &[], None)?;
                 self.check_clusters(create.item.plan().map(|plan| plan.cluster))
             }
-            Plan::CreateIndex(create) => {
+            DdlPlan::CreateIndex(create) => {
                 self.check_owner(Subject::Item(create.on))?;
                 self.check_clusters(create.item.plan().map(|plan| plan.cluster))
             }
             // CREATE on the database was checked when it was planned.
-            Plan::CreateSchema { owner, .. } => self.check_member(*owner),
+            DdlPlan::CreateSchema { owner, .. } => self.check_member(*owner),
             // The role becomes the owner.
-            Plan::CreateDatabase { .. } => match self.may(Privileges::CREATE_DATABASE) {
+            DdlPlan::CreateDatabase { .. } => match self.may(Privileges::CREATE_DATABASE) {
                 true => Ok(()),
                 false => Err(SqlError::new(
                     SqlState::INSUFFICIENT_PRIVILEGE,
                     "permission denied to create database",
                 )),
             },
-            Plan::CreateCluster(_) => match self.may(Privileges::CREATE_CLUSTER) {
+            DdlPlan::CreateCluster(_) => match self.may(Privileges::CREATE_CLUSTER) {
                 true => Ok(()),
                 false => {
                     let error = SqlError::new(
@@ -352,10 +382,10 @@ impl<'a> Guard<'a> {
                     )))
                 }
             },
-            Plan::AlterCluster(alter) => self.check_owner(Subject::Cluster(alter.id)),
-            Plan::RenameCluster { id, .. } => self.check_owner(Subject::Cluster(*id)),
-            Plan::Alter(alter) => self.check_alter(alter),
-            Plan::AlterSchema { schema, .. } => {
+            DdlPlan::AlterCluster(alter) => self.check_owner(Subject::Cluster(alter.id)),
+            DdlPlan::RenameCluster { id, .. } => self.check_owner(Subject::Cluster(*id)),
+            DdlPlan::Alter(alter) => self.check_alter(alter),
+            DdlPlan::AlterSchema { schema, .. } => {
                 self.check_owner(Subject::Schema(schema.id))?;
                 let old = self.catalog.schemas.get(&schema.id);
                 if old.is_none_or(|old| old.owner != schema.owner) {
@@ -366,7 +396,7 @@ impl<'a> Guard<'a> {
                     false => self.check(Subject::Database(schema.database), Privileges::CREATE),
                 }
             }
-            Plan::AlterDatabase(database) => {
+            DdlPlan::AlterDatabase(database) => {
                 self.check_owner(Subject::Database(database.id))?;
                 match self.may(Privileges::CREATE_DATABASE) {
                     true => Ok(()),
@@ -376,65 +406,31 @@ impl<'a> Guard<'a> {
                     )),
                 }
             }
-            Plan::AlterSequence(alter) => {
+            DdlPlan::AlterSequence(alter) => {
                 self.check_owner(Subject::Item(alter.item.id))?;
                 let mut before = self.catalog.item(alter.item.id).into_iter();
                 before.try_for_each(|before| self.check_changes(before, &alter.item))
             }
-            Plan::Replan { id, .. } | Plan::Retain { id, .. } => {
+            DdlPlan::Replan { id, .. } | DdlPlan::Retain { id, .. } => {
                 self.check_owner(Subject::Item(*id))
             }
-            Plan::CreateRetaining { create, .. } => self.check_plan(create),
-            Plan::Truncate { restart, .. } => {
+            DdlPlan::CreateRetaining { create, .. } => self.check_ddl(create),
+            DdlPlan::Truncate { restart, .. } => {
                 let mut restart = restart.iter();
                 restart.try_for_each(|id| self.check_owner(Subject::Item(*id)))
             }
-            Plan::Comment { on, .. } => self.check_described(on),
+            DdlPlan::Comment { on, .. } => self.check_described(on),
             // What it copies was checked when that was looked up.
-            Plan::CreateTableLike { table, .. } => self.check_creates(table),
-            Plan::CopyFrom(copy) => self.check_place(copy.place.as_deref()),
-            Plan::CopyTo(copy) => self.check_place(copy.place.as_deref()),
-            Plan::Explain(explain) => self.check_plan(&explain.target),
-            Plan::Type(plan) => self.check_type(&plan.step),
-            Plan::External(plan) => self.check_external(plan),
-            Plan::Ingest(plan) => self.check_ingest(plan),
-            Plan::Validate(connection) => {
-                self.check(Subject::External(*connection), Privileges::USAGE)
-            }
+            DdlPlan::CreateTableLike { table, .. } => self.check_creates(table),
+            DdlPlan::Type(plan) => self.check_type(&plan.step),
+            DdlPlan::External(plan) => self.check_external(plan),
+            DdlPlan::Ingest(plan) => self.check_ingest(plan),
             // These look for themselves: what they need depends on what is said.
-            Plan::Role(_) | Plan::Drop(_) => Ok(()),
-            // For superusers, which was checked when they were planned.
-            Plan::ChangeNode(_)
-            | Plan::CreateJoinToken { .. }
-            | Plan::RenewKeys(_)
-            | Plan::Backup => Ok(()),
+            DdlPlan::Role(_) | DdlPlan::Drop(_) => Ok(()),
             // Planned again when the query is known.
-            Plan::CreateTableFromPrepared { .. } | Plan::Prepare(_) | Plan::Execute { .. } => {
-                Ok(())
-            }
+            DdlPlan::CreateTableFromPrepared { .. } => Ok(()),
             // About the session itself.
-            Plan::DiscardTemp(_)
-            | Plan::ShowVariable { .. }
-            | Plan::ShowAll
-            | Plan::SetVariable { .. }
-            | Plan::ResetVariable { .. }
-            | Plan::SetTransaction { .. }
-            | Plan::SetConstraints { .. }
-            | Plan::Begin { .. }
-            | Plan::Commit { .. }
-            | Plan::Rollback { .. }
-            | Plan::Deallocate { .. }
-            | Plan::Fetch(_)
-            | Plan::Close { .. }
-            | Plan::Discard(_)
-            | Plan::NoOp { .. }
-            | Plan::Savepoint { .. }
-            | Plan::ReleaseSavepoint { .. }
-            | Plan::RollbackTo { .. }
-            | Plan::PrepareTransaction
-            | Plan::Listen { .. }
-            | Plan::Unlisten { .. }
-            | Plan::Notify { .. } => Ok(()),
+            DdlPlan::DiscardTemp(_) => Ok(()),
         }
     }
 
@@ -611,11 +607,13 @@ impl StatementPlanner<'_> {
             // The way out when the role of SET ROLE was dropped.
             (
                 Err(_),
-                Plan::SetVariable { .. }
-                | Plan::ResetVariable { .. }
-                | Plan::Discard(_)
-                | Plan::Commit { .. }
-                | Plan::Rollback { .. },
+                Plan::Control(
+                    ControlPlan::SetVariable { .. }
+                    | ControlPlan::ResetVariable { .. }
+                    | ControlPlan::Discard(_)
+                    | ControlPlan::Commit { .. }
+                    | ControlPlan::Rollback { .. },
+                ),
             ) => return Ok(()),
             (Err(missing), _) => return Err(missing),
         };

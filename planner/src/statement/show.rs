@@ -3,16 +3,18 @@
 
 mod relations;
 
+use super::StatementPlanner;
 use super::connector::external::options::system_name;
 use super::connector::external::{connection_sql, kind_of};
 use super::connector::ingest::origin::source_sql;
 use super::connector::ingest::table::from_source_sql;
 use super::connector::sink::sink_sql;
 use super::ddl::rules::{key_parts, predicate_of};
-use super::{ParamTypes, Plan, SelectPlan, StatementPlanner};
 use crate::func;
 use crate::hir::{Hir, HirScalar};
 use crate::lower::lower;
+use crate::params::ParamTypes;
+use crate::plans::{ControlPlan, Plan, QueryPlan, SelectPlan};
 use crate::query::desc_scope;
 use crate::types::coerce::Typed;
 use catalog::external::External;
@@ -41,8 +43,10 @@ struct List {
 impl StatementPlanner<'_> {
     pub(super) fn show(&self, show: &Show, params: &mut ParamTypes) -> Result<Plan, SqlError> {
         match show {
-            Show::Variable(name) => Ok(Plan::ShowVariable { name: name.clone() }),
-            Show::All => Ok(Plan::ShowAll),
+            Show::Variable(name) => Ok(Plan::Control(ControlPlan::ShowVariable {
+                name: name.clone(),
+            })),
+            Show::All => Ok(Plan::Control(ControlPlan::ShowAll)),
             Show::Create { kind, name } => {
                 let name = Name::new(name)?;
                 let (full, sql) = self.show_create(*kind, &name)?;
@@ -445,7 +449,7 @@ impl StatementPlanner<'_> {
                 })
                 .collect();
         }
-        Ok(Plan::Select(SelectPlan {
+        Ok(Plan::Query(QueryPlan::Select(SelectPlan {
             mir: lower(hir)?,
             finishing,
             limit: None,
@@ -453,7 +457,7 @@ impl StatementPlanner<'_> {
             desc,
             as_of: None,
             effects: vec![],
-        }))
+        })))
     }
 }
 

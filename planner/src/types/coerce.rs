@@ -3,9 +3,9 @@
 use super::cast::{self, CastContext, cast_context};
 use super::fields::FieldNames;
 use crate::hir::HirScalar;
+use crate::params::ParamTypes;
 use crate::query::expr::operands::Operands;
 use crate::query::mentions::{EnumMention, Mentions};
-use crate::statement::ParamTypes;
 use plan::scalar::EvalCtx;
 use repr::format::{read_datum, to_text};
 use repr::{CompositeType, Datum, Row, RowArena, SqlError, SqlState, SqlType};

@@ -13,6 +13,7 @@ use crate::adapter::transaction::scratch::check_level;
 use catalog::Subject;
 use catalog::grants::Privileges;
 use optimizer::optimize::SelectPath;
+use planner::plans::{AdminPlan, ControlPlan, DdlPlan, QueryPlan, WritePlan};
 use planner::{Plan, SessionView};
 use repr::error::Result;
 use repr::{ClusterId, GlobalId, Row, SqlType};
@@ -69,7 +70,7 @@ impl Planner<'_> {
     ) -> bool {
         let writes_rows = match compiled {
             Compiled::Dml(_) | Compiled::With(_) => true,
-            Compiled::Plan(plan) => matches!(**plan, Plan::CopyFrom(_)),
+            Compiled::Plan(plan) => matches!(**plan, Plan::Write(WritePlan::CopyFrom(_))),
             Compiled::Select(_) => false,
         };
         let catalog = self.txn.view(point).0.catalog();
@@ -114,105 +115,138 @@ impl<'a> Access<'a> {
     }
 
     pub fn of_plan(plan: &'a Plan) -> Access<'a> {
-        let writes = |tag| Access {
-            writes: Some(tag),
-            ..Access::default()
-        };
+        match plan {
+            Plan::Query(query) => match query {
+                // The statement that it explains does not run.
+                QueryPlan::Explain(explain) => Access {
+                    writes: None,
+                    alone: None,
+                    ..Access::of_plan(&explain.target)
+                },
+                QueryPlan::Select(_)
+                | QueryPlan::Subscribe(_)
+                | QueryPlan::Declare(_)
+                | QueryPlan::CopyTo(_) => Access::default(),
+            },
+            Plan::Write(write) => Access::of_write(write),
+            Plan::Ddl(ddl) => Access::of_ddl(ddl),
+            Plan::Admin(admin) => Access::of_admin(admin),
+            Plan::Control(ControlPlan::Discard(Discard::All)) => Access {
+                alone: Some("DISCARD ALL"),
+                ..Access::default()
+            },
+            // Prepared statements are authorized each time they are executed.
+            Plan::Control(_) | Plan::NoOp { .. } => Access::default(),
+        }
+    }
+
+    fn of_write(plan: &'a WritePlan) -> Access<'a> {
         match plan {
             // Only in EXPLAIN: otherwise they are compiled.
-            Plan::Insert(insert) => Access {
+            WritePlan::Insert(insert) => Access {
                 changes: from_ref(&insert.table),
                 ..writes("INSERT")
             },
-            Plan::Update(update) => Access {
+            WritePlan::Update(update) => Access {
                 changes: from_ref(&update.table),
                 ..writes("UPDATE")
             },
-            Plan::Delete(delete) => Access {
+            WritePlan::Delete(delete) => Access {
                 changes: from_ref(&delete.table),
                 ..writes("DELETE")
             },
-            Plan::Merge(merge) => Access {
+            WritePlan::Merge(merge) => Access {
                 changes: from_ref(&merge.table),
                 ..writes("MERGE")
             },
-            Plan::With(_) => writes("WITH"),
-            Plan::CreateTable(create) => Access {
-                changes: create.replaces.as_slice(),
-                ..writes("CREATE TABLE")
-            },
-            Plan::CreateTableAs(create) => writes(create.tag),
-            Plan::CreateTableFromPrepared { create, .. } => writes(create.tag),
-            Plan::CreateView(create) => Access {
-                changes: create.replaces.as_slice(),
-                ..writes("CREATE VIEW")
-            },
-            Plan::CreateSource(create) => Access {
-                changes: create.replaces.as_slice(),
-                ..writes("CREATE SOURCE")
-            },
-            Plan::CreateSequence(_) => writes("CREATE SEQUENCE"),
-            Plan::AlterSequence(alter) => Access {
-                changes: from_ref(&alter.item.id),
-                ..writes("ALTER SEQUENCE")
-            },
-            Plan::Type(plan) => writes(plan.tag),
-            Plan::Role(plan) => writes(plan.tag),
-            Plan::External(plan) => writes(plan.tag),
-            // The upstream server is asked meanwhile.
-            Plan::CreateSink(_) => Access {
-                alone: Some("CREATE SINK"),
-                ..writes("CREATE SINK")
-            },
-            Plan::Ingest(plan) => Access {
-                alone: Some(plan.tag),
-                ..writes(plan.tag)
-            },
-            Plan::CreateMaterializedView(_) => writes("CREATE MATERIALIZED VIEW"),
-            Plan::CreateIndex(_) => writes("CREATE INDEX"),
-            Plan::CreateSchema { .. } => writes("CREATE SCHEMA"),
-            Plan::CreateDatabase { .. } => Access {
-                alone: Some("CREATE DATABASE"),
-                ..writes("CREATE DATABASE")
-            },
-            Plan::CreateCluster(_) => writes("CREATE CLUSTER"),
-            Plan::AlterCluster(_) | Plan::RenameCluster { .. } => writes("ALTER CLUSTER"),
-            // DROP DATABASE cannot run in a block either. It checks that later, because the client
-            // first gets the notices of IF EXISTS.
-            Plan::Drop(drop) => Access {
-                changes: &drop.ids,
-                ..writes(drop_tag(drop.kind))
-            },
-            Plan::DiscardTemp(drop) => Access {
-                changes: &drop.ids,
-                ..writes("DISCARD TEMP")
-            },
-            Plan::Alter(alter) => Access {
-                changes: from_ref(&alter.id),
-                ..writes(alter.tag.unwrap_or_else(|| alter_tag(alter.kind)))
-            },
-            Plan::AlterSchema { .. } => writes(alter_tag(ObjectKind::Schema)),
-            Plan::AlterDatabase(_) => writes(alter_tag(ObjectKind::Database)),
-            Plan::CreateRetaining { create, .. } => Access::of_plan(create),
-            Plan::Replan { id, kind } | Plan::Retain { id, kind, .. } => Access {
-                changes: from_ref(id),
-                ..writes(alter_tag(*kind))
-            },
-            Plan::Comment { .. } => writes("COMMENT"),
-            Plan::CreateTableLike { .. } => writes("CREATE TABLE"),
-            Plan::Lock { tables, .. } => Access {
-                changes: tables,
-                ..Access::default()
-            },
-            Plan::Truncate { tables, .. } => Access {
-                changes: tables,
-                ..writes("TRUNCATE TABLE")
-            },
-            Plan::CopyFrom(copy) => Access {
+            WritePlan::With(_) => writes("WITH"),
+            WritePlan::CopyFrom(copy) => Access {
                 changes: from_ref(&copy.table),
                 ..writes("COPY FROM")
             },
-            Plan::ChangeNode(change) => {
+            WritePlan::SetConstraints { .. } => Access::default(),
+        }
+    }
+
+    pub fn of_ddl(plan: &'a DdlPlan) -> Access<'a> {
+        match plan {
+            DdlPlan::CreateTable(create) => Access {
+                changes: create.replaces.as_slice(),
+                ..writes("CREATE TABLE")
+            },
+            DdlPlan::CreateTableAs(create) => writes(create.tag),
+            DdlPlan::CreateTableFromPrepared { create, .. } => writes(create.tag),
+            DdlPlan::CreateView(create) => Access {
+                changes: create.replaces.as_slice(),
+                ..writes("CREATE VIEW")
+            },
+            DdlPlan::CreateSource(create) => Access {
+                changes: create.replaces.as_slice(),
+                ..writes("CREATE SOURCE")
+            },
+            DdlPlan::CreateSequence(_) => writes("CREATE SEQUENCE"),
+            DdlPlan::AlterSequence(alter) => Access {
+                changes: from_ref(&alter.item.id),
+                ..writes("ALTER SEQUENCE")
+            },
+            DdlPlan::Type(plan) => writes(plan.tag),
+            DdlPlan::Role(plan) => writes(plan.tag),
+            DdlPlan::External(plan) => writes(plan.tag),
+            // The upstream server is asked meanwhile.
+            DdlPlan::CreateSink(_) => Access {
+                alone: Some("CREATE SINK"),
+                ..writes("CREATE SINK")
+            },
+            DdlPlan::Ingest(plan) => Access {
+                alone: Some(plan.tag),
+                ..writes(plan.tag)
+            },
+            DdlPlan::CreateMaterializedView(_) => writes("CREATE MATERIALIZED VIEW"),
+            DdlPlan::CreateIndex(_) => writes("CREATE INDEX"),
+            DdlPlan::CreateSchema { .. } => writes("CREATE SCHEMA"),
+            DdlPlan::CreateDatabase { .. } => Access {
+                alone: Some("CREATE DATABASE"),
+                ..writes("CREATE DATABASE")
+            },
+            DdlPlan::CreateCluster(_) => writes("CREATE CLUSTER"),
+            DdlPlan::AlterCluster(_) | DdlPlan::RenameCluster { .. } => writes("ALTER CLUSTER"),
+            // DROP DATABASE cannot run in a block either. It checks that later, because the client
+            // first gets the notices of IF EXISTS.
+            DdlPlan::Drop(drop) => Access {
+                changes: &drop.ids,
+                ..writes(drop_tag(drop.kind))
+            },
+            DdlPlan::DiscardTemp(drop) => Access {
+                changes: &drop.ids,
+                ..writes("DISCARD TEMP")
+            },
+            DdlPlan::Alter(alter) => Access {
+                changes: from_ref(&alter.id),
+                ..writes(alter.tag.unwrap_or_else(|| alter_tag(alter.kind)))
+            },
+            DdlPlan::AlterSchema { .. } => writes(alter_tag(ObjectKind::Schema)),
+            DdlPlan::AlterDatabase(_) => writes(alter_tag(ObjectKind::Database)),
+            DdlPlan::CreateRetaining { create, .. } => Access::of_ddl(create),
+            DdlPlan::Replan { id, kind } | DdlPlan::Retain { id, kind, .. } => Access {
+                changes: from_ref(id),
+                ..writes(alter_tag(*kind))
+            },
+            DdlPlan::Comment { .. } => writes("COMMENT"),
+            DdlPlan::CreateTableLike { .. } => writes("CREATE TABLE"),
+            DdlPlan::Lock { tables, .. } => Access {
+                changes: tables,
+                ..Access::default()
+            },
+            DdlPlan::Truncate { tables, .. } => Access {
+                changes: tables,
+                ..writes("TRUNCATE TABLE")
+            },
+        }
+    }
+
+    fn of_admin(plan: &'a AdminPlan) -> Access<'a> {
+        match plan {
+            AdminPlan::ChangeNode(change) => {
                 let tag = match change.change {
                     NodeChange::Drain | NodeChange::Undrain => "ALTER NODE",
                     NodeChange::Drop { .. } => "DROP NODE",
@@ -222,58 +256,27 @@ impl<'a> Access<'a> {
                     ..writes(tag)
                 }
             }
-            Plan::RenewKeys(_) => Access {
+            AdminPlan::RenewKeys(_) => Access {
                 alone: Some("ALTER SYSTEM"),
                 ..writes("ALTER SYSTEM")
             },
-            Plan::CreateJoinToken { .. } => Access {
+            AdminPlan::CreateJoinToken { .. } => Access {
                 alone: Some("CREATE JOIN TOKEN"),
                 ..writes("CREATE JOIN TOKEN")
             },
-            Plan::Backup => Access {
+            AdminPlan::Backup => Access {
                 alone: Some("BACKUP"),
                 ..Access::default()
             },
-            Plan::Discard(Discard::All) => Access {
-                alone: Some("DISCARD ALL"),
-                ..Access::default()
-            },
-            // The statement that it explains does not run.
-            Plan::Explain(explain) => Access {
-                writes: None,
-                alone: None,
-                ..Access::of_plan(&explain.target)
-            },
-            Plan::Select(_)
-            | Plan::Subscribe(_)
-            | Plan::Declare(_)
-            | Plan::CopyTo(_)
-            | Plan::ShowVariable { .. }
-            | Plan::ShowAll
-            | Plan::SetVariable { .. }
-            | Plan::ResetVariable { .. }
-            | Plan::SetTransaction { .. }
-            | Plan::SetConstraints { .. }
-            | Plan::Begin { .. }
-            | Plan::Commit { .. }
-            | Plan::Rollback { .. }
-            // Prepared statements are authorized each time they are executed.
-            | Plan::Prepare(_)
-            | Plan::Execute { .. }
-            | Plan::Deallocate { .. }
-            | Plan::Validate(_)
-            | Plan::Fetch(_)
-            | Plan::Close { .. }
-            | Plan::Discard(Discard::Plans | Discard::Sequences | Discard::Temp)
-            | Plan::NoOp { .. }
-            | Plan::Savepoint { .. }
-            | Plan::ReleaseSavepoint { .. }
-            | Plan::RollbackTo { .. }
-            | Plan::PrepareTransaction
-            | Plan::Listen { .. }
-            | Plan::Unlisten { .. }
-            | Plan::Notify { .. } => Access::default(),
+            AdminPlan::Validate(_) => Access::default(),
         }
+    }
+}
+
+fn writes<'a>(tag: &'static str) -> Access<'a> {
+    Access {
+        writes: Some(tag),
+        ..Access::default()
     }
 }
 
@@ -306,23 +309,23 @@ pub(crate) fn check_usage(cluster: ClusterId, view: &SessionView<'_>) -> Result<
 #[cfg(test)]
 mod tests {
     use super::*;
-    use planner::statement::ExplainPlan;
+    use planner::plans::ExplainPlan;
     use syntax::ast::{ExplainFormat, ExplainStage};
 
     #[test]
     fn explain_touches_what_its_target_does_and_writes_nothing() {
-        let truncate = Plan::Truncate {
+        let truncate = Plan::Ddl(DdlPlan::Truncate {
             tables: vec![GlobalId(7)],
             notices: vec![],
             restart: vec![],
-        };
+        });
         assert_eq!(Access::of_plan(&truncate).writes, Some("TRUNCATE TABLE"));
-        let explain = Plan::Explain(ExplainPlan {
+        let explain = Plan::Query(QueryPlan::Explain(ExplainPlan {
             stage: ExplainStage::Optimized,
             format: ExplainFormat::Text,
             target: Box::new(truncate),
             raw: None,
-        });
+        }));
         let access = Access::of_plan(&explain);
         assert_eq!(access.writes, None);
         assert_eq!(access.changes, [GlobalId(7)]);

@@ -13,10 +13,11 @@ use optimizer::optimize::{
 use plan::mir::{ColumnOrder, Id};
 use plan::scalar::{SECOND_DRAW, Unmaterializable};
 use plan::{Finishing, Mfp, Mir, ScalarExpr};
-use planner::statement::{
-    AsOfPlan, ConflictPlan, DrawnDefault, Effect, MergeClausePlan, PAIRS, RecursionPlan, Returning,
-    RowRules, RowSteps, SelectPlan, SequenceCalls, WrittenPlan, is_given,
+use planner::plans::{
+    AsOfPlan, ConflictPlan, ControlPlan, DdlPlan, Effect, MergeClausePlan, QueryPlan,
+    RecursionPlan, Returning, SelectPlan, WritePlan, WrittenPlan,
 };
+use planner::statement::{DrawnDefault, PAIRS, RowRules, RowSteps, SequenceCalls, is_given};
 use planner::{Plan, SessionView};
 use repr::error::Result;
 use repr::{ColumnType, Datum, GlobalId, RelationDesc, Row, ShardId, SqlError, SqlType, Timestamp};
@@ -222,6 +223,14 @@ impl DmlKind {
 }
 
 impl Compiled {
+    /// The plan of a statement that has no query to compile.
+    pub fn plan(&self) -> Option<&Plan> {
+        match self {
+            Compiled::Plan(plan) => Some(plan),
+            Compiled::Select(_) | Compiled::Dml(_) | Compiled::With(_) => None,
+        }
+    }
+
     /// The command tag of a query or DML statement.
     pub fn tag(&self) -> &'static str {
         match self {
@@ -255,9 +264,8 @@ impl Compiled {
             Compiled::With(with) => return with.parts().any(Compiled::looks_into_catalog),
             Compiled::Dml(dml) => dml.returning.as_ref().map_or(&[][..], |r| &r.exprs),
             Compiled::Plan(plan) => match &**plan {
-                Plan::Execute { args, .. } | Plan::CreateTableFromPrepared { args, .. } => {
-                    args.as_slice()
-                }
+                Plan::Control(ControlPlan::Execute { args, .. })
+                | Plan::Ddl(DdlPlan::CreateTableFromPrepared { args, .. }) => args.as_slice(),
                 _ => &[],
             },
             Compiled::Select(_) => &[],
@@ -499,7 +507,7 @@ pub fn compile_without(
         any_time: false,
         volatile: false,
     };
-    compiler.compile(Plan::Select(plan.clone()))
+    compiler.compile(Plan::Query(QueryPlan::Select(plan.clone())))
 }
 
 struct Compiler<'a> {
@@ -515,7 +523,7 @@ struct Compiler<'a> {
 impl Compiler<'_> {
     fn compile(&mut self, plan: Plan) -> Result<Compiled> {
         Ok(match plan {
-            Plan::Select(mut select) => {
+            Plan::Query(QueryPlan::Select(mut select)) => {
                 self.resolve_exprs(select.limit.iter_mut().chain(select.offset.iter_mut()));
                 self.resolve_exprs(select.as_of.iter_mut().map(|a| &mut a.time));
                 for effect in &mut select.effects {
@@ -540,7 +548,7 @@ impl Compiler<'_> {
                     desc: Arc::new(select.desc),
                 }))
             }
-            Plan::Insert(mut p) => {
+            Plan::Write(WritePlan::Insert(mut p)) => {
                 self.resolve_exprs(p.drawn.iter_mut().map(|d| &mut d.value));
                 let sequences = self.called(p.sequences);
                 let mut dml = self.dml(DmlKind::Insert, p.table, p.rows, p.rules, p.returning)?;
@@ -558,7 +566,7 @@ impl Compiler<'_> {
                 }
                 Compiled::Dml(Arc::new(dml))
             }
-            Plan::Update(p) => {
+            Plan::Write(WritePlan::Update(p)) => {
                 let sequences = self.called(p.sequences);
                 let rules = &self.values.view.catalog.rules;
                 let links = rules.link_columns(p.table, |column| {
@@ -573,7 +581,7 @@ impl Compiler<'_> {
                     ..dml
                 }))
             }
-            Plan::Delete(p) => {
+            Plan::Write(WritePlan::Delete(p)) => {
                 let links = self.is_referenced(p.table);
                 let none = RowRules::default();
                 let mut dml = self.dml(DmlKind::Delete, p.table, p.rows, none, p.returning)?;
@@ -584,7 +592,7 @@ impl Compiler<'_> {
                     ..dml
                 }))
             }
-            Plan::Merge(mut p) => {
+            Plan::Write(WritePlan::Merge(mut p)) => {
                 let drawn = p.clauses.iter_mut().flat_map(|clause| &mut clause.drawn);
                 self.resolve_exprs(drawn.map(|d| &mut d.value));
                 let sequences = self.called(p.sequences);
@@ -598,7 +606,7 @@ impl Compiler<'_> {
                 dml.links = self.has_foreign_keys(p.table) || self.is_referenced(p.table);
                 Compiled::Dml(Arc::new(dml))
             }
-            Plan::With(plan) => {
+            Plan::Write(WritePlan::With(plan)) => {
                 let before = self.parts(plan.before)?;
                 let main = self.compile(*plan.main)?;
                 let after = self.parts(plan.after)?;
@@ -752,7 +760,7 @@ impl StatementValues<'_> {
     pub fn put_into(&self, mir: &mut Mir) -> bool {
         let mut volatile = false;
         mir.visit_mut_post(&mut |node| {
-            planner::plans::visit_scalars_mut(node, &mut |e| {
+            planner::mir::visit_scalars_mut(node, &mut |e| {
                 volatile |= self.put_into_scalar(e);
             });
         });

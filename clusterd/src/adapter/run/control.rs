@@ -1,6 +1,6 @@
 //! Statements about the session itself: transactions, settings, prepared statements, cursors.
 
-use crate::adapter::prepare::compile::{Compiled, evaluate_constant};
+use crate::adapter::prepare::compile::evaluate_constant;
 use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::{Made, Prepared, Source};
 use crate::adapter::run::output::{Output, RowSet};
@@ -14,6 +14,7 @@ use plan::ScalarExpr;
 use plan::scalar::EvalCtx;
 use plan::scalar::catalog_fns::has_names;
 use planner::Plan;
+use planner::plans::ControlPlan;
 use repr::error::Result;
 use repr::{Datum, Notice, Row, SqlError, SqlState, SqlType, Timestamp};
 use std::sync::Arc;
@@ -25,29 +26,38 @@ impl Session {
         prepared: &Arc<Prepared>,
         params: &Params,
     ) -> Result<Output, Failure> {
-        let Compiled::Plan(plan) = &prepared.compiled else {
-            return Err(SqlError::internal("a query was taken for a control statement").into());
+        let plan = match prepared.compiled.plan() {
+            Some(Plan::Control(plan)) => plan,
+            Some(Plan::NoOp { tag, .. }) if tag.is_empty() => return Ok(Output::Empty),
+            Some(Plan::NoOp { tag, notices }) => return Ok(self.skip(tag, notices)),
+            Some(Plan::Query(_) | Plan::Write(_) | Plan::Ddl(_) | Plan::Admin(_)) | None => {
+                return Err(
+                    SqlError::internal("a statement was taken for a control statement").into(),
+                );
+            }
         };
-        if let Plan::SetVariable { name, .. } = &**plan
+        if let ControlPlan::SetVariable { name, .. } = plan
             && is_identity(name)
             && !self.context.settings.relaxed_reads()
         {
             // The role may have been made, or changed, on another node.
             self.adapter.read_points.join().await?;
         }
-        let done = match &**plan {
-            Plan::Begin { modes, tag } => {
+        let done = match plan {
+            ControlPlan::Begin { modes, tag } => {
                 let begun = self.begin(modes);
                 begun.map(|()| Output::Complete((*tag).to_owned()))
             }
-            Plan::Commit { chain } => self.commit_block(*chain).await,
-            Plan::Rollback { chain } => self.rollback_block(*chain),
-            Plan::SetTransaction { modes, scope } => self.set_transaction(modes, *scope),
-            Plan::SetVariable { name, value, local } => self.set_variable(name, value, *local),
-            Plan::ResetVariable { name } => self.reset_variable(name.as_deref()),
-            Plan::ShowVariable { name } => self.show_variable(name, prepared),
-            Plan::ShowAll => Ok(self.show_all(prepared)),
-            Plan::Prepare(prepare) => {
+            ControlPlan::Commit { chain } => self.commit_block(*chain).await,
+            ControlPlan::Rollback { chain } => self.rollback_block(*chain),
+            ControlPlan::SetTransaction { modes, scope } => self.set_transaction(modes, *scope),
+            ControlPlan::SetVariable { name, value, local } => {
+                self.set_variable(name, value, *local)
+            }
+            ControlPlan::ResetVariable { name } => self.reset_variable(name.as_deref()),
+            ControlPlan::ShowVariable { name } => self.show_variable(name, prepared),
+            ControlPlan::ShowAll => Ok(self.show_all(prepared)),
+            ControlPlan::Prepare(prepare) => {
                 self.statements.check_new(&prepare.name)?;
                 let declared = prepare.declared.clone();
                 let source = Source::new(prepare.statement.clone(), &prepare.text, declared);
@@ -60,33 +70,26 @@ impl Session {
                 self.statements.add(name, statement, made, &self.kept)?;
                 Ok(Output::Complete("PREPARE".to_owned()))
             }
-            Plan::Execute { name, args } => return self.execute_named(name, args, params).await,
-            Plan::Deallocate { name } => self.deallocate_named(name.as_deref()),
-            Plan::Discard(what) => return Box::pin(self.discard(*what)).await,
-            Plan::Fetch(fetch) => self.fetch(fetch).await,
-            Plan::Close { name } => self.cursors.close(name.as_deref()),
-            Plan::Savepoint { name } => self.set_savepoint(name),
-            Plan::ReleaseSavepoint { name } => self.release_savepoint(name),
-            Plan::RollbackTo { name } => self.roll_back_to(name),
-            Plan::PrepareTransaction => self.prepare_transaction(),
-            Plan::Listen { channel } => Box::pin(self.listen(Listening::To(channel.clone()))).await,
-            Plan::Unlisten { channel } => {
+            ControlPlan::Execute { name, args } => {
+                return self.execute_named(name, args, params).await;
+            }
+            ControlPlan::Deallocate { name } => self.deallocate_named(name.as_deref()),
+            ControlPlan::Discard(what) => return Box::pin(self.discard(*what)).await,
+            ControlPlan::Fetch(fetch) => self.fetch(fetch).await,
+            ControlPlan::Close { name } => self.cursors.close(name.as_deref()),
+            ControlPlan::Savepoint { name } => self.set_savepoint(name),
+            ControlPlan::ReleaseSavepoint { name } => self.release_savepoint(name),
+            ControlPlan::RollbackTo { name } => self.roll_back_to(name),
+            ControlPlan::PrepareTransaction => self.prepare_transaction(),
+            ControlPlan::Listen { channel } => {
+                Box::pin(self.listen(Listening::To(channel.clone()))).await
+            }
+            ControlPlan::Unlisten { channel } => {
                 Box::pin(self.listen(Listening::NoMore(channel.clone()))).await
             }
-            Plan::Notify { channel, payload } => {
+            ControlPlan::Notify { channel, payload } => {
                 return Box::pin(self.run_notify(channel, payload)).await;
             }
-            Plan::NoOp { tag, notices } => {
-                self.messages.planner_notices(notices);
-                Ok(if tag.is_empty() {
-                    Output::Empty
-                } else {
-                    Output::Complete(tag.clone())
-                })
-            }
-            _ => Err(SqlError::internal(
-                "a statement was taken for a control statement",
-            )),
         };
         Ok(done?)
     }

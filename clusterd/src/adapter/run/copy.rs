@@ -38,9 +38,8 @@ use catalog::{Item, ItemKind};
 use decode::DecodedRow;
 use origins::Origins;
 use plan::scalar::catalog_fns::has_names;
-use planner::statement::{
-    CopyFormat, CopyFromPlan, CopyOptions, CopyToPlan, CopyToSource, SequenceCalls,
-};
+use planner::plans::{CopyFormat, CopyFromPlan, CopyOptions, CopyToPlan, CopyToSource, QueryPlan};
+use planner::statement::SequenceCalls;
 use repr::error::Result;
 use repr::{Encoding, GlobalId, Row, SqlError, SqlState};
 use std::sync::Arc;
@@ -220,7 +219,7 @@ impl Session {
                 )
             }
             CopyToSource::Select(select) => {
-                let select = planner::Plan::Select((**select).clone());
+                let select = planner::Plan::Query(QueryPlan::Select((**select).clone()));
                 let rows = self.run_here(select, params, point).await?;
                 (Arc::clone(&rows.desc), CopyRows::Rows(rows))
             }

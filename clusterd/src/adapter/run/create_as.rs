@@ -10,7 +10,7 @@ use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use plan::ScalarExpr;
 use planner::Plan;
-use planner::statement::CreateTableAsPlan;
+use planner::plans::{CreateTableAsPlan, DdlPlan, QueryPlan};
 use repr::{Diff, SqlError, SqlState};
 use syntax::ast::{CreateTableAs, Statement, TableSource};
 
@@ -18,7 +18,7 @@ impl Session {
     /// `plan` is the plan that has `create`.
     pub(crate) async fn create_table_as(
         &mut self,
-        plan: &Plan,
+        plan: &DdlPlan,
         create: &CreateTableAsPlan,
         params: &Params,
         point: &ReadPoint,
@@ -31,13 +31,13 @@ impl Session {
         if create.with_data {
             // The commit must check what the query reads.
             self.txn.writing = true;
-            let select = Plan::Select(create.clone().into_select());
+            let select = Plan::Query(QueryPlan::Select(create.clone().into_select()));
             let Compiled::Select(select) = self.compile_part(select, point)? else {
                 return Err(SqlError::internal("a query was not compiled").into());
             };
             rows = Some(self.rows(&select.exec, params, point, None).await?);
         }
-        let created = self.ddl(plan, point).await?;
+        let created = self.change_catalog(plan, point).await?;
         let Some(rows) = rows else {
             return Ok(created);
         };
@@ -76,18 +76,16 @@ impl Session {
         self.check_still_allowed(&planned.needs, point)?;
         self.txn.reads.catalog |= planned.reads_catalog;
         let values = &*self.named_params(&values, point)?;
-        let Compiled::Plan(plan) = &planned.compiled else {
-            return Err(SqlError::internal("CREATE TABLE was compiled").into());
-        };
-        match &**plan {
-            Plan::CreateTableAs(new) => {
+        match planned.compiled.plan() {
+            Some(Plan::Ddl(plan @ DdlPlan::CreateTableAs(new))) => {
                 let output = self.create_table_as(plan, new, values, point).await?;
                 Ok(match create.with_data {
                     true => output,
                     false => Output::Complete("SELECT 0".to_owned()),
                 })
             }
-            plan => self.ddl(plan, point).await,
+            Some(Plan::NoOp { tag, notices }) => Ok(self.skip(tag, notices)),
+            _ => Err(SqlError::internal("CREATE TABLE AS was planned as something else").into()),
         }
     }
 }

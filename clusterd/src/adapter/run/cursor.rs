@@ -14,7 +14,7 @@ use crate::adapter::session::rights::Admission;
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
-use planner::statement::{DeclarePlan, DeclareSource, FetchPlan};
+use planner::plans::{DeclarePlan, DeclareSource, FetchPlan, QueryPlan};
 use repr::error::Result;
 use repr::{Datum, PgTimestamp, RelationDesc, Row, SqlError, SqlState};
 use scroll::Scroll;
@@ -194,7 +194,7 @@ impl Session {
         let admission = self.admission(reads, point)?;
         let source = match &declare.source {
             DeclareSource::Select(select) => {
-                let plan = planner::Plan::Select((**select).clone());
+                let plan = planner::Plan::Query(QueryPlan::Select((**select).clone()));
                 let compiled = self.compile_part(plan, point)?;
                 let Compiled::Select(select) = compiled else {
                     return Err(SqlError::internal("a cursor's query was not compiled").into());

@@ -11,6 +11,7 @@ mod types;
 
 use crate::adapter::prepare::authorize::Access;
 use crate::adapter::prepare::compile::{ViewDefinitions, plan_check};
+use crate::adapter::prepare::params::Params;
 use crate::adapter::run::output::Output;
 use crate::adapter::run::retain::check_keeps_sinks;
 use crate::adapter::session::Session;
@@ -25,12 +26,13 @@ use catalog::{
     Catalog, DEFAULT_ROLE, Database, Item, ItemKind, Plan as StoredPlan, Schema, SequencePosition,
     Subject,
 };
+use host::BoxFuture;
 use optimizer::optimize::{
     CatalogOracle, DataflowExec, ExportSpec, OptimizerCatalog, optimize_dataflow,
 };
 use plan::{Dataflow, Mir, ScalarExpr};
-use planner::Plan;
-use planner::statement::{AlterSequencePlan, CreateItemPlan, DropPlan, TypeStep, check_restart};
+use planner::plans::{CreateItemPlan, DdlPlan, DropPlan};
+use planner::statement::{AlterSequencePlan, TypeStep, check_restart};
 use repr::error::Result;
 use repr::{ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, SqlError, SqlState};
 use state::Txn;
@@ -40,10 +42,45 @@ use std::sync::Arc;
 use syntax::ast::ObjectKind;
 
 impl Session {
-    pub(crate) async fn ddl(&mut self, plan: &Plan, point: &ReadPoint) -> Result<Output, Failure> {
+    /// Runs a statement about objects of the catalog.
+    ///
+    /// The future is boxed here, so that its code is generated in this crate and not in that of queries.
+    pub(crate) fn run_ddl<'a>(
+        &'a mut self,
+        plan: &'a DdlPlan,
+        params: &'a Params,
+        point: &'a ReadPoint,
+    ) -> BoxFuture<'a, Result<Output, Failure>> {
+        Box::pin(async move {
+            match plan {
+                DdlPlan::CreateTableAs(create) => {
+                    self.create_table_as(plan, create, params, point).await
+                }
+                DdlPlan::CreateTableFromPrepared { create, name, args } => {
+                    self.create_table_from_prepared(create, name, args, params, point)
+                        .await
+                }
+                DdlPlan::CreateRetaining { create, for_us } => {
+                    let first = self.txn.catalog_ops.len();
+                    let output = self.run_ddl(create, params, point).await?;
+                    self.retain_created(first, *for_us, point)?;
+                    Ok(output)
+                }
+                DdlPlan::CreateSink(sink) => Ok(Box::pin(self.create_sink(sink, point)).await?),
+                DdlPlan::Ingest(ingest) => Ok(Box::pin(self.ingest(ingest, point)).await?),
+                plan => self.change_catalog(plan, point).await,
+            }
+        })
+    }
+
+    pub(crate) async fn change_catalog(
+        &mut self,
+        plan: &DdlPlan,
+        point: &ReadPoint,
+    ) -> Result<Output, Failure> {
         let catalog = Arc::clone(self.txn.view(point).0.catalog());
         let tag = match plan {
-            Plan::Truncate {
+            DdlPlan::Truncate {
                 tables,
                 notices,
                 restart,
@@ -57,15 +94,11 @@ impl Session {
                 }
                 return Ok(output);
             }
-            Plan::Lock {
+            DdlPlan::Lock {
                 tables,
                 excludes_writers,
             } => return Ok(self.lock(tables, *excludes_writers, &catalog)?),
-            Plan::NoOp { tag, notices } => {
-                self.messages.planner_notices(notices);
-                return Ok(Output::Complete(tag.clone()));
-            }
-            plan => Access::of_plan(plan).writes.ok_or_else(|| {
+            plan => Access::of_ddl(plan).writes.ok_or_else(|| {
                 SqlError::internal(format!("{plan:?} is not a catalog statement"))
             })?,
         };
@@ -77,32 +110,32 @@ impl Session {
             self.txn.reads.catalog = true;
             self.check_queues()?;
         }
-        if let Plan::AlterSequence(alter) = plan {
+        if let DdlPlan::AlterSequence(alter) = plan {
             self.alter_sequence(alter).await?;
         }
-        if let Plan::Role(role) = plan
+        if let DdlPlan::Role(role) = plan
             && let Some(token) = role.new_token(self.adapter.env.wall_us())
-            && let Some(desc) = plan.desc()
+            && let Some(desc) = role.desc()
         {
             return Ok(self.create_access_token(token, desc, point)?);
         }
         let ops = match plan {
-            Plan::CreateMaterializedView(_)
-            | Plan::CreateIndex(_)
-            | Plan::CreateView(_)
-            | Plan::CreateTableLike { .. }
-            | Plan::Drop(_)
-            | Plan::DiscardTemp(_)
-            | Plan::AlterSchema { .. } => {
+            DdlPlan::CreateMaterializedView(_)
+            | DdlPlan::CreateIndex(_)
+            | DdlPlan::CreateView(_)
+            | DdlPlan::CreateTableLike { .. }
+            | DdlPlan::Drop(_)
+            | DdlPlan::DiscardTemp(_)
+            | DdlPlan::AlterSchema { .. } => {
                 let cancel = Arc::clone(&self.cancel);
                 let ops = || plan::budget::within(cancel, || self.catalog_ops(plan, &catalog));
                 host::turn::block_in_place(ops)?.0?
             }
-            Plan::Alter(alter) => {
+            DdlPlan::Alter(alter) => {
                 Box::pin(self.alter(alter, point, &catalog)).await?;
                 return Ok(Output::Complete(tag.to_owned()));
             }
-            Plan::Type(plan) => {
+            DdlPlan::Type(plan) => {
                 if let TypeStep::Drop { tables, .. } = &plan.step {
                     for table in tables {
                         Box::pin(self.alter(table, point, &catalog)).await?;
@@ -111,14 +144,14 @@ impl Session {
                 self.change_type(plan, point, &catalog)?;
                 return Ok(Output::Complete(tag.to_owned()));
             }
-            Plan::External(plan) => vec![self.put_external(plan, point, &catalog).await?],
+            DdlPlan::External(plan) => vec![self.put_external(plan, point, &catalog).await?],
             _ => self.catalog_ops(plan, &catalog)?,
         };
-        if let Plan::Drop(_) = plan {
+        if let DdlPlan::Drop(_) = plan {
             let change = |name: &str| format!("drop an index that \"{name}\" reads");
             self.check_keeps_history(&ops, point, change)?;
         }
-        let replaces_view = matches!(plan, Plan::CreateView(_));
+        let replaces_view = matches!(plan, DdlPlan::CreateView(_));
         self.add_ops(ops, point, |item| replaces_view && item.plan().is_some())?;
         Ok(Output::Complete(tag.to_owned()))
     }
@@ -164,11 +197,11 @@ impl Session {
     }
 
     /// ON COMMIT DROP outside of a block: the table is gone as soon as it is there.
-    pub(crate) fn is_dropped_at_once(&self, plan: &Plan) -> bool {
+    pub(crate) fn is_dropped_at_once(&self, plan: &DdlPlan) -> bool {
         let create = match plan {
-            Plan::CreateTable(create) => create,
-            Plan::CreateTableAs(create) => &create.create,
-            Plan::CreateTableLike { table, .. } => table,
+            DdlPlan::CreateTable(create) => create,
+            DdlPlan::CreateTableAs(create) => &create.create,
+            DdlPlan::CreateTableLike { table, .. } => table,
             _ => return false,
         };
         self.txn.block == Block::Auto && create.temporary.on_commit == Some(OnCommit::Drop)
@@ -200,12 +233,12 @@ impl Session {
         ops
     }
 
-    fn catalog_ops(&mut self, plan: &Plan, catalog: &Arc<Catalog>) -> Result<Vec<CatalogOp>> {
+    fn catalog_ops(&mut self, plan: &DdlPlan, catalog: &Arc<Catalog>) -> Result<Vec<CatalogOp>> {
         match plan {
-            Plan::CreateTable(create)
-            | Plan::CreateView(create)
-            | Plan::CreateSource(create)
-            | Plan::CreateSequence(create) => {
+            DdlPlan::CreateTable(create)
+            | DdlPlan::CreateView(create)
+            | DdlPlan::CreateSource(create)
+            | DdlPlan::CreateSequence(create) => {
                 self.messages.planner_notices(&create.notices);
                 match create.replaces {
                     Some(_) => {
@@ -214,9 +247,9 @@ impl Session {
                     None => Ok(self.create_ops(create)),
                 }
             }
-            Plan::CreateTableAs(create) => Ok(self.create_ops(&create.create)),
-            Plan::DiscardTemp(drop) => drop_ops(catalog, drop, &self.cancel),
-            Plan::CreateMaterializedView(create) => {
+            DdlPlan::CreateTableAs(create) => Ok(self.create_ops(&create.create)),
+            DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, &self.cancel),
+            DdlPlan::CreateMaterializedView(create) => {
                 let types = create.desc.types.clone();
                 let item = plan_materialized_view(
                     catalog,
@@ -227,7 +260,7 @@ impl Session {
                 )?;
                 Ok(vec![CatalogOp::CreateItem(Arc::new(item))])
             }
-            Plan::CreateIndex(create) => {
+            DdlPlan::CreateIndex(create) => {
                 self.messages.planner_notices(&create.notices);
                 let item = plan_index(
                     catalog,
@@ -243,8 +276,8 @@ impl Session {
                 }));
                 Ok(ops)
             }
-            Plan::Role(plan) => self.role_ops(plan, catalog),
-            Plan::CreateSchema {
+            DdlPlan::Role(plan) => self.role_ops(plan, catalog),
+            DdlPlan::CreateSchema {
                 name,
                 owner,
                 notices,
@@ -261,7 +294,7 @@ impl Session {
                 };
                 Ok(vec![CatalogOp::CreateSchema(schema)])
             }
-            Plan::CreateDatabase { name, owner } => {
+            DdlPlan::CreateDatabase { name, owner } => {
                 let owner = *owner;
                 let id = DatabaseId(catalog.next_id);
                 let public = Schema {
@@ -285,12 +318,12 @@ impl Session {
                 }
                 Ok(ops)
             }
-            Plan::CreateCluster(create) => self.create_cluster(create, catalog),
-            Plan::AlterCluster(alter) => self.alter_cluster(alter, catalog),
-            Plan::RenameCluster { id, name, updates } => {
+            DdlPlan::CreateCluster(create) => self.create_cluster(create, catalog),
+            DdlPlan::AlterCluster(alter) => self.alter_cluster(alter, catalog),
+            DdlPlan::RenameCluster { id, name, updates } => {
                 cluster::rename(catalog, *id, name, updates)
             }
-            Plan::Drop(drop) => {
+            DdlPlan::Drop(drop) => {
                 self.messages.planner_notices(&drop.notices);
                 // As in PostgreSQL.
                 if drop.kind == ObjectKind::Database {
@@ -305,7 +338,7 @@ impl Session {
                 }
                 drop_ops(catalog, drop, &self.cancel)
             }
-            Plan::AlterSchema { schema, updates } => {
+            DdlPlan::AlterSchema { schema, updates } => {
                 check_level(catalog, "ALTER SCHEMA")?;
                 let schema = CatalogOp::UpdateSchema(schema.clone());
                 let updates = updates.iter().cloned().map(Arc::new);
@@ -313,19 +346,19 @@ impl Session {
                     .chain(updates.map(CatalogOp::UpdateItem))
                     .collect())
             }
-            Plan::AlterDatabase(database) => {
+            DdlPlan::AlterDatabase(database) => {
                 check_level(catalog, "ALTER DATABASE")?;
                 self.check_databases_unused(catalog, &[database.id])?;
                 Ok(vec![CatalogOp::UpdateDatabase(database.clone())])
             }
-            Plan::Comment { on, text } => {
+            DdlPlan::Comment { on, text } => {
                 check_level(catalog, "COMMENT")?;
                 Ok(vec![CatalogOp::Comment {
                     on: *on,
                     text: text.clone(),
                 }])
             }
-            Plan::CreateTableLike {
+            DdlPlan::CreateTableLike {
                 table,
                 indexes,
                 comments,
@@ -348,14 +381,23 @@ impl Session {
                 }));
                 Ok(ops)
             }
-            Plan::Retain { id, for_us, .. } => Ok(vec![CatalogOp::Retain {
+            DdlPlan::Retain { id, for_us, .. } => Ok(vec![CatalogOp::Retain {
                 item: *id,
                 for_us: *for_us,
             }]),
-            Plan::Replan { id, kind } => want_replan(catalog, *id, *kind),
-            Plan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
-            other => Err(SqlError::internal(format!(
-                "{other:?} does not change the catalog"
+            DdlPlan::Replan { id, kind } => want_replan(catalog, *id, *kind),
+            DdlPlan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
+            // `run_ddl` and `change_catalog` have done these.
+            DdlPlan::CreateTableFromPrepared { .. }
+            | DdlPlan::Alter(_)
+            | DdlPlan::CreateRetaining { .. }
+            | DdlPlan::Truncate { .. }
+            | DdlPlan::Lock { .. }
+            | DdlPlan::Type(_)
+            | DdlPlan::External(_)
+            | DdlPlan::Ingest(_)
+            | DdlPlan::CreateSink(_) => Err(SqlError::internal(format!(
+                "{plan:?} is more than operations on the catalog"
             ))),
         }
     }

@@ -16,7 +16,10 @@ use optimizer::optimize::{
 use plan::Finishing;
 use plan::explain::{Names, explain_dataflow};
 use planner::Plan;
-use planner::statement::{ConflictPlan, ExplainPlan, PAIRS, SelectPlan, WithPlan};
+use planner::plans::{
+    ConflictPlan, DdlPlan, ExplainPlan, QueryPlan, SelectPlan, WithPlan, WritePlan,
+};
+use planner::statement::PAIRS;
 use protocol::cluster::ClusterInfo;
 use repr::error::Result;
 use repr::{Datum, GlobalId, RelationDesc, Row, SqlError, SqlType, Timestamp};
@@ -76,11 +79,11 @@ impl Session {
 
     /// The plans of all queries of a statement.
     fn explain_statement(&self, explain: &ExplainPlan, point: &ReadPoint) -> Result<String> {
-        if let Plan::With(with) = &*explain.target {
+        if let Plan::Write(WritePlan::With(with)) = &*explain.target {
             return self.explain_with(explain, with, point);
         }
         let mut text = self.explain_plan(explain, point)?;
-        if let Plan::Insert(insert) = &*explain.target
+        if let Plan::Write(WritePlan::Insert(insert)) = &*explain.target
             && let Some(conflict) = &insert.on_conflict
         {
             text += &self.explain_conflict(explain, insert.table, conflict, point)?;
@@ -138,7 +141,7 @@ impl Session {
             effects: vec![],
         };
         let explain = ExplainPlan {
-            target: Box::new(Plan::Select(update)),
+            target: Box::new(Plan::Query(QueryPlan::Select(update))),
             raw: None,
             ..*explain
         };
@@ -167,7 +170,7 @@ impl Session {
             && let Some(mir) = query_of(&explain.target)
         {
             let finishing = match &*explain.target {
-                Plan::Select(select) => Some(&select.finishing),
+                Plan::Query(QueryPlan::Select(select)) => Some(&select.finishing),
                 _ => None,
             };
             oracle.built = finishing.is_some().then_some(&built.indexes);
@@ -179,7 +182,7 @@ impl Session {
                 &names,
             )?);
         }
-        if let Plan::CreateMaterializedView(create) = &*explain.target {
+        if let Plan::Ddl(DdlPlan::CreateMaterializedView(create)) = &*explain.target {
             let spec = optimizer::optimize::ExportSpec::MaterializedView {
                 id: create.item.id,
                 types: create.desc.types.clone(),
@@ -364,13 +367,13 @@ fn collection_line(name: &str, since: Option<Timestamp>, upper: Option<Timestamp
 
 fn query_of(plan: &Plan) -> Option<&plan::Mir> {
     match plan {
-        Plan::Select(select) => Some(&select.mir),
-        Plan::Insert(p) => Some(&p.rows),
-        Plan::Update(p) => Some(&p.rows),
-        Plan::Delete(p) => Some(&p.rows),
-        Plan::Merge(p) => Some(&p.rows),
-        Plan::CreateMaterializedView(p) => Some(&p.mir),
-        Plan::Subscribe(p) => Some(&p.mir),
+        Plan::Query(QueryPlan::Select(select)) => Some(&select.mir),
+        Plan::Write(WritePlan::Insert(p)) => Some(&p.rows),
+        Plan::Write(WritePlan::Update(p)) => Some(&p.rows),
+        Plan::Write(WritePlan::Delete(p)) => Some(&p.rows),
+        Plan::Write(WritePlan::Merge(p)) => Some(&p.rows),
+        Plan::Ddl(DdlPlan::CreateMaterializedView(p)) => Some(&p.mir),
+        Plan::Query(QueryPlan::Subscribe(p)) => Some(&p.mir),
         _ => None,
     }
 }

@@ -4,7 +4,7 @@ use crate::adapter::prepare::compile::CompiledDml;
 use crate::adapter::run::dml::Changed;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
-use planner::statement::MergeKind;
+use planner::plans::MergeKind;
 use repr::error::Result;
 use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
 use state::shard::Shard;

@@ -10,7 +10,7 @@ use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
 use bootstrap::Token;
 use catalog::Cluster;
-use planner::Plan;
+use planner::plans::AdminPlan;
 use repr::error::Result;
 use repr::{Datum, NodeId, Notice, Row, SqlError, SqlState};
 use state::command::NodeOp;
@@ -122,7 +122,7 @@ impl Session {
     pub(crate) async fn create_join_token(
         &mut self,
         valid_for_us: u64,
-        plan: &Plan,
+        plan: &AdminPlan,
         point: &ReadPoint,
     ) -> Result<Output> {
         const STATEMENT: &str = "CREATE JOIN TOKEN";

@@ -4,9 +4,11 @@ use crate::adapter::run::backup::Backup;
 use crate::adapter::run::copy::{CopyIn, CopyOut};
 use crate::adapter::run::query::read::gather;
 use crate::adapter::run::subscribe::Subscription;
+use crate::adapter::session::Session;
 use crate::adapter::session::registry::CancelHandle;
 use plan::memory::{Pool, Share};
 use plan::scalar::catalog_fns::CatalogFns;
+use repr::Notice;
 use repr::error::Result;
 use repr::{RelationDesc, Row};
 use std::sync::Arc;
@@ -174,5 +176,13 @@ impl RowSet {
             Rows::Gathered(rows) => rows.as_slice(),
             Rows::Scanned(_) => &[],
         }
+    }
+}
+
+impl Session {
+    /// The answer of a statement that has nothing to do.
+    pub(crate) fn skip(&mut self, tag: &str, notices: &[Notice]) -> Output {
+        self.messages.planner_notices(notices);
+        Output::Complete(tag.to_owned())
     }
 }

@@ -37,7 +37,7 @@ use optimizer::optimize::{
 };
 use plan::mfp::MfpPlan;
 use plan::{Dataflow, Finishing, Mfp, ScalarExpr, eval};
-use planner::statement::{AsOfPlan, Effect};
+use planner::plans::{AsOfPlan, Effect};
 use repr::error::{ErrorKind, Result};
 use repr::{ColumnType, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use std::collections::BTreeSet;

@@ -21,7 +21,7 @@ use host::Clock;
 use optimizer::optimize::{ExportSpec, bind_dataflow_settings, bind_mir};
 use plan::Dataflow;
 use plan::lir::ExportKind;
-use planner::statement::SubscribePlan;
+use planner::plans::SubscribePlan;
 use protocol::SubscribeBatch;
 use query::Query;
 use repr::error::Result;

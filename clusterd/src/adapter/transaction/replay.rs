@@ -36,7 +36,8 @@ use catalog::{Catalog, Item, ItemKind};
 use host::BoxFuture;
 use plan::scalar::catalog_fns::RegKind;
 use planner::Plan;
-use planner::statement::{CreateTableAsPlan, Effect, SequenceCalls, TypeStep};
+use planner::plans::{CreateTableAsPlan, DdlPlan, Effect, WritePlan};
+use planner::statement::{SequenceCalls, TypeStep};
 use repr::error::Result;
 use repr::{ColumnType, GlobalId, Row, ShardId, SqlError};
 use state::command::CatalogOp;
@@ -450,7 +451,7 @@ impl Session {
         // Names are resolved according to the settings, which the block may have changed since.
         let names_nothing = matches!(
             &again.compiled,
-            Compiled::Plan(plan) if matches!(**plan, Plan::CreateSchema { .. })
+            Compiled::Plan(plan) if matches!(**plan, Plan::Ddl(DdlPlan::CreateSchema { .. }))
         );
         let means_the_same = old.context == again.context || names_nothing;
         if !means_the_same || old.param_types != again.param_types {
@@ -490,7 +491,13 @@ impl Session {
                 let count = self.messages.notice_count();
                 let first = self.txn.catalog_ops.len();
                 self.txn.replaying = Some(ops.clone());
-                let output = self.ddl(plan, point).await;
+                let output = match &**plan {
+                    Plan::Ddl(plan) => Box::pin(self.change_catalog(plan, point)).await,
+                    Plan::NoOp { tag, notices } => Ok(self.skip(tag, notices)),
+                    Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_) => {
+                        Err(SqlError::internal("a statement was taken for DDL").into())
+                    }
+                };
                 self.txn.replaying = None;
                 let output = output?;
                 let before = std::mem::replace(ops, self.txn.ops_since(first));
@@ -677,41 +684,47 @@ fn created(ops: &[CatalogOp]) -> impl Iterator<Item = &Arc<Item>> {
 
 /// Whether the statement changes the catalog, or would change it if the catalog were different.
 fn changes_catalog(compiled: &Compiled) -> bool {
-    let Compiled::Plan(plan) = compiled else {
-        return false;
+    let plan = match compiled.plan() {
+        Some(Plan::Ddl(plan)) => plan,
+        Some(Plan::NoOp { .. }) => return true,
+        Some(Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_)) | None => {
+            return false;
+        }
     };
-    if let Plan::Role(role) = &**plan {
+    match plan {
+        DdlPlan::CreateTable(_)
+        | DdlPlan::CreateTableAs(_)
+        | DdlPlan::CreateView(_)
+        | DdlPlan::CreateSource(_)
+        | DdlPlan::CreateMaterializedView(_)
+        | DdlPlan::CreateIndex(_)
+        | DdlPlan::CreateSchema { .. }
+        | DdlPlan::CreateDatabase { .. }
+        | DdlPlan::CreateCluster(_)
+        | DdlPlan::AlterCluster(_)
+        | DdlPlan::RenameCluster { .. }
+        | DdlPlan::Drop(_)
+        | DdlPlan::DiscardTemp(_)
+        | DdlPlan::Alter(_)
+        | DdlPlan::AlterSchema { .. }
+        | DdlPlan::AlterDatabase(_)
+        | DdlPlan::Comment { .. }
+        | DdlPlan::CreateTableLike { .. }
+        | DdlPlan::Replan { .. }
+        | DdlPlan::Retain { .. }
+        | DdlPlan::CreateSequence(_)
+        | DdlPlan::AlterSequence(_)
+        | DdlPlan::Type(_)
+        | DdlPlan::External(_) => true,
         // The client has the token of the first run.
-        return !role.shows_token();
+        DdlPlan::Role(role) => !role.shows_token(),
+        DdlPlan::CreateTableFromPrepared { .. }
+        | DdlPlan::CreateRetaining { .. }
+        | DdlPlan::Truncate { .. }
+        | DdlPlan::Lock { .. }
+        | DdlPlan::Ingest(_)
+        | DdlPlan::CreateSink(_) => false,
     }
-    matches!(
-        &**plan,
-        Plan::CreateTable(_)
-            | Plan::CreateTableAs(_)
-            | Plan::CreateView(_)
-            | Plan::CreateSource(_)
-            | Plan::CreateMaterializedView(_)
-            | Plan::CreateIndex(_)
-            | Plan::CreateSchema { .. }
-            | Plan::CreateDatabase { .. }
-            | Plan::CreateCluster(_)
-            | Plan::AlterCluster(_)
-            | Plan::RenameCluster { .. }
-            | Plan::Drop(_)
-            | Plan::DiscardTemp(_)
-            | Plan::Alter(_)
-            | Plan::AlterSchema { .. }
-            | Plan::AlterDatabase(_)
-            | Plan::Comment { .. }
-            | Plan::CreateTableLike { .. }
-            | Plan::Replan { .. }
-            | Plan::Retain { .. }
-            | Plan::CreateSequence(_)
-            | Plan::AlterSequence(_)
-            | Plan::Type(_)
-            | Plan::External(_)
-            | Plan::NoOp { .. }
-    )
 }
 
 /// The relations whose rows an ALTER may have checked or changed, with their new versions.
@@ -720,8 +733,8 @@ fn altered_by(compiled: &Compiled, catalog: &Catalog) -> BTreeSet<(GlobalId, u64
         return BTreeSet::new();
     };
     let altered = match &**plan {
-        Plan::Alter(alter) => vec![alter.id],
-        Plan::Type(plan) => match &plan.step {
+        Plan::Ddl(DdlPlan::Alter(alter)) => vec![alter.id],
+        Plan::Ddl(DdlPlan::Type(plan)) => match &plan.step {
             TypeStep::Alter(alter) => alter.tables_read(catalog),
             TypeStep::Create(_) | TypeStep::Drop { .. } => vec![],
         },
@@ -735,7 +748,7 @@ fn altered_by(compiled: &Compiled, catalog: &Catalog) -> BTreeSet<(GlobalId, u64
 fn table_with_rows(compiled: &Compiled) -> Option<&CreateTableAsPlan> {
     match compiled {
         Compiled::Plan(plan) => match &**plan {
-            Plan::CreateTableAs(create) => Some(create),
+            Plan::Ddl(DdlPlan::CreateTableAs(create)) => Some(create),
             _ => None,
         },
         Compiled::Select(_) | Compiled::Dml(_) | Compiled::With(_) => None,
@@ -805,12 +818,14 @@ fn uses(compiled: &Compiled, catalog: &Catalog) -> Option<BTreeSet<(GlobalId, u6
         }
         Compiled::Plan(plan) => match &**plan {
             // Object names in the data are looked up while the data is read.
-            Plan::CopyFrom(copy) if copy.desc.types.iter().any(is_named) => return None,
-            Plan::Truncate { .. }
-            | Plan::CopyFrom(_)
-            | Plan::Lock { .. }
-            | Plan::SetConstraints { keys: None, .. } => {}
-            Plan::CreateTableAs(_) => ids.extend(plan.reads()),
+            Plan::Write(WritePlan::CopyFrom(copy)) if copy.desc.types.iter().any(is_named) => {
+                return None;
+            }
+            Plan::Ddl(DdlPlan::Truncate { .. })
+            | Plan::Write(WritePlan::CopyFrom(_))
+            | Plan::Ddl(DdlPlan::Lock { .. })
+            | Plan::Write(WritePlan::SetConstraints { keys: None, .. }) => {}
+            Plan::Ddl(DdlPlan::CreateTableAs(_)) => ids.extend(plan.reads()),
             _ => return None,
         },
     }

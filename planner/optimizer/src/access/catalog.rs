@@ -2,7 +2,7 @@
 
 use catalog::{Catalog, Column, ItemKind, KeyConstraint};
 use plan::{Mir, ScalarExpr};
-use planner::plans::level::scalar_at_level;
+use planner::mir::level::scalar_at_level;
 use planner::statement::ddl::rules::predicate_of;
 use planner::statement::key_parts;
 use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError};

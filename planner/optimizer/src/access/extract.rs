@@ -4,7 +4,7 @@ use crate::access::lookup::{KEYS_MAX, KeyColumn, KeyExpr, LookupKeys};
 use crate::block::Block;
 use plan::scalar::EvalCtx;
 use plan::{Func, ScalarExpr};
-use planner::plans::expr;
+use planner::mir::expr;
 use repr::{ColumnType, Datum, SqlType};
 use std::collections::BTreeSet;
 

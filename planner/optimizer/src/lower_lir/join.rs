@@ -7,7 +7,7 @@ use crate::transform::inline_views::too_many_joined;
 use plan::lir::{DeltaPath, JoinPlan, JoinStage, Node};
 use plan::mir::JoinImplementation;
 use plan::{Mfp, Mir, ScalarExpr};
-use planner::plans::expr;
+use planner::mir::expr;
 use repr::{ColumnType, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
 

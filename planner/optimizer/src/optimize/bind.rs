@@ -147,7 +147,7 @@ impl BoundSelect {
             BoundPath::Interpret { mir } => {
                 if reads_time(mir) {
                     Arc::make_mut(mir).visit_mut_post(&mut |node| {
-                        planner::plans::visit_scalars_mut(node, &mut |e| e.fix_time(time));
+                        planner::mir::visit_scalars_mut(node, &mut |e| e.fix_time(time));
                     });
                 }
             }
@@ -173,7 +173,7 @@ impl BoundSelect {
 pub fn reads_time(mir: &Mir) -> bool {
     let mut found = false;
     mir.visit(&mut |node| {
-        planner::plans::visit_scalars(node, &mut |e| found |= e.contains_mz_now());
+        planner::mir::visit_scalars(node, &mut |e| found |= e.contains_mz_now());
     });
     found
 }
@@ -226,9 +226,8 @@ pub fn bind_mir(mir: &Arc<Mir>, params: Params<'_>) -> Arc<Mir> {
         return Arc::clone(mir);
     }
     let mut bound = Mir::clone(mir);
-    bound.visit_mut_post(&mut |node| {
-        planner::plans::visit_scalars_mut(node, &mut |e| e.bind(params))
-    });
+    bound
+        .visit_mut_post(&mut |node| planner::mir::visit_scalars_mut(node, &mut |e| e.bind(params)));
     Arc::new(bound)
 }
 

@@ -10,7 +10,7 @@ use plan::guard::without_panic;
 use plan::lir::{Dataflow, Export, ExportKind, Node, nests_within_limit};
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
-use planner::plans::level::scalar_at_level;
+use planner::mir::level::scalar_at_level;
 use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError, SqlState};
 use std::collections::BTreeSet;
 

@@ -17,9 +17,9 @@ use plan::explain::{Names, explain_dataflow, explain_mir};
 use plan::scalar::EvalCtx;
 use plan::{Finishing, Mir, ScalarExpr};
 use planner::lower::lower;
+use planner::params::ParamTypes;
 use planner::query::QueryPlanner;
 use planner::session::{NoSettings, SessionView};
-use planner::statement::ParamTypes;
 use repr::{
     ClusterId, ColumnType, DatabaseId, GlobalId, Level, RoleId, SchemaId, ShardId, SqlError,
     SqlType,

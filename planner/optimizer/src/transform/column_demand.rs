@@ -3,7 +3,7 @@
 use crate::transform::equivalences::offsets;
 use plan::mir::{ColumnOrder, Id, JoinImplementation};
 use plan::{AggregateExpr, Mir, ScalarExpr, WindowExpr};
-use planner::plans::boxed;
+use planner::mir::boxed;
 use repr::Row;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -2,7 +2,7 @@
 
 use plan::Mir;
 use plan::mir::Id;
-use planner::plans::boxed;
+use planner::mir::boxed;
 use std::collections::HashMap;
 
 /// Plans with more nodes than this are not searched for repetition.
@@ -75,7 +75,7 @@ pub fn hoist(mir: Mir, bindings: &mut Vec<(u64, Mir)>) -> Mir {
 
 fn rebuild(mut bindings: Vec<(u64, Mir)>) -> Mir {
     let Some((_, mut mir)) = bindings.pop() else {
-        return planner::plans::empty(vec![]);
+        return planner::mir::empty(vec![]);
     };
     while let Some((id, value)) = bindings.pop() {
         mir = Mir::Let {

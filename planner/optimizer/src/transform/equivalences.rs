@@ -3,7 +3,7 @@
 
 use crate::transform::facts;
 use plan::{Mir, ScalarExpr};
-use planner::plans::expr::{self, filtered};
+use planner::mir::expr::{self, filtered};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn equivalences(mir: &mut Mir) {

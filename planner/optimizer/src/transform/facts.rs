@@ -3,7 +3,7 @@
 use crate::block::Block;
 use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
-use planner::plans::expr;
+use planner::mir::expr;
 use repr::SqlType;
 use std::collections::BTreeMap;
 

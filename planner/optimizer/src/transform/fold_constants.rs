@@ -3,7 +3,7 @@
 use plan::eval::{Collections, Env, Limits};
 use plan::scalar::EvalCtx;
 use plan::{Mir, ScalarExpr};
-use planner::plans::empty;
+use planner::mir::empty;
 use repr::{Diff, GlobalId, Row, SqlError, SqlState};
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ fn is_empty_result(mir: &Mir) -> bool {
     match mir {
         Mir::Constant { .. } | Mir::Get { .. } | Mir::Let { .. } => false,
         Mir::Filter { input, predicates } => {
-            is_empty(input) || predicates.iter().any(planner::plans::expr::is_never_true)
+            is_empty(input) || predicates.iter().any(planner::mir::expr::is_never_true)
         }
         Mir::Project { input, .. }
         | Mir::Map { input, .. }
@@ -100,7 +100,7 @@ fn is_foldable(mir: &Mir) -> bool {
 
 fn depends_on_execution(mir: &Mir) -> bool {
     let mut found = false;
-    planner::plans::visit_scalars(mir, &mut |e| {
+    planner::mir::visit_scalars(mir, &mut |e| {
         e.visit(&mut |e| {
             found |= match e {
                 ScalarExpr::Param(..) | ScalarExpr::Unmaterializable(_) => true,

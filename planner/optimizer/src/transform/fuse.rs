@@ -3,7 +3,7 @@
 use crate::block::Block;
 use crate::transform::simplify::{simplify, simplify_predicates};
 use plan::Mir;
-use planner::plans::{boxed, expr};
+use planner::mir::{boxed, expr};
 
 /// Fuses chains and simplifies all scalar expressions of the plan.
 pub fn fuse(mir: Mir) -> Mir {

@@ -5,7 +5,7 @@
 use crate::block::Block;
 use plan::mir::JoinImplementation;
 use plan::{Mir, ScalarExpr};
-use planner::plans::expr;
+use planner::mir::expr;
 
 pub fn join_fusion(mir: &mut Mir) {
     mir.visit_mut_post(&mut |node| {

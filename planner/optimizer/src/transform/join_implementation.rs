@@ -14,7 +14,7 @@ use crate::transform::inline_views::JOINED_MAX;
 use crate::transform::join_order::JoinGraph;
 use plan::mir::{Id, JoinImplementation};
 use plan::{Mir, ScalarExpr};
-use planner::plans::{boxed, expr};
+use planner::mir::{boxed, expr};
 use repr::{ColumnType, GlobalId};
 
 /// Keys of the arrangements of a relation that exist where the plan will run.

@@ -6,7 +6,7 @@
 
 use crate::transform::equivalences::{offsets, single_input};
 use plan::{Mir, ScalarExpr};
-use planner::plans::expr;
+use planner::mir::expr;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Up to this many inputs all left-deep orders are compared; beyond that the next best input is taken each time.

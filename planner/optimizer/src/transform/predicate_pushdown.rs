@@ -5,8 +5,8 @@ use crate::transform::facts;
 use crate::transform::window::first_rows;
 use plan::mir::{Id, JoinImplementation};
 use plan::{Mir, ScalarExpr};
-use planner::plans::expr::filtered;
-use planner::plans::{boxed, expr};
+use planner::mir::expr::filtered;
+use planner::mir::{boxed, expr};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Pushes every filter as far down as it can go.

@@ -4,7 +4,7 @@ use crate::block::Block;
 use crate::transform::facts;
 use plan::agg::AggregateFunc;
 use plan::{AggregateExpr, Mir, ScalarExpr};
-use planner::plans::{boxed, expr};
+use planner::mir::{boxed, expr};
 use repr::{ColumnType, Datum, SqlType};
 
 pub fn reduce_elision(mir: &mut Mir) {

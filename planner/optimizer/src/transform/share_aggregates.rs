@@ -2,7 +2,7 @@
 
 use plan::agg::AggregateFunc;
 use plan::{AggregateExpr, Mir, ScalarExpr};
-use planner::plans::{boxed, expr};
+use planner::mir::{boxed, expr};
 
 pub fn share_aggregates(mir: &mut Mir) {
     mir.visit_mut_post(&mut |node| {

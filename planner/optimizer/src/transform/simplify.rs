@@ -2,7 +2,7 @@
 
 use plan::ScalarExpr;
 use plan::scalar::{EvalCtx, Func};
-use planner::plans::expr;
+use planner::mir::expr;
 use repr::{ColumnType, Datum, Row, RowArena, SqlType};
 use std::collections::BTreeSet;
 

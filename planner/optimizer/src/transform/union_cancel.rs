@@ -12,7 +12,7 @@ pub fn union_cancel(mir: &mut Mir) {
             .for_each(|input| flatten(input, false, &mut flat));
         cancel(&mut flat);
         *node = match flat.len() {
-            0 => planner::plans::empty(types),
+            0 => planner::mir::empty(types),
             1 => flat.remove(0),
             _ => Mir::Union { inputs: flat },
         };

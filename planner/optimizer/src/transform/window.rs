@@ -2,7 +2,7 @@
 
 use plan::scalar::{EvalCtx, Func};
 use plan::{Mir, ScalarExpr, WindowExpr, WindowFunc};
-use planner::plans::{boxed, expr};
+use planner::mir::{boxed, expr};
 use repr::{Datum, SqlType};
 
 /// The window over the rows that a predicate on their number can keep, and the predicates that are still to be applied.

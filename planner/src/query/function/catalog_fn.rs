@@ -2,8 +2,8 @@
 
 use crate::func;
 use crate::hir::HirScalar;
+use crate::plans::Effect;
 use crate::query::{Ctx, QueryPlanner};
-use crate::statement::Effect;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::equality::check_comparison;

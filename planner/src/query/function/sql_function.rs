@@ -1,10 +1,10 @@
 //! Functions of the system's schemas that PostgreSQL defines in SQL, too: mostly those by which information_schema reads `pg_attribute`.
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
+use crate::params::ParamTypes;
 use crate::query::expr::operands::{Operands, binds_operands};
 use crate::query::{Ctx, Env, QueryPlanner};
 use crate::scope::{Scope, ScopeColumn};
-use crate::statement::ParamTypes;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use repr::{SqlError, SqlType};

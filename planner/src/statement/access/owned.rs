@@ -1,7 +1,8 @@
 //! REASSIGN OWNED and DROP OWNED: what all objects of a role are to become.
 
 use super::role::RolePlan;
-use crate::statement::{DropPlan, StatementPlanner};
+use crate::plans::DropPlan;
+use crate::statement::StatementPlanner;
 use catalog::Subject;
 use catalog::grants::Grant;
 use repr::{GlobalId, RoleId, SchemaId, SqlError, SqlState};

@@ -1,13 +1,16 @@
 //! CREATE, ALTER and DROP ROLE, and memberships.
 
-use crate::statement::{DropPlan, LoginChange, Plan, StatementPlanner};
+use crate::plans::{DdlPlan, DropPlan, Plan, text_column};
+use crate::statement::{LoginChange, StatementPlanner};
 use catalog::access::{DATABASE_OWNER, Membership, RoleDetails};
 use catalog::grants::{DefaultsOf, Grant, Privileges};
 use catalog::logins::AccessToken;
 use catalog::settings::SettingsOf;
 use catalog::{DEFAULT_ROLE, Role, Subject};
 use repr::format::parse_datum;
-use repr::{DatabaseId, Datum, Notice, RoleId, RowArena, SqlError, SqlState, SqlType};
+use repr::{
+    DatabaseId, Datum, Notice, RelationDesc, RoleId, RowArena, SqlError, SqlState, SqlType,
+};
 use sqlparser::ast::{Ident, ObjectName};
 use syntax::ast::{ObjectKind, Password, RoleOption, RoleSetting, RoleStatement, position};
 use syntax::name::Name;
@@ -92,7 +95,7 @@ impl StatementPlanner<'_> {
         for (_, of, _) in &plan.memberships {
             self.check_rules_of_members(*of)?;
         }
-        Ok(Plan::Role(Box::new(plan)))
+        Ok(Plan::Ddl(DdlPlan::Role(Box::new(plan))))
     }
 
     /// ALTER DATABASE ... SET, and ALTER ROLE with ALL or IN DATABASE.
@@ -194,7 +197,10 @@ impl StatementPlanner<'_> {
             ));
         }
         change.role.name = self.new_role_name(to)?;
-        Ok(Plan::Role(Box::new(RolePlan::of("ALTER ROLE", change))))
+        Ok(Plan::Ddl(DdlPlan::Role(Box::new(RolePlan::of(
+            "ALTER ROLE",
+            change,
+        )))))
     }
 
     /// `own`: a role may change this of itself.
@@ -460,6 +466,11 @@ impl StatementPlanner<'_> {
 }
 
 impl RolePlan {
+    /// The columns of the answer, if the statement returns a token.
+    pub fn desc(&self) -> Option<RelationDesc> {
+        self.shows_token().then(|| text_column("access_token"))
+    }
+
     /// Whether the statement answers with a new token.
     pub fn shows_token(&self) -> bool {
         matches!(self.login, Some(LoginChange::NewToken { .. }))

@@ -4,8 +4,10 @@ pub mod options;
 
 use crate::lower::lower_scalar;
 use crate::names::{PathEntry, is_system_schema};
+use crate::params::ParamTypes;
+use crate::plans::{AdminPlan, DdlPlan, Plan};
 use crate::scope::Scope;
-use crate::statement::{ParamTypes, Plan, StatementPlanner};
+use crate::statement::StatementPlanner;
 use crate::types::cast::CastContext;
 use catalog::Catalog;
 use catalog::external::{Connection, ConnectionValue, External, ExternalKind, Sealed, System};
@@ -86,7 +88,7 @@ impl<'a> StatementPlanner<'a> {
             } => self.alter_external(*kind, name, *if_exists, change),
             ExternalStatement::Validate(name) => {
                 let connection = self.external_named(ObjectKind::Connection, &Name::new(name)?)?;
-                Ok(Plan::Validate(connection.id))
+                Ok(Plan::Admin(AdminPlan::Validate(connection.id)))
             }
         }
     }
@@ -106,7 +108,7 @@ impl<'a> StatementPlanner<'a> {
             free => free?,
         }
         let (kind, value, is_tried) = kind()?;
-        Ok(Plan::External(Box::new(ExternalPlan {
+        Ok(Plan::Ddl(DdlPlan::External(Box::new(ExternalPlan {
             tag,
             external: External {
                 id: GlobalId(self.session.catalog.next_id),
@@ -117,7 +119,7 @@ impl<'a> StatementPlanner<'a> {
             },
             value,
             is_tried,
-        })))
+        }))))
     }
 
     fn alter_external(
@@ -161,12 +163,12 @@ impl<'a> StatementPlanner<'a> {
         if (external.schema, &external.name) != (old.schema, &old.name) {
             self.check_external_free(external.schema, &external.name)?;
         }
-        Ok(Plan::External(Box::new(ExternalPlan {
+        Ok(Plan::Ddl(DdlPlan::External(Box::new(ExternalPlan {
             tag,
             external,
             value,
             is_tried,
-        })))
+        }))))
     }
 
     fn set_options(

@@ -13,8 +13,9 @@ pub use topic::WantedTopic;
 pub use webhook::plan_webhook_check;
 
 use crate::names::Relation;
+use crate::plans::{DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use crate::statement::ddl::temporary::check_lasting;
-use crate::statement::{Plan, StatementPlanner};
 use catalog::source::TableOrigin;
 use catalog::{Catalog, Item, ItemKind, Origin, Source};
 use repr::{ClusterId, GlobalId, Level, SchemaId, ShardId, SqlError, SqlState};
@@ -171,7 +172,7 @@ impl<'a> StatementPlanner<'a> {
             cluster: new.cluster,
             origin,
         };
-        Ok(Plan::Ingest(Box::new(IngestPlan {
+        Ok(Plan::Ddl(DdlPlan::Ingest(Box::new(IngestPlan {
             tag: "CREATE SOURCE",
             source: self.connector_item(
                 new,
@@ -182,7 +183,7 @@ impl<'a> StatementPlanner<'a> {
             tables,
             text: columns_named(&columns.text, None)?,
             excluded: columns_named(&columns.excluded, None)?,
-        })))
+        }))))
     }
 
     fn source_with_tables(&self, name: &Name) -> Result<Item, SqlError> {
@@ -248,14 +249,14 @@ impl<'a> StatementPlanner<'a> {
                     .filter(is_its),
             );
         }
-        Ok(Plan::Ingest(Box::new(IngestPlan {
+        Ok(Plan::Ddl(DdlPlan::Ingest(Box::new(IngestPlan {
             tag: TAG,
             source,
             is_new: false,
             tables: WantedTables::Again(ids.into_iter().collect()),
             text: vec![],
             excluded: vec![],
-        })))
+        }))))
     }
 
     fn table_from_source(&self, table: &TableFromSource) -> Result<Plan, SqlError> {
@@ -308,14 +309,14 @@ impl<'a> StatementPlanner<'a> {
             }
             (_, _, None) => return wrong("the table needs a REFERENCE to an upstream one"),
         };
-        Ok(Plan::Ingest(Box::new(IngestPlan {
+        Ok(Plan::Ddl(DdlPlan::Ingest(Box::new(IngestPlan {
             tag: TAG,
             source,
             is_new: false,
             tables,
             text: columns_named(&columns.text, upstream.as_ref())?,
             excluded: columns_named(&columns.excluded, upstream.as_ref())?,
-        })))
+        }))))
     }
 
     fn wanted_tables(

@@ -4,7 +4,8 @@ use super::external::{external_sql, literal, qualified};
 use super::ingest::Connector;
 use super::ingest::origin::{number, text, topic_name, unknown_option};
 use crate::names::{Relation, item_desc};
-use crate::statement::{Plan, StatementPlanner};
+use crate::plans::{DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use catalog::external::System;
 use catalog::sink::Topic;
 use catalog::topic::{Encoding, Envelope, SinkFormat};
@@ -54,7 +55,7 @@ impl<'a> StatementPlanner<'a> {
         };
         let depends_on = [from.id, connection].into_iter().chain(registry).collect();
         let item = self.connector_item(new, ItemKind::Sink(Box::new(sink)), depends_on)?;
-        Ok(Plan::CreateSink(Box::new(item)))
+        Ok(Plan::Ddl(DdlPlan::CreateSink(Box::new(item))))
     }
 
     /// A relation whose history can be kept.

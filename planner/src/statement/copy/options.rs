@@ -1,7 +1,7 @@
 //! The options of COPY, checked in PostgreSQL's order and with its messages.
 
 use super::place::PLACE_OPTIONS;
-use crate::statement::{CopyFormat, CopyHeader, CopyOptions};
+use crate::plans::{CopyFormat, CopyHeader, CopyOptions};
 use repr::{Encoding, RelationDesc, SqlError, SqlState};
 use syntax::ast::{OptionValue, WithOption};
 use syntax::similar::did_you_mean;

@@ -1,8 +1,9 @@
 //! The file or the objects that a COPY reads or writes.
 
 use super::options::{invalid, refused};
+use crate::plans::CopyFormat;
 use crate::statement::rights::Guard;
-use crate::statement::{CopyFormat, StatementPlanner, bytes_of};
+use crate::statement::{StatementPlanner, bytes_of};
 use catalog::Subject;
 use catalog::external::System;
 use catalog::grants::Privileges;

@@ -17,11 +17,10 @@ mod retype;
 
 use self::names::with_new_texts;
 use crate::names::Relation;
+use crate::plans::{AddedColumn, AlterPlan, DdlPlan, DropPlan, Plan, SequenceChanges};
 use crate::statement::definition::declared::change_parameters;
 use crate::statement::query::item_kind;
-use crate::statement::{
-    AddedColumn, AlterPlan, DropPlan, Plan, RowRules, SequenceChanges, StatementPlanner,
-};
+use crate::statement::{RowRules, StatementPlanner};
 use catalog::rules::{ForeignKey, Rule};
 use catalog::{Catalog, Item, ItemKind, Table};
 use plan::ScalarExpr;
@@ -403,7 +402,7 @@ impl<'a> StatementPlanner<'a> {
         if !retyped.is_empty() && updates.iter().all(|update| update.id != item.id) {
             updates.extend(before.item(item.id).map(|item| Item::clone(item)));
         }
-        Ok(Plan::Alter(AlterPlan {
+        Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
             tag,
             passes,
             references,
@@ -415,7 +414,7 @@ impl<'a> StatementPlanner<'a> {
             sequences,
             notices,
             ..AlterPlan::of_items(kind, item.id, updates)
-        }))
+        })))
     }
 
     /// CASCADE: drops what cannot exist any more, and what depends on that.
@@ -484,11 +483,11 @@ impl<'a> StatementPlanner<'a> {
                 }
             }
         }
-        Ok(Plan::Alter(AlterPlan::of_items(
+        Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan::of_items(
             kind,
             item.id,
             vec![changed],
-        )))
+        ))))
     }
 }
 

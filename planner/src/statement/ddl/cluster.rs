@@ -2,7 +2,8 @@
 
 use super::create::{count, taken};
 use super::drop::skipping;
-use crate::statement::{AlterClusterPlan, CreateClusterPlan, Plan, StatementPlanner};
+use crate::plans::{AlterClusterPlan, CreateClusterPlan, DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use catalog::{Cluster, Item};
 use repr::{NodeId, SqlError, SqlState};
 use std::collections::BTreeSet;
@@ -51,13 +52,13 @@ impl StatementPlanner<'_> {
             replication_factor,
             placement,
         } = options(&create.name, &create.options)?;
-        Ok(Plan::CreateCluster(CreateClusterPlan {
+        Ok(Plan::Ddl(DdlPlan::CreateCluster(CreateClusterPlan {
             name,
             workers,
             memory_limit_bytes,
             replication_factor,
             placement: placement.unwrap_or_default(),
-        }))
+        })))
     }
 
     /// The number of replicas and what each may hold change in place; with other WORKERS all replicas are made anew, with another PLACEMENT those that it does not allow.
@@ -103,7 +104,7 @@ impl StatementPlanner<'_> {
                 }
             }
         };
-        Ok(Plan::AlterCluster(plan))
+        Ok(Plan::Ddl(DdlPlan::AlterCluster(plan)))
     }
 
     pub(super) fn rename_cluster(&self, name: &Name, to: String) -> Result<Plan, SqlError> {
@@ -131,11 +132,11 @@ impl StatementPlanner<'_> {
                 create_sql: crate::statement::create_sql(&catalog, item),
                 ..Item::clone(item)
             });
-        Ok(Plan::RenameCluster {
+        Ok(Plan::Ddl(DdlPlan::RenameCluster {
             id: cluster.id,
             name: to,
             updates: updates.collect(),
-        })
+        }))
     }
 
     /// 42501 unless the session's role may do what concerns all users: `deed`.

@@ -1,7 +1,8 @@
 //! COMMENT ON, and LOCK TABLE.
 
 use crate::names::Relation;
-use crate::statement::{Plan, StatementPlanner};
+use crate::plans::{DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use catalog::grants::Privileges;
 use catalog::rules::Rule;
 use catalog::types::UserType;
@@ -33,7 +34,7 @@ impl StatementPlanner<'_> {
         };
         // As in PostgreSQL, an empty text is none.
         let text = comment.text.clone().filter(|text| !text.is_empty());
-        Ok(Plan::Comment { on, text })
+        Ok(Plan::Ddl(DdlPlan::Comment { on, text }))
     }
 
     pub(crate) fn object(&self, kind: ObjectKind, name: &Name) -> Result<Subject, SqlError> {
@@ -195,10 +196,10 @@ impl StatementPlanner<'_> {
                 Relation::Builtin(_) => {}
             }
         }
-        Ok(Plan::Lock {
+        Ok(Plan::Ddl(DdlPlan::Lock {
             tables,
             excludes_writers: lock.excludes_writers,
-        })
+        }))
     }
 }
 

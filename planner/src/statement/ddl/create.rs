@@ -3,8 +3,10 @@
 use super::temporary::TemporaryPlan;
 use crate::hir::HirScalar;
 use crate::names::is_system_schema;
+use crate::params::ParamTypes;
+use crate::plans::{CreateItemPlan, DdlPlan, Plan};
 use crate::query::QueryPlanner;
-use crate::statement::{CreateItemPlan, ParamTypes, Plan, StatementPlanner};
+use crate::statement::StatementPlanner;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::grants::Privileges;
@@ -59,11 +61,11 @@ impl StatementPlanner<'_> {
                 "CREATE SCHEMA",
             );
         }
-        Ok(Plan::CreateSchema {
+        Ok(Plan::Ddl(DdlPlan::CreateSchema {
             name: name.name,
             owner,
             notices: vec![],
-        })
+        }))
     }
 
     pub(crate) fn create_database(
@@ -90,7 +92,7 @@ impl StatementPlanner<'_> {
             }
             None => self.session.role()?.id,
         };
-        Ok(Plan::CreateDatabase { name, owner })
+        Ok(Plan::Ddl(DdlPlan::CreateDatabase { name, owner }))
     }
 
     pub(crate) fn create_source(&self, create: &CreateSource) -> Result<Plan, SqlError> {
@@ -140,14 +142,14 @@ impl StatementPlanner<'_> {
             }),
         };
         item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
-        Ok(Plan::CreateSource(CreateItemPlan {
+        Ok(Plan::Ddl(DdlPlan::CreateSource(CreateItemPlan {
             item,
             rules: vec![],
             replaces: None,
             notices: vec![],
             with: vec![],
             temporary: TemporaryPlan::default(),
-        }))
+        })))
     }
 
     /// An interval of at least a millisecond, in microseconds.

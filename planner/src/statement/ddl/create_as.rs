@@ -1,7 +1,9 @@
 //! CREATE TABLE AS and SELECT INTO.
 
 use super::temporary::{TemporaryPlan, on_commit};
-use crate::statement::{CreateItemPlan, CreateTableAsPlan, ParamTypes, Plan, StatementPlanner};
+use crate::params::ParamTypes;
+use crate::plans::{CreateItemPlan, CreateTableAsPlan, DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use catalog::{Column, Item, ItemKind, Table};
 use repr::{GlobalId, RelationDesc, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
@@ -20,11 +22,11 @@ impl StatementPlanner<'_> {
         let query = match &create.source {
             TableSource::Query(query) => query,
             TableSource::Prepared { name, args } => {
-                return Ok(Plan::CreateTableFromPrepared {
+                return Ok(Plan::Ddl(DdlPlan::CreateTableFromPrepared {
                     create: Box::new(create.clone()),
                     name: fold(name),
                     args: self.arguments(args, params)?,
-                });
+                }));
             }
         };
         let (rows, desc) = self.with_queries(params, |planner| {
@@ -60,7 +62,7 @@ impl StatementPlanner<'_> {
             }),
         };
         item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
-        Ok(Plan::CreateTableAs(CreateTableAsPlan {
+        Ok(Plan::Ddl(DdlPlan::CreateTableAs(CreateTableAsPlan {
             create: CreateItemPlan {
                 item,
                 replaces: None,
@@ -76,7 +78,7 @@ impl StatementPlanner<'_> {
             desc,
             with_data: create.with_data,
             tag: create.tag,
-        }))
+        })))
     }
 }
 

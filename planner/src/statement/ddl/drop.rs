@@ -2,9 +2,10 @@
 
 use super::temporary::check_lasting;
 use crate::names::Relation;
+use crate::plans::{DdlPlan, DropPlan, Plan};
+use crate::statement::StatementPlanner;
 use crate::statement::query::item_kind;
 use crate::statement::rights::name_of;
-use crate::statement::{DropPlan, Plan, StatementPlanner};
 use catalog::grants::Grant;
 use catalog::item::keys_of;
 use catalog::types::UserType;
@@ -126,7 +127,8 @@ impl StatementPlanner<'_> {
                 }
             }
         }
-        self.drop_all(drop, plan, wanted, &keys).map(Plan::Drop)
+        self.drop_all(drop, plan, wanted, &keys)
+            .map(|drop| Plan::Ddl(DdlPlan::Drop(drop)))
     }
 
     /// Drops what is named, with what depends on it.
@@ -560,7 +562,9 @@ impl StatementPlanner<'_> {
                 notices: vec![],
             });
         }
-        Ok(Plan::DiscardTemp(self.drop_cascade(&own, vec![])?))
+        Ok(Plan::Ddl(DdlPlan::DiscardTemp(
+            self.drop_cascade(&own, vec![])?,
+        )))
     }
 
     /// A materialized view always has the current rows.
@@ -598,10 +602,10 @@ impl StatementPlanner<'_> {
                 .with_hint("REPLAN is for materialized views and indexes."));
         }
         match self.item_of_kind(&name, *kind) {
-            Ok(item) => Ok(Plan::Replan {
+            Ok(item) => Ok(Plan::Ddl(DdlPlan::Replan {
                 id: item.id,
                 kind: *kind,
-            }),
+            })),
             Err(e) if *if_exists && e.is_missing_object() => Ok(Plan::NoOp {
                 tag: format!("ALTER {}", kind.name().to_uppercase()),
                 notices: vec![skipping(*kind, &name.to_string())],
@@ -623,11 +627,11 @@ impl StatementPlanner<'_> {
             true => self.owned_sequences(&tables),
             false => vec![],
         };
-        Ok(Plan::Truncate {
+        Ok(Plan::Ddl(DdlPlan::Truncate {
             tables,
             notices,
             restart,
-        })
+        }))
     }
 }
 

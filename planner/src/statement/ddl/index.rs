@@ -5,12 +5,14 @@ use super::taken::free_name;
 use super::view::empty_plan;
 use crate::lower::lower_scalar;
 use crate::names::{Relation, item_desc, visible_columns};
+use crate::params::ParamTypes;
+use crate::plans::{CreateIndexPlan, DdlPlan, Plan};
 use crate::query::select::output_name;
 use crate::query::{QueryPlanner, desc_scope};
+use crate::statement::StatementPlanner;
 use crate::statement::definition::declared::unique_rule;
 use crate::statement::definition::method::is_method;
 use crate::statement::definition::stored::independent_expr;
-use crate::statement::{CreateIndexPlan, ParamTypes, Plan, StatementPlanner};
 use crate::types::equality::check_index;
 use catalog::rules::Rule;
 use catalog::{Index, IndexKey, Item, ItemKind};
@@ -143,13 +145,13 @@ impl StatementPlanner<'_> {
                 crate::statement::plan_stored_query(self.session.catalog, on.id, &view.query_sql)?;
             self.check_materializable(&mir)?;
         }
-        Ok(Plan::CreateIndex(CreateIndexPlan {
+        Ok(Plan::Ddl(DdlPlan::CreateIndex(CreateIndexPlan {
             item,
             on: on.id,
             keys: exprs,
             rules,
             notices: vec![],
-        }))
+        })))
     }
 
     /// The order of the keys, unless it is the usual one, or a node runs a release that does not know it.

@@ -6,8 +6,9 @@ use super::sequence::text::{identity_column, identity_of};
 use super::table::definition;
 use super::taken::{TakenNames, free_name};
 use crate::names::{Relation, visible_columns};
+use crate::plans::{CreateIndexPlan, CreateItemPlan, DdlPlan, Plan};
 use crate::statement::definition::declared::index_form;
-use crate::statement::{CreateIndexPlan, CreateItemPlan, Plan, StatementPlanner, plan_stored_expr};
+use crate::statement::{StatementPlanner, plan_stored_expr};
 use catalog::grants::Privileges;
 use catalog::item::keys_of;
 use catalog::rules::{Attribute, GeneratedColumn, Part, Rule};
@@ -97,7 +98,7 @@ impl<'a> StatementPlanner<'a> {
             }
         }
         let mut table = match self.create_table(&create, &like.notes, temporary)? {
-            Plan::CreateTable(table) => table,
+            Plan::Ddl(DdlPlan::CreateTable(table)) => table,
             other => return Ok(other),
         };
         sources.reverse();
@@ -105,12 +106,12 @@ impl<'a> StatementPlanner<'a> {
         self.copy_unique_indexes(&mut table, &sources);
         let indexes = self.copied_indexes(&mut table, &sources)?;
         Ok(match comments.is_empty() && indexes.is_empty() {
-            true => Plan::CreateTable(table),
-            false => Plan::CreateTableLike {
+            true => Plan::Ddl(DdlPlan::CreateTable(table)),
+            false => Plan::Ddl(DdlPlan::CreateTableLike {
                 table,
                 indexes,
                 comments,
-            },
+            }),
         })
     }
 

@@ -2,7 +2,9 @@
 
 use super::alter::skipped;
 use super::rules::predicate_of;
-use crate::statement::{ParamTypes, Plan, StatementPlanner};
+use crate::params::ParamTypes;
+use crate::plans::{DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use catalog::{Catalog, Item, ItemKind, RETAINED_US_MAX};
 use repr::{SqlError, SqlState};
 use std::sync::Arc;
@@ -47,19 +49,23 @@ impl StatementPlanner<'_> {
         match self.plan(create, params)? {
             // IF NOT EXISTS
             exists @ Plan::NoOp { .. } => Ok(exists),
-            create @ (Plan::CreateTable(_)
-            | Plan::CreateTableAs(_)
-            | Plan::CreateTableLike { .. }
-            | Plan::CreateTableFromPrepared { .. }
-            | Plan::CreateMaterializedView(_)
-            | Plan::CreateIndex(_)
-            | Plan::CreateSource(_)
-            | Plan::Ingest(_)) => Ok(Plan::CreateRetaining {
+            Plan::Ddl(
+                create @ (DdlPlan::CreateTable(_)
+                | DdlPlan::CreateTableAs(_)
+                | DdlPlan::CreateTableLike { .. }
+                | DdlPlan::CreateTableFromPrepared { .. }
+                | DdlPlan::CreateMaterializedView(_)
+                | DdlPlan::CreateIndex(_)
+                | DdlPlan::CreateSource(_)
+                | DdlPlan::Ingest(_)),
+            ) => Ok(Plan::Ddl(DdlPlan::CreateRetaining {
                 create: Arc::new(create),
                 for_us,
-            }),
-            Plan::Alter(_) => Err(unsupported_feature("RETAIN HISTORY of a UNIQUE index")
-                .with_hint("It is a part of its table: set RETAIN HISTORY there.")),
+            })),
+            Plan::Ddl(DdlPlan::Alter(_)) => {
+                Err(unsupported_feature("RETAIN HISTORY of a UNIQUE index")
+                    .with_hint("It is a part of its table: set RETAIN HISTORY there."))
+            }
             _ => Err(SqlError::new(
                 SqlState::WRONG_OBJECT_TYPE,
                 "this kind of object has no history",
@@ -84,7 +90,7 @@ impl StatementPlanner<'_> {
             return Err(error.with_hint(KINDS_HINT));
         }
         let id = item.id;
-        Ok(Plan::Retain { id, kind, for_us })
+        Ok(Plan::Ddl(DdlPlan::Retain { id, kind, for_us }))
     }
 
     fn retained_us(&self, interval: &str) -> Result<u64, SqlError> {

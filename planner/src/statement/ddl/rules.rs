@@ -221,7 +221,7 @@ impl StatementPlanner<'_> {
         id: GlobalId,
     ) -> Result<CheckRule, SqlError> {
         self.check_rules_known("a CHECK constraint")?;
-        let planner = QueryPlanner::new(self.session, crate::statement::ParamTypes::forbidden());
+        let planner = QueryPlanner::new(self.session, crate::params::ParamTypes::forbidden());
         let condition = boolean(&planner, draft.condition, &subject.scope)?;
         let at = position(draft.condition.span());
         let text = without_parentheses(draft.condition).to_string();
@@ -275,7 +275,7 @@ impl StatementPlanner<'_> {
         }
         self.check_rules_known("a partial index")?;
         let subject = Subject::new(on, vec![]);
-        let planner = QueryPlanner::new(self.session, crate::statement::ParamTypes::forbidden());
+        let planner = QueryPlanner::new(self.session, crate::params::ParamTypes::forbidden());
         let (text, at) = (expr.to_string(), position(expr.span()));
         let condition = predicate(&planner, expr, &subject.scope)?;
         if has_subquery(&text)? {
@@ -301,7 +301,7 @@ impl StatementPlanner<'_> {
         self.check_rules_known("a generated column")?;
         let (name, at) = (&subject.desc.names[column], position(expr.span()));
         let ty = &subject.desc.types[column].ty;
-        let planner = QueryPlanner::new(self.session, crate::statement::ParamTypes::forbidden());
+        let planner = QueryPlanner::new(self.session, crate::params::ParamTypes::forbidden());
         let typed = generation(&planner, expr, &subject.scope)?;
         let text = expr.to_string();
         if has_subquery(&text)? {

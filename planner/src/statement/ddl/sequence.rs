@@ -15,7 +15,8 @@ pub use steps::{RowRange, RowStep, RowSteps};
 
 use super::temporary::{TemporaryPlan, check_move};
 use crate::names::Relation;
-use crate::statement::{CreateItemPlan, Plan, StatementPlanner};
+use crate::plans::{CreateItemPlan, DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use catalog::{Catalog, Item, ItemKind, Sequence, SequenceOwner, Subject};
 use options::Options;
 use repr::{GlobalId, Level, Notice, RoleId, SchemaId, SqlError, SqlState};
@@ -83,14 +84,14 @@ impl<'a> StatementPlanner<'a> {
         }
         let id = GlobalId(self.session.catalog.next_id);
         let item = item(id, schema, name.name, self.session.role()?.id, sequence);
-        Ok(Plan::CreateSequence(CreateItemPlan {
+        Ok(Plan::Ddl(DdlPlan::CreateSequence(CreateItemPlan {
             item,
             replaces: None,
             notices: vec![],
             with: vec![],
             rules: vec![],
             temporary: TemporaryPlan::default(),
-        }))
+        })))
     }
 
     /// The column in OWNED BY; `None` for NONE.
@@ -204,7 +205,7 @@ impl<'a> StatementPlanner<'a> {
                 plan.item.schema = schema;
             }
         }
-        Ok(Plan::AlterSequence(Box::new(plan)))
+        Ok(Plan::Ddl(DdlPlan::AlterSequence(Box::new(plan))))
     }
 
     /// 0A000 if the sequence belongs to a column, or with `identity` to an identity column.

@@ -8,11 +8,13 @@ use super::taken::{TakenNames, free_name};
 use super::temporary::{TemporaryPlan, on_commit};
 use super::types::domain::null_default;
 use super::types::type_exists;
+use crate::params::ParamTypes;
+use crate::plans::{CreateItemPlan, DdlPlan, Plan};
 use crate::query::QueryPlanner;
 use crate::scope::Scope;
+use crate::statement::StatementPlanner;
 use crate::statement::definition::declared::{collation_of, column_collation, table_parameters};
 use crate::statement::definition::stored::independent_expr;
-use crate::statement::{CreateItemPlan, ParamTypes, Plan, StatementPlanner};
 use crate::types::Declared;
 use crate::types::cast::CastContext;
 use crate::types::coerce::CoerceError;
@@ -100,7 +102,7 @@ impl StatementPlanner<'_> {
                     declared.map_err(|e| e.at(position(def.name.span)))?
                 }
             };
-            crate::plans::level::check_type(&ty, self.session.catalog.level)
+            crate::mir::level::check_type(&ty, self.session.catalog.level)
                 .map_err(|e| e.at(position(def.name.span)))?;
             let index = columns.len();
             domains.extend(domain.map(|domain| Rule::Domain {
@@ -213,7 +215,7 @@ impl StatementPlanner<'_> {
             let parameters = table_parameters(options)?;
             rules.extend(parameters.filter(|_| self.check_rules_known("WITH").is_ok()));
         }
-        Ok(Plan::CreateTable(CreateItemPlan {
+        Ok(Plan::Ddl(DdlPlan::CreateTable(CreateItemPlan {
             rules,
             with: self.sequence_items(sequences, first, &item, taken),
             item,
@@ -223,7 +225,7 @@ impl StatementPlanner<'_> {
                 schema: None,
                 on_commit,
             },
-        }))
+        })))
     }
 
     /// An error if the name is taken, or the plan to do nothing if that is wanted.

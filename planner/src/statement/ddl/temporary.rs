@@ -3,9 +3,11 @@
 //! They are made in the schema of their session. A session has none before its first temporary
 //! object, so that the statement which makes this object also makes the schema.
 
+use crate::params::ParamTypes;
+use crate::plans::{DdlPlan, Plan};
 use crate::session::SessionView;
+use crate::statement::StatementPlanner;
 use crate::statement::ddl::sequence::text::relations_in;
-use crate::statement::{ParamTypes, Plan, StatementPlanner};
 use catalog::temporary::OnCommit;
 use catalog::{Catalog, Item, ItemKind, Schema};
 use repr::{GlobalId, Level, SchemaId, SqlError, SqlState};
@@ -67,11 +69,13 @@ impl StatementPlanner<'_> {
         };
         let mut plan = make(&planner, true, params)?;
         let create = match &mut plan {
-            Plan::CreateTable(create) | Plan::CreateView(create) | Plan::CreateSequence(create) => {
-                Some(create)
-            }
-            Plan::CreateTableAs(create) => Some(&mut create.create),
-            Plan::CreateTableLike { table, .. } => Some(table),
+            Plan::Ddl(
+                DdlPlan::CreateTable(create)
+                | DdlPlan::CreateView(create)
+                | DdlPlan::CreateSequence(create),
+            ) => Some(create),
+            Plan::Ddl(DdlPlan::CreateTableAs(create)) => Some(&mut create.create),
+            Plan::Ddl(DdlPlan::CreateTableLike { table, .. }) => Some(table),
             _ => None,
         };
         if let Some(create) = create {

@@ -10,7 +10,8 @@ pub(super) mod usage;
 
 use super::alter::names::after_type_change;
 use crate::names::is_system_schema;
-use crate::statement::{AlterPlan, Plan, StatementPlanner};
+use crate::plans::{AlterPlan, DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use cascade::Cascade;
 use catalog::rules::Rule;
 use catalog::types::{TypeKind, UserType};
@@ -72,11 +73,11 @@ impl AlterTypePlan {
 
 impl TypePlan {
     fn create(tag: &'static str, ty: UserType) -> Plan {
-        Plan::Type(Box::new(TypePlan {
+        Plan::Ddl(DdlPlan::Type(Box::new(TypePlan {
             tag,
             notices: vec![],
             step: TypeStep::Create(ty),
-        }))
+        })))
     }
 }
 
@@ -222,11 +223,11 @@ impl<'a> StatementPlanner<'a> {
                 TypeKind::Composite(old) => self.alter_composite(ty, old, other, &mut notices)?,
             },
         };
-        Ok(Plan::Type(Box::new(TypePlan {
+        Ok(Plan::Ddl(DdlPlan::Type(Box::new(TypePlan {
             tag: alter_tag(kind),
             notices,
             step: TypeStep::Alter(Box::new(alter)),
-        })))
+        }))))
     }
 
     fn target_schema(&self, to: &Ident) -> Result<SchemaId, SqlError> {
@@ -306,14 +307,14 @@ impl<'a> StatementPlanner<'a> {
             let tag = tag.to_owned();
             return Ok(Plan::NoOp { tag, notices });
         }
-        Ok(Plan::Type(Box::new(TypePlan {
+        Ok(Plan::Ddl(DdlPlan::Type(Box::new(TypePlan {
             tag,
             notices,
             step: TypeStep::Drop {
                 types: ids,
                 tables: cascaded.tables,
             },
-        })))
+        }))))
     }
 }
 

@@ -2,10 +2,11 @@
 
 use super::temporary::TemporaryPlan;
 use crate::lower::lower;
-use crate::plans::visit_scalars;
+use crate::mir::visit_scalars;
+use crate::plans::{CreateDataflowPlan, CreateItemPlan, DdlPlan, Plan};
 use crate::query::{NameUse, NaturalUse, QueryPlanner};
+use crate::statement::StatementPlanner;
 use crate::statement::definition::stored::plan_query;
-use crate::statement::{CreateDataflowPlan, CreateItemPlan, Plan, StatementPlanner};
 use crate::types::coerce::Rewritten;
 use catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View};
 use plan::scalar::Unmaterializable;
@@ -69,7 +70,7 @@ impl StatementPlanner<'_> {
         };
         name_columns(&mut desc, create)?;
         for column in &desc.types {
-            crate::plans::level::check_type(&column.ty, self.session.catalog.level)?;
+            crate::mir::level::check_type(&column.ty, self.session.catalog.level)?;
         }
         let depends_on: BTreeSet<GlobalId> = mir
             .depends_on()
@@ -139,15 +140,19 @@ impl StatementPlanner<'_> {
         };
         item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
         Ok(match create.materialized {
-            true => Plan::CreateMaterializedView(CreateDataflowPlan { item, mir, desc }),
-            false => Plan::CreateView(CreateItemPlan {
+            true => Plan::Ddl(DdlPlan::CreateMaterializedView(CreateDataflowPlan {
+                item,
+                mir,
+                desc,
+            })),
+            false => Plan::Ddl(DdlPlan::CreateView(CreateItemPlan {
                 item,
                 rules: vec![],
                 replaces: replaced.map(|old| old.id),
                 notices: vec![],
                 with: vec![],
                 temporary: TemporaryPlan::default(),
-            }),
+            })),
         })
     }
 
@@ -158,7 +163,7 @@ impl StatementPlanner<'_> {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         let mut plan = self.create_view(create, true)?;
-        if let Plan::CreateView(create) = &mut plan {
+        if let Plan::Ddl(DdlPlan::CreateView(create)) = &mut plan {
             let message = format!("view \"{}\" will be a temporary view", name.name);
             create.notices.push(Notice::plain(message));
         }

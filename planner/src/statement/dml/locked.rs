@@ -1,10 +1,10 @@
 //! Rows that a query locks: FOR UPDATE and its like.
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
+use crate::params::ParamTypes;
+use crate::plans::{DeclareSource, Effect, Plan, QueryPlan, SelectPlan, WritePlan};
 use crate::scope::Scope;
-use crate::statement::{
-    DeclareSource, Effect, ParamTypes, Plan, SelectPlan, StatementPlanner, is_given,
-};
+use crate::statement::{StatementPlanner, is_given};
 use catalog::lock_mode::LockMode;
 use catalog::{Item, Table};
 use plan::mir::Id;
@@ -89,13 +89,13 @@ impl Plan {
     /// Gives the session's own parameter the number after those of the client.
     pub(crate) fn number_spares(&mut self, params: &ParamTypes) {
         match self {
-            Plan::Select(select) => select.number_spare(params),
-            Plan::Declare(declare) => {
+            Plan::Query(QueryPlan::Select(select)) => select.number_spare(params),
+            Plan::Query(QueryPlan::Declare(declare)) => {
                 if let DeclareSource::Select(select) = &mut declare.source {
                     select.number_spare(params);
                 }
             }
-            Plan::With(with) => {
+            Plan::Write(WritePlan::With(with)) => {
                 let written = with.before.iter_mut().chain(&mut with.after);
                 for query in written {
                     query.plan.number_spares(params);

@@ -6,12 +6,12 @@
 use super::{INSERTED, Target, check_count, is_default};
 use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::names::Relation;
+use crate::params::ParamTypes;
+use crate::plans::{MergeClausePlan, MergeKind, MergePlan, Plan, WritePlan};
 use crate::query::QueryPlanner;
 use crate::scope::{Scope, ScopeColumn};
 use crate::statement::ddl::sequence::calls::lower_rows;
-use crate::statement::{
-    DrawnDefault, MergeClausePlan, MergeKind, MergePlan, ParamTypes, Plan, StatementPlanner,
-};
+use crate::statement::{DrawnDefault, StatementPlanner};
 use catalog::ItemKind;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
@@ -74,13 +74,13 @@ impl<'a> StatementPlanner<'a> {
             let outputs = std::iter::once(clause).chain(0..arity).chain(new);
             let rows = pairs.map(columns.collect()).project(outputs.collect());
             let (rows, sequences) = lower_rows(planner, rows, 1 + 2 * arity)?;
-            Ok(Plan::Merge(MergePlan {
+            Ok(Plan::Write(WritePlan::Merge(MergePlan {
                 table: target.item.id,
                 rows,
                 sequences,
                 clauses,
                 rules: self.row_rules(&target, |_| true)?,
-            }))
+            })))
         })
     }
 

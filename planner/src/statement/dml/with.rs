@@ -1,9 +1,11 @@
 //! WITH before a statement that changes rows, and WITH queries that change or lock rows.
 
 use super::given::{is_given, returned_by};
+use crate::params::ParamTypes;
+use crate::plans::{Plan, QueryPlan, RecursionPlan, WithPlan, WritePlan, WrittenPlan};
 use crate::query::with::recursive::{mentions, terms as recursive_terms};
 use crate::query::{GivenRows, StatementCtes, check_names};
-use crate::statement::{ParamTypes, Plan, RecursionPlan, StatementPlanner, WithPlan, WrittenPlan};
+use crate::statement::StatementPlanner;
 use plan::Mir;
 use plan::mir::Id;
 use repr::error::Cause;
@@ -86,7 +88,7 @@ impl StatementPlanner<'_> {
                 }
                 Some(plan) => {
                     let kind = match plan {
-                        Plan::Select(_) => GivenRows::Locked,
+                        Plan::Query(QueryPlan::Select(_)) => GivenRows::Locked,
                         _ => GivenRows::Returned,
                     };
                     ctes.add_written(&cte.alias, returned, plan.desc().as_ref(), kind)?;
@@ -124,12 +126,12 @@ impl StatementPlanner<'_> {
         let is_read = |query: &WrittenPlan| read.contains(&query.returned);
         let (before, mut after): (Vec<_>, Vec<_>) = written.into_iter().partition(is_read);
         // A query that nobody reads does not run.
-        after.retain(|query| !matches!(query.plan, Plan::Select(_)));
-        Ok(Plan::With(WithPlan {
+        after.retain(|query| !matches!(query.plan, Plan::Query(QueryPlan::Select(_))));
+        Ok(Plan::Write(WritePlan::With(WithPlan {
             before,
             main: Box::new(main),
             after,
-        }))
+        })))
     }
 
     /// A query that runs before the others.
@@ -138,7 +140,8 @@ impl StatementPlanner<'_> {
             query: Box::new(query),
             as_of: None,
         };
-        self.locking_select(&query, params).map(Plan::Select)
+        self.locking_select(&query, params)
+            .map(|select| Plan::Query(QueryPlan::Select(select)))
     }
 
     /// A WITH query that names itself, and calls functions of locks.
@@ -253,7 +256,7 @@ fn of_taken(cte: &Cte, error: SqlError) -> SqlError {
 
 /// Whether a query only passes on rows of one relation, in any order, until it has as many as it wants.
 fn takes_first(plan: &Plan, relation: GlobalId) -> bool {
-    let Plan::Select(select) = plan else {
+    let Plan::Query(QueryPlan::Select(select)) = plan else {
         return false;
     };
     let mut mir = &select.mir;

@@ -16,9 +16,10 @@
 //! The list is complete for its plan, so that it can be checked again against a later catalog in
 //! which the views have other definitions.
 
-use crate::statement::{
-    CopyToSource, DeclareSource, MergeKind, Plan, SelectPlan, is_given, plan_ordered_query,
+use crate::plans::{
+    CopyToSource, DdlPlan, DeclareSource, MergeKind, Plan, QueryPlan, SelectPlan, WritePlan,
 };
+use crate::statement::{is_given, plan_ordered_query};
 use catalog::grants::Privileges;
 use catalog::{Catalog, Item, ItemKind};
 use plan::Mir;
@@ -155,12 +156,29 @@ impl Needs {
     /// needs on other objects than relations.
     pub(super) fn add_plan(&mut self, plan: &Plan, catalog: &Catalog) {
         match plan {
-            Plan::Select(select) => self.add_select(select, catalog),
-            Plan::Subscribe(subscribe) => self.add_query(&subscribe.mir),
-            Plan::CreateTableAs(create) if create.with_data => self.add_query(&create.rows),
-            Plan::CreateTableAs(_) => {}
-            Plan::CreateMaterializedView(create) => self.add_query(&create.mir),
-            Plan::Insert(insert) => {
+            Plan::Query(query) => match query {
+                QueryPlan::Select(select) => self.add_select(select, catalog),
+                QueryPlan::Subscribe(subscribe) => self.add_query(&subscribe.mir),
+                QueryPlan::CopyTo(copy) => match &copy.source {
+                    CopyToSource::Select(select) => self.add_select(select, catalog),
+                    CopyToSource::Subscribe(subscribe) => self.add_query(&subscribe.mir),
+                    CopyToSource::Statement(plan) => self.add_plan(plan, catalog),
+                },
+                QueryPlan::Declare(declare) => match &declare.source {
+                    DeclareSource::Select(select) => self.add_select(select, catalog),
+                    DeclareSource::Subscribe(subscribe) => self.add_query(&subscribe.mir),
+                },
+                QueryPlan::Explain(explain) => self.add_plan(&explain.target, catalog),
+            },
+            Plan::Write(write) => self.add_write(write, catalog),
+            Plan::Ddl(ddl) => self.add_ddl(ddl, catalog),
+            Plan::Control(_) | Plan::Admin(_) | Plan::NoOp { .. } => {}
+        }
+    }
+
+    fn add_write(&mut self, plan: &WritePlan, catalog: &Catalog) {
+        match plan {
+            WritePlan::Insert(insert) => {
                 let target = (insert.table, &insert.views[..]);
                 self.write(catalog, target, Privileges::INSERT);
                 self.add_query(&insert.rows);
@@ -169,15 +187,15 @@ impl Needs {
                     self.add_query(&update.rows);
                 }
             }
-            Plan::Update(update) => {
+            WritePlan::Update(update) => {
                 self.write(catalog, (update.table, &update.views), Privileges::UPDATE);
                 self.add_search(&update.rows, update.table, &update.views);
             }
-            Plan::Delete(delete) => {
+            WritePlan::Delete(delete) => {
                 self.write(catalog, (delete.table, &delete.views), Privileges::DELETE);
                 self.add_search(&delete.rows, delete.table, &delete.views);
             }
-            Plan::Merge(merge) => {
+            WritePlan::Merge(merge) => {
                 for clause in &merge.clauses {
                     let privilege = match clause.kind {
                         MergeKind::Insert => Privileges::INSERT,
@@ -189,38 +207,63 @@ impl Needs {
                 }
                 self.add_search(&merge.rows, merge.table, &[]);
             }
-            Plan::CopyFrom(copy) => self.write(catalog, (copy.table, &[]), Privileges::INSERT),
-            Plan::Truncate { tables, .. } => {
-                for table in tables {
-                    self.write(catalog, (*table, &[]), Privileges::TRUNCATE);
-                }
-            }
-            // Its dataflow computes the view.
-            Plan::CreateIndex(create) => {
-                let on = catalog.item(create.on);
-                if on.is_some_and(|on| matches!(on.kind, ItemKind::View(_))) {
-                    self.read(create.on);
-                }
-            }
-            Plan::With(with) => {
+            WritePlan::CopyFrom(copy) => self.write(catalog, (copy.table, &[]), Privileges::INSERT),
+            WritePlan::With(with) => {
                 let written = with.before.iter().chain(&with.after);
                 let parts = written.flat_map(|written| written.plans());
                 for part in parts.chain([&*with.main]) {
                     self.add_plan(part, catalog);
                 }
             }
-            Plan::CopyTo(copy) => match &copy.source {
-                CopyToSource::Select(select) => self.add_select(select, catalog),
-                CopyToSource::Subscribe(subscribe) => self.add_query(&subscribe.mir),
-                CopyToSource::Statement(plan) => self.add_plan(plan, catalog),
-            },
-            Plan::Declare(declare) => match &declare.source {
-                DeclareSource::Select(select) => self.add_select(select, catalog),
-                DeclareSource::Subscribe(subscribe) => self.add_query(&subscribe.mir),
-            },
-            Plan::Explain(explain) => self.add_plan(&explain.target, catalog),
-            Plan::CreateRetaining { create, .. } => self.add_plan(create, catalog),
-            other => other.reads().into_iter().for_each(|id| self.read(id)),
+            WritePlan::SetConstraints { .. } => {}
+        }
+    }
+
+    fn add_ddl(&mut self, plan: &DdlPlan, catalog: &Catalog) {
+        match plan {
+            DdlPlan::CreateTableAs(create) if create.with_data => self.add_query(&create.rows),
+            DdlPlan::CreateTableAs(_) => {}
+            DdlPlan::CreateMaterializedView(create) => self.add_query(&create.mir),
+            DdlPlan::Truncate { tables, .. } => {
+                for table in tables {
+                    self.write(catalog, (*table, &[]), Privileges::TRUNCATE);
+                }
+            }
+            // Its dataflow computes the view.
+            DdlPlan::CreateIndex(create) => {
+                let on = catalog.item(create.on);
+                if on.is_some_and(|on| matches!(on.kind, ItemKind::View(_))) {
+                    self.read(create.on);
+                }
+            }
+            DdlPlan::CreateRetaining { create, .. } => self.add_ddl(create, catalog),
+            // They read no rows.
+            DdlPlan::CreateTable(_)
+            | DdlPlan::CreateTableFromPrepared { .. }
+            | DdlPlan::CreateView(_)
+            | DdlPlan::CreateSource(_)
+            | DdlPlan::CreateSchema { .. }
+            | DdlPlan::CreateDatabase { .. }
+            | DdlPlan::CreateCluster(_)
+            | DdlPlan::AlterCluster(_)
+            | DdlPlan::RenameCluster { .. }
+            | DdlPlan::Drop(_)
+            | DdlPlan::DiscardTemp(_)
+            | DdlPlan::Alter(_)
+            | DdlPlan::AlterSchema { .. }
+            | DdlPlan::AlterDatabase(_)
+            | DdlPlan::Replan { .. }
+            | DdlPlan::Retain { .. }
+            | DdlPlan::Comment { .. }
+            | DdlPlan::Lock { .. }
+            | DdlPlan::CreateTableLike { .. }
+            | DdlPlan::CreateSequence(_)
+            | DdlPlan::AlterSequence(_)
+            | DdlPlan::Type(_)
+            | DdlPlan::Role(_)
+            | DdlPlan::External(_)
+            | DdlPlan::Ingest(_)
+            | DdlPlan::CreateSink(_) => {}
         }
     }
 

@@ -1,6 +1,8 @@
 //! SHOW lists that are queries of system relations, because the catalog does not know what they show.
 
-use super::super::{ParamTypes, Plan, StatementPlanner};
+use super::super::StatementPlanner;
+use crate::params::ParamTypes;
+use crate::plans::{Plan, QueryPlan};
 use repr::SqlError;
 use syntax::ast::sql::SetExpr;
 use syntax::ast::{QueryStatement, ShowFilter, ShowKind};
@@ -71,6 +73,6 @@ impl StatementPlanner<'_> {
             select.selection = Some(condition.clone());
         }
         let query = QueryStatement { query, as_of: None };
-        Ok(Plan::Select(self.select(&query, params)?))
+        Ok(Plan::Query(QueryPlan::Select(self.select(&query, params)?)))
     }
 }

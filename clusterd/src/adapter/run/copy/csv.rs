@@ -1,7 +1,7 @@
 //! Reading and writing records in CSV format.
 
 use super::line_end::{Found, LineEnds, Stray};
-use planner::statement::CopyOptions;
+use planner::plans::CopyOptions;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
 

@@ -11,7 +11,7 @@ use crate::adapter::transaction::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use plan::ScalarExpr;
 use plan::memory::{Pool, Share};
 use plan::scalar::{EvalCtx, catalog_fns};
-use planner::statement::{CopyFormat, CopyFromPlan, CopyHeader, CopyOptions};
+use planner::plans::{CopyFormat, CopyFromPlan, CopyHeader, CopyOptions};
 use repr::encoding::Reader;
 use repr::error::Result;
 use repr::format::{parse_binary, read_datum, text_of};

@@ -6,7 +6,7 @@
 //! because a title cannot be told from a damaged row.
 
 use super::header::{self, BYTE_ORDER_MARK};
-use planner::statement::{CopyFormat, CopyHeader, CopyOptions};
+use planner::plans::{CopyFormat, CopyHeader, CopyOptions};
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
 use std::borrow::Cow;

@@ -4,7 +4,7 @@ use super::{binary, csv, json, text};
 use crate::adapter::pgwire::rows::{Style, value};
 use bytes::BytesMut;
 use plan::scalar::catalog_fns::{self, CatalogFns};
-use planner::statement::{CopyFormat, CopyHeader, CopyOptions};
+use planner::plans::{CopyFormat, CopyHeader, CopyOptions};
 use repr::error::Result;
 use repr::format::{FormatCtx, text_of, write_text};
 use repr::{Datum, RelationDesc, Row, RowArena, SqlError, SqlType};

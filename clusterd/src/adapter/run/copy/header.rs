@@ -2,7 +2,7 @@
 
 use super::detect::SAMPLE_BYTES;
 use super::{csv, text};
-use planner::statement::{CopyFormat, CopyOptions};
+use planner::plans::{CopyFormat, CopyOptions};
 use std::borrow::Cow;
 use std::collections::HashMap;
 

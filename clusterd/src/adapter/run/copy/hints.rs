@@ -2,7 +2,7 @@
 
 use super::detect::is_blank;
 use super::header::{self, BYTE_ORDER_MARK};
-use planner::statement::{CopyFormat, CopyHeader, CopyOptions};
+use planner::plans::{CopyFormat, CopyHeader, CopyOptions};
 use repr::SqlType;
 use repr::format::DateOrder;
 

@@ -2,7 +2,7 @@
 //! other line end must be escaped or quoted. Accepting it silently could split values or merge rows
 //! (PostgreSQL 15, COPY, "File Formats").
 
-use planner::statement::CopyFormat;
+use planner::plans::CopyFormat;
 use repr::{SqlError, SqlState};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Which file and line a row of COPY FROM has come from.
 
-use planner::statement::CopyFormat;
+use planner::plans::CopyFormat;
 
 /// Lines are numbered through all files of a statement. This finds the file of such a number.
 pub(super) struct Origins {

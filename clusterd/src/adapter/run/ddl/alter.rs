@@ -19,7 +19,7 @@ use catalog::rules::{ForeignKey, Rule};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, SequencePosition, Table};
 use checks::RowChecks;
 use host::turn::block_in_place;
-use planner::statement::{AlterPlan, SequenceChanges};
+use planner::plans::{AlterPlan, SequenceChanges};
 use repr::error::Result;
 use repr::{Datum, GlobalId, Level, Row, RowArena, SqlError, SqlState};
 use rewrite::Rewrite;

@@ -4,7 +4,7 @@
 use crate::adapter::run::nodes::present;
 use crate::adapter::session::Session;
 use catalog::{Catalog, Cluster, DEFAULT_ROLE, Item, Subject};
-use planner::statement::{AlterClusterPlan, CreateClusterPlan};
+use planner::plans::{AlterClusterPlan, CreateClusterPlan};
 use repr::error::Result;
 use repr::{ClusterId, Level, NodeId, Notice, ReplicaId, SqlError};
 use state::command::CatalogOp;

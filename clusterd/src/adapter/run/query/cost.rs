@@ -66,7 +66,7 @@ pub(super) fn reads_little(mir: &plan::Mir, view: &TableView) -> bool {
 pub(crate) fn has_costly_constants(mir: &plan::Mir) -> bool {
     let mut found = false;
     mir.visit(&mut |node| {
-        planner::plans::visit_scalars(node, &mut |scalar| {
+        planner::mir::visit_scalars(node, &mut |scalar| {
             scalar.visit(&mut |e| {
                 if let ScalarExpr::Call { args, .. } = e {
                     found |= args.iter().all(ScalarExpr::is_constant) && !is_cheap(e);

@@ -2,11 +2,12 @@
 
 use super::Connector;
 use crate::lower::lower_scalar;
+use crate::plans::{CreateItemPlan, DdlPlan, Plan};
 use crate::query::desc_scope;
+use crate::statement::StatementPlanner;
 use crate::statement::connector::external::{external_sql, literal};
 use crate::statement::ddl::temporary::TemporaryPlan;
 use crate::statement::definition::stored::stored_session;
-use crate::statement::{CreateItemPlan, Plan, StatementPlanner};
 use crate::types::cast::CastContext;
 use catalog::webhook::{BodyFormat, Check, Variable, VariableValue, Webhook};
 use catalog::{Catalog, Column, ItemKind, Origin, Source};
@@ -54,14 +55,14 @@ impl StatementPlanner<'_> {
             cluster: new.cluster,
             origin: Origin::Webhook(Box::new(webhook)),
         };
-        Ok(Plan::CreateSource(CreateItemPlan {
+        Ok(Plan::Ddl(DdlPlan::CreateSource(CreateItemPlan {
             item: self.connector_item(new, ItemKind::Source(source), secrets)?,
             rules: vec![],
             replaces: None,
             notices: notices.into_iter().collect(),
             with: vec![],
             temporary: TemporaryPlan::default(),
-        }))
+        })))
     }
 
     fn webhook_check(&self, variables: &[CheckVariable], sql: &str) -> Result<Check, SqlError> {

@@ -7,15 +7,17 @@ use super::Draft;
 use super::constraint::{depends, is_planned, still_needed};
 use super::names::Renaming;
 use crate::hir::HirScalar;
+use crate::params::ParamTypes;
+use crate::plans::AddedColumn;
 use crate::query::QueryPlanner;
 use crate::query::mentions::Mentions;
+use crate::statement::StatementPlanner;
 use crate::statement::ddl::rules::{RuleDrafts, generation_of};
 use crate::statement::ddl::sequence::column::{identity_option, serial_type};
 use crate::statement::ddl::table::COLUMNS_MAX;
 use crate::statement::ddl::types::domain::inherited_default;
 use crate::statement::definition::stored::{mentions_of_expr, mentions_of_query, plan_default};
 use crate::statement::dml::drawn::over_row_number;
-use crate::statement::{AddedColumn, ParamTypes, StatementPlanner};
 use crate::types::Declared;
 use catalog::rules::{Part, Rule};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraintKind};
@@ -59,7 +61,7 @@ impl StatementPlanner<'_> {
                 declared.map_err(|e| e.at(at))?
             }
         };
-        crate::plans::level::check_type(&ty, self.session.catalog.level)?;
+        crate::mir::level::check_type(&ty, self.session.catalog.level)?;
         draft.table.columns.push(Column {
             name,
             ty: ty.clone(),

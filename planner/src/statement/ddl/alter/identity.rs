@@ -3,12 +3,14 @@
 use super::Draft;
 use crate::func;
 use crate::hir::HirScalar;
+use crate::params::ParamTypes;
+use crate::plans::AddedColumn;
 use crate::query::QueryPlanner;
 use crate::statement::ddl::sequence::column::ColumnSequence;
 use crate::statement::ddl::sequence::options::{Options, range};
 use crate::statement::ddl::sequence::text::{default_of, identity_of, relations_in, sequence_of};
 use crate::statement::dml::drawn::over_row_number;
-use crate::statement::{AddedColumn, AlterSequencePlan, ParamTypes, StatementPlanner};
+use crate::statement::{AlterSequencePlan, StatementPlanner};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::{ColumnDefault, Identity, Item, ItemKind, Sequence};

@@ -2,10 +2,11 @@
 
 use super::Draft;
 use crate::names::item_desc;
+use crate::plans::{AddedColumn, Plan};
+use crate::statement::StatementPlanner;
 use crate::statement::ddl::rules::is_immutable;
 use crate::statement::ddl::rules::key::mark;
 use crate::statement::ddl::table::COLUMNS_MAX;
-use crate::statement::{AddedColumn, Plan, StatementPlanner};
 use catalog::rules::{GeneratedColumn, Rule};
 use catalog::{Column, IndexKey, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use plan::ScalarExpr;

@@ -2,10 +2,11 @@
 
 use super::names::with_new_texts;
 use crate::names::is_system_schema;
+use crate::plans::{AlterPlan, DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use crate::statement::access::role::{RolePlan, predefined_too_early};
 use crate::statement::ddl::temporary::{check_lasting, check_move};
 use crate::statement::query::item_kind;
-use crate::statement::{AlterPlan, Plan, StatementPlanner};
 use catalog::grants::Privileges;
 use catalog::{Catalog, Item, ItemKind, Schema};
 use repr::{GlobalId, RoleId, SqlError, SqlState};
@@ -58,13 +59,13 @@ impl StatementPlanner<'_> {
         let schema = self.session.schema(&name.name)?;
         check_lasting(schema)?;
         let owner = self.owner_among(actions)?.unwrap_or(schema.owner);
-        Ok(Plan::AlterSchema {
+        Ok(Plan::Ddl(DdlPlan::AlterSchema {
             schema: Schema {
                 owner,
                 ..Schema::clone(schema)
             },
             updates: vec![],
-        })
+        }))
     }
 
     /// `ALTER DATABASE d OWNER TO role`, and the same for a CLUSTER.
@@ -94,7 +95,7 @@ impl StatementPlanner<'_> {
             }
             plan.owners.push((on, owner));
         }
-        Ok(Plan::Role(Box::new(plan)))
+        Ok(Plan::Ddl(DdlPlan::Role(Box::new(plan))))
     }
 
     /// Moves a relation, its indexes and the sequences of its columns to another schema.
@@ -120,7 +121,7 @@ impl StatementPlanner<'_> {
         check_move(self.session.catalog, item, schema)?;
         if schema.id == item.schema {
             let done = AlterPlan::of_items(kind, item.id, vec![]);
-            return Ok(Plan::Alter(done));
+            return Ok(Plan::Ddl(DdlPlan::Alter(done)));
         }
         let catalog = self.session.catalog;
         let indexes = catalog.indexes_on(item.id).map(|(index, _)| index);
@@ -155,6 +156,8 @@ impl StatementPlanner<'_> {
             ObjectKind::Table => kind,
             _ => item_kind(item),
         };
-        Ok(Plan::Alter(AlterPlan::of_items(kind, item.id, updates)))
+        Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan::of_items(
+            kind, item.id, updates,
+        ))))
     }
 }

@@ -3,10 +3,11 @@
 use super::names::{rules_with_new_texts, with_new_texts};
 use super::skipped;
 use crate::names::{PathEntry, is_system_schema};
+use crate::plans::{AlterPlan, DdlPlan, Plan};
 use crate::statement::ddl::drop::skipping;
 use crate::statement::ddl::temporary::check_lasting;
 use crate::statement::ddl::types::usage::{text_of_rule, texts_of, texts_of_type};
-use crate::statement::{AlterPlan, Plan, StatementPlanner, create_sql};
+use crate::statement::{StatementPlanner, create_sql};
 use catalog::{Catalog, Database, Item, ItemKind, Schema};
 use repr::{GlobalId, SqlError, SqlState};
 use std::collections::BTreeSet;
@@ -121,10 +122,10 @@ impl<'a> StatementPlanner<'a> {
         let mut rules = self.session.catalog.rules.of(item.id).to_vec();
         if let Some(known) = rules.iter_mut().find_map(|rule| rule.name_mut(&name)) {
             *known = fold(to);
-            return Ok(Plan::Alter(AlterPlan {
+            return Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
                 rules: Some(rules),
                 ..AlterPlan::of_items(kind, item.id, vec![])
-            }));
+            })));
         }
         if !has_it {
             let message = format!(
@@ -152,7 +153,7 @@ impl<'a> StatementPlanner<'a> {
         }
         renamed.create_sql = create_sql(self.session.catalog, &renamed);
         let plan = AlterPlan::of_items(kind, item.id, vec![renamed]);
-        Ok(Plan::Alter(plan))
+        Ok(Plan::Ddl(DdlPlan::Alter(plan)))
     }
 
     pub(super) fn rename_column(
@@ -200,10 +201,10 @@ impl<'a> StatementPlanner<'a> {
         after.names.insert((new.schema, new.name.clone()), id);
         after.items.put(Arc::new(new));
         let updates = with_new_texts(before, &after, &BTreeSet::from([id]))?;
-        Ok(Plan::Alter(AlterPlan {
+        Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
             rules: rules_with_new_texts(before, &after, id)?,
             ..AlterPlan::of_items(kind, id, updates)
-        }))
+        })))
     }
 
     fn rename_schema(&self, name: &Name, to: &Ident) -> Result<Plan, SqlError> {
@@ -230,10 +231,10 @@ impl<'a> StatementPlanner<'a> {
         let inside = before.items.values().filter(|i| i.schema == renamed.id);
         let mut inside: BTreeSet<GlobalId> = inside.map(|item| item.id).collect();
         inside.extend(self.users_of_types_in(schema)?);
-        Ok(Plan::AlterSchema {
+        Ok(Plan::Ddl(DdlPlan::AlterSchema {
             schema: renamed,
             updates: with_new_texts(before, &after, &inside)?,
-        })
+        }))
     }
 
     /// The items that name types of a schema.
@@ -271,9 +272,9 @@ impl<'a> StatementPlanner<'a> {
             let message = format!("database \"{to}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
         }
-        Ok(Plan::AlterDatabase(Database {
+        Ok(Plan::Ddl(DdlPlan::AlterDatabase(Database {
             name: to,
             ..Database::clone(database)
-        }))
+        })))
     }
 }

@@ -8,6 +8,7 @@ use super::column::uses_column;
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::names::Relation;
+use crate::params::ParamTypes;
 use crate::query::{QueryPlanner, stored_hir};
 use crate::scope::Scope;
 use crate::statement::ddl::sequence::options::Options;
@@ -15,9 +16,7 @@ use crate::statement::ddl::sequence::text::sequence_of;
 use crate::statement::definition::declared::column_collation;
 use crate::statement::definition::stored::{independent_expr, plan_default};
 use crate::statement::query::item_kind;
-use crate::statement::{
-    AlterSequencePlan, ParamTypes, RowRules, StatementPlanner, plan_stored_expr,
-};
+use crate::statement::{AlterSequencePlan, RowRules, StatementPlanner, plan_stored_expr};
 use crate::types::Declared;
 use crate::types::cast::{CastContext, is_string};
 use crate::types::coerce::{CoerceError, Typed};
@@ -40,7 +39,7 @@ impl StatementPlanner<'_> {
         let place = position(column.span);
         let declared = self.session.declared_type(ty);
         let Declared { ty: new, domain } = declared.map_err(|e| e.at(place))?;
-        crate::plans::level::check_type(&new, self.session.catalog.level)?;
+        crate::mir::level::check_type(&new, self.session.catalog.level)?;
         let name = draft.table.columns[at].name.clone();
         if !draft.typed.insert(at) {
             let message = format!("cannot alter type of column \"{name}\" twice");

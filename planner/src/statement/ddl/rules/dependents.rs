@@ -2,7 +2,8 @@
 
 use super::key::remove_key;
 use crate::names::PathEntry;
-use crate::statement::{StatementPlanner, TableLoss, create_sql};
+use crate::plans::TableLoss;
+use crate::statement::{StatementPlanner, create_sql};
 use catalog::rules::{Deferral, ForeignKey};
 use catalog::{Item, ItemKind, KeyConstraint, Schema};
 use repr::{GlobalId, Notice, SqlError, SqlState};

@@ -7,8 +7,8 @@
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
+use crate::plans::Effect;
 use crate::query::{QueryParts, QueryPlanner, SequenceUse};
-use crate::statement::Effect;
 use plan::scalar::sequence_calls::misplaced;
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlState, SqlType};

@@ -1,7 +1,8 @@
 //! DROP ... CASCADE of types: the columns and the types that are made of them go, too.
 
 use super::usage::{has_name, is_of_type, text_of_rule, texts_of};
-use crate::statement::{AlterPlan, Plan, StatementPlanner};
+use crate::plans::{AlterPlan, DdlPlan, Plan};
+use crate::statement::StatementPlanner;
 use crate::types::declared::full_name;
 use catalog::ItemKind;
 use catalog::types::UserType;
@@ -77,7 +78,7 @@ impl StatementPlanner<'_> {
                 continue;
             }
             let notes = ConstraintNotes::default();
-            let Plan::Alter(alter) =
+            let Plan::Ddl(DdlPlan::Alter(alter)) =
                 self.alter_actions(item, ObjectKind::Table, &actions, &notes)?
             else {
                 continue;

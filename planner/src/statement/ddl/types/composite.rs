@@ -4,11 +4,12 @@
 
 use super::usage::{has_name, texts_of_type, users};
 use super::{AlterTypePlan, TypePlan};
+use crate::plans::Plan;
+use crate::statement::StatementPlanner;
 use crate::statement::ddl::create_as::is_pseudo;
 use crate::statement::ddl::sequence::column::serial_type;
 use crate::statement::ddl::table::COLUMNS_MAX;
 use crate::statement::query::item_kind;
-use crate::statement::{Plan, StatementPlanner};
 use crate::types::Declared;
 use crate::types::declared::full_name;
 use catalog::types::{TypeKind, UserType};
@@ -113,7 +114,7 @@ impl StatementPlanner<'_> {
         let declared = self.session.declared_type(data_type);
         let declared = declared.map_err(|e| e.at(at))?;
         let (ty, level) = (&declared.ty, self.session.catalog.level);
-        crate::plans::level::check_type(ty, level).map_err(|e| e.at(at))?;
+        crate::mir::level::check_type(ty, level).map_err(|e| e.at(at))?;
         if is_pseudo(ty) {
             let (name, ty) = (fold(name), ty.base_name());
             let message = format!("column \"{name}\" has pseudo-type {ty}");

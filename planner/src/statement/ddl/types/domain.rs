@@ -6,12 +6,14 @@
 use super::{AlterTypePlan, TypePlan};
 use crate::hir::{ColumnRef, HirScalar};
 use crate::lower::lower_scalar;
+use crate::params::ParamTypes;
+use crate::plans::Plan;
 use crate::query::{QueryPlanner, desc_scope};
 use crate::scope::Scope;
+use crate::statement::StatementPlanner;
 use crate::statement::ddl::rules::without_parentheses;
 use crate::statement::ddl::taken::free_name;
 use crate::statement::definition::stored::{independent_expr, schema_planner};
-use crate::statement::{ParamTypes, Plan, StatementPlanner};
 use crate::types::declared::type_sql;
 use crate::types::{Declared, cast};
 use catalog::types::{DomainCheck, DomainType, TypeKind, UserType};

@@ -5,7 +5,8 @@
 use super::domain::not_composite;
 use super::usage::texts_of_type;
 use super::{AlterTypePlan, TypePlan};
-use crate::statement::{Plan, StatementPlanner};
+use crate::plans::Plan;
+use crate::statement::StatementPlanner;
 use crate::types::declared::full_name;
 use catalog::Catalog;
 use catalog::types::{TypeKind, UserType};

@@ -20,7 +20,7 @@ use host::turn::block_in_place;
 use plan::ScalarExpr;
 use plan::memory::Share;
 use plan::scalar::EvalCtx;
-use planner::statement::AlterPlan;
+use planner::plans::AlterPlan;
 use repr::error::Result;
 use repr::{Datum, Diff, Row, RowArena, ShardId, SqlError, Timestamp};
 use state::command::{Command, Write};

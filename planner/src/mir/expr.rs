@@ -1,6 +1,6 @@
 //! Questions about scalar expressions, and small constructors.
 
-use crate::plans::boxed;
+use crate::mir::boxed;
 use plan::scalar::Func;
 use plan::scalar::func::{Kind, LazyKind};
 use plan::{Mir, ScalarExpr};

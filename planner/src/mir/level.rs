@@ -2,7 +2,7 @@
 //!
 //! The planner always uses the newest functions. While nodes of an older release are members, a plan names those of theirs: replicas agree then, whatever they run.
 
-use crate::plans::visit_scalars_mut;
+use crate::mir::visit_scalars_mut;
 use plan::{Func, Mir, ScalarExpr};
 use repr::{Level, NumericError, Row, SqlError, SqlState, SqlType};
 

@@ -1,0 +1,34 @@
+//! Plans of statements about nodes, keys and other systems.
+
+use crate::plans::text_column;
+use repr::{GlobalId, RelationDesc};
+use syntax::ast::{ChangeNode, RenewKeys};
+
+/// A statement about nodes, keys or other systems.
+#[derive(Clone, Debug, PartialEq)]
+pub enum AdminPlan {
+    /// DRAIN, UNDRAIN or DROP of a node.
+    ChangeNode(ChangeNode),
+    RenewKeys(RenewKeys),
+    /// The answer is one row: the token.
+    CreateJoinToken {
+        valid_for_us: u64,
+    },
+    /// The answer is the file of a backup.
+    Backup,
+    /// VALIDATE CONNECTION
+    Validate(GlobalId),
+}
+
+impl AdminPlan {
+    /// The columns of the answer, if the statement returns rows.
+    pub fn desc(&self) -> Option<RelationDesc> {
+        match self {
+            AdminPlan::CreateJoinToken { .. } => Some(text_column("join_token")),
+            AdminPlan::ChangeNode(_)
+            | AdminPlan::RenewKeys(_)
+            | AdminPlan::Backup
+            | AdminPlan::Validate(_) => None,
+        }
+    }
+}

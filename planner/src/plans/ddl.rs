@@ -1,0 +1,285 @@
+//! Plans of statements about objects of the catalog.
+
+use crate::plans::SelectPlan;
+use crate::statement::access::role::RolePlan;
+use crate::statement::connector::external::ExternalPlan;
+use crate::statement::connector::ingest::IngestPlan;
+use crate::statement::ddl::rules::RowRules;
+use crate::statement::ddl::sequence::AlterSequencePlan;
+use crate::statement::ddl::temporary::TemporaryPlan;
+use crate::statement::ddl::types::TypePlan;
+use catalog::rules::{ForeignKey, Rule};
+use catalog::{Database, Item, Schema, Subject};
+use plan::{Finishing, Mir, ScalarExpr};
+use repr::{ClusterId, DatabaseId, GlobalId, NodeId, Notice, RelationDesc, RoleId, SchemaId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use syntax::ast::{CreateTableAs, ObjectKind};
+
+/// A statement about objects of the catalog.
+// Shared behind an `Arc` once it is compiled: the size of the largest does not matter.
+#[allow(clippy::large_enum_variant)]
+#[derive(Clone, Debug, PartialEq)]
+pub enum DdlPlan {
+    CreateTable(CreateItemPlan),
+    CreateTableAs(CreateTableAsPlan),
+    /// CREATE TABLE AS EXECUTE: the session knows the query.
+    CreateTableFromPrepared {
+        create: Box<CreateTableAs>,
+        name: String,
+        args: Vec<ScalarExpr>,
+    },
+    CreateView(CreateItemPlan),
+    CreateMaterializedView(CreateDataflowPlan),
+    CreateIndex(CreateIndexPlan),
+    CreateSource(CreateItemPlan),
+    CreateSchema {
+        name: String,
+        owner: RoleId,
+        notices: Vec<Notice>,
+    },
+    CreateDatabase {
+        name: String,
+        owner: RoleId,
+    },
+    CreateCluster(CreateClusterPlan),
+    AlterCluster(AlterClusterPlan),
+    /// `updates` are the items on the CLUSTER with their new texts.
+    RenameCluster {
+        id: ClusterId,
+        name: String,
+        updates: Vec<Item>,
+    },
+    Drop(DropPlan),
+    /// Drops the session's temporary objects.
+    DiscardTemp(DropPlan),
+    Alter(AlterPlan),
+    /// `updates` are items with their new texts.
+    AlterSchema {
+        schema: Schema,
+        updates: Vec<Item>,
+    },
+    AlterDatabase(Database),
+    /// The object's dataflow is to be planned again.
+    Replan {
+        id: GlobalId,
+        kind: ObjectKind,
+    },
+    /// SET or RESET of RETAIN HISTORY.
+    Retain {
+        id: GlobalId,
+        kind: ObjectKind,
+        for_us: Option<u64>,
+    },
+    /// What `create` makes retains history.
+    CreateRetaining {
+        create: Arc<DdlPlan>,
+        for_us: u64,
+    },
+    /// CASCADE has added the tables that refer to those that are named.
+    Truncate {
+        tables: Vec<GlobalId>,
+        notices: Vec<Notice>,
+        /// RESTART IDENTITY: the sequences that begin again.
+        restart: Vec<GlobalId>,
+    },
+    Comment {
+        on: Subject,
+        text: Option<String>,
+    },
+    /// Until the end of the block, nobody else is to write to these tables if the mode says so.
+    Lock {
+        tables: Vec<GlobalId>,
+        excludes_writers: bool,
+    },
+    /// A table with what it copies from others beside its columns.
+    CreateTableLike {
+        table: CreateItemPlan,
+        indexes: Vec<CreateIndexPlan>,
+        comments: Vec<(Subject, String)>,
+    },
+    CreateSequence(CreateItemPlan),
+    AlterSequence(Box<AlterSequencePlan>),
+    /// CREATE, ALTER or DROP of an enum type or a domain.
+    Type(Box<TypePlan>),
+    Role(Box<RolePlan>),
+    External(Box<ExternalPlan>),
+    Ingest(Box<IngestPlan>),
+    CreateSink(Box<Item>),
+}
+
+/// The item's ids start at the catalog's `next_id`: it is valid only at the catalog version it was planned at.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateItemPlan {
+    pub item: Item,
+    /// Of a table.
+    pub rules: Vec<Rule>,
+    /// `OR REPLACE`: the item of this id is replaced.
+    pub replaces: Option<GlobalId>,
+    pub notices: Vec<Notice>,
+    /// What is made together with it, after it: the sequences of its columns.
+    pub with: Vec<Item>,
+    pub temporary: TemporaryPlan,
+}
+
+/// A table with the rows of a query.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateTableAsPlan {
+    pub create: CreateItemPlan,
+    pub rows: Mir,
+    /// The columns of the query.
+    pub desc: RelationDesc,
+    /// False: the table stays empty.
+    pub with_data: bool,
+    /// What the statement is called in messages.
+    pub tag: &'static str,
+}
+
+impl CreateTableAsPlan {
+    /// The query alone.
+    pub fn into_select(self) -> SelectPlan {
+        SelectPlan {
+            finishing: Finishing::trivial(self.rows.arity()),
+            mir: self.rows,
+            limit: None,
+            offset: None,
+            desc: self.desc,
+            as_of: None,
+            effects: vec![],
+        }
+    }
+}
+
+/// A materialized view. `plan.bytes`, `plan.hash`, `plan.shards`, `arranged_by` and `unique_keys` of the item are still empty: they
+/// come from optimizing `mir`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateDataflowPlan {
+    pub item: Item,
+    pub mir: Mir,
+    pub desc: RelationDesc,
+}
+
+/// An index; the item's `plan` is still empty but for the CLUSTER.
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateIndexPlan {
+    pub item: Item,
+    pub on: GlobalId,
+    /// Over the columns of `on`.
+    pub keys: Vec<ScalarExpr>,
+    /// With a WHERE clause: all rules of the relation from now on.
+    pub rules: Option<Vec<Rule>>,
+    pub notices: Vec<Notice>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct CreateClusterPlan {
+    pub name: String,
+    pub workers: Option<u32>,
+    pub memory_limit_bytes: Option<u64>,
+    pub replication_factor: Option<u32>,
+    /// The nodes that may have its replicas; none: any.
+    pub placement: BTreeSet<NodeId>,
+}
+
+/// What is `Some` is to be changed.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AlterClusterPlan {
+    pub id: ClusterId,
+    pub workers: Option<u32>,
+    /// `Some(None)`: from now on there is no limit.
+    pub memory_limit_bytes: Option<Option<u64>>,
+    pub replication_factor: Option<u32>,
+    /// As in [`CreateClusterPlan`].
+    pub placement: Option<BTreeSet<NodeId>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct DropPlan {
+    pub kind: ObjectKind,
+    /// Closed under dependents, dependents first.
+    pub ids: Vec<GlobalId>,
+    pub schemas: Vec<SchemaId>,
+    /// Their schemas are among `schemas`.
+    pub databases: Vec<DatabaseId>,
+    /// Sessions that use one of the databases are ended.
+    pub force: bool,
+    /// What runs on them is among `ids`.
+    pub clusters: Vec<ClusterId>,
+    /// Tables that stay and lose a key or a foreign key.
+    pub losses: Vec<TableLoss>,
+    pub notices: Vec<Notice>,
+    /// Tables that lose defaults: these call dropped sequences.
+    pub updates: Vec<Item>,
+    /// Those of the schemas. What uses them is among `ids`.
+    pub types: Vec<GlobalId>,
+    /// With those of the schemas.
+    pub externals: Vec<GlobalId>,
+    pub roles: Vec<RoleId>,
+}
+
+/// What is left of a table when something is dropped.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TableLoss {
+    pub table: GlobalId,
+    /// If it loses a key.
+    pub item: Option<Item>,
+    pub rules: Vec<Rule>,
+}
+
+/// ALTER of a relation, and CREATE UNIQUE INDEX.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AlterPlan {
+    /// As in the statement.
+    pub kind: ObjectKind,
+    /// The command, if it is not ALTER.
+    pub tag: Option<&'static str>,
+    pub id: GlobalId,
+    /// The relation as it will be, and other items whose texts name it; only those that change.
+    pub updates: Vec<Item>,
+    /// Columns (of a table) that may have had NULL and must not from now on: no row may have it.
+    pub not_null: Vec<usize>,
+    /// The rules of the table, if they change.
+    pub rules: Option<Vec<Rule>>,
+    /// The last columns of the table, which it does not have yet.
+    pub added: Vec<AddedColumn>,
+    /// Columns with new values in all rows, each over the columns that the table has.
+    pub retyped: Vec<(usize, ScalarExpr)>,
+    /// What existing rows pass: new generated columns, and new CHECK constraints that are not NOT VALID.
+    pub passes: RowRules,
+    /// New foreign keys that existing rows are checked for.
+    pub references: Vec<ForeignKey>,
+    /// What cannot exist any more.
+    pub drop: Option<DropPlan>,
+    pub sequences: SequenceChanges,
+    pub notices: Vec<Notice>,
+}
+
+/// The sequences that belong to columns of a changed table.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SequenceChanges {
+    pub created: Vec<Item>,
+    /// Those of `created` whose first numbers existing rows have.
+    pub used: Vec<GlobalId>,
+    pub changed: Vec<AlterSequencePlan>,
+    pub dropped: Vec<GlobalId>,
+}
+
+/// The values of a new column in rows that exist.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AddedColumn {
+    /// Whether each row gets a value of its own. Otherwise, the value is that of row 0.
+    pub differs: bool,
+    /// Over one column, the number of the row (int8).
+    pub value: ScalarExpr,
+}
+
+impl DdlPlan {
+    /// The relations whose rows become those of a new table.
+    pub fn reads(&self) -> BTreeSet<GlobalId> {
+        match self {
+            DdlPlan::CreateTableAs(create) => create.rows.depends_on(),
+            DdlPlan::CreateRetaining { create, .. } => create.reads(),
+            _ => BTreeSet::new(),
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Plans of queries and subscriptions.
+
+use crate::plans::{CopyToPlan, Plan};
+use crate::statement::ddl::sequence::{RowSteps, SequenceCalls};
+use crate::statement::dml::locked::LockedRows;
+use plan::{Finishing, Mir, ScalarExpr};
+use repr::{Datum, RelationDesc, SqlType};
+use syntax::ast::{ExplainFormat, ExplainStage};
+
+/// A statement that returns rows and changes none.
+// Shared behind an `Arc` once it is compiled: the size of the largest does not matter.
+#[allow(clippy::large_enum_variant)]
+#[derive(Clone, Debug, PartialEq)]
+pub enum QueryPlan {
+    Select(SelectPlan),
+    CopyTo(CopyToPlan),
+    Subscribe(SubscribePlan),
+    Explain(ExplainPlan),
+    Declare(DeclarePlan),
+}
+
+/// A query whose answer is sent to the client or copied out.
+#[derive(Clone, Debug, PartialEq)]
+pub struct SelectPlan {
+    pub mir: Mir,
+    /// Over the columns of `mir`.
+    pub finishing: Finishing,
+    /// `LIMIT` and `OFFSET` that are not constants at planning time (they hold parameters); int8. Once evaluated they replace
+    /// those of `finishing`.
+    pub limit: Option<ScalarExpr>,
+    pub offset: Option<ScalarExpr>,
+    /// The columns of the answer.
+    pub desc: RelationDesc,
+    pub as_of: Option<AsOfPlan>,
+    /// What the statement asks of the session beside its rows, in order.
+    pub effects: Vec<Effect>,
+}
+
+impl SelectPlan {
+    /// How many rows of the answer's order are wanted, those that OFFSET skips included; `None`: all.
+    pub fn rows_max(&self) -> Option<ScalarExpr> {
+        let constant = |count: u64| {
+            let count = i64::try_from(count).ok()?;
+            Some(ScalarExpr::literal(Datum::Int64(count), SqlType::Int64))
+        };
+        let limit = match &self.limit {
+            Some(limit) => Some(limit.clone()),
+            None => self.finishing.limit.and_then(constant),
+        };
+        let offset = match &self.offset {
+            Some(offset) => offset.clone(),
+            None => constant(self.finishing.offset)?,
+        };
+        let wanted = crate::lower::rows_up_to(limit?, offset);
+        Some(match self.effects.iter().find_map(Effect::locked_rows) {
+            Some(locked) => locked.with_spare(wanted),
+            None => wanted,
+        })
+    }
+}
+
+/// A side effect requested by calling a function in the select list of a query without FROM.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Effect {
+    /// `pg_sleep(seconds)`; float8.
+    Sleep(ScalarExpr),
+    /// `set_config(name, value, is_local)`.
+    SetConfig {
+        name: String,
+        value: String,
+        local: bool,
+    },
+    /// `pg_export_snapshot()`
+    ExportSnapshot,
+    /// `nextval` and the like in the select list: for the rows when they are there.
+    Sequences(SequenceCalls),
+    /// FOR UPDATE and its like.
+    Lock(LockedRows),
+    /// The upper part of a query that calls functions of locks in other places.
+    Steps(RowSteps),
+}
+
+impl Effect {
+    pub fn locked_rows(&self) -> Option<&LockedRows> {
+        match self {
+            Effect::Lock(locked) => Some(locked),
+            Effect::Sleep(_)
+            | Effect::SetConfig { .. }
+            | Effect::ExportSnapshot
+            | Effect::Sequences(_)
+            | Effect::Steps(_) => None,
+        }
+    }
+
+    pub fn row_steps(&self) -> Option<&RowSteps> {
+        match self {
+            Effect::Steps(steps) => Some(steps),
+            Effect::Sleep(_)
+            | Effect::SetConfig { .. }
+            | Effect::ExportSnapshot
+            | Effect::Sequences(_)
+            | Effect::Lock(_) => None,
+        }
+    }
+}
+
+/// When to read. The expression has no columns and is of type mz_timestamp.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AsOfPlan {
+    pub at_least: bool,
+    pub time: ScalarExpr,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct SubscribePlan {
+    /// What is subscribed to; a plain `Get` if a relation was named.
+    pub mir: Mir,
+    /// The columns of the relation. Those of the answer come from [`SubscribePlan::output_desc`].
+    pub desc: RelationDesc,
+    pub snapshot: bool,
+    pub progress: bool,
+    pub as_of: Option<AsOfPlan>,
+    /// Of type mz_timestamp, without columns.
+    pub up_to: Option<ScalarExpr>,
+}
+
+impl SubscribePlan {
+    /// `mz_timestamp`, `mz_progressed` (with PROGRESS), `mz_diff`, then the relation's columns, nullable in progress rows.
+    pub fn output_desc(&self) -> RelationDesc {
+        let mut desc = RelationDesc::empty();
+        desc.push("mz_timestamp", SqlType::MzTimestamp.nullable(false));
+        if self.progress {
+            desc.push("mz_progressed", SqlType::Bool.nullable(false));
+        }
+        desc.push("mz_diff", SqlType::Int64.nullable(self.progress));
+        for (name, ty) in self.desc.columns() {
+            desc.push(name, ty.ty.clone().nullable(ty.nullable || self.progress));
+        }
+        desc
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct ExplainPlan {
+    pub stage: ExplainStage,
+    pub format: ExplainFormat,
+    pub target: Box<Plan>,
+    /// The query for [`ExplainStage::Raw`], before its lowering.
+    pub raw: Option<Box<crate::hir::Hir>>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct DeclarePlan {
+    pub name: String,
+    pub hold: bool,
+    /// Values are sent in binary format.
+    pub binary: bool,
+    /// FETCH may go backward.
+    /// SCROLL or NO SCROLL, if either is written.
+    pub scroll: Option<bool>,
+    pub source: DeclareSource,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum DeclareSource {
+    Select(Box<SelectPlan>),
+    Subscribe(Box<SubscribePlan>),
+}

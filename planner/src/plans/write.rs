@@ -1,0 +1,164 @@
+//! Plans of INSERT, UPDATE, DELETE and MERGE.
+
+use crate::plans::{CopyFromPlan, Plan};
+use crate::statement::ddl::rules::RowRules;
+use crate::statement::ddl::sequence::SequenceCalls;
+use crate::statement::dml::drawn::DrawnDefault;
+use plan::{Mir, ScalarExpr};
+use repr::{GlobalId, RelationDesc};
+
+/// A statement that changes rows, or how such changes are checked.
+// Shared behind an `Arc` once it is compiled: the size of the largest does not matter.
+#[allow(clippy::large_enum_variant)]
+#[derive(Clone, Debug, PartialEq)]
+pub enum WritePlan {
+    Insert(InsertPlan),
+    Update(UpdatePlan),
+    Delete(DeletePlan),
+    With(WithPlan),
+    Merge(MergePlan),
+    CopyFrom(CopyFromPlan),
+    /// When foreign keys are checked in the current transaction. `None`: all that are deferrable.
+    SetConstraints {
+        keys: Option<Vec<GlobalId>>,
+        deferred: bool,
+    },
+}
+
+/// Rows of RETURNING: expressions over one row of the table.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Returning {
+    pub exprs: Vec<ScalarExpr>,
+    pub desc: RelationDesc,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct InsertPlan {
+    pub table: GlobalId,
+    /// The views through which it is written.
+    pub views: Vec<GlobalId>,
+    /// The rows to insert: all columns of the table, cast, defaults filled in but for `drawn`.
+    pub rows: Mir,
+    /// The order in which the rows are written, where that can be seen. Its columns follow those of the table.
+    pub order_by: Vec<plan::mir::ColumnOrder>,
+    /// What [`with_drawn`] fills in.
+    pub drawn: Vec<DrawnDefault>,
+    /// What the session fills in after that.
+    pub sequences: Option<SequenceCalls>,
+    /// What the rows pass before they are stored. It computes generated columns, which `rows` leaves NULL.
+    pub rules: RowRules,
+    pub on_conflict: Option<ConflictPlan>,
+    pub returning: Option<Returning>,
+}
+
+/// What an INSERT does with rows whose key is taken.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ConflictPlan {
+    /// The constraints that decide whether a key is taken, by their positions in the table.
+    pub arbiters: Vec<usize>,
+    /// `None`: DO NOTHING.
+    pub update: Option<ConflictUpdate>,
+}
+
+/// DO UPDATE.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ConflictUpdate {
+    /// Reads [`PAIRS`]. Returns the new version of the stored row and the number of the pair; nothing for pairs that WHERE refuses.
+    pub rows: Mir,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct UpdatePlan {
+    pub table: GlobalId,
+    /// As in [`InsertPlan`].
+    pub views: Vec<GlobalId>,
+    /// Each row is the old row, the new one, and what RETURNING sees of other tables.
+    pub rows: Mir,
+    /// What the session fills in.
+    pub sequences: Option<SequenceCalls>,
+    /// As in [`InsertPlan`], for the new rows.
+    pub rules: RowRules,
+    /// Columns (of the table) that are assigned.
+    pub assigned: Vec<usize>,
+    /// It finds the rows by keys of rows that a WITH query has locked.
+    pub finds_locked: bool,
+    /// Over the new row and what follows it.
+    pub returning: Option<Returning>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct DeletePlan {
+    pub table: GlobalId,
+    /// As in [`InsertPlan`].
+    pub views: Vec<GlobalId>,
+    /// The rows to delete, each followed by what RETURNING sees of other tables.
+    pub rows: Mir,
+    /// As in [`UpdatePlan`].
+    pub finds_locked: bool,
+    /// Over the old row and what follows it.
+    pub returning: Option<Returning>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct MergePlan {
+    pub table: GlobalId,
+    /// Each row is the number of a clause, a row of the table (NULLs if there is none), and the new row (NULLs if there is none).
+    pub rows: Mir,
+    /// As in [`InsertPlan`].
+    pub sequences: Option<SequenceCalls>,
+    pub clauses: Vec<MergeClausePlan>,
+    /// As in [`InsertPlan`].
+    pub rules: RowRules,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct MergeClausePlan {
+    pub kind: MergeKind,
+    /// As in [`InsertPlan`].
+    pub drawn: Vec<DrawnDefault>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MergeKind {
+    Insert,
+    Update,
+    Delete,
+    /// DO NOTHING: there are no rows with its number.
+    Nothing,
+}
+
+/// A statement with data-modifying WITH queries. All of its queries see the state before it.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WithPlan {
+    /// Those whose rows the main query reads, in an order in which each can be run.
+    pub before: Vec<WrittenPlan>,
+    pub main: Box<Plan>,
+    /// The others.
+    pub after: Vec<WrittenPlan>,
+}
+
+/// A data-modifying WITH query, or one that locks rows.
+#[derive(Clone, Debug, PartialEq)]
+pub struct WrittenPlan {
+    pub name: String,
+    /// The relation as which the other queries read what it returns; see [`is_given`].
+    pub returned: GlobalId,
+    pub plan: Plan,
+    pub recursion: Option<RecursionPlan>,
+}
+
+impl WrittenPlan {
+    pub fn plans(&self) -> impl Iterator<Item = &Plan> {
+        let step = self.recursion.iter().map(|recursion| &recursion.step);
+        std::iter::once(&self.plan).chain(step)
+    }
+}
+
+/// A WITH query that names itself and calls functions of locks. `plan` gives the rows that it begins with.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RecursionPlan {
+    /// Reads the rows found last, and finds the next ones.
+    pub step: Plan,
+    /// The main query takes the rows as they come, and ends the recursion when it has as many as it wants.
+    pub is_cut: bool,
+}
