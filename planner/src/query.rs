@@ -4,7 +4,7 @@ pub(crate) mod expr;
 pub(crate) mod from;
 pub mod function;
 pub(crate) mod mentions;
-mod needs;
+pub(crate) mod needs;
 mod order;
 pub(crate) mod select;
 pub(crate) mod set_operation;
@@ -13,6 +13,11 @@ pub(crate) mod with;
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::params::ParamTypes;
 use crate::plans::Effect;
+use crate::query::expr::record;
+use crate::query::order::input::as_source;
+use crate::query::select::locking::note_locks;
+use crate::query::select::project_set::rows_of_functions;
+use crate::query::with::recursive::{self, with_recursive};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::session::SessionView;
 use crate::types::cast::CastContext;
@@ -29,7 +34,7 @@ use syntax::ast::sql::{Expr, Query, SetExpr, Spanned, Values};
 use syntax::error::unsupported_feature;
 
 /// Plans the queries of one statement.
-pub struct QueryPlanner<'a> {
+pub struct QueryContext<'a> {
     pub session: &'a SessionView<'a>,
     params: RefCell<ParamTypes>,
     next_cte: Cell<u64>,
@@ -258,9 +263,9 @@ impl<'e> Place<'e> {
     }
 }
 
-impl<'a> QueryPlanner<'a> {
-    pub fn new(session: &'a SessionView<'a>, params: ParamTypes) -> QueryPlanner<'a> {
-        QueryPlanner {
+impl<'a> QueryContext<'a> {
+    pub fn new(session: &'a SessionView<'a>, params: ParamTypes) -> QueryContext<'a> {
+        QueryContext {
             session,
             params: RefCell::new(params),
             next_cte: Cell::new(0),
@@ -287,26 +292,26 @@ impl<'a> QueryPlanner<'a> {
 
     /// Plans a text of the catalog. Release 0.1.0 refused less than PostgreSQL does, and what it stored has to stay readable: names that are ambiguous
     /// now mean the first column found, and constants without a type are text.
-    pub fn of_stored(session: &'a SessionView<'a>) -> QueryPlanner<'a> {
-        QueryPlanner {
+    pub fn of_stored(session: &'a SessionView<'a>) -> QueryContext<'a> {
+        QueryContext {
             stored: true,
-            ..QueryPlanner::new(session, ParamTypes::forbidden())
+            ..QueryContext::new(session, ParamTypes::forbidden())
         }
     }
 
     /// Plans something that the catalog will keep as text: [`crate::statement`] makes it independent of the session.
-    pub fn of_definition(session: &'a SessionView<'a>) -> QueryPlanner<'a> {
-        QueryPlanner {
+    pub fn of_definition(session: &'a SessionView<'a>) -> QueryContext<'a> {
+        QueryContext {
             rewritten: Some(RefCell::default()),
-            ..QueryPlanner::new(session, ParamTypes::forbidden())
+            ..QueryContext::new(session, ParamTypes::forbidden())
         }
     }
 
     /// Plans a stored definition whose text is to be made again.
-    pub fn of_stored_definition(session: &'a SessionView<'a>) -> QueryPlanner<'a> {
-        QueryPlanner {
+    pub fn of_stored_definition(session: &'a SessionView<'a>) -> QueryContext<'a> {
+        QueryContext {
             stored: true,
-            ..QueryPlanner::of_definition(session)
+            ..QueryContext::of_definition(session)
         }
     }
 
@@ -325,7 +330,7 @@ impl<'a> QueryPlanner<'a> {
     }
 
     /// Goes on where another planner of the same statement is: each call of `random()` has a number of its own.
-    pub fn count_calls_from(&self, other: &QueryPlanner<'_>) {
+    pub fn count_calls_from(&self, other: &QueryContext<'_>) {
         self.random_calls.set(other.random_calls.get());
         self.sequence_use.set(other.sequence_use.get());
     }
@@ -363,409 +368,424 @@ impl<'a> QueryPlanner<'a> {
         self.depth.set(self.depth.get() - 1);
         result
     }
+}
 
-    /// Plans a query that stands alone.
-    pub fn root(&self, query: &Query) -> Result<PlannedQuery, SqlError> {
-        // Rows of functions are not numbered for this LIMIT: it ends their computation early, and gets them as they come.
-        self.root_keeps_order.set(order::input::is_cut(query));
-        let planned = self.query(query, Env::root(), false)?;
-        self.concrete_outputs(planned)
-    }
+/// Plans a query that stands alone.
+pub fn root(qcx: &QueryContext<'_>, query: &Query) -> Result<PlannedQuery, SqlError> {
+    // Rows of functions are not numbered for this LIMIT: it ends their computation early, and gets them as they come.
+    qcx.root_keeps_order.set(order::input::is_cut(query));
+    let planned = plan_query(qcx, query, Env::root(), false)?;
+    concrete_outputs(qcx, planned)
+}
 
-    /// The same, with an order also if it only comes from what the query reads.
-    pub fn root_in_order(&self, query: &Query) -> Result<PlannedQuery, SqlError> {
-        let planned = self.query(query, Env::root(), true)?;
-        self.concrete_outputs(planned)
-    }
+/// The same, with an order also if it only comes from what the query reads.
+pub fn root_in_order(qcx: &QueryContext<'_>, query: &Query) -> Result<PlannedQuery, SqlError> {
+    let planned = plan_query(qcx, query, Env::root(), true)?;
+    concrete_outputs(qcx, planned)
+}
 
-    /// Plans an expression over the columns of one relation.
-    pub fn scalar(
-        &self,
-        expr: &Expr,
-        scope: &Scope,
-        clause: &'static str,
-    ) -> Result<Typed, SqlError> {
-        self.expr(&Ctx::new(scope, Env::root(), clause), expr)
-    }
+/// Plans an expression over the columns of one relation.
+pub fn scalar(
+    qcx: &QueryContext<'_>,
+    expr: &Expr,
+    scope: &Scope,
+    clause: &'static str,
+) -> Result<Typed, SqlError> {
+    expr::plan_expr(qcx, &Ctx::new(scope, Env::root(), clause), expr)
+}
 
-    /// An expression for a column of this type: see `wanted`.
-    pub fn scalar_for(
-        &self,
-        expr: &Expr,
-        scope: &Scope,
-        clause: &'static str,
-        ty: &SqlType,
-    ) -> Result<Typed, SqlError> {
-        let ctx = Ctx::new(scope, Env::root(), clause);
-        self.wanted(&ctx, expr, ty, CastContext::Assignment)
-    }
+/// An expression for a column of this type: see `wanted`.
+pub fn scalar_for(
+    qcx: &QueryContext<'_>,
+    expr: &Expr,
+    scope: &Scope,
+    clause: &'static str,
+    ty: &SqlType,
+) -> Result<Typed, SqlError> {
+    let ctx = Ctx::new(scope, Env::root(), clause);
+    record::wanted(qcx, &ctx, expr, ty, CastContext::Assignment)
+}
 
-    /// Plans a query. `in_order`: the order of its rows is observed, also without an ORDER BY.
-    fn query(&self, query: &Query, env: Env<'_>, in_order: bool) -> Result<PlannedQuery, SqlError> {
-        self.nested(|| {
-            refuse_extensions(query)?;
-            let in_order = in_order || order::input::is_cut(query) && self.depth.get() > 1;
-            match &query.with {
-                None => self.query_body(query, env, in_order),
-                Some(with) if with.recursive => {
-                    self.with_recursive(&with.cte_tables, query, env, in_order)
-                }
-                Some(with) => {
-                    check_names(&with.cte_tables)?;
-                    let ctes_in_order = in_order || order::input::any_observes_order(query);
-                    self.with_ctes(&with.cte_tables, ctes_in_order, query, env, in_order)
-                }
+/// Plans a query. `in_order`: the order of its rows is observed, also without an ORDER BY.
+fn plan_query(
+    qcx: &QueryContext<'_>,
+    query: &Query,
+    env: Env<'_>,
+    in_order: bool,
+) -> Result<PlannedQuery, SqlError> {
+    qcx.nested(|| {
+        refuse_extensions(query)?;
+        let in_order = in_order || order::input::is_cut(query) && qcx.depth.get() > 1;
+        match &query.with {
+            None => query_body(qcx, query, env, in_order),
+            Some(with) if with.recursive => {
+                with_recursive(qcx, &with.cte_tables, query, env, in_order)
             }
-        })
-    }
-
-    /// Plans the first of the WITH queries, then the rest with it in scope.
-    fn with_ctes(
-        &self,
-        ctes: &[syntax::ast::sql::Cte],
-        ctes_in_order: bool,
-        query: &Query,
-        env: Env<'_>,
-        in_order: bool,
-    ) -> Result<PlannedQuery, SqlError> {
-        let Some((first, rest)) = ctes.split_first() else {
-            return self.query_body(query, env, in_order);
-        };
-        with::search_cycle::refuse_clauses(first)?;
-        let name = syntax::parse::fold(&first.alias.name);
-        let planned = self.query(&first.query, env, ctes_in_order)?;
-        let planned = self.concrete_outputs(planned)?;
-        let (value, scope) = self.as_source(planned)?;
-        let scope = from::cte_scope(scope, &first.alias)?;
-        let (planned, bound) = self.bound(value, scope, env);
-        let cte = Cte {
-            name,
-            rows: CteRows::Planned(Box::new(planned)),
-            next: env.ctes,
-        };
-        let inner = Env {
-            ctes: Some(&cte),
-            ..env
-        };
-        let planned = self.with_ctes(rest, ctes_in_order, query, inner, in_order)?;
-        Ok(with::recursive::with_bindings(planned, bound))
-    }
-
-    fn query_body(
-        &self,
-        query: &Query,
-        env: Env<'_>,
-        in_order: bool,
-    ) -> Result<PlannedQuery, SqlError> {
-        if let Some(merged) = order::merged(query) {
-            return self.query(&merged, env, in_order);
+            Some(with) => {
+                check_names(&with.cte_tables)?;
+                let ctes_in_order = in_order || order::input::any_observes_order(query);
+                with_ctes(qcx, &with.cte_tables, ctes_in_order, query, env, in_order)
+            }
         }
-        let order_by = order::order_exprs(query)?;
-        self.note_locks(query)?;
-        let mut planned = match query.body.as_ref() {
-            SetExpr::Select(select) => self.select(select, order_by, env, in_order)?,
-            SetExpr::Values(values) if in_order && order_by.is_empty() => {
-                let (hir, scope) = self.values_for(values, env, ValuesIn::Order)?;
-                let arity = scope.columns.len() - 1;
-                PlannedQuery::sorted(hir, scope, arity, vec![ascending(arity)])
-            }
-            SetExpr::Query(inner) if order_by.is_empty() => {
-                let (hir, scope) = self.as_source(self.query(inner, env, in_order)?)?;
-                let arity = scope.columns.iter().filter(|c| !c.is_nameless()).count();
-                let order_by = scope.order.clone();
+    })
+}
+
+/// Plans the first of the WITH queries, then the rest with it in scope.
+fn with_ctes(
+    qcx: &QueryContext<'_>,
+    ctes: &[syntax::ast::sql::Cte],
+    ctes_in_order: bool,
+    query: &Query,
+    env: Env<'_>,
+    in_order: bool,
+) -> Result<PlannedQuery, SqlError> {
+    let Some((first, rest)) = ctes.split_first() else {
+        return query_body(qcx, query, env, in_order);
+    };
+    with::search_cycle::refuse_clauses(first)?;
+    let name = syntax::parse::fold(&first.alias.name);
+    let planned = plan_query(qcx, &first.query, env, ctes_in_order)?;
+    let planned = concrete_outputs(qcx, planned)?;
+    let (value, scope) = as_source(planned)?;
+    let scope = from::cte_scope(scope, &first.alias)?;
+    let (planned, bound) = recursive::bound(qcx, value, scope, env);
+    let cte = Cte {
+        name,
+        rows: CteRows::Planned(Box::new(planned)),
+        next: env.ctes,
+    };
+    let inner = Env {
+        ctes: Some(&cte),
+        ..env
+    };
+    let planned = with_ctes(qcx, rest, ctes_in_order, query, inner, in_order)?;
+    Ok(with::recursive::with_bindings(planned, bound))
+}
+
+fn query_body(
+    qcx: &QueryContext<'_>,
+    query: &Query,
+    env: Env<'_>,
+    in_order: bool,
+) -> Result<PlannedQuery, SqlError> {
+    if let Some(merged) = order::merged(query) {
+        return plan_query(qcx, &merged, env, in_order);
+    }
+    let order_by = order::order_exprs(query)?;
+    note_locks(qcx, query)?;
+    let mut planned = match query.body.as_ref() {
+        SetExpr::Select(select) => select::select(qcx, select, order_by, env, in_order)?,
+        SetExpr::Values(values) if in_order && order_by.is_empty() => {
+            let (hir, scope) = values_for(qcx, values, env, ValuesIn::Order)?;
+            let arity = scope.columns.len() - 1;
+            PlannedQuery::sorted(hir, scope, arity, vec![ascending(arity)])
+        }
+        SetExpr::Query(inner) if order_by.is_empty() => {
+            let (hir, scope) = as_source(plan_query(qcx, inner, env, in_order)?)?;
+            let arity = scope.columns.iter().filter(|c| !c.is_nameless()).count();
+            let order_by = scope.order.clone();
+            PlannedQuery::sorted(hir, scope, arity, order_by)
+        }
+        body => match order::union_order::branches(body).filter(|_| order_by.is_empty()) {
+            Some(branches) => order::union_order::plan(qcx, &branches, env, in_order)?,
+            None => {
+                let (hir, scope) = set_expr(qcx, body, env)?;
+                let order_by = order::order_outputs(qcx, order_by, &scope)?;
+                let arity = scope.columns.len();
                 PlannedQuery::sorted(hir, scope, arity, order_by)
             }
-            body => match order::union_order::branches(body).filter(|_| order_by.is_empty()) {
-                Some(branches) => order::union_order::plan(self, &branches, env, in_order)?,
-                None => {
-                    let (hir, scope) = self.set_expr(body, env)?;
-                    let order_by = self.order_outputs(order_by, &scope)?;
-                    let arity = scope.columns.len();
-                    PlannedQuery::sorted(hir, scope, arity, order_by)
-                }
-            },
-        };
-        let (limit, offset) = self.limit(query, env)?;
-        match limit {
-            Some(limit) if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) => {
-                // The order of the input follows these keys, and must not part ties.
-                let keys = &planned.order_by[..order_by.len().min(planned.order_by.len())];
-                planned.hir = order::with_ties(planned.hir, keys, limit, offset);
-            }
-            limit => {
-                planned.limit = limit;
-                planned.offset = offset;
-            }
+        },
+    };
+    let (limit, offset) = order::limit(qcx, query, env)?;
+    match limit {
+        Some(limit) if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) => {
+            // The order of the input follows these keys, and must not part ties.
+            let keys = &planned.order_by[..order_by.len().min(planned.order_by.len())];
+            planned.hir = order::with_ties(planned.hir, keys, limit, offset);
         }
-        Ok(planned)
+        limit => {
+            planned.limit = limit;
+            planned.offset = offset;
+        }
     }
+    Ok(planned)
+}
 
-    /// A part of a set operation, or a query in parentheses.
-    fn set_expr(&self, body: &SetExpr, env: Env<'_>) -> Result<(Hir, Scope), SqlError> {
-        self.nested(|| match body {
-            SetExpr::Select(select) => {
-                let planned = self.select(select, &[], env, false)?;
-                self.as_relation(planned)
-            }
-            SetExpr::Query(query) => {
-                let planned = self.query(query, env, false)?;
-                self.as_relation(planned)
-            }
-            SetExpr::Values(values) => self.values(values, env),
-            SetExpr::SetOperation { .. } => self.set_operations(body, env),
-            SetExpr::Table(_) => Err(unsupported_feature("TABLE in this place")),
-            SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
-                let message =
-                    "WITH clause containing a data-modifying statement must be at the top level";
-                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
-            }
+/// A part of a set operation, or a query in parentheses.
+fn set_expr(
+    qcx: &QueryContext<'_>,
+    body: &SetExpr,
+    env: Env<'_>,
+) -> Result<(Hir, Scope), SqlError> {
+    qcx.nested(|| match body {
+        SetExpr::Select(select) => {
+            let planned = select::select(qcx, select, &[], env, false)?;
+            as_relation(planned)
+        }
+        SetExpr::Query(query) => {
+            let planned = plan_query(qcx, query, env, false)?;
+            as_relation(planned)
+        }
+        SetExpr::Values(values) => plan_values(qcx, values, env),
+        SetExpr::SetOperation { .. } => set_operation::set_operations(qcx, body, env),
+        SetExpr::Table(_) => Err(unsupported_feature("TABLE in this place")),
+        SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
+            let message =
+                "WITH clause containing a data-modifying statement must be at the top level";
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
+        }
+    })
+}
+
+fn plan_values(
+    qcx: &QueryContext<'_>,
+    values: &Values,
+    env: Env<'_>,
+) -> Result<(Hir, Scope), SqlError> {
+    values_for(qcx, values, env, ValuesIn::Query)
+}
+
+fn values_for(
+    qcx: &QueryContext<'_>,
+    values: &Values,
+    env: Env<'_>,
+    place: ValuesIn,
+) -> Result<(Hir, Scope), SqlError> {
+    let scope = Scope::default();
+    let mut ctx = Ctx::new(&scope, env, "VALUES");
+    ctx.table_functions = place == ValuesIn::Insert && values.rows.len() == 1;
+    let mut columns: Vec<Vec<Typed>> = vec![];
+    for (i, row) in values.rows.iter().enumerate() {
+        let fields = record::expanded(qcx, &ctx, &row.content)?;
+        if i == 0 {
+            columns.resize(fields.len(), vec![]);
+        }
+        if fields.len() != columns.len() {
+            let at = row.content.first().map_or(0, |e| position(e.span()));
+            let message = "VALUES lists must all be the same length";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+        }
+        for (column, field) in columns.iter_mut().zip(fields) {
+            column.push(field);
+        }
+    }
+    if place == ValuesIn::Order {
+        let number = |i| HirScalar::literal(repr::Datum::Int64(i), SqlType::Int64);
+        let numbers = (1..).take(values.rows.len());
+        columns.push(
+            numbers
+                .map(|i| Typed::new(number(i), SqlType::Int64))
+                .collect(),
+        );
+    }
+    let mut types = vec![];
+    let mut coerced = vec![];
+    for column in columns {
+        // Only literals without a type stay so: an INSERT gives them its column's type.
+        if column.iter().all(Typed::is_unknown) {
+            types.push(SqlType::Unknown);
+            coerced.push(column.into_iter().map(|t| t.expr).collect::<Vec<_>>());
+            continue;
+        }
+        let (exprs, ty) = qcx.coercer().unify(column, "VALUES")?;
+        types.push(ty);
+        coerced.push(exprs);
+    }
+    match coerced.iter().flatten().any(HirScalar::has_table_func) {
+        false => rows_of(coerced, types, values.rows.len()),
+        true => rows_of_functions(coerced, types),
+    }
+}
+
+/// A constant if all values are literals, else a union of single rows.
+pub(crate) fn rows_of(
+    columns: Vec<Vec<HirScalar>>,
+    types: Vec<SqlType>,
+    height: usize,
+) -> Result<(Hir, Scope), SqlError> {
+    let no_columns = |_: ColumnRef| SqlType::Unknown.nullable(true);
+    let column_types: Vec<ColumnType> = columns
+        .iter()
+        .zip(&types)
+        .map(|(column, ty)| {
+            let nullable = column.iter().any(|e| e.typ(&no_columns).nullable);
+            ty.clone().nullable(nullable)
         })
-    }
-
-    fn values(&self, values: &Values, env: Env<'_>) -> Result<(Hir, Scope), SqlError> {
-        self.values_for(values, env, ValuesIn::Query)
-    }
-
-    fn values_for(
-        &self,
-        values: &Values,
-        env: Env<'_>,
-        place: ValuesIn,
-    ) -> Result<(Hir, Scope), SqlError> {
-        let scope = Scope::default();
-        let mut ctx = Ctx::new(&scope, env, "VALUES");
-        ctx.table_functions = place == ValuesIn::Insert && values.rows.len() == 1;
-        let mut columns: Vec<Vec<Typed>> = vec![];
-        for (i, row) in values.rows.iter().enumerate() {
-            let fields = self.expanded(&ctx, &row.content)?;
-            if i == 0 {
-                columns.resize(fields.len(), vec![]);
-            }
-            if fields.len() != columns.len() {
-                let at = row.content.first().map_or(0, |e| position(e.span()));
-                let message = "VALUES lists must all be the same length";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-            }
-            for (column, field) in columns.iter_mut().zip(fields) {
-                column.push(field);
-            }
-        }
-        if place == ValuesIn::Order {
-            let number = |i| HirScalar::literal(repr::Datum::Int64(i), SqlType::Int64);
-            let numbers = (1..).take(values.rows.len());
-            columns.push(
-                numbers
-                    .map(|i| Typed::new(number(i), SqlType::Int64))
-                    .collect(),
-            );
-        }
-        let mut types = vec![];
-        let mut coerced = vec![];
-        for column in columns {
-            // Only literals without a type stay so: an INSERT gives them its column's type.
-            if column.iter().all(Typed::is_unknown) {
-                types.push(SqlType::Unknown);
-                coerced.push(column.into_iter().map(|t| t.expr).collect::<Vec<_>>());
-                continue;
-            }
-            let (exprs, ty) = self.coercer().unify(column, "VALUES")?;
-            types.push(ty);
-            coerced.push(exprs);
-        }
-        match coerced.iter().flatten().any(HirScalar::has_table_func) {
-            false => self.rows_of(coerced, types, values.rows.len()),
-            true => self.rows_of_functions(coerced, types),
-        }
-    }
-
-    /// A constant if all values are literals, else a union of single rows.
-    pub(crate) fn rows_of(
-        &self,
-        columns: Vec<Vec<HirScalar>>,
-        types: Vec<SqlType>,
-        height: usize,
-    ) -> Result<(Hir, Scope), SqlError> {
-        let no_columns = |_: ColumnRef| SqlType::Unknown.nullable(true);
-        let column_types: Vec<ColumnType> = columns
-            .iter()
-            .zip(&types)
-            .map(|(column, ty)| {
-                let nullable = column.iter().any(|e| e.typ(&no_columns).nullable);
-                ty.clone().nullable(nullable)
-            })
+        .collect();
+    let literals = columns
+        .iter()
+        .flatten()
+        .all(|e| matches!(e, HirScalar::Literal(Ok(_), _)));
+    let hir = if literals {
+        let rows = (0..height)
+            .map(|i| repr::Row::pack(columns.iter().filter_map(|c| c[i].as_literal())))
             .collect();
-        let literals = columns
-            .iter()
-            .flatten()
-            .all(|e| matches!(e, HirScalar::Literal(Ok(_), _)));
-        let hir = if literals {
-            let rows = (0..height)
-                .map(|i| repr::Row::pack(columns.iter().filter_map(|c| c[i].as_literal())))
-                .collect();
-            Hir::Constant {
-                rows,
-                types: column_types.clone(),
-            }
-        } else {
-            let mut columns: Vec<_> = columns.into_iter().map(Vec::into_iter).collect();
-            let mut inputs = vec![];
-            for _ in 0..height {
-                let row = columns.iter_mut().filter_map(Iterator::next).collect();
-                inputs.push(Hir::unit().map(row));
-            }
-            match inputs.len() {
-                1 => inputs.remove(0),
-                _ => Hir::Union { inputs },
-            }
-        };
-        let columns = column_types
-            .into_iter()
-            .enumerate()
-            .map(|(i, ty)| ScopeColumn {
-                relation: None,
-                name: format!("column{}", i + 1),
-                ty,
-                scale: None,
-                origin: None,
-                hidden: false,
-                is_function_result: false,
-            })
-            .collect();
-        Ok((
-            hir,
-            Scope {
-                columns,
-                ..Scope::default()
-            },
-        ))
-    }
+        Hir::Constant {
+            rows,
+            types: column_types.clone(),
+        }
+    } else {
+        let mut columns: Vec<_> = columns.into_iter().map(Vec::into_iter).collect();
+        let mut inputs = vec![];
+        for _ in 0..height {
+            let row = columns.iter_mut().filter_map(Iterator::next).collect();
+            inputs.push(Hir::unit().map(row));
+        }
+        match inputs.len() {
+            1 => inputs.remove(0),
+            _ => Hir::Union { inputs },
+        }
+    };
+    let columns = column_types
+        .into_iter()
+        .enumerate()
+        .map(|(i, ty)| ScopeColumn {
+            relation: None,
+            name: format!("column{}", i + 1),
+            ty,
+            scale: None,
+            origin: None,
+            hidden: false,
+            is_function_result: false,
+        })
+        .collect();
+    Ok((
+        hir,
+        Scope {
+            columns,
+            ..Scope::default()
+        },
+    ))
+}
 
-    /// Applies order, limit and projection, so that the query is a relation like any other.
-    fn as_relation(&self, planned: PlannedQuery) -> Result<(Hir, Scope), SqlError> {
-        let PlannedQuery {
-            mut hir,
-            scope,
-            arity,
-            order_by,
+/// Applies order, limit and projection, so that the query is a relation like any other.
+fn as_relation(planned: PlannedQuery) -> Result<(Hir, Scope), SqlError> {
+    let PlannedQuery {
+        mut hir,
+        scope,
+        arity,
+        order_by,
+        limit,
+        offset,
+    } = planned;
+    if limit.is_some() || offset.is_some() {
+        hir = Hir::TopK {
+            input: Box::new(hir),
+            group_key: vec![],
+            order_key: order_by,
             limit,
-            offset,
-        } = planned;
-        if limit.is_some() || offset.is_some() {
-            hir = Hir::TopK {
-                input: Box::new(hir),
-                group_key: vec![],
-                order_key: order_by,
-                limit,
-                offset: offset.map(Box::new),
-            };
-        }
-        let outputs: Vec<usize> = (0..arity).collect();
-        if scope.columns.len() > arity {
-            hir = hir.project(outputs.clone());
-        }
-        Ok((hir, scope.project(&outputs)))
-    }
-
-    /// Gives columns that still are of unknown type the type text.
-    fn concrete_outputs(&self, mut planned: PlannedQuery) -> Result<PlannedQuery, SqlError> {
-        let unknown: Vec<usize> = (0..planned.arity)
-            .filter(|i| planned.scope.columns[*i].ty.ty == SqlType::Unknown)
-            .collect();
-        if unknown.is_empty() {
-            return Ok(planned);
-        }
-        planned.hir = self.retype(planned.hir, &unknown, &SqlType::Text)?;
-        for column in unknown {
-            planned.scope.columns[column].ty.ty = SqlType::Text;
-        }
-        Ok(planned)
-    }
-
-    /// Replaces columns of unknown type by columns of type `to`, in the expressions that make them where those can be found (so that
-    /// parameters get their type), else by a cast on top.
-    pub(crate) fn retype(
-        &self,
-        hir: Hir,
-        columns: &[usize],
-        to: &SqlType,
-    ) -> Result<Hir, SqlError> {
-        let cast = |expr: HirScalar| {
-            let typed = Typed::new(expr, SqlType::Unknown);
-            self.coercer().coerce(typed, to, CastContext::Assignment)
+            offset: offset.map(Box::new),
         };
-        match hir {
-            Hir::Project { input, outputs } => {
-                let inner: Vec<usize> = columns.iter().map(|c| outputs[*c]).collect();
-                let input = Box::new(self.retype(*input, &inner, to)?);
-                Ok(Hir::Project { input, outputs })
+    }
+    let outputs: Vec<usize> = (0..arity).collect();
+    if scope.columns.len() > arity {
+        hir = hir.project(outputs.clone());
+    }
+    Ok((hir, scope.project(&outputs)))
+}
+
+/// Gives columns that still are of unknown type the type text.
+fn concrete_outputs(
+    qcx: &QueryContext<'_>,
+    mut planned: PlannedQuery,
+) -> Result<PlannedQuery, SqlError> {
+    let unknown: Vec<usize> = (0..planned.arity)
+        .filter(|i| planned.scope.columns[*i].ty.ty == SqlType::Unknown)
+        .collect();
+    if unknown.is_empty() {
+        return Ok(planned);
+    }
+    planned.hir = retype(qcx, planned.hir, &unknown, &SqlType::Text)?;
+    for column in unknown {
+        planned.scope.columns[column].ty.ty = SqlType::Text;
+    }
+    Ok(planned)
+}
+
+/// Replaces columns of unknown type by columns of type `to`, in the expressions that make them where those can be found (so that
+/// parameters get their type), else by a cast on top.
+pub(crate) fn retype(
+    qcx: &QueryContext<'_>,
+    hir: Hir,
+    columns: &[usize],
+    to: &SqlType,
+) -> Result<Hir, SqlError> {
+    let cast = |expr: HirScalar| {
+        let typed = Typed::new(expr, SqlType::Unknown);
+        qcx.coercer().coerce(typed, to, CastContext::Assignment)
+    };
+    match hir {
+        Hir::Project { input, outputs } => {
+            let inner: Vec<usize> = columns.iter().map(|c| outputs[*c]).collect();
+            let input = Box::new(retype(qcx, *input, &inner, to)?);
+            Ok(Hir::Project { input, outputs })
+        }
+        Hir::Map { input, mut scalars } => {
+            let arity = input.arity();
+            let below: Vec<usize> = columns.iter().copied().filter(|c| *c < arity).collect();
+            for column in columns.iter().filter(|c| **c >= arity) {
+                let slot = &mut scalars[column - arity];
+                *slot = cast(std::mem::replace(slot, HirScalar::bool(true)))?;
             }
-            Hir::Map { input, mut scalars } => {
-                let arity = input.arity();
-                let below: Vec<usize> = columns.iter().copied().filter(|c| *c < arity).collect();
-                for column in columns.iter().filter(|c| **c >= arity) {
-                    let slot = &mut scalars[column - arity];
-                    *slot = cast(std::mem::replace(slot, HirScalar::bool(true)))?;
+            let input = match below.is_empty() {
+                true => input,
+                false => Box::new(retype(qcx, *input, &below, to)?),
+            };
+            Ok(Hir::Map { input, scalars })
+        }
+        Hir::Filter { input, predicates } => Ok(Hir::Filter {
+            input: Box::new(retype(qcx, *input, columns, to)?),
+            predicates,
+        }),
+        Hir::Let { id, value, body } => Ok(Hir::Let {
+            id,
+            value,
+            body: Box::new(retype(qcx, *body, columns, to)?),
+        }),
+        Hir::Union { inputs } => Ok(Hir::Union {
+            inputs: inputs
+                .into_iter()
+                .map(|i| retype(qcx, i, columns, to))
+                .collect::<Result<_, _>>()?,
+        }),
+        Hir::Constant { rows, mut types } => {
+            let mut converted = vec![];
+            for row in &rows {
+                let mut datums = vec![];
+                for (i, datum) in row.iter().enumerate() {
+                    let ty = types[i].ty.clone();
+                    let literal = HirScalar::literal(datum, ty);
+                    datums.push(match columns.contains(&i) {
+                        true => cast(literal)?,
+                        false => literal,
+                    });
                 }
-                let input = match below.is_empty() {
-                    true => input,
-                    false => Box::new(self.retype(*input, &below, to)?),
-                };
-                Ok(Hir::Map { input, scalars })
+                let constants = datums.iter().all(|d| d.as_literal().is_some());
+                if !constants {
+                    return Err(unsupported_feature("a constant of this type in VALUES"));
+                }
+                converted.push(repr::Row::pack(
+                    datums.iter().filter_map(HirScalar::as_literal),
+                ));
             }
-            Hir::Filter { input, predicates } => Ok(Hir::Filter {
-                input: Box::new(self.retype(*input, columns, to)?),
-                predicates,
-            }),
-            Hir::Let { id, value, body } => Ok(Hir::Let {
-                id,
-                value,
-                body: Box::new(self.retype(*body, columns, to)?),
-            }),
-            Hir::Union { inputs } => Ok(Hir::Union {
-                inputs: inputs
-                    .into_iter()
-                    .map(|i| self.retype(i, columns, to))
-                    .collect::<Result<_, _>>()?,
-            }),
-            Hir::Constant { rows, mut types } => {
-                let mut converted = vec![];
-                for row in &rows {
-                    let mut datums = vec![];
-                    for (i, datum) in row.iter().enumerate() {
-                        let ty = types[i].ty.clone();
-                        let literal = HirScalar::literal(datum, ty);
-                        datums.push(match columns.contains(&i) {
-                            true => cast(literal)?,
-                            false => literal,
-                        });
-                    }
-                    let constants = datums.iter().all(|d| d.as_literal().is_some());
-                    if !constants {
-                        return Err(unsupported_feature("a constant of this type in VALUES"));
-                    }
-                    converted.push(repr::Row::pack(
-                        datums.iter().filter_map(HirScalar::as_literal),
-                    ));
-                }
-                for column in columns {
-                    types[*column].ty = to.clone();
-                }
-                Ok(Hir::Constant {
-                    rows: converted,
-                    types,
-                })
+            for column in columns {
+                types[*column].ty = to.clone();
             }
-            other => {
-                // The values are strings already; only the label changes.
-                let arity = other.arity();
-                let mut scalars = vec![];
-                let mut outputs: Vec<usize> = (0..arity).collect();
-                for column in columns {
-                    outputs[*column] = arity + scalars.len();
-                    scalars.push(cast(HirScalar::column(*column))?);
-                }
-                Ok(other.map(scalars).project(outputs))
+            Ok(Hir::Constant {
+                rows: converted,
+                types,
+            })
+        }
+        other => {
+            // The values are strings already; only the label changes.
+            let arity = other.arity();
+            let mut scalars = vec![];
+            let mut outputs: Vec<usize> = (0..arity).collect();
+            for column in columns {
+                outputs[*column] = arity + scalars.len();
+                scalars.push(cast(HirScalar::column(*column))?);
             }
+            Ok(other.map(scalars).project(outputs))
         }
     }
 }
@@ -858,105 +878,108 @@ pub use from::{desc_scope, relation_hir, stored_hir};
 pub use function::sequence_fn::SequenceUse;
 pub use with::{GivenRows, StatementCtes, check_names};
 
-// What statements around queries ask for.
-impl QueryPlanner<'_> {
-    /// A query as a relation: its order matters only where it limits the rows.
-    pub fn root_relation(&self, query: &Query) -> Result<(Hir, RelationDesc), SqlError> {
-        let (mut hir, scope) = self.ordered_relation(query)?;
-        let width = scope.columns.len();
-        let desc = scope.named_columns();
-        if desc.arity() < width {
-            hir = hir.project((0..desc.arity()).collect());
-        }
-        Ok((hir, desc))
+/// A query as a relation: its order matters only where it limits the rows.
+pub fn root_relation(
+    qcx: &QueryContext<'_>,
+    query: &Query,
+) -> Result<(Hir, RelationDesc), SqlError> {
+    let (mut hir, scope) = ordered_relation(qcx, query)?;
+    let width = scope.columns.len();
+    let desc = scope.named_columns();
+    if desc.arity() < width {
+        hir = hir.project((0..desc.arity()).collect());
     }
+    Ok((hir, desc))
+}
 
-    /// The same with its order. Sort keys that are not among its columns follow them, without names.
-    pub(crate) fn ordered_relation(&self, query: &Query) -> Result<(Hir, Scope), SqlError> {
-        let planned = self.query(query, Env::root(), order::input::is_cut(query))?;
-        self.as_source(self.concrete_outputs(planned)?)
-    }
+/// The same with its order. Sort keys that are not among its columns follow them, without names.
+pub(crate) fn ordered_relation(
+    qcx: &QueryContext<'_>,
+    query: &Query,
+) -> Result<(Hir, Scope), SqlError> {
+    let planned = plan_query(qcx, query, Env::root(), order::input::is_cut(query))?;
+    as_source(concrete_outputs(qcx, planned)?)
+}
 
-    /// The source of an INSERT: columns of literals may still be of unknown type. The rows have further columns if these are needed for their order.
-    pub fn source_relation(
-        &self,
-        query: &Query,
-    ) -> Result<(Hir, Scope, Vec<ColumnOrder>), SqlError> {
-        if let SetExpr::Values(values) = query.body.as_ref()
-            && query.with.is_none()
-            && query.order_by.is_none()
-            && query.limit_clause.is_none()
-            && query.fetch.is_none()
-        {
-            let (hir, scope) = self.values_for(values, Env::root(), ValuesIn::Insert)?;
-            return Ok((hir, scope, vec![]));
-        }
-        self.root_keeps_order.set(true);
-        let mut planned = self.query(query, Env::root(), order::input::is_cut(query))?;
-        let (arity, order_by) = (planned.arity, planned.order_by.clone());
-        planned.arity = planned.scope.columns.len();
-        let (hir, mut scope) = self.as_relation(planned)?;
-        scope.columns.truncate(arity);
-        Ok((hir, scope, order_by))
+/// The source of an INSERT: columns of literals may still be of unknown type. The rows have further columns if these are needed for their order.
+pub fn source_relation(
+    qcx: &QueryContext<'_>,
+    query: &Query,
+) -> Result<(Hir, Scope, Vec<ColumnOrder>), SqlError> {
+    if let SetExpr::Values(values) = query.body.as_ref()
+        && query.with.is_none()
+        && query.order_by.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none()
+    {
+        let (hir, scope) = values_for(qcx, values, Env::root(), ValuesIn::Insert)?;
+        return Ok((hir, scope, vec![]));
     }
+    qcx.root_keeps_order.set(true);
+    let mut planned = plan_query(qcx, query, Env::root(), order::input::is_cut(query))?;
+    let (arity, order_by) = (planned.arity, planned.order_by.clone());
+    planned.arity = planned.scope.columns.len();
+    let (hir, mut scope) = as_relation(planned)?;
+    scope.columns.truncate(arity);
+    Ok((hir, scope, order_by))
+}
 
-    /// The relations of a FROM clause beside the table that a statement writes.
-    pub fn from_clause(
-        &self,
-        from: &[syntax::ast::sql::TableWithJoins],
-        target: &Scope,
-    ) -> Result<(Hir, Scope), SqlError> {
-        let (hir, scope) = self.from(from, Env::root())?;
-        from::check_duplicates(target, &scope)?;
-        Ok((hir, scope))
-    }
+/// The relations of a FROM clause beside the table that a statement writes.
+pub fn from_clause(
+    qcx: &QueryContext<'_>,
+    from: &[syntax::ast::sql::TableWithJoins],
+    target: &Scope,
+) -> Result<(Hir, Scope), SqlError> {
+    let (hir, scope) = from::from(qcx, from, Env::root())?;
+    from::check_duplicates(target, &scope)?;
+    Ok((hir, scope))
+}
 
-    /// A condition over the columns of one scope.
-    pub fn condition(
-        &self,
-        expr: &Expr,
-        scope: &Scope,
-        clause: &'static str,
-    ) -> Result<HirScalar, SqlError> {
-        self.boolean(&Ctx::new(scope, Env::root(), clause), expr, clause)
-    }
+/// A condition over the columns of one scope.
+pub fn condition(
+    qcx: &QueryContext<'_>,
+    expr: &Expr,
+    scope: &Scope,
+    clause: &'static str,
+) -> Result<HirScalar, SqlError> {
+    expr::boolean(qcx, &Ctx::new(scope, Env::root(), clause), expr, clause)
+}
 
-    /// Whether a row of the scope has a partner in a FROM clause: DELETE ... USING.
-    pub fn exists_from(
-        &self,
-        from: &[syntax::ast::sql::TableWithJoins],
-        selection: Option<&Expr>,
-        scope: &Scope,
-    ) -> Result<HirScalar, SqlError> {
-        let outer = Ctx::new(scope, Env::root(), "WHERE");
-        let env = Env::inside(&outer);
-        // USING is a clause beside the table that is written.
-        let hidden = Env {
-            nearest: Nearest::Hidden,
-            ..env
-        };
-        let (mut hir, inner) = self.from(from, hidden)?;
-        from::check_duplicates(scope, &inner)?;
-        if let Some(selection) = selection {
-            let ctx = Ctx::new(&inner, env, "WHERE");
-            let predicate = self.boolean(&ctx, selection, "WHERE")?;
-            hir = hir.filter(predicate.into_conjuncts());
-        }
-        Ok(HirScalar::Exists(Box::new(hir)))
+/// Whether a row of the scope has a partner in a FROM clause: DELETE ... USING.
+pub fn exists_from(
+    qcx: &QueryContext<'_>,
+    from: &[syntax::ast::sql::TableWithJoins],
+    selection: Option<&Expr>,
+    scope: &Scope,
+) -> Result<HirScalar, SqlError> {
+    let outer = Ctx::new(scope, Env::root(), "WHERE");
+    let env = Env::inside(&outer);
+    // USING is a clause beside the table that is written.
+    let hidden = Env {
+        nearest: Nearest::Hidden,
+        ..env
+    };
+    let (mut hir, inner) = from::from(qcx, from, hidden)?;
+    from::check_duplicates(scope, &inner)?;
+    if let Some(selection) = selection {
+        let ctx = Ctx::new(&inner, env, "WHERE");
+        let predicate = expr::boolean(qcx, &ctx, selection, "WHERE")?;
+        hir = hir.filter(predicate.into_conjuncts());
     }
+    Ok(HirScalar::Exists(Box::new(hir)))
+}
 
-    /// The items of RETURNING: names and expressions over the scope.
-    pub fn returning_list(
-        &self,
-        scope: &Scope,
-        items: &[syntax::ast::sql::SelectItem],
-    ) -> Result<Vec<(String, Typed)>, SqlError> {
-        let ctx = Ctx::new(scope, Env::root(), "RETURNING");
-        let (names, typed) = self.select_list(&ctx, items)?;
-        let mut list = vec![];
-        for ((_, name), typed) in names.into_iter().zip(typed) {
-            list.push((name, self.coercer().concrete(typed)?));
-        }
-        Ok(list)
+/// The items of RETURNING: names and expressions over the scope.
+pub fn returning_list(
+    qcx: &QueryContext<'_>,
+    scope: &Scope,
+    items: &[syntax::ast::sql::SelectItem],
+) -> Result<Vec<(String, Typed)>, SqlError> {
+    let ctx = Ctx::new(scope, Env::root(), "RETURNING");
+    let (names, typed) = select::select_list(qcx, &ctx, items)?;
+    let mut list = vec![];
+    for ((_, name), typed) in names.into_iter().zip(typed) {
+        list.push((name, qcx.coercer().concrete(typed)?));
     }
+    Ok(list)
 }

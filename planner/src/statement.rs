@@ -38,8 +38,27 @@ pub use show::create_sql;
 use crate::params::ParamTypes;
 use crate::plans::{AdminPlan, ControlPlan, Plan, QueryPlan, WritePlan};
 use crate::query::function::lock_fn::check_locks_are_known;
-use crate::query::{QueryPlanner, StatementCtes};
+use crate::query::{QueryContext, StatementCtes};
 use crate::session::SessionView;
+use crate::statement::access::role::role_statement;
+use crate::statement::connector::external::external_statement;
+use crate::statement::connector::ingest::ingest_statement;
+use crate::statement::connector::sink::create_sink;
+use crate::statement::ddl::alter::{self, rename};
+use crate::statement::ddl::cluster::{alter_cluster, check_superuser, create_cluster};
+use crate::statement::ddl::create::{create_database, create_schema, create_source};
+use crate::statement::ddl::create_as::create_table_as;
+use crate::statement::ddl::drop::{self, discard_temporary, plan_drop};
+use crate::statement::ddl::index::create_index;
+use crate::statement::ddl::like::create_table_like;
+use crate::statement::ddl::rules::dependents::deferrable_keys;
+use crate::statement::ddl::sequence::{alter_sequence, create_sequence};
+use crate::statement::ddl::table::create_table;
+use crate::statement::ddl::types::type_statement;
+use crate::statement::ddl::view::create_view;
+use crate::statement::ddl::{comment, retain, temporary};
+use crate::statement::dml::merge;
+use crate::statement::dml::with::{self, in_parts};
 use plan::guard::without_panic;
 use repr::{Notice, SqlError, SqlState};
 use rights::Needs;
@@ -64,7 +83,7 @@ pub fn plan_with_needs(
     params: &mut ParamTypes,
 ) -> Result<(Plan, Needs), SqlError> {
     let needs = RefCell::default();
-    let planner = StatementPlanner {
+    let planner = StatementContext {
         session,
         needs: &needs,
         overriding: None,
@@ -72,8 +91,8 @@ pub fn plan_with_needs(
         apart: false,
     };
     let mut plan = without_panic(|| {
-        let plan = planner.plan(statement, params)?;
-        planner.check_rights(&plan)?;
+        let plan = plan(&planner, statement, params)?;
+        rights::check_rights(&planner, &plan)?;
         Ok(plan)
     })?;
     plan.number_spares(params);
@@ -82,7 +101,7 @@ pub fn plan_with_needs(
 
 /// Plans statements of one session.
 #[derive(Clone, Copy)]
-struct StatementPlanner<'a> {
+pub(crate) struct StatementContext<'a> {
     pub(crate) session: &'a SessionView<'a>,
     /// The privileges on relations that all parts of the statement need.
     needs: &'a RefCell<Needs>,
@@ -94,211 +113,14 @@ struct StatementPlanner<'a> {
     apart: bool,
 }
 
-impl<'a> StatementPlanner<'a> {
-    pub(crate) fn plan(
-        &self,
-        statement: &Statement,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        match self.plan_whole(statement, params) {
-            Err(refused)
-                if refused.sqlstate == SqlState::FEATURE_NOT_SUPPORTED && self.ctes.is_none() =>
-            {
-                self.in_parts(statement, params, refused)
-            }
-            planned => planned,
-        }
-    }
-
-    fn plan_whole(&self, statement: &Statement, params: &mut ParamTypes) -> Result<Plan, SqlError> {
-        match statement {
-            Statement::Query(query) => Ok(Plan::Query(QueryPlan::Select(
-                self.locking_select(query, params)?,
-            ))),
-            Statement::Insert(insert) => self.insert(insert, params),
-            Statement::InsertOverriding { insert, overriding } => {
-                let planner = StatementPlanner {
-                    overriding: Some(*overriding),
-                    ..*self
-                };
-                planner.insert(insert, params)
-            }
-            Statement::CreateSequence(create) => {
-                self.creating(&create.name, create.temporary, params, |p, temporary, _| {
-                    p.create_sequence(create, temporary)
-                })
-            }
-            Statement::AlterSequence(alter) => self.alter_sequence(alter),
-            Statement::Type(statement) => self.type_statement(statement),
-            Statement::Role(statement) => self.role_statement(statement),
-            Statement::Ingest(statement) => self.ingest_statement(statement),
-            Statement::CreateSink(create) => self.create_sink(create),
-            Statement::External(statement) => self.external_statement(statement),
-            Statement::Update(update) => self.update(update, params),
-            Statement::Delete(delete) => self.delete(delete, params),
-            Statement::With(with) => self.with(with, params),
-            Statement::Merge(merge) => self.merge(merge, params),
-            Statement::CreateTable(create, notes) => {
-                self.creating(&create.name, create.temporary, params, |p, temporary, _| {
-                    p.create_table(create, notes, temporary)
-                })
-            }
-            Statement::CreateTableLike(like) => {
-                let sql::CreateTable {
-                    name, temporary, ..
-                } = &like.create;
-                self.creating(name, *temporary, params, |p, temporary, _| {
-                    p.create_table_like(like, temporary)
-                })
-            }
-            Statement::CreateTableAs(create) => self.creating(
-                &create.name,
-                create.temporary,
-                params,
-                |p, temporary, params| p.create_table_as(create, temporary, params),
-            ),
-            Statement::CreateView(create) => {
-                self.creating(&create.name, create.temporary, params, |p, temporary, _| {
-                    p.create_view(create, temporary)
-                })
-            }
-            Statement::SetConstraints { names, deferred } => {
-                Ok(Plan::Write(WritePlan::SetConstraints {
-                    keys: match names {
-                        Some(names) => Some(self.deferrable_keys(names)?),
-                        None => None,
-                    },
-                    deferred: *deferred,
-                }))
-            }
-            Statement::CreateIndex(create) => self.create_index(create),
-            Statement::CreateCluster(create) => self.create_cluster(create),
-            Statement::AlterCluster {
-                name,
-                if_exists,
-                change,
-            } => self.alter_cluster(name, *if_exists, change),
-            Statement::ChangeNode(change) => self.change_node(change),
-            Statement::RenewKeys(renew) => self.renew_keys(*renew),
-            Statement::CreateJoinToken(create) => self.create_join_token(create),
-            Statement::CreateSource(create) => self.create_source(create),
-            Statement::CreateSchema(create) => self.create_schema(create),
-            Statement::CreateDatabase {
-                name,
-                owner,
-                if_not_exists,
-            } => self.create_database(name, owner.as_ref(), *if_not_exists),
-            Statement::Drop(drop) => self.drop(drop),
-            Statement::Rename(rename) => self.rename(rename),
-            Statement::Alter(alter) => self.alter(alter),
-            Statement::Replan(replan) => self.replan(replan),
-            Statement::Retain(retain) => self.retain(retain, params),
-            Statement::Refresh(name) => self.refresh(name),
-            Statement::Truncate(truncate) => self.truncate(truncate),
-            Statement::Comment(comment) => self.comment(comment),
-            Statement::Lock(lock) => self.lock(lock),
-            Statement::Copy(copy) => self.copy(copy, params),
-            Statement::Backup => {
-                self.check_superuser("back the environment up")?;
-                Ok(Plan::Admin(AdminPlan::Backup))
-            }
-            Statement::Subscribe(subscribe) => Ok(Plan::Query(QueryPlan::Subscribe(
-                self.subscribe(subscribe, params)?,
-            ))),
-            Statement::Explain(explain) => self.explain(explain, params),
-            Statement::Show(show) => self.show(show, params),
-            Statement::Declare(declare) => self.declare(declare, params),
-            Statement::Fetch(fetch) => self.fetch(fetch),
-            Statement::Close { name } => Ok(Plan::Control(ControlPlan::Close {
-                name: name.as_ref().map(fold),
-            })),
-            Statement::Prepare(prepare) => self.prepare(prepare),
-            Statement::Execute { name, args } => self.execute(name, args, params),
-            Statement::Deallocate { name } => Ok(Plan::Control(ControlPlan::Deallocate {
-                name: name.as_ref().map(fold),
-            })),
-            Statement::Discard(Discard::Temp) => self.discard_temporary(),
-            Statement::Discard(what) => Ok(Plan::Control(ControlPlan::Discard(*what))),
-            Statement::Set(set) => Ok(Plan::Control(ControlPlan::SetVariable {
-                name: set.name.clone(),
-                value: set.value.clone(),
-                local: set.local,
-            })),
-            Statement::Reset { name } => Ok(Plan::Control(ControlPlan::ResetVariable {
-                name: name.clone(),
-            })),
-            Statement::SetTransaction { modes, scope } => {
-                Ok(Plan::Control(ControlPlan::SetTransaction {
-                    modes: modes.clone(),
-                    scope: *scope,
-                }))
-            }
-            Statement::Begin { modes, tag } => Ok(Plan::Control(ControlPlan::Begin {
-                modes: modes.clone(),
-                tag,
-            })),
-            Statement::Commit { chain } => Ok(Plan::Control(ControlPlan::Commit { chain: *chain })),
-            Statement::Rollback { chain } => {
-                Ok(Plan::Control(ControlPlan::Rollback { chain: *chain }))
-            }
-            Statement::Savepoint { name } => {
-                Ok(Plan::Control(ControlPlan::Savepoint { name: fold(name) }))
-            }
-            Statement::ReleaseSavepoint { name } => {
-                Ok(Plan::Control(ControlPlan::ReleaseSavepoint {
-                    name: fold(name),
-                }))
-            }
-            Statement::RollbackTo { name } => {
-                Ok(Plan::Control(ControlPlan::RollbackTo { name: fold(name) }))
-            }
-            Statement::PrepareTransaction => Ok(Plan::Control(ControlPlan::PrepareTransaction)),
-            // Its statements are planned when they run, each after the ones before it.
-            Statement::Do(_) => Ok(Plan::NoOp {
-                tag: "DO".to_owned(),
-                notices: vec![],
-            }),
-            Statement::Listen { channel } => {
-                check_locks_are_known(self.session.catalog.level, "LISTEN")?;
-                Ok(Plan::Control(ControlPlan::Listen {
-                    channel: channel.clone(),
-                }))
-            }
-            Statement::Unlisten { channel } => Ok(Plan::Control(ControlPlan::Unlisten {
-                channel: channel.clone(),
-            })),
-            Statement::Notify { channel, payload } => {
-                check_locks_are_known(self.session.catalog.level, "NOTIFY")?;
-                Ok(Plan::Control(ControlPlan::Notify {
-                    channel: channel.clone(),
-                    payload: payload.clone(),
-                }))
-            }
-            Statement::NoOp(noop) => Ok(Plan::NoOp {
-                tag: noop.tag.to_owned(),
-                notices: noop
-                    .warning
-                    .iter()
-                    .map(|w| Notice::plain(w.clone()))
-                    .collect(),
-            }),
-            Statement::Unsupported { what, hint } => {
-                let error = unsupported_feature(what);
-                Err(match hint {
-                    Some(hint) => error.with_hint(hint),
-                    None => error,
-                })
-            }
-        }
-    }
-
+impl<'a> StatementContext<'a> {
     /// Runs a piece of query planning that may find out parameter types.
     fn with_queries<T>(
         &self,
         params: &mut ParamTypes,
-        f: impl FnOnce(&QueryPlanner<'a>) -> Result<T, SqlError>,
+        f: impl FnOnce(&QueryContext<'a>) -> Result<T, SqlError>,
     ) -> Result<T, SqlError> {
-        let mut planner = QueryPlanner::new(self.session, std::mem::take(params));
+        let mut planner = QueryContext::new(self.session, std::mem::take(params));
         if let Some(ctes) = self.ctes {
             planner = planner.for_statement(ctes);
         }
@@ -307,5 +129,209 @@ impl<'a> StatementPlanner<'a> {
         self.needs.borrow_mut().extend(&planner.take_needs());
         *params = planner.into_params();
         result
+    }
+}
+
+pub(crate) fn plan(
+    scx: &StatementContext<'_>,
+    statement: &Statement,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    match plan_whole(scx, statement, params) {
+        Err(refused)
+            if refused.sqlstate == SqlState::FEATURE_NOT_SUPPORTED && scx.ctes.is_none() =>
+        {
+            in_parts(scx, statement, params, refused)
+        }
+        planned => planned,
+    }
+}
+
+fn plan_whole(
+    scx: &StatementContext<'_>,
+    statement: &Statement,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    match statement {
+        Statement::Query(query) => Ok(Plan::Query(QueryPlan::Select(query::locking_select(
+            scx, query, params,
+        )?))),
+        Statement::Insert(insert) => dml::insert(scx, insert, params),
+        Statement::InsertOverriding { insert, overriding } => {
+            let planner = StatementContext {
+                overriding: Some(*overriding),
+                ..*scx
+            };
+            dml::insert(&planner, insert, params)
+        }
+        Statement::CreateSequence(create) => temporary::creating(
+            scx,
+            &create.name,
+            create.temporary,
+            params,
+            |p, temporary, _| create_sequence(p.session, create, temporary),
+        ),
+        Statement::AlterSequence(alter) => alter_sequence(scx.session, alter),
+        Statement::Type(statement) => type_statement(scx, statement),
+        Statement::Role(statement) => role_statement(scx.session, statement),
+        Statement::Ingest(statement) => ingest_statement(scx.session, statement),
+        Statement::CreateSink(create) => create_sink(scx.session, create),
+        Statement::External(statement) => external_statement(scx, statement),
+        Statement::Update(update) => dml::update(scx, update, params),
+        Statement::Delete(delete) => dml::delete(scx, delete, params),
+        Statement::With(with) => with::plan_with(scx, with, params),
+        Statement::Merge(merge) => merge::merge(scx, merge, params),
+        Statement::CreateTable(create, notes) => temporary::creating(
+            scx,
+            &create.name,
+            create.temporary,
+            params,
+            |p, temporary, _| create_table(p.session, create, notes, temporary),
+        ),
+        Statement::CreateTableLike(like) => {
+            let sql::CreateTable {
+                name, temporary, ..
+            } = &like.create;
+            temporary::creating(scx, name, *temporary, params, |p, temporary, _| {
+                create_table_like(p.session, like, temporary)
+            })
+        }
+        Statement::CreateTableAs(create) => temporary::creating(
+            scx,
+            &create.name,
+            create.temporary,
+            params,
+            |p, temporary, params| create_table_as(p, create, temporary, params),
+        ),
+        Statement::CreateView(create) => temporary::creating(
+            scx,
+            &create.name,
+            create.temporary,
+            params,
+            |p, temporary, _| create_view(p, create, temporary),
+        ),
+        Statement::SetConstraints { names, deferred } => {
+            Ok(Plan::Write(WritePlan::SetConstraints {
+                keys: match names {
+                    Some(names) => Some(deferrable_keys(scx.session, names)?),
+                    None => None,
+                },
+                deferred: *deferred,
+            }))
+        }
+        Statement::CreateIndex(create) => create_index(scx.session, create),
+        Statement::CreateCluster(create) => create_cluster(scx.session, create),
+        Statement::AlterCluster {
+            name,
+            if_exists,
+            change,
+        } => alter_cluster(scx.session, name, *if_exists, change),
+        Statement::ChangeNode(change) => node::change_node(scx.session, change),
+        Statement::RenewKeys(renew) => node::renew_keys(scx.session, *renew),
+        Statement::CreateJoinToken(create) => node::create_join_token(scx.session, create),
+        Statement::CreateSource(create) => create_source(scx.session, create),
+        Statement::CreateSchema(create) => create_schema(scx.session, create),
+        Statement::CreateDatabase {
+            name,
+            owner,
+            if_not_exists,
+        } => create_database(scx.session, name, owner.as_ref(), *if_not_exists),
+        Statement::Drop(drop) => plan_drop(scx.session, drop),
+        Statement::Rename(rename) => rename::rename(scx.session, rename),
+        Statement::Alter(alter) => alter::alter(scx, alter),
+        Statement::Replan(replan) => drop::replan(scx.session, replan),
+        Statement::Retain(retain) => retain::retain(scx, retain, params),
+        Statement::Refresh(name) => drop::refresh(scx.session, name),
+        Statement::Truncate(truncate) => drop::truncate(scx.session, truncate),
+        Statement::Comment(comment) => comment::comment(scx.session, comment),
+        Statement::Lock(lock) => comment::lock(scx, lock),
+        Statement::Copy(copy) => copy::copy(scx, copy, params),
+        Statement::Backup => {
+            check_superuser(scx.session, "back the environment up")?;
+            Ok(Plan::Admin(AdminPlan::Backup))
+        }
+        Statement::Subscribe(subscribe) => Ok(Plan::Query(QueryPlan::Subscribe(
+            query::plan_subscribe(scx, subscribe, params)?,
+        ))),
+        Statement::Explain(explain) => query::explain(scx, explain, params),
+        Statement::Show(show) => show::show(scx, show, params),
+        Statement::Declare(declare) => query::declare(scx, declare, params),
+        Statement::Fetch(fetch) => query::fetch(scx.session, fetch),
+        Statement::Close { name } => Ok(Plan::Control(ControlPlan::Close {
+            name: name.as_ref().map(fold),
+        })),
+        Statement::Prepare(prepare) => query::prepare(scx.session, prepare),
+        Statement::Execute { name, args } => query::execute(scx, name, args, params),
+        Statement::Deallocate { name } => Ok(Plan::Control(ControlPlan::Deallocate {
+            name: name.as_ref().map(fold),
+        })),
+        Statement::Discard(Discard::Temp) => discard_temporary(scx.session),
+        Statement::Discard(what) => Ok(Plan::Control(ControlPlan::Discard(*what))),
+        Statement::Set(set) => Ok(Plan::Control(ControlPlan::SetVariable {
+            name: set.name.clone(),
+            value: set.value.clone(),
+            local: set.local,
+        })),
+        Statement::Reset { name } => Ok(Plan::Control(ControlPlan::ResetVariable {
+            name: name.clone(),
+        })),
+        Statement::SetTransaction { modes, scope } => {
+            Ok(Plan::Control(ControlPlan::SetTransaction {
+                modes: modes.clone(),
+                scope: *scope,
+            }))
+        }
+        Statement::Begin { modes, tag } => Ok(Plan::Control(ControlPlan::Begin {
+            modes: modes.clone(),
+            tag,
+        })),
+        Statement::Commit { chain } => Ok(Plan::Control(ControlPlan::Commit { chain: *chain })),
+        Statement::Rollback { chain } => Ok(Plan::Control(ControlPlan::Rollback { chain: *chain })),
+        Statement::Savepoint { name } => {
+            Ok(Plan::Control(ControlPlan::Savepoint { name: fold(name) }))
+        }
+        Statement::ReleaseSavepoint { name } => Ok(Plan::Control(ControlPlan::ReleaseSavepoint {
+            name: fold(name),
+        })),
+        Statement::RollbackTo { name } => {
+            Ok(Plan::Control(ControlPlan::RollbackTo { name: fold(name) }))
+        }
+        Statement::PrepareTransaction => Ok(Plan::Control(ControlPlan::PrepareTransaction)),
+        // Its statements are planned when they run, each after the ones before it.
+        Statement::Do(_) => Ok(Plan::NoOp {
+            tag: "DO".to_owned(),
+            notices: vec![],
+        }),
+        Statement::Listen { channel } => {
+            check_locks_are_known(scx.session.catalog.level, "LISTEN")?;
+            Ok(Plan::Control(ControlPlan::Listen {
+                channel: channel.clone(),
+            }))
+        }
+        Statement::Unlisten { channel } => Ok(Plan::Control(ControlPlan::Unlisten {
+            channel: channel.clone(),
+        })),
+        Statement::Notify { channel, payload } => {
+            check_locks_are_known(scx.session.catalog.level, "NOTIFY")?;
+            Ok(Plan::Control(ControlPlan::Notify {
+                channel: channel.clone(),
+                payload: payload.clone(),
+            }))
+        }
+        Statement::NoOp(noop) => Ok(Plan::NoOp {
+            tag: noop.tag.to_owned(),
+            notices: noop
+                .warning
+                .iter()
+                .map(|w| Notice::plain(w.clone()))
+                .collect(),
+        }),
+        Statement::Unsupported { what, hint } => {
+            let error = unsupported_feature(what);
+            Err(match hint {
+                Some(hint) => error.with_hint(hint),
+                None => error,
+            })
+        }
     }
 }

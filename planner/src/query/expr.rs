@@ -2,23 +2,29 @@
 
 mod array;
 mod bits;
-mod domain;
-pub(super) mod json;
+pub(crate) mod domain;
+pub(crate) mod json;
 pub(super) mod literal;
 pub(crate) mod operands;
 pub(super) mod record;
 pub(super) mod special;
-pub(super) mod subquery;
+pub(crate) mod subquery;
 pub(super) mod system_column;
 mod variable;
 
-use super::{Ctx, Place, QueryPlanner};
+use super::{Ctx, Place, QueryContext};
 use crate::func;
 use crate::hir::{ColumnRef, HirScalar};
+use crate::query::function;
+use crate::query::function::catalog_fn::bare_function;
+use crate::query::mentions::keep::keep_column;
+use crate::query::mentions::{mention_column, mention_field, mention_row};
+use crate::query::select::project_set::refuse_table_functions;
 use crate::scope::{WholeRow, ambiguous_column};
 use crate::statement::definition::declared::known_collation;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
+use crate::types::declared::cast_target;
 use crate::types::fields::FieldNames;
 use array::subscripted;
 use literal::{as_number, number};
@@ -36,578 +42,597 @@ use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
 
-impl QueryPlanner<'_> {
-    pub(super) fn expr(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
-        self.nested(|| self.expr_unguarded(ctx, expr))
-    }
+pub(super) fn plan_expr(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    expr: &Expr,
+) -> Result<Typed, SqlError> {
+    qcx.nested(|| expr_unguarded(qcx, ctx, expr))
+}
 
-    fn expr_unguarded(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
-        match expr {
-            Expr::Nested(inner) => self.expr(ctx, inner),
-            Expr::Value(value) => self.value(value),
-            Expr::Identifier(ident) => self.identifier(ctx, ident),
-            Expr::CompoundIdentifier(parts) => self.compound(ctx, parts),
-            Expr::BinaryOp { .. } => self.binary_chain(ctx, expr),
-            Expr::UnaryOp { op, expr } => self.unary(ctx, *op, expr),
-            Expr::Cast {
-                kind: CastKind::Cast | CastKind::DoubleColon,
-                expr,
-                data_type,
-                ..
-            } => self.cast(ctx, expr, data_type),
-            Expr::TypedString(typed) => {
-                let data_type = match &typed.data_type {
-                    // In a constant, no length is any length.
-                    DataType::Char(None) | DataType::Character(None) => {
-                        &DataType::Custom(vec![Ident::new("bpchar")].into(), vec![])
-                    }
-                    other => other,
-                };
-                self.cast(ctx, &Expr::Value(typed.value.clone()), data_type)
-            }
-            Expr::QualifiedWildcard(name, _) => self.row_of(ctx, name),
-            Expr::Interval(interval) => self.interval(ctx, interval),
-            Expr::Function(function) => self.function(ctx, function),
-            Expr::Case {
-                operand,
-                conditions,
-                else_result,
-                ..
-            } => self.case(ctx, operand.as_deref(), conditions, else_result.as_deref()),
-            Expr::Array(array) => self.array(ctx, array, None),
-            Expr::Tuple(fields) => self.row(ctx, fields),
-            Expr::CompoundFieldAccess { root, access_chain } => {
-                self.access(ctx, root, access_chain)
-            }
-            Expr::Subquery(query) => self.scalar_subquery(ctx, query),
-            Expr::Exists { subquery, negated } => self.exists(ctx, subquery, *negated),
-            Expr::Collate { expr, collation } => self.collate(ctx, expr, collation),
-            other => self.special(ctx, other),
+fn expr_unguarded(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
+    match expr {
+        Expr::Nested(inner) => plan_expr(qcx, ctx, inner),
+        Expr::Value(value) => literal::value(qcx, value),
+        Expr::Identifier(ident) => identifier(qcx, ctx, ident),
+        Expr::CompoundIdentifier(parts) => compound(qcx, ctx, parts),
+        Expr::BinaryOp { .. } => binary_chain(qcx, ctx, expr),
+        Expr::UnaryOp { op, expr } => unary(qcx, ctx, *op, expr),
+        Expr::Cast {
+            kind: CastKind::Cast | CastKind::DoubleColon,
+            expr,
+            data_type,
+            ..
+        } => cast(qcx, ctx, expr, data_type),
+        Expr::TypedString(typed) => {
+            let data_type = match &typed.data_type {
+                // In a constant, no length is any length.
+                DataType::Char(None) | DataType::Character(None) => {
+                    &DataType::Custom(vec![Ident::new("bpchar")].into(), vec![])
+                }
+                other => other,
+            };
+            cast(qcx, ctx, &Expr::Value(typed.value.clone()), data_type)
+        }
+        Expr::QualifiedWildcard(name, _) => row_of(qcx, ctx, name),
+        Expr::Interval(interval) => literal::interval(qcx, ctx, interval),
+        Expr::Function(function) => function::function(qcx, ctx, function),
+        Expr::Case {
+            operand,
+            conditions,
+            else_result,
+            ..
+        } => case(
+            qcx,
+            ctx,
+            operand.as_deref(),
+            conditions,
+            else_result.as_deref(),
+        ),
+        Expr::Array(array) => plan_array(qcx, ctx, array, None),
+        Expr::Tuple(fields) => row(qcx, ctx, fields),
+        Expr::CompoundFieldAccess { root, access_chain } => access(qcx, ctx, root, access_chain),
+        Expr::Subquery(query) => subquery::scalar_subquery(qcx, ctx, query),
+        Expr::Exists { subquery, negated } => subquery::exists(qcx, ctx, subquery, *negated),
+        Expr::Collate { expr, collation } => collate(qcx, ctx, expr, collation),
+        other => special::special(qcx, ctx, other),
+    }
+}
+
+/// Several expressions.
+pub(super) fn exprs(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    exprs: &[Expr],
+) -> Result<Vec<Typed>, SqlError> {
+    exprs.iter().map(|e| plan_expr(qcx, ctx, e)).collect()
+}
+
+pub(super) fn boolean(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    expr: &Expr,
+    place: &str,
+) -> Result<HirScalar, SqlError> {
+    let typed = plan_expr(qcx, ctx, expr)?;
+    qcx.coercer()
+        .boolean(typed, place)
+        .map_err(|e| e.at(position(expr.span())))
+}
+
+fn identifier(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, ident: &Ident) -> Result<Typed, SqlError> {
+    let at = position(ident.span);
+    let name = fold(ident);
+    if ident.quote_style.is_none() && name == "default" {
+        let message = "DEFAULT is not allowed in this context";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+    }
+    let mut found: Option<(Place<'_>, usize)> = None;
+    for place in ctx.places() {
+        match found {
+            Some((first, _)) if qcx.stored || first.namespace != place.namespace => break,
+            Some(_) | None => {}
+        }
+        if let Some(column) = place.ctx.scope.column(&name).map_err(|e| e.at(at))?
+            && found.replace((place, column)).is_some()
+        {
+            return Err(ambiguous_column(&name).at(at));
         }
     }
-
-    /// Several expressions.
-    pub(super) fn exprs(&self, ctx: &Ctx<'_>, exprs: &[Expr]) -> Result<Vec<Typed>, SqlError> {
-        exprs.iter().map(|e| self.expr(ctx, e)).collect()
+    if let Some((place, column)) = found {
+        variable::check_no_variable(qcx, &name, None).map_err(|e| e.at(at))?;
+        keep_column(qcx, ctx, place, column, ident);
+        mention_column(qcx, place.ctx.scope, column, std::slice::from_ref(ident));
+        return Ok(plan_column(place.ctx, place.level, column, at));
     }
-
-    pub(super) fn boolean(
-        &self,
-        ctx: &Ctx<'_>,
-        expr: &Expr,
-        place: &str,
-    ) -> Result<HirScalar, SqlError> {
-        let typed = self.expr(ctx, expr)?;
-        self.coercer()
-            .boolean(typed, place)
-            .map_err(|e| e.at(position(expr.span())))
+    if let Some(value) = system_column::system_column(ctx, None, &name, at)? {
+        return Ok(value);
     }
+    // A column of any enclosing query comes before a row.
+    for Place { ctx, level, .. } in ctx.places() {
+        match ctx.scope.whole_row(&name) {
+            Some(WholeRow::Value(index)) => return Ok(plan_column(ctx, level, index, at)),
+            Some(WholeRow::Columns(columns)) => {
+                mention_row(qcx, ctx.scope, &columns, ident);
+                return whole_row(ctx, level, &columns, at);
+            }
+            None => {}
+        }
+    }
+    if let Some(value) = variable::variable(qcx, &name, None)? {
+        return Ok(value.at(at));
+    }
+    if ident.quote_style.is_none()
+        && let Some(value) = bare_function(qcx, &name, at)?
+    {
+        return Ok(value);
+    }
+    system_column::refuse_in_definition(ctx, &name).map_err(|e| e.at(at))?;
+    let error = SqlError::new(
+        SqlState::UNDEFINED_COLUMN,
+        format!("column \"{name}\" does not exist"),
+    )
+    .at(at);
+    Err(match ctx.scope.suggestion(&name) {
+        Some(column) => error.with_hint(format!(
+            "Perhaps you meant to reference the column \"{column}\"."
+        )),
+        None => error,
+    })
+}
 
-    fn identifier(&self, ctx: &Ctx<'_>, ident: &Ident) -> Result<Typed, SqlError> {
-        let at = position(ident.span);
-        let name = fold(ident);
-        if ident.quote_style.is_none() && name == "default" {
-            let message = "DEFAULT is not allowed in this context";
+pub(super) fn plan_column(ctx: &Ctx<'_>, level: usize, index: usize, at: usize) -> Typed {
+    ctx.seen.borrow_mut().entry(index).or_insert(at);
+    let ty = ctx.scope.columns[index].ty.ty.clone();
+    Typed::new(HirScalar::Column(ColumnRef { level, index }), ty)
+        .named(ctx.scope.names_of(index))
+        .at(at)
+}
+
+fn whole_row(ctx: &Ctx<'_>, level: usize, columns: &[usize], at: usize) -> Result<Typed, SqlError> {
+    let fields: Vec<Typed> = columns
+        .iter()
+        .map(|c| plan_column(ctx, level, *c, at))
+        .collect();
+    let names = columns.iter().zip(&fields);
+    let names = names.map(|(c, f)| (ctx.scope.columns[*c].name.clone(), f.names.clone()));
+    let names = FieldNames::new(names);
+    let row = record(fields)?.named(names.clone()).at(at);
+    let relation = columns
+        .first()
+        .and_then(|c| ctx.scope.columns[*c].relation.as_ref());
+    let Some(witness) = relation.and_then(|r| ctx.scope.witness(r)) else {
+        return Ok(row);
+    };
+    // Where an outer join found no row there is none, not one of NULLs.
+    let witness = plan_column(ctx, level, witness, at).expr;
+    let expr = HirScalar::If {
+        cond: Box::new(HirScalar::call("is_null", vec![witness], SqlType::Bool)),
+        then: Box::new(HirScalar::null(row.ty.clone())),
+        els: Box::new(row.expr),
+    };
+    Ok(Typed::new(expr, row.ty).named(names).at(at))
+}
+
+/// The row of a FROM item, written as `name.*`.
+pub(super) fn row_of(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    name: &ObjectName,
+) -> Result<Typed, SqlError> {
+    let (place, columns, at) = columns_of(qcx, ctx, name)?;
+    whole_row(place.ctx, place.level, &columns, at)
+}
+
+/// What `name.*` stands for in `ROW(...)`.
+pub(super) fn fields_of(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    name: &ObjectName,
+) -> Result<Vec<Typed>, SqlError> {
+    let (place, columns, at) = columns_of(qcx, ctx, name)?;
+    let columns = columns.into_iter();
+    Ok(columns
+        .map(|index| plan_column(place.ctx, place.level, index, at))
+        .collect())
+}
+
+/// As [`Self::find_columns`], for the item's row as a whole.
+fn columns_of<'c>(
+    qcx: &QueryContext<'_>,
+    ctx: &'c Ctx<'c>,
+    written: &ObjectName,
+) -> Result<(Place<'c>, Vec<usize>, usize), SqlError> {
+    let (place, columns, at) = find_columns(ctx, written)?;
+    let scope = place.ctx.scope;
+    match written.0.as_slice() {
+        [ObjectNamePart::Identifier(ident)] => mention_row(qcx, scope, &columns, ident),
+        _ => (columns.iter()).for_each(|c| mention_column(qcx, scope, *c, &[])),
+    }
+    Ok((place, columns, at))
+}
+
+/// The columns of a FROM item, where they are found, and where the name stands.
+pub(super) fn find_columns<'c>(
+    ctx: &'c Ctx<'c>,
+    written: &ObjectName,
+) -> Result<(Place<'c>, Vec<usize>, usize), SqlError> {
+    let name = Name::new(written)?;
+    for place in ctx.places() {
+        let scope = place.ctx.scope;
+        let columns = scope.of_relation(name.schema.as_deref(), &name.name);
+        if !columns.is_empty() {
+            return Ok((place, columns, name.position));
+        }
+    }
+    let message = format!("missing FROM-clause entry for table \"{}\"", name.name);
+    Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
+        .with_cause(Cause::NoFromItem)
+        .at(name.position))
+}
+
+fn compound(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Typed, SqlError> {
+    let at = parts.first().map_or(0, |i| position(i.span));
+    let names: Vec<String> = parts.iter().map(fold).collect();
+    let (schema, relation, name) = match names.as_slice() {
+        [relation, name] => (None, relation, name),
+        [schema, relation, name] => (Some(schema.as_str()), relation, name),
+        [database, schema, relation, name] if database == qcx.session.database => {
+            (Some(schema.as_str()), relation, name)
+        }
+        _ => {
+            let message = format!(
+                "improper qualified name (too many dotted names): {}",
+                names.join(".")
+            );
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
-        let mut found: Option<(Place<'_>, usize)> = None;
-        for place in ctx.places() {
-            match found {
-                Some((first, _)) if self.stored || first.namespace != place.namespace => break,
-                Some(_) | None => {}
+    };
+    for place in ctx.places() {
+        let Place { ctx, level, .. } = place;
+        match ctx.scope.resolve_qualified(schema, relation, name) {
+            Ok(Some(index)) => {
+                if schema.is_none() {
+                    let unclear = variable::check_no_variable(qcx, relation, Some(name.as_str()));
+                    unclear.map_err(|e| e.at(at))?;
+                }
+                mention_column(qcx, ctx.scope, index, parts);
+                return Ok(plan_column(ctx, level, index, at));
             }
-            if let Some(column) = place.ctx.scope.column(&name).map_err(|e| e.at(at))?
-                && found.replace((place, column)).is_some()
+            Ok(None) => {}
+            Err(error) => {
+                let system = system_column::system_column_of(place, (schema, relation), name, at)?;
+                return system.ok_or_else(|| error.at(at));
+            }
+        }
+    }
+    if schema.is_none()
+        && let Some(value) = variable::variable(qcx, relation, Some(name.as_str()))?
+    {
+        return Ok(value.at(at));
+    }
+    let message = format!("missing FROM-clause entry for table \"{relation}\"");
+    Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
+        .with_cause(Cause::NoFromItem)
+        .at(at))
+}
+
+/// A left-deep chain of operators, without recursion into its left sides.
+fn binary_chain(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
+    let mut spine = vec![];
+    let mut first = expr;
+    while let Expr::BinaryOp { left, op, right } = first {
+        spine.push((left.as_ref(), op, right.as_ref()));
+        first = left;
+    }
+    let mut result: Option<Typed> = None;
+    for (left, op, right) in spine.into_iter().rev() {
+        let left_typed = match result.take() {
+            Some(typed) => typed,
+            None => match (op, left) {
+                // A row on the left of a comparison is compared field by field.
+                (op, left) if comparison_symbol(op).is_some() && are_rows(left, right) => {
+                    result = Some(special::row_comparison(qcx, ctx, left, op, right)?);
+                    continue;
+                }
+                (BinaryOperator::Overlaps, _) => {
+                    let at = operator_position(left, right, "overlaps");
+                    result = Some(special::overlaps(qcx, ctx, left, right, at)?);
+                    continue;
+                }
+                _ => plan_expr(qcx, ctx, left)?,
+            },
+        };
+        result = Some(binary_step(qcx, ctx, left_typed, left, op, right)?);
+    }
+    result.ok_or_else(SqlError::too_complex)
+}
+
+fn binary_step(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    left: Typed,
+    left_syntax: &Expr,
+    op: &BinaryOperator,
+    right: &Expr,
+) -> Result<Typed, SqlError> {
+    match op {
+        BinaryOperator::And => connective(qcx, "and", left, right, ctx),
+        BinaryOperator::Or => connective(qcx, "or", left, right, ctx),
+        BinaryOperator::Xor => Err(unsupported_feature("XOR")),
+        _ => {
+            let symbol = operator_symbol(op)?;
+            let right_typed = plan_expr(qcx, ctx, right)?;
+            let at = || operator_position(left_syntax, right, &symbol);
+            if let (SqlType::Record(l), SqlType::Record(r)) = (&left.ty, &right_typed.ty)
+                && l.len() != r.len()
+                && comparison_symbol(op).is_some()
             {
-                return Err(ambiguous_column(&name).at(at));
+                let message = "unequal number of entries in row expressions";
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at()));
             }
+            func::binary(&qcx.coercer(), &symbol, left, right_typed, 0).map_err(|e| e.at(at()))
         }
-        if let Some((place, column)) = found {
-            self.check_no_variable(&name, None).map_err(|e| e.at(at))?;
-            self.keep_column(ctx, place, column, ident);
-            self.mention_column(place.ctx.scope, column, std::slice::from_ref(ident));
-            return Ok(self.column(place.ctx, place.level, column, at));
+    }
+}
+
+fn connective(
+    qcx: &QueryContext<'_>,
+    name: &'static str,
+    left: Typed,
+    right: &Expr,
+    ctx: &Ctx<'_>,
+) -> Result<Typed, SqlError> {
+    let place = if name == "and" { "AND" } else { "OR" };
+    let at = left.position;
+    let left = qcx.coercer().boolean(left, place)?;
+    let right = boolean(qcx, ctx, right, place)?;
+    let terms = |side: HirScalar| match side {
+        HirScalar::Call { func, args, .. } if func.is(name) => args,
+        other => vec![other],
+    };
+    let mut args = terms(left);
+    args.extend(terms(right));
+    Ok(Typed::bool(HirScalar::call(name, args, SqlType::Bool)).at(at))
+}
+
+fn unary(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    op: UnaryOperator,
+    expr: &Expr,
+) -> Result<Typed, SqlError> {
+    let symbol = match op {
+        UnaryOperator::Not => {
+            let inner = boolean(qcx, ctx, expr, "NOT")?;
+            return Ok(Typed::bool(subquery::not_in(inner)));
         }
-        if let Some(value) = self.system_column(ctx, None, &name, at)? {
-            return Ok(value);
-        }
-        // A column of any enclosing query comes before a row.
-        for Place { ctx, level, .. } in ctx.places() {
-            match ctx.scope.whole_row(&name) {
-                Some(WholeRow::Value(index)) => return Ok(self.column(ctx, level, index, at)),
-                Some(WholeRow::Columns(columns)) => {
-                    self.mention_row(ctx.scope, &columns, ident);
-                    return self.whole_row(ctx, level, &columns, at);
-                }
-                None => {}
+        UnaryOperator::Minus => {
+            // The least integer has no positive counterpart.
+            if let Some(digits) = as_number(expr) {
+                return Ok(number(digits, true)?.at(position(expr.span())));
             }
+            "-"
         }
-        if let Some(value) = self.variable(&name, None)? {
-            return Ok(value.at(at));
-        }
-        if ident.quote_style.is_none()
-            && let Some(value) = self.bare_function(&name, at)?
-        {
-            return Ok(value);
-        }
-        system_column::refuse_in_definition(ctx, &name).map_err(|e| e.at(at))?;
-        let error = SqlError::new(
-            SqlState::UNDEFINED_COLUMN,
-            format!("column \"{name}\" does not exist"),
-        )
-        .at(at);
-        Err(match ctx.scope.suggestion(&name) {
-            Some(column) => error.with_hint(format!(
-                "Perhaps you meant to reference the column \"{column}\"."
-            )),
-            None => error,
-        })
-    }
+        UnaryOperator::Plus => "+",
+        UnaryOperator::BitwiseNot => "~",
+        UnaryOperator::PGSquareRoot => "|/",
+        UnaryOperator::PGCubeRoot => "||/",
+        UnaryOperator::PGAbs => "@",
+        other => return Err(unsupported_feature(format!("the operator {other}"))),
+    };
+    let typed = plan_expr(qcx, ctx, expr)?;
+    let at = typed.position.saturating_sub(symbol.len());
+    func::unary(&qcx.coercer(), symbol, typed, at)
+}
 
-    pub(super) fn column(&self, ctx: &Ctx<'_>, level: usize, index: usize, at: usize) -> Typed {
-        ctx.seen.borrow_mut().entry(index).or_insert(at);
-        let ty = ctx.scope.columns[index].ty.ty.clone();
-        Typed::new(HirScalar::Column(ColumnRef { level, index }), ty)
-            .named(ctx.scope.names_of(index))
-            .at(at)
+fn cast(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    expr: &Expr,
+    data_type: &DataType,
+) -> Result<Typed, SqlError> {
+    let declared = cast_target(qcx, data_type)?;
+    let to = declared.ty.clone();
+    // An array constructor takes its element type from the cast.
+    if let (Expr::Array(array), SqlType::Array(element)) = (expr, &to) {
+        let array = plan_array(qcx, ctx, array, Some(element))?;
+        let expr = domain::declared_value(qcx, array.expr, &declared)?;
+        return Ok(Typed { expr, ..array });
     }
+    let typed = match bits::bits_as_number(qcx, ctx, expr, &to)? {
+        Some(number) => number,
+        None => record::wanted(qcx, ctx, expr, &to, CastContext::Explicit)?,
+    };
+    let at = typed.position;
+    let expr = qcx.coercer().coerce(typed, &to, CastContext::Explicit)?;
+    let expr = domain::declared_value(qcx, expr, &declared)?;
+    Ok(Typed::new(expr, to).at(at))
+}
 
-    fn whole_row(
-        &self,
-        ctx: &Ctx<'_>,
-        level: usize,
-        columns: &[usize],
-        at: usize,
-    ) -> Result<Typed, SqlError> {
-        let fields: Vec<Typed> = columns
-            .iter()
-            .map(|c| self.column(ctx, level, *c, at))
-            .collect();
-        let names = columns.iter().zip(&fields);
-        let names = names.map(|(c, f)| (ctx.scope.columns[*c].name.clone(), f.names.clone()));
-        let names = FieldNames::new(names);
-        let row = record(fields)?.named(names.clone()).at(at);
-        let relation = columns
-            .first()
-            .and_then(|c| ctx.scope.columns[*c].relation.as_ref());
-        let Some(witness) = relation.and_then(|r| ctx.scope.witness(r)) else {
-            return Ok(row);
-        };
-        // Where an outer join found no row there is none, not one of NULLs.
-        let witness = self.column(ctx, level, witness, at).expr;
-        let expr = HirScalar::If {
-            cond: Box::new(HirScalar::call("is_null", vec![witness], SqlType::Bool)),
-            then: Box::new(HirScalar::null(row.ty.clone())),
-            els: Box::new(row.expr),
-        };
-        Ok(Typed::new(expr, row.ty).named(names).at(at))
-    }
-
-    /// The row of a FROM item, written as `name.*`.
-    pub(super) fn row_of(&self, ctx: &Ctx<'_>, name: &ObjectName) -> Result<Typed, SqlError> {
-        let (place, columns, at) = self.columns_of(ctx, name)?;
-        self.whole_row(place.ctx, place.level, &columns, at)
-    }
-
-    /// What `name.*` stands for in `ROW(...)`.
-    pub(super) fn fields_of(
-        &self,
-        ctx: &Ctx<'_>,
-        name: &ObjectName,
-    ) -> Result<Vec<Typed>, SqlError> {
-        let (place, columns, at) = self.columns_of(ctx, name)?;
-        let columns = columns.into_iter();
-        Ok(columns
-            .map(|index| self.column(place.ctx, place.level, index, at))
-            .collect())
-    }
-
-    /// As [`Self::find_columns`], for the item's row as a whole.
-    fn columns_of<'c>(
-        &self,
-        ctx: &'c Ctx<'c>,
-        written: &ObjectName,
-    ) -> Result<(Place<'c>, Vec<usize>, usize), SqlError> {
-        let (place, columns, at) = self.find_columns(ctx, written)?;
-        let scope = place.ctx.scope;
-        match written.0.as_slice() {
-            [ObjectNamePart::Identifier(ident)] => self.mention_row(scope, &columns, ident),
-            _ => (columns.iter()).for_each(|c| self.mention_column(scope, *c, &[])),
-        }
-        Ok((place, columns, at))
-    }
-
-    /// The columns of a FROM item, where they are found, and where the name stands.
-    pub(super) fn find_columns<'c>(
-        &self,
-        ctx: &'c Ctx<'c>,
-        written: &ObjectName,
-    ) -> Result<(Place<'c>, Vec<usize>, usize), SqlError> {
-        let name = Name::new(written)?;
-        for place in ctx.places() {
-            let scope = place.ctx.scope;
-            let columns = scope.of_relation(name.schema.as_deref(), &name.name);
-            if !columns.is_empty() {
-                return Ok((place, columns, name.position));
+fn case(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    operand: Option<&Expr>,
+    conditions: &[CaseWhen],
+    else_result: Option<&Expr>,
+) -> Result<Typed, SqlError> {
+    let operand = operand.map(|o| plan_expr(qcx, ctx, o)).transpose()?;
+    // An operand without a type is text in every comparison.
+    let operand = operand.map(|o| qcx.coercer().concrete(o)).transpose()?;
+    let mut operands = Operands::default();
+    let operand = operand.map(|operand| match conditions.len() {
+        1 => operand,
+        _ => operands.add_typed(operand),
+    });
+    let mut tests = vec![];
+    let mut results = vec![];
+    for CaseWhen { condition, result } in conditions {
+        tests.push(match &operand {
+            None => boolean(qcx, ctx, condition, "CASE/WHEN")?,
+            Some(operand) => {
+                let value = plan_expr(qcx, ctx, condition)?;
+                func::binary(&qcx.coercer(), "=", operand.clone(), value, 0)
+                    .map_err(|e| e.at(position(condition.span())))?
+                    .expr
             }
-        }
-        let message = format!("missing FROM-clause entry for table \"{}\"", name.name);
-        Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
-            .with_cause(Cause::NoFromItem)
-            .at(name.position))
-    }
-
-    fn compound(&self, ctx: &Ctx<'_>, parts: &[Ident]) -> Result<Typed, SqlError> {
-        let at = parts.first().map_or(0, |i| position(i.span));
-        let names: Vec<String> = parts.iter().map(fold).collect();
-        let (schema, relation, name) = match names.as_slice() {
-            [relation, name] => (None, relation, name),
-            [schema, relation, name] => (Some(schema.as_str()), relation, name),
-            [database, schema, relation, name] if database == self.session.database => {
-                (Some(schema.as_str()), relation, name)
-            }
-            _ => {
-                let message = format!(
-                    "improper qualified name (too many dotted names): {}",
-                    names.join(".")
-                );
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-            }
-        };
-        for place in ctx.places() {
-            let Place { ctx, level, .. } = place;
-            match ctx.scope.resolve_qualified(schema, relation, name) {
-                Ok(Some(index)) => {
-                    if schema.is_none() {
-                        let unclear = self.check_no_variable(relation, Some(name.as_str()));
-                        unclear.map_err(|e| e.at(at))?;
-                    }
-                    self.mention_column(ctx.scope, index, parts);
-                    return Ok(self.column(ctx, level, index, at));
-                }
-                Ok(None) => {}
-                Err(error) => {
-                    let system = self.system_column_of(place, (schema, relation), name, at)?;
-                    return system.ok_or_else(|| error.at(at));
-                }
-            }
-        }
-        if schema.is_none()
-            && let Some(value) = self.variable(relation, Some(name.as_str()))?
-        {
-            return Ok(value.at(at));
-        }
-        let message = format!("missing FROM-clause entry for table \"{relation}\"");
-        Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
-            .with_cause(Cause::NoFromItem)
-            .at(at))
-    }
-
-    /// A left-deep chain of operators, without recursion into its left sides.
-    fn binary_chain(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<Typed, SqlError> {
-        let mut spine = vec![];
-        let mut first = expr;
-        while let Expr::BinaryOp { left, op, right } = first {
-            spine.push((left.as_ref(), op, right.as_ref()));
-            first = left;
-        }
-        let mut result: Option<Typed> = None;
-        for (left, op, right) in spine.into_iter().rev() {
-            let left_typed = match result.take() {
-                Some(typed) => typed,
-                None => match (op, left) {
-                    // A row on the left of a comparison is compared field by field.
-                    (op, left) if comparison_symbol(op).is_some() && are_rows(left, right) => {
-                        result = Some(self.row_comparison(ctx, left, op, right)?);
-                        continue;
-                    }
-                    (BinaryOperator::Overlaps, _) => {
-                        let at = operator_position(left, right, "overlaps");
-                        result = Some(self.overlaps(ctx, left, right, at)?);
-                        continue;
-                    }
-                    _ => self.expr(ctx, left)?,
-                },
-            };
-            result = Some(self.binary_step(ctx, left_typed, left, op, right)?);
-        }
-        result.ok_or_else(SqlError::too_complex)
-    }
-
-    fn binary_step(
-        &self,
-        ctx: &Ctx<'_>,
-        left: Typed,
-        left_syntax: &Expr,
-        op: &BinaryOperator,
-        right: &Expr,
-    ) -> Result<Typed, SqlError> {
-        match op {
-            BinaryOperator::And => self.connective("and", left, right, ctx),
-            BinaryOperator::Or => self.connective("or", left, right, ctx),
-            BinaryOperator::Xor => Err(unsupported_feature("XOR")),
-            _ => {
-                let symbol = operator_symbol(op)?;
-                let right_typed = self.expr(ctx, right)?;
-                let at = || operator_position(left_syntax, right, &symbol);
-                if let (SqlType::Record(l), SqlType::Record(r)) = (&left.ty, &right_typed.ty)
-                    && l.len() != r.len()
-                    && comparison_symbol(op).is_some()
-                {
-                    let message = "unequal number of entries in row expressions";
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at()));
-                }
-                func::binary(&self.coercer(), &symbol, left, right_typed, 0).map_err(|e| e.at(at()))
-            }
-        }
-    }
-
-    fn connective(
-        &self,
-        name: &'static str,
-        left: Typed,
-        right: &Expr,
-        ctx: &Ctx<'_>,
-    ) -> Result<Typed, SqlError> {
-        let place = if name == "and" { "AND" } else { "OR" };
-        let at = left.position;
-        let left = self.coercer().boolean(left, place)?;
-        let right = self.boolean(ctx, right, place)?;
-        let terms = |side: HirScalar| match side {
-            HirScalar::Call { func, args, .. } if func.is(name) => args,
-            other => vec![other],
-        };
-        let mut args = terms(left);
-        args.extend(terms(right));
-        Ok(Typed::bool(HirScalar::call(name, args, SqlType::Bool)).at(at))
-    }
-
-    fn unary(&self, ctx: &Ctx<'_>, op: UnaryOperator, expr: &Expr) -> Result<Typed, SqlError> {
-        let symbol = match op {
-            UnaryOperator::Not => {
-                let inner = self.boolean(ctx, expr, "NOT")?;
-                return Ok(Typed::bool(subquery::not_in(inner)));
-            }
-            UnaryOperator::Minus => {
-                // The least integer has no positive counterpart.
-                if let Some(digits) = as_number(expr) {
-                    return Ok(number(digits, true)?.at(position(expr.span())));
-                }
-                "-"
-            }
-            UnaryOperator::Plus => "+",
-            UnaryOperator::BitwiseNot => "~",
-            UnaryOperator::PGSquareRoot => "|/",
-            UnaryOperator::PGCubeRoot => "||/",
-            UnaryOperator::PGAbs => "@",
-            other => return Err(unsupported_feature(format!("the operator {other}"))),
-        };
-        let typed = self.expr(ctx, expr)?;
-        let at = typed.position.saturating_sub(symbol.len());
-        func::unary(&self.coercer(), symbol, typed, at)
-    }
-
-    fn cast(&self, ctx: &Ctx<'_>, expr: &Expr, data_type: &DataType) -> Result<Typed, SqlError> {
-        let declared = self.cast_target(data_type)?;
-        let to = declared.ty.clone();
-        // An array constructor takes its element type from the cast.
-        if let (Expr::Array(array), SqlType::Array(element)) = (expr, &to) {
-            let array = self.array(ctx, array, Some(element))?;
-            let expr = self.declared_value(array.expr, &declared)?;
-            return Ok(Typed { expr, ..array });
-        }
-        let typed = match self.bits_as_number(ctx, expr, &to)? {
-            Some(number) => number,
-            None => self.wanted(ctx, expr, &to, CastContext::Explicit)?,
-        };
-        let at = typed.position;
-        let expr = self.coercer().coerce(typed, &to, CastContext::Explicit)?;
-        let expr = self.declared_value(expr, &declared)?;
-        Ok(Typed::new(expr, to).at(at))
-    }
-
-    fn case(
-        &self,
-        ctx: &Ctx<'_>,
-        operand: Option<&Expr>,
-        conditions: &[CaseWhen],
-        else_result: Option<&Expr>,
-    ) -> Result<Typed, SqlError> {
-        let operand = operand.map(|o| self.expr(ctx, o)).transpose()?;
-        // An operand without a type is text in every comparison.
-        let operand = operand.map(|o| self.coercer().concrete(o)).transpose()?;
-        let mut operands = Operands::default();
-        let operand = operand.map(|operand| match conditions.len() {
-            1 => operand,
-            _ => operands.add_typed(operand),
         });
-        let mut tests = vec![];
-        let mut results = vec![];
-        for CaseWhen { condition, result } in conditions {
-            tests.push(match &operand {
-                None => self.boolean(ctx, condition, "CASE/WHEN")?,
-                Some(operand) => {
-                    let value = self.expr(ctx, condition)?;
-                    func::binary(&self.coercer(), "=", operand.clone(), value, 0)
-                        .map_err(|e| e.at(position(condition.span())))?
-                        .expr
-                }
-            });
-            results.push(self.expr(ctx, result)?);
-        }
-        // PostgreSQL takes the ELSE branch first when it looks for the common type.
-        let otherwise = match else_result {
-            Some(expr) => self.expr(ctx, expr)?,
-            None => literal::unknown_null(),
+        results.push(plan_expr(qcx, ctx, result)?);
+    }
+    // PostgreSQL takes the ELSE branch first when it looks for the common type.
+    let otherwise = match else_result {
+        Some(expr) => plan_expr(qcx, ctx, expr)?,
+        None => literal::unknown_null(),
+    };
+    results.insert(0, otherwise);
+    let parts = tests.iter().chain(results.iter().map(|t| &t.expr));
+    refuse_table_functions(qcx, parts, "CASE")?;
+    let (mut results, ty) = qcx.coercer().unify(results, "CASE")?;
+    let mut value = results.remove(0);
+    for (test, result) in tests.into_iter().zip(results).rev() {
+        value = HirScalar::If {
+            cond: Box::new(test),
+            then: Box::new(result),
+            els: Box::new(value),
         };
-        results.insert(0, otherwise);
-        let parts = tests.iter().chain(results.iter().map(|t| &t.expr));
-        self.refuse_table_functions(parts, "CASE")?;
-        let (mut results, ty) = self.coercer().unify(results, "CASE")?;
-        let mut value = results.remove(0);
-        for (test, result) in tests.into_iter().zip(results).rev() {
-            value = HirScalar::If {
-                cond: Box::new(test),
-                then: Box::new(result),
-                els: Box::new(value),
+    }
+    Ok(Typed::new(operands.around(value, &ty), ty))
+}
+
+fn plan_array(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    array: &Array,
+    element: Option<&SqlType>,
+) -> Result<Typed, SqlError> {
+    let elements = array
+        .elem
+        .iter()
+        .map(|e| match e {
+            // Nested brackets make another dimension.
+            Expr::Array(inner) => plan_array(qcx, ctx, inner, element),
+            other => match element {
+                Some(ty) => record::wanted(qcx, ctx, other, ty, CastContext::Explicit),
+                None => plan_expr(qcx, ctx, other),
+            },
+        })
+        .collect::<Result<Vec<_>, _>>()?;
+    if elements.is_empty() && element.is_none() {
+        return Err(SqlError::new(
+            SqlState::INDETERMINATE_DATATYPE,
+            "cannot determine type of empty array",
+        )
+        .with_hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
+    }
+    let nested = elements
+        .first()
+        .is_some_and(|e| matches!(e.ty, SqlType::Array(_)));
+    // Rows with the same names keep them.
+    let names = elements.first().map(|e| e.names.clone());
+    let names = names.filter(|names| elements.iter().all(|e| e.names == *names));
+    let (args, ty) = match element {
+        Some(element) => {
+            let target = match nested {
+                true => element.clone().array_of(),
+                false => element.clone(),
             };
-        }
-        Ok(Typed::new(operands.around(value, &ty), ty))
-    }
-
-    fn array(
-        &self,
-        ctx: &Ctx<'_>,
-        array: &Array,
-        element: Option<&SqlType>,
-    ) -> Result<Typed, SqlError> {
-        let elements = array
-            .elem
-            .iter()
-            .map(|e| match e {
-                // Nested brackets make another dimension.
-                Expr::Array(inner) => self.array(ctx, inner, element),
-                other => match element {
-                    Some(ty) => self.wanted(ctx, other, ty, CastContext::Explicit),
-                    None => self.expr(ctx, other),
-                },
-            })
-            .collect::<Result<Vec<_>, _>>()?;
-        if elements.is_empty() && element.is_none() {
-            return Err(SqlError::new(
-                SqlState::INDETERMINATE_DATATYPE,
-                "cannot determine type of empty array",
-            )
-            .with_hint("Explicitly cast to the desired type, for example ARRAY[]::integer[]."));
-        }
-        let nested = elements
-            .first()
-            .is_some_and(|e| matches!(e.ty, SqlType::Array(_)));
-        // Rows with the same names keep them.
-        let names = elements.first().map(|e| e.names.clone());
-        let names = names.filter(|names| elements.iter().all(|e| e.names == *names));
-        let (args, ty) = match element {
-            Some(element) => {
-                let target = match nested {
-                    true => element.clone().array_of(),
-                    false => element.clone(),
-                };
-                let mut args = vec![];
-                for e in elements {
-                    args.push(self.coercer().coerce(e, &target, CastContext::Explicit)?);
-                }
-                (args, element.clone())
+            let mut args = vec![];
+            for e in elements {
+                args.push(qcx.coercer().coerce(e, &target, CastContext::Explicit)?);
             }
-            None => {
-                let (args, ty) = self.coercer().unify(elements, "ARRAY")?;
-                let ty = match ty {
-                    SqlType::Array(inner) => *inner,
-                    other => other,
-                };
-                (args, ty)
-            }
-        };
-        let array = cast::call("make_array", args, ty.clone().array_of())?;
-        let array = Typed::new(self.coercer().fold(array)?, ty.array_of());
-        Ok(array.named(names.unwrap_or_default()))
-    }
+            (args, element.clone())
+        }
+        None => {
+            let (args, ty) = qcx.coercer().unify(elements, "ARRAY")?;
+            let ty = match ty {
+                SqlType::Array(inner) => *inner,
+                other => other,
+            };
+            (args, ty)
+        }
+    };
+    let array = cast::call("make_array", args, ty.clone().array_of())?;
+    let array = Typed::new(qcx.coercer().fold(array)?, ty.array_of());
+    Ok(array.named(names.unwrap_or_default()))
+}
 
-    /// `ROW(...)` or `(a, b)`.
-    pub(super) fn row(&self, ctx: &Ctx<'_>, fields: &[Expr]) -> Result<Typed, SqlError> {
-        let mut typed = vec![];
-        for field in self.expanded(ctx, fields)? {
-            typed.push(self.coercer().concrete(field)?);
-        }
-        record(typed)
+/// `ROW(...)` or `(a, b)`.
+pub(super) fn row(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    fields: &[Expr],
+) -> Result<Typed, SqlError> {
+    let mut typed = vec![];
+    for field in record::expanded(qcx, ctx, fields)? {
+        typed.push(qcx.coercer().concrete(field)?);
     }
+    record(typed)
+}
 
-    /// Subscripts and fields.
-    pub(super) fn access(
-        &self,
-        ctx: &Ctx<'_>,
-        root: &Expr,
-        chain: &[AccessExpr],
-    ) -> Result<Typed, SqlError> {
-        // `a.b[1]` comes as a chain of `.b` and `[1]` on `a`.
-        let mut idents = match root {
-            Expr::Identifier(ident) => vec![ident.clone()],
-            Expr::CompoundIdentifier(parts) => parts.clone(),
-            _ => vec![],
-        };
-        let mut rest = chain;
-        if !idents.is_empty() {
-            while let Some((AccessExpr::Dot(Expr::Identifier(ident)), tail)) = rest.split_first() {
-                idents.push(ident.clone());
-                rest = tail;
-            }
+/// Subscripts and fields.
+pub(super) fn access(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    root: &Expr,
+    chain: &[AccessExpr],
+) -> Result<Typed, SqlError> {
+    // `a.b[1]` comes as a chain of `.b` and `[1]` on `a`.
+    let mut idents = match root {
+        Expr::Identifier(ident) => vec![ident.clone()],
+        Expr::CompoundIdentifier(parts) => parts.clone(),
+        _ => vec![],
+    };
+    let mut rest = chain;
+    if !idents.is_empty() {
+        while let Some((AccessExpr::Dot(Expr::Identifier(ident)), tail)) = rest.split_first() {
+            idents.push(ident.clone());
+            rest = tail;
         }
-        let mut value = match idents.as_slice() {
-            [] => self.expr(ctx, root)?,
-            [ident] => self.identifier(ctx, ident)?,
-            parts => self.compound(ctx, parts)?,
-        };
-        if let Some(part) = self.json_part(ctx, &value, rest)? {
-            return Ok(part);
-        }
-        let mut subscripts = vec![];
-        for (i, step) in rest.iter().enumerate() {
-            match step {
-                AccessExpr::Dot(Expr::Identifier(field)) => {
-                    value = subscripted(value, std::mem::take(&mut subscripts))?;
-                    self.mention_field(&value.ty, field);
-                    value = record::field(value, field, root)?;
-                    if let Some(part) = self.json_part(ctx, &value, &rest[i + 1..])? {
-                        return Ok(part);
-                    }
-                }
-                AccessExpr::Subscript(subscript) => {
-                    subscripts.push(self.array_part(ctx, subscript)?);
-                }
-                AccessExpr::Dot(field) => {
-                    let message = format!(
-                        "column notation .{field} applied to type {}, which is not a composite type",
-                        value.ty.base_name()
-                    );
-                    return Err(
-                        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position)
-                    );
+    }
+    let mut value = match idents.as_slice() {
+        [] => plan_expr(qcx, ctx, root)?,
+        [ident] => identifier(qcx, ctx, ident)?,
+        parts => compound(qcx, ctx, parts)?,
+    };
+    if let Some(part) = json::json_part(qcx, ctx, &value, rest)? {
+        return Ok(part);
+    }
+    let mut subscripts = vec![];
+    for (i, step) in rest.iter().enumerate() {
+        match step {
+            AccessExpr::Dot(Expr::Identifier(field)) => {
+                value = subscripted(value, std::mem::take(&mut subscripts))?;
+                mention_field(qcx, &value.ty, field);
+                value = record::field(value, field, root)?;
+                if let Some(part) = json::json_part(qcx, ctx, &value, &rest[i + 1..])? {
+                    return Ok(part);
                 }
             }
+            AccessExpr::Subscript(subscript) => {
+                subscripts.push(array::array_part(qcx, ctx, subscript)?);
+            }
+            AccessExpr::Dot(field) => {
+                let message = format!(
+                    "column notation .{field} applied to type {}, which is not a composite type",
+                    value.ty.base_name()
+                );
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
+            }
         }
-        subscripted(value, subscripts)
     }
+    subscripted(value, subscripts)
+}
 
-    fn collate(
-        &self,
-        ctx: &Ctx<'_>,
-        expr: &Expr,
-        collation: &syntax::ast::sql::ObjectName,
-    ) -> Result<Typed, SqlError> {
-        // All of them compare by bytes here.
-        match known_collation(collation) {
-            Ok(_) => self.expr(ctx, expr),
-            Err(error) => Err(error.without_position().at(position_after(expr))),
-        }
+fn collate(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    expr: &Expr,
+    collation: &syntax::ast::sql::ObjectName,
+) -> Result<Typed, SqlError> {
+    // All of them compare by bytes here.
+    match known_collation(collation) {
+        Ok(_) => plan_expr(qcx, ctx, expr),
+        Err(error) => Err(error.without_position().at(position_after(expr))),
     }
 }
 

@@ -1,13 +1,22 @@
 //! FROM: relations, derived tables, joins.
 
-mod any_time;
+pub(crate) mod any_time;
 pub(super) mod rows_from;
 
 use super::order::view_order;
-use super::{Ctx, Env, NameUse, Nearest, QueryPlanner};
+use super::{Ctx, Env, NameUse, Nearest, QueryContext};
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
 use crate::names::Relation;
+use crate::query::expr::plan_expr;
+use crate::query::mentions::keep::keep_natural;
+use crate::query::mentions::{aliased_join, mention_column, mention_relation};
+use crate::query::needs::{self, note_read};
+use crate::query::order::input::as_source;
+use crate::query::with::recursive::with_query;
+use crate::query::with::statement_cte;
+use crate::query::{concrete_outputs, plan_query};
 use crate::scope::{RelationName, Scope, ScopeColumn, TABLEOID, ascending};
+use crate::session::SessionView;
 use crate::types::coerce::Typed;
 use crate::types::scale;
 use catalog::{ItemKind, is_dropped};
@@ -29,511 +38,506 @@ pub(super) struct Item {
     pub lateral: bool,
 }
 
-impl QueryPlanner<'_> {
-    pub(super) fn from(
-        &self,
-        from: &[TableWithJoins],
-        env: Env<'_>,
-    ) -> Result<(Hir, Scope), SqlError> {
-        // Each item nests the tree one level deeper.
-        if from.len() > syntax::parse::lex::depth::CHAIN_MAX {
-            return Err(SqlError::too_complex());
-        }
-        let mut result: Option<(Hir, Scope)> = None;
-        for tree in from {
-            result = Some(match result {
-                None => self.join_tree(tree, env)?,
-                Some((hir, scope)) => {
-                    let item = self.tree_item(tree, &scope, env)?;
-                    check_duplicates(&scope, &item.scope)?;
-                    let joined = Hir::Join {
-                        left: Box::new(hir),
-                        right: Box::new(item.hir),
-                        on: vec![],
-                        kind: JoinKind::Inner,
-                        lateral: item.lateral,
-                    };
-                    (joined, scope.concat(item.scope))
-                }
-            });
-        }
-        Ok(result.unwrap_or_else(|| (Hir::unit(), Scope::default())))
+pub(super) fn from(
+    qcx: &QueryContext<'_>,
+    from: &[TableWithJoins],
+    env: Env<'_>,
+) -> Result<(Hir, Scope), SqlError> {
+    // Each item nests the tree one level deeper.
+    if from.len() > syntax::parse::lex::depth::CHAIN_MAX {
+        return Err(SqlError::too_complex());
     }
-
-    /// A later item of a comma list, or joins in parentheses to the right of others: LATERAL items in it may refer to `left`.
-    fn tree_item(
-        &self,
-        tree: &TableWithJoins,
-        left: &Scope,
-        env: Env<'_>,
-    ) -> Result<Item, SqlError> {
-        if tree.joins.is_empty() {
-            return self.factor(&tree.relation, Some(left), env);
-        }
-        let ctx = Ctx::new(left, env, "FROM");
-        let inner = Env {
-            nearest: Nearest::Beside,
-            ..Env::inside(&ctx)
-        };
-        let (mut hir, scope) = self.join_tree(tree, inner)?;
-        let lateral = hir.outer_columns().iter().any(|c| c.level == 1);
-        if !lateral {
-            // A join like any other: no scope lies between its sides.
-            hir.map_outer_columns(&mut |c| ColumnRef {
-                level: c.level - 1,
-                index: c.index,
-            });
-        }
-        Ok(Item {
-            hir,
-            scope,
-            lateral,
-        })
-    }
-
-    pub(super) fn join_tree(
-        &self,
-        tree: &TableWithJoins,
-        env: Env<'_>,
-    ) -> Result<(Hir, Scope), SqlError> {
-        self.nested(|| {
-            let first = self.factor(&tree.relation, None, env)?;
-            let (mut hir, mut scope) = (first.hir, first.scope);
-            for join in &tree.joins {
-                (hir, scope) = self.join(hir, scope, join, env)?;
-            }
-            Ok((hir, scope))
-        })
-    }
-
-    fn join(
-        &self,
-        left: Hir,
-        left_scope: Scope,
-        join: &Join,
-        env: Env<'_>,
-    ) -> Result<(Hir, Scope), SqlError> {
-        let (kind, constraint) = match &join.join_operator {
-            JoinOperator::Join(c) | JoinOperator::Inner(c) => (JoinKind::Inner, c),
-            JoinOperator::CrossJoin(JoinConstraint::None) => {
-                (JoinKind::Inner, &JoinConstraint::None)
-            }
-            JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinKind::Left, c),
-            JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinKind::Right, c),
-            JoinOperator::FullOuter(c) => (JoinKind::Full, c),
-            _ => return Err(unsupported_feature("this kind of JOIN")),
-        };
-        let is_cross = matches!(join.join_operator, JoinOperator::CrossJoin(_));
-        if matches!(constraint, JoinConstraint::None) && !is_cross {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "JOIN needs ON, USING or NATURAL",
-            ));
-        }
-        let mut right = self.factor(&join.relation, Some(&left_scope), env)?;
-        check_duplicates(&left_scope, &right.scope)?;
-        let (mut left, mut left_scope) = (left, left_scope);
-        if matches!(kind, JoinKind::Left | JoinKind::Full) {
-            (right.hir, right.scope) = witnessed(right.hir, right.scope);
-        }
-        if matches!(kind, JoinKind::Right | JoinKind::Full) {
-            (left, left_scope) = witnessed(left, left_scope);
-        }
-        let shared = match constraint {
-            JoinConstraint::Using(names) => {
-                let mut columns = vec![];
-                for name in names {
-                    columns.push(using_name(name)?);
-                }
-                Some(columns)
-            }
-            JoinConstraint::Natural => {
-                let names = common_names(&left_scope, &right.scope);
-                self.keep_natural(&join.relation, &names);
-                Some(names)
-            }
-            JoinConstraint::On(_) | JoinConstraint::None => None,
-        };
-        let both = left_scope.clone().concat(right.scope.clone());
-        let on = match (constraint, &shared) {
-            (JoinConstraint::On(expr), _) => self.on_condition(expr, &both, env)?,
-            (_, Some(names)) => self.using_condition(names, &left_scope, &right.scope)?,
-            (_, None) => vec![],
-        };
-        let hir = Hir::Join {
-            left: Box::new(left),
-            right: Box::new(right.hir),
-            on,
-            kind,
-            lateral: right.lateral,
-        };
-        let left_arity = left_scope.columns.len();
-        let mut scope = both;
-        let (left_null, right_null) = match kind {
-            JoinKind::Inner => (false, false),
-            JoinKind::Left => (false, true),
-            JoinKind::Right => (true, false),
-            JoinKind::Full => (true, true),
-        };
-        for (i, column) in scope.columns.iter_mut().enumerate() {
-            column.ty.nullable |= if i < left_arity {
-                left_null
-            } else {
-                right_null
-            };
-        }
-        match shared {
-            None => Ok((hir, scope)),
-            Some(names) => self.merge_columns(hir, scope, left_arity, &names, kind),
-        }
-    }
-
-    fn on_condition(
-        &self,
-        expr: &Expr,
-        both: &Scope,
-        env: Env<'_>,
-    ) -> Result<Vec<HirScalar>, SqlError> {
-        let ctx = Ctx::new(both, env.without_items(), "JOIN/ON");
-        let typed = self.expr(&ctx, expr)?;
-        Ok(self.coercer().boolean(typed, "JOIN/ON")?.into_conjuncts())
-    }
-
-    fn using_condition(
-        &self,
-        names: &[(String, usize)],
-        left: &Scope,
-        right: &Scope,
-    ) -> Result<Vec<HirScalar>, SqlError> {
-        let mut on = vec![];
-        for (name, at) in names {
-            let (l, r) = (
-                using_column(left, name, "left", *at)?,
-                using_column(right, name, "right", *at)?,
-            );
-            self.mention_column(left, l, &[]);
-            self.mention_column(right, r, &[]);
-            let typed = |i: usize, offset: usize, scope: &Scope| {
-                Typed::new(
-                    HirScalar::column(i + offset),
-                    scope.columns[i].ty.ty.clone(),
-                )
-            };
-            let offset = left.columns.len();
-            let equal = crate::func::binary(
-                &self.coercer(),
-                "=",
-                typed(l, 0, left),
-                typed(r, offset, right),
-                *at,
-            )?;
-            on.push(equal.expr);
-        }
-        Ok(on)
-    }
-
-    /// The columns of USING first, once each; the second of each pair stays reachable by its qualified name.
-    fn merge_columns(
-        &self,
-        hir: Hir,
-        mut scope: Scope,
-        left_arity: usize,
-        names: &[(String, usize)],
-        kind: JoinKind,
-    ) -> Result<(Hir, Scope), SqlError> {
-        let arity = scope.columns.len();
-        let mut merged = vec![];
-        let mut scalars = vec![];
-        for (name, at) in names {
-            let find = |range: std::ops::Range<usize>| {
-                range
-                    .into_iter()
-                    .find(|i| scope.columns[*i].name == *name && !scope.columns[*i].hidden)
-            };
-            let (Some(l), Some(r)) = (find(0..left_arity), find(left_arity..arity)) else {
-                continue;
-            };
-            let typed = |i: usize| Typed::new(HirScalar::column(i), scope.columns[i].ty.ty.clone());
-            let (mut args, ty) = self
-                .coercer()
-                .unify(vec![typed(l), typed(r)], "JOIN/USING")
-                .map_err(|e| e.at(*at))?;
-            // The column that has a value in every row, if it is of the common type; of equal ones either.
-            let is_common = |i: &usize| scope.columns[*i].ty.ty.same_base(&ty);
-            let (plain, value) = match kind {
-                JoinKind::Inner => ([l, r].into_iter().find(is_common), args.remove(0)),
-                JoinKind::Left => (Some(l).filter(is_common), args.remove(0)),
-                JoinKind::Right => (Some(r).filter(is_common), args.remove(1)),
-                JoinKind::Full => (None, HirScalar::call("coalesce", args, ty.clone())),
-            };
-            scope.columns[l].hidden = plain != Some(l);
-            scope.columns[r].hidden = plain != Some(r);
-            merged.push(plain.unwrap_or(arity + scalars.len()));
-            if plain.is_none() {
-                // It is a cast of one side's column, so GROUP BY of that column allows it.
-                let source = match kind {
-                    JoinKind::Inner | JoinKind::Left => Some(l),
-                    JoinKind::Right => Some(r),
-                    JoinKind::Full => None,
+    let mut result: Option<(Hir, Scope)> = None;
+    for tree in from {
+        result = Some(match result {
+            None => join_tree(qcx, tree, env)?,
+            Some((hir, scope)) => {
+                let item = tree_item(qcx, tree, &scope, env)?;
+                check_duplicates(&scope, &item.scope)?;
+                let joined = Hir::Join {
+                    left: Box::new(hir),
+                    right: Box::new(item.hir),
+                    on: vec![],
+                    kind: JoinKind::Inner,
+                    lateral: item.lateral,
                 };
-                let cast = arity + scalars.len();
-                scope
-                    .determined
-                    .extend(source.map(|c| (vec![c], vec![cast])));
-                scalars.push((value, name.clone(), ty));
+                (joined, scope.concat(item.scope))
             }
-        }
-        let mut exprs = vec![];
-        for (expr, name, ty) in scalars {
-            exprs.push(expr);
-            scope.columns.push(ScopeColumn {
-                relation: None,
-                name,
-                ty: ty.nullable(true),
-                scale: None,
-                origin: None,
-                hidden: false,
-                is_function_result: false,
-            });
-        }
-        let total = arity + exprs.len();
-        let rest = (0..total).filter(|i| !merged.contains(i));
-        let outputs: Vec<usize> = merged.iter().copied().chain(rest).collect();
-        Ok((
-            hir.map(exprs).project(outputs.clone()),
-            scope.project(&outputs),
-        ))
+        });
     }
+    Ok(result.unwrap_or_else(|| (Hir::unit(), Scope::default())))
+}
 
-    /// One FROM item. `left` are the items before it in the same join.
-    fn factor(
-        &self,
-        factor: &TableFactor,
-        left: Option<&Scope>,
-        env: Env<'_>,
-    ) -> Result<Item, SqlError> {
-        // Rows that will be sorted by the left side's order keep their own within it.
-        let outside = self.keeps_order.get();
-        let is_sorted = left.is_some_and(|left| !left.order.is_empty());
-        self.keeps_order.set(outside || is_sorted);
-        let item = self.item(factor, left, env);
-        self.keeps_order.set(outside);
-        item
+/// A later item of a comma list, or joins in parentheses to the right of others: LATERAL items in it may refer to `left`.
+fn tree_item(
+    qcx: &QueryContext<'_>,
+    tree: &TableWithJoins,
+    left: &Scope,
+    env: Env<'_>,
+) -> Result<Item, SqlError> {
+    if tree.joins.is_empty() {
+        return factor(qcx, &tree.relation, Some(left), env);
     }
+    let ctx = Ctx::new(left, env, "FROM");
+    let inner = Env {
+        nearest: Nearest::Beside,
+        ..Env::inside(&ctx)
+    };
+    let (mut hir, scope) = join_tree(qcx, tree, inner)?;
+    let lateral = hir.outer_columns().iter().any(|c| c.level == 1);
+    if !lateral {
+        // A join like any other: no scope lies between its sides.
+        hir.map_outer_columns(&mut |c| ColumnRef {
+            level: c.level - 1,
+            index: c.index,
+        });
+    }
+    Ok(Item {
+        hir,
+        scope,
+        lateral,
+    })
+}
 
-    fn item(
-        &self,
-        factor: &TableFactor,
-        left: Option<&Scope>,
-        env: Env<'_>,
-    ) -> Result<Item, SqlError> {
-        match factor {
-            TableFactor::Table {
-                name,
-                alias,
-                args: None,
-                with_ordinality: false,
-                version: None,
-                sample: None,
-                ..
-            } => {
-                let name = Name::new(name)?;
-                let (hir, scope) = self.named_relation(&name, env)?;
+pub(super) fn join_tree(
+    qcx: &QueryContext<'_>,
+    tree: &TableWithJoins,
+    env: Env<'_>,
+) -> Result<(Hir, Scope), SqlError> {
+    qcx.nested(|| {
+        let first = factor(qcx, &tree.relation, None, env)?;
+        let (mut hir, mut scope) = (first.hir, first.scope);
+        for join in &tree.joins {
+            (hir, scope) = plan_join(qcx, hir, scope, join, env)?;
+        }
+        Ok((hir, scope))
+    })
+}
+
+fn plan_join(
+    qcx: &QueryContext<'_>,
+    left: Hir,
+    left_scope: Scope,
+    join: &Join,
+    env: Env<'_>,
+) -> Result<(Hir, Scope), SqlError> {
+    let (kind, constraint) = match &join.join_operator {
+        JoinOperator::Join(c) | JoinOperator::Inner(c) => (JoinKind::Inner, c),
+        JoinOperator::CrossJoin(JoinConstraint::None) => (JoinKind::Inner, &JoinConstraint::None),
+        JoinOperator::Left(c) | JoinOperator::LeftOuter(c) => (JoinKind::Left, c),
+        JoinOperator::Right(c) | JoinOperator::RightOuter(c) => (JoinKind::Right, c),
+        JoinOperator::FullOuter(c) => (JoinKind::Full, c),
+        _ => return Err(unsupported_feature("this kind of JOIN")),
+    };
+    let is_cross = matches!(join.join_operator, JoinOperator::CrossJoin(_));
+    if matches!(constraint, JoinConstraint::None) && !is_cross {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "JOIN needs ON, USING or NATURAL",
+        ));
+    }
+    let mut right = factor(qcx, &join.relation, Some(&left_scope), env)?;
+    check_duplicates(&left_scope, &right.scope)?;
+    let (mut left, mut left_scope) = (left, left_scope);
+    if matches!(kind, JoinKind::Left | JoinKind::Full) {
+        (right.hir, right.scope) = witnessed(right.hir, right.scope);
+    }
+    if matches!(kind, JoinKind::Right | JoinKind::Full) {
+        (left, left_scope) = witnessed(left, left_scope);
+    }
+    let shared = match constraint {
+        JoinConstraint::Using(names) => {
+            let mut columns = vec![];
+            for name in names {
+                columns.push(using_name(name)?);
+            }
+            Some(columns)
+        }
+        JoinConstraint::Natural => {
+            let names = common_names(&left_scope, &right.scope);
+            keep_natural(qcx, &join.relation, &names);
+            Some(names)
+        }
+        JoinConstraint::On(_) | JoinConstraint::None => None,
+    };
+    let both = left_scope.clone().concat(right.scope.clone());
+    let on = match (constraint, &shared) {
+        (JoinConstraint::On(expr), _) => on_condition(qcx, expr, &both, env)?,
+        (_, Some(names)) => using_condition(qcx, names, &left_scope, &right.scope)?,
+        (_, None) => vec![],
+    };
+    let hir = Hir::Join {
+        left: Box::new(left),
+        right: Box::new(right.hir),
+        on,
+        kind,
+        lateral: right.lateral,
+    };
+    let left_arity = left_scope.columns.len();
+    let mut scope = both;
+    let (left_null, right_null) = match kind {
+        JoinKind::Inner => (false, false),
+        JoinKind::Left => (false, true),
+        JoinKind::Right => (true, false),
+        JoinKind::Full => (true, true),
+    };
+    for (i, column) in scope.columns.iter_mut().enumerate() {
+        column.ty.nullable |= if i < left_arity {
+            left_null
+        } else {
+            right_null
+        };
+    }
+    match shared {
+        None => Ok((hir, scope)),
+        Some(names) => merge_columns(qcx, hir, scope, left_arity, &names, kind),
+    }
+}
+
+fn on_condition(
+    qcx: &QueryContext<'_>,
+    expr: &Expr,
+    both: &Scope,
+    env: Env<'_>,
+) -> Result<Vec<HirScalar>, SqlError> {
+    let ctx = Ctx::new(both, env.without_items(), "JOIN/ON");
+    let typed = plan_expr(qcx, &ctx, expr)?;
+    Ok(qcx.coercer().boolean(typed, "JOIN/ON")?.into_conjuncts())
+}
+
+fn using_condition(
+    qcx: &QueryContext<'_>,
+    names: &[(String, usize)],
+    left: &Scope,
+    right: &Scope,
+) -> Result<Vec<HirScalar>, SqlError> {
+    let mut on = vec![];
+    for (name, at) in names {
+        let (l, r) = (
+            using_column(left, name, "left", *at)?,
+            using_column(right, name, "right", *at)?,
+        );
+        mention_column(qcx, left, l, &[]);
+        mention_column(qcx, right, r, &[]);
+        let typed = |i: usize, offset: usize, scope: &Scope| {
+            Typed::new(
+                HirScalar::column(i + offset),
+                scope.columns[i].ty.ty.clone(),
+            )
+        };
+        let offset = left.columns.len();
+        let equal = crate::func::binary(
+            &qcx.coercer(),
+            "=",
+            typed(l, 0, left),
+            typed(r, offset, right),
+            *at,
+        )?;
+        on.push(equal.expr);
+    }
+    Ok(on)
+}
+
+/// The columns of USING first, once each; the second of each pair stays reachable by its qualified name.
+fn merge_columns(
+    qcx: &QueryContext<'_>,
+    hir: Hir,
+    mut scope: Scope,
+    left_arity: usize,
+    names: &[(String, usize)],
+    kind: JoinKind,
+) -> Result<(Hir, Scope), SqlError> {
+    let arity = scope.columns.len();
+    let mut merged = vec![];
+    let mut scalars = vec![];
+    for (name, at) in names {
+        let find = |range: std::ops::Range<usize>| {
+            range
+                .into_iter()
+                .find(|i| scope.columns[*i].name == *name && !scope.columns[*i].hidden)
+        };
+        let (Some(l), Some(r)) = (find(0..left_arity), find(left_arity..arity)) else {
+            continue;
+        };
+        let typed = |i: usize| Typed::new(HirScalar::column(i), scope.columns[i].ty.ty.clone());
+        let (mut args, ty) = qcx
+            .coercer()
+            .unify(vec![typed(l), typed(r)], "JOIN/USING")
+            .map_err(|e| e.at(*at))?;
+        // The column that has a value in every row, if it is of the common type; of equal ones either.
+        let is_common = |i: &usize| scope.columns[*i].ty.ty.same_base(&ty);
+        let (plain, value) = match kind {
+            JoinKind::Inner => ([l, r].into_iter().find(is_common), args.remove(0)),
+            JoinKind::Left => (Some(l).filter(is_common), args.remove(0)),
+            JoinKind::Right => (Some(r).filter(is_common), args.remove(1)),
+            JoinKind::Full => (None, HirScalar::call("coalesce", args, ty.clone())),
+        };
+        scope.columns[l].hidden = plain != Some(l);
+        scope.columns[r].hidden = plain != Some(r);
+        merged.push(plain.unwrap_or(arity + scalars.len()));
+        if plain.is_none() {
+            // It is a cast of one side's column, so GROUP BY of that column allows it.
+            let source = match kind {
+                JoinKind::Inner | JoinKind::Left => Some(l),
+                JoinKind::Right => Some(r),
+                JoinKind::Full => None,
+            };
+            let cast = arity + scalars.len();
+            scope
+                .determined
+                .extend(source.map(|c| (vec![c], vec![cast])));
+            scalars.push((value, name.clone(), ty));
+        }
+    }
+    let mut exprs = vec![];
+    for (expr, name, ty) in scalars {
+        exprs.push(expr);
+        scope.columns.push(ScopeColumn {
+            relation: None,
+            name,
+            ty: ty.nullable(true),
+            scale: None,
+            origin: None,
+            hidden: false,
+            is_function_result: false,
+        });
+    }
+    let total = arity + exprs.len();
+    let rest = (0..total).filter(|i| !merged.contains(i));
+    let outputs: Vec<usize> = merged.iter().copied().chain(rest).collect();
+    Ok((
+        hir.map(exprs).project(outputs.clone()),
+        scope.project(&outputs),
+    ))
+}
+
+/// One FROM item. `left` are the items before it in the same join.
+fn factor(
+    qcx: &QueryContext<'_>,
+    factor: &TableFactor,
+    left: Option<&Scope>,
+    env: Env<'_>,
+) -> Result<Item, SqlError> {
+    // Rows that will be sorted by the left side's order keep their own within it.
+    let outside = qcx.keeps_order.get();
+    let is_sorted = left.is_some_and(|left| !left.order.is_empty());
+    qcx.keeps_order.set(outside || is_sorted);
+    let item = item(qcx, factor, left, env);
+    qcx.keeps_order.set(outside);
+    item
+}
+
+fn item(
+    qcx: &QueryContext<'_>,
+    factor: &TableFactor,
+    left: Option<&Scope>,
+    env: Env<'_>,
+) -> Result<Item, SqlError> {
+    match factor {
+        TableFactor::Table {
+            name,
+            alias,
+            args: None,
+            with_ordinality: false,
+            version: None,
+            sample: None,
+            ..
+        } => {
+            let name = Name::new(name)?;
+            let (hir, scope) = named_relation(qcx, &name, env)?;
+            let scope = match alias {
+                Some(alias) => {
+                    let table = scope.tables.first().map(|(_, id)| *id);
+                    let mut scope = alias_scope(scope, alias)?;
+                    let relation = scope.columns.first().and_then(|c| c.relation.clone());
+                    scope.tables = relation.into_iter().zip(table).collect();
+                    scope
+                }
+                None => scope,
+            };
+            if !matches!(hir, Hir::LocalGet { .. }) {
+                mention_relation(qcx, &name, &scope, alias.as_ref());
+            }
+            Ok(Item {
+                hir,
+                scope,
+                lateral: false,
+            })
+        }
+        TableFactor::Table {
+            name,
+            alias,
+            args: Some(args),
+            with_ordinality,
+            ..
+        } => {
+            let calls = rows_from::written(name, &args.args)?;
+            rows_from::function_item(qcx, calls, *with_ordinality, alias.as_ref(), left, env)
+        }
+        TableFactor::Function {
+            name,
+            args,
+            with_ordinality,
+            alias,
+            ..
+        } => {
+            let calls = rows_from::written(name, args)?;
+            rows_from::function_item(qcx, calls, *with_ordinality, alias.as_ref(), left, env)
+        }
+        TableFactor::UNNEST {
+            alias,
+            array_exprs,
+            with_ordinality,
+            ..
+        } => {
+            let calls = rows_from::unnest(array_exprs);
+            rows_from::function_item(qcx, calls, *with_ordinality, alias.as_ref(), left, env)
+        }
+        TableFactor::Derived {
+            lateral,
+            subquery,
+            alias,
+            sample: None,
+        } => {
+            let (left, env) = match lateral {
+                true => (left, env),
+                false => (None, env.without_items()),
+            };
+            let in_order = qcx.keeps_order.get();
+            in_lateral(left, env, |env, lateral| {
+                let planned = plan_query(qcx, subquery, env, in_order)?;
+                let planned = concrete_outputs(qcx, planned)?;
+                let (hir, scope) = as_source(planned)?;
+                // PostgreSQL asks for a name until version 15.
                 let scope = match alias {
-                    Some(alias) => {
-                        let table = scope.tables.first().map(|(_, id)| *id);
-                        let mut scope = alias_scope(scope, alias)?;
-                        let relation = scope.columns.first().and_then(|c| c.relation.clone());
-                        scope.tables = relation.into_iter().zip(table).collect();
-                        scope
-                    }
+                    Some(alias) => alias_scope(scope, alias)?,
                     None => scope,
                 };
-                if !matches!(hir, Hir::LocalGet { .. }) {
-                    self.mention_relation(&name, &scope, alias.as_ref());
-                }
                 Ok(Item {
                     hir,
                     scope,
-                    lateral: false,
+                    lateral,
                 })
-            }
-            TableFactor::Table {
-                name,
-                alias,
-                args: Some(args),
-                with_ordinality,
-                ..
-            } => {
-                let calls = rows_from::written(name, &args.args)?;
-                self.function_item(calls, *with_ordinality, alias.as_ref(), left, env)
-            }
-            TableFactor::Function {
-                name,
-                args,
-                with_ordinality,
-                alias,
-                ..
-            } => {
-                let calls = rows_from::written(name, args)?;
-                self.function_item(calls, *with_ordinality, alias.as_ref(), left, env)
-            }
-            TableFactor::UNNEST {
-                alias,
-                array_exprs,
-                with_ordinality,
-                ..
-            } => {
-                let calls = rows_from::unnest(array_exprs);
-                self.function_item(calls, *with_ordinality, alias.as_ref(), left, env)
-            }
-            TableFactor::Derived {
-                lateral,
-                subquery,
-                alias,
-                sample: None,
-            } => {
-                let (left, env) = match lateral {
-                    true => (left, env),
-                    false => (None, env.without_items()),
-                };
-                let in_order = self.keeps_order.get();
-                self.in_lateral(left, env, |env, lateral| {
-                    let planned = self.query(subquery, env, in_order)?;
-                    let planned = self.concrete_outputs(planned)?;
-                    let (hir, scope) = self.as_source(planned)?;
-                    // PostgreSQL asks for a name until version 15.
-                    let scope = match alias {
-                        Some(alias) => alias_scope(scope, alias)?,
-                        None => scope,
-                    };
-                    Ok(Item {
+            })
+        }
+        TableFactor::NestedJoin {
+            table_with_joins,
+            alias,
+        } => {
+            let item = match left {
+                Some(left) => tree_item(qcx, table_with_joins, left, env)?,
+                None => {
+                    let (hir, scope) = join_tree(qcx, table_with_joins, env)?;
+                    Item {
                         hir,
                         scope,
-                        lateral,
-                    })
-                })
-            }
-            TableFactor::NestedJoin {
-                table_with_joins,
-                alias,
-            } => {
-                let item = match left {
-                    Some(left) => self.tree_item(table_with_joins, left, env)?,
-                    None => {
-                        let (hir, scope) = self.join_tree(table_with_joins, env)?;
-                        Item {
-                            hir,
-                            scope,
-                            lateral: false,
-                        }
+                        lateral: false,
                     }
-                };
-                let Item {
-                    mut hir,
-                    mut scope,
-                    lateral,
-                } = item;
-                if let Some(alias) = alias {
-                    // Under the new name a column of USING is there once.
-                    let visible: Vec<usize> = (0..scope.columns.len())
-                        .filter(|i| !scope.columns[*i].hidden)
-                        .collect();
-                    if visible.len() < scope.columns.len() {
-                        hir = hir.project(visible.clone());
-                        scope = scope.project(&visible);
-                    }
-                    scope = self.aliased_join(scope, alias)?;
                 }
-                Ok(Item {
-                    hir,
-                    scope,
-                    lateral,
-                })
-            }
-            TableFactor::Table {
-                sample: Some(_), ..
-            } => Err(unsupported_feature("TABLESAMPLE")),
-            _ => Err(unsupported_feature("this kind of FROM item")),
-        }
-    }
-
-    /// Plans something that may refer to the items on its left, which are then level 1.
-    pub(super) fn in_lateral(
-        &self,
-        left: Option<&Scope>,
-        env: Env<'_>,
-        f: impl FnOnce(Env<'_>, bool) -> Result<Item, SqlError>,
-    ) -> Result<Item, SqlError> {
-        match left {
-            None => f(env.lateral(), false),
-            Some(left) => f(Env::inside(&Ctx::new(left, env, "FROM")), true),
-        }
-    }
-
-    /// A WITH query, a relation of the catalog or a built-in one.
-    pub(super) fn named_relation(
-        &self,
-        name: &Name,
-        env: Env<'_>,
-    ) -> Result<(Hir, Scope), SqlError> {
-        if name.schema.is_none()
-            && let Some(found) = self.with_query(&name.name, name.position, env)?
-        {
-            return Ok(found);
-        }
-        if let Some(found) = self.statement_cte(name)? {
-            return Ok(found);
-        }
-        let relation = self.names().resolve(name)?;
-        // A view depends on what it reads, but a sequence is read through a system relation.
-        if let Relation::Item(item) = &relation
-            && item.sequence().is_some()
-            && self.rewritten.is_some()
-        {
-            return Err(unsupported_feature("a view that reads a sequence").at(name.position));
-        }
-        self.note_read(relation.id());
-        let schema = name
-            .schema
-            .clone()
-            .unwrap_or_else(|| self.schema_of(&relation));
-        if name.position > 0 {
-            self.uses.borrow_mut().push(NameUse {
-                start: name.position,
-                end: name.end,
-                full_name: format!("{}.{}", quote(&schema), quote(relation.name())),
-            });
-        }
-        let found = relation_hir(&relation, &schema).map_err(|e| e.at(name.position))?;
-        Ok(match relation {
-            Relation::Builtin(builtin) if builtin.kind == 'r' => {
-                let (hir, mut scope) = with_tableoid(found, builtin.id);
-                // Clients collect several columns of a catalog in arrays, which belong together.
-                let has_oid = scope.columns.first().is_some_and(|c| c.name == "oid");
-                if has_oid && self.keeps_order.get() {
-                    scope.order = vec![ascending(0)];
+            };
+            let Item {
+                mut hir,
+                mut scope,
+                lateral,
+            } = item;
+            if let Some(alias) = alias {
+                // Under the new name a column of USING is there once.
+                let visible: Vec<usize> = (0..scope.columns.len())
+                    .filter(|i| !scope.columns[*i].hidden)
+                    .collect();
+                if visible.len() < scope.columns.len() {
+                    hir = hir.project(visible.clone());
+                    scope = scope.project(&visible);
                 }
-                (hir, scope)
+                scope = aliased_join(qcx, scope, alias)?;
             }
-            Relation::Builtin(_) => found,
-            Relation::Item(item) => {
-                let found = view_order::in_order(self, item, found);
-                match self.any_time.get() && item.sequence().is_none() {
-                    true => any_time::at_any_time(found),
-                    false => found,
-                }
-            }
-        })
+            Ok(Item {
+                hir,
+                scope,
+                lateral,
+            })
+        }
+        TableFactor::Table {
+            sample: Some(_), ..
+        } => Err(unsupported_feature("TABLESAMPLE")),
+        _ => Err(unsupported_feature("this kind of FROM item")),
     }
+}
 
-    fn schema_of(&self, relation: &Relation<'_>) -> String {
-        match relation {
-            Relation::Builtin(builtin) => builtin.schema.to_owned(),
-            Relation::Item(item) => {
-                let schema = self.session.catalog.schemas.get(&item.schema);
-                schema.map_or_else(String::new, |s| s.name.clone())
+/// Plans something that may refer to the items on its left, which are then level 1.
+pub(super) fn in_lateral(
+    left: Option<&Scope>,
+    env: Env<'_>,
+    f: impl FnOnce(Env<'_>, bool) -> Result<Item, SqlError>,
+) -> Result<Item, SqlError> {
+    match left {
+        None => f(env.lateral(), false),
+        Some(left) => f(Env::inside(&Ctx::new(left, env, "FROM")), true),
+    }
+}
+
+/// A WITH query, a relation of the catalog or a built-in one.
+pub(super) fn named_relation(
+    qcx: &QueryContext<'_>,
+    name: &Name,
+    env: Env<'_>,
+) -> Result<(Hir, Scope), SqlError> {
+    if name.schema.is_none()
+        && let Some(found) = with_query(qcx, &name.name, name.position, env)?
+    {
+        return Ok(found);
+    }
+    if let Some(found) = statement_cte(qcx, name)? {
+        return Ok(found);
+    }
+    let relation = needs::names(qcx).resolve(name)?;
+    // A view depends on what it reads, but a sequence is read through a system relation.
+    if let Relation::Item(item) = &relation
+        && item.sequence().is_some()
+        && qcx.rewritten.is_some()
+    {
+        return Err(unsupported_feature("a view that reads a sequence").at(name.position));
+    }
+    note_read(qcx, relation.id());
+    let schema = name
+        .schema
+        .clone()
+        .unwrap_or_else(|| schema_of(qcx.session, &relation));
+    if name.position > 0 {
+        qcx.uses.borrow_mut().push(NameUse {
+            start: name.position,
+            end: name.end,
+            full_name: format!("{}.{}", quote(&schema), quote(relation.name())),
+        });
+    }
+    let found = relation_hir(&relation, &schema).map_err(|e| e.at(name.position))?;
+    Ok(match relation {
+        Relation::Builtin(builtin) if builtin.kind == 'r' => {
+            let (hir, mut scope) = with_tableoid(found, builtin.id);
+            // Clients collect several columns of a catalog in arrays, which belong together.
+            let has_oid = scope.columns.first().is_some_and(|c| c.name == "oid");
+            if has_oid && qcx.keeps_order.get() {
+                scope.order = vec![ascending(0)];
             }
+            (hir, scope)
+        }
+        Relation::Builtin(_) => found,
+        Relation::Item(item) => {
+            let found = view_order::in_order(qcx, item, found);
+            match qcx.any_time.get() && item.sequence().is_none() {
+                true => any_time::at_any_time(found),
+                false => found,
+            }
+        }
+    })
+}
+
+fn schema_of(session: &SessionView<'_>, relation: &Relation<'_>) -> String {
+    match relation {
+        Relation::Builtin(builtin) => builtin.schema.to_owned(),
+        Relation::Item(item) => {
+            let schema = session.catalog.schemas.get(&item.schema);
+            schema.map_or_else(String::new, |s| s.name.clone())
         }
     }
 }

@@ -1,22 +1,27 @@
 //! Function calls.
 
-mod catalog_fn;
+pub(super) mod catalog_fn;
 mod enum_fn;
 mod hypothetical;
 pub(crate) mod lock_fn;
-mod populate;
+pub(super) mod populate;
 mod regression;
-pub(super) mod sequence_fn;
+pub(crate) mod sequence_fn;
 mod sql_function;
 pub mod table_function;
 pub(super) mod window;
 mod within_group;
 
 use super::order::input::is_collector;
-use super::{Ctx, QueryPlanner};
+use super::{Ctx, QueryContext};
 use crate::func::{self, AggregateCall};
 use crate::hir::{HirAggregate, HirScalar};
 use crate::names::is_system_schema;
+use crate::query::expr::json::{json_aggregate, record_args, with_variadic};
+use crate::query::expr::subquery::{array_subquery, scalar_subquery};
+use crate::query::expr::{self, fields_of, plan_column, plan_expr, record, row_of};
+use crate::query::select::grouping_sets::grouping_call;
+use crate::query::select::project_set::no_table_function;
 use crate::types::cast;
 use crate::types::coerce::Typed;
 use crate::types::equality::{check_equality, check_order};
@@ -85,439 +90,443 @@ pub(super) fn function_name(name: &ObjectName) -> Result<(String, usize), SqlErr
     }
 }
 
-impl QueryPlanner<'_> {
-    pub(super) fn function(&self, ctx: &Ctx<'_>, function: &Function) -> Result<Typed, SqlError> {
-        let (name, at) = function_name(&function.name)?;
-        super::expr::json::refuse_newer(&name).map_err(|e| e.at(at))?;
-        if function.null_treatment.is_some() {
-            return Err(unsupported_feature("IGNORE NULLS and RESPECT NULLS").at(at));
-        }
-        if let Some(over) = &function.over {
-            return self.window_function(ctx, function, over, name, at);
-        }
-        let list = match &function.args {
-            FunctionArguments::None => None,
-            FunctionArguments::Subquery(query) if name == "array" => {
-                return self.array_subquery(ctx, query);
-            }
-            FunctionArguments::Subquery(query) => {
-                // `f((SELECT ...))` with one pair of parentheses lost.
-                let arg = self.scalar_subquery(ctx, query)?;
-                return self.call_function(ctx, &name, vec![arg], at);
-            }
-            FunctionArguments::List(list) => Some(list),
-        };
-        let args: &[FunctionArg] = list.map_or(&[], |l| &l.args);
-        let distinct =
-            list.is_some_and(|l| l.duplicate_treatment == Some(DuplicateTreatment::Distinct));
-        if !function.within_group.is_empty() {
-            if !self.stored && list.is_some_and(|l| !l.clauses.is_empty()) {
-                let message = "cannot use multiple ORDER BY clauses with WITHIN GROUP";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-            }
-            let call = within_group::Call {
-                name: &name,
-                args,
-                order_by: &function.within_group,
-                distinct,
-                filter: function.filter.as_deref(),
-                at,
-            };
-            return self.within_group(ctx, call);
-        }
-        if within_group::is_ordered_set(&name) {
-            if args.len() == 1 + usize::from(name != "mode") {
-                let message = format!("WITHIN GROUP is required for ordered-set aggregate {name}");
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
-            }
-            let args = self.function_args(ctx, args)?;
-            let types: Vec<SqlType> = args.into_iter().map(|a| a.ty).collect();
-            return Err(func::no_function(&name, &types, at));
-        }
-        if name == "grouping" {
-            return self.grouping_call(ctx, args, at);
-        }
-        if let Some((array, first)) = variadic(args) {
-            return self.with_variadic(ctx, &name, first, array, at);
-        }
-        if func::is_aggregate(&name) || super::expr::json::is_json_aggregate(&name) {
-            let mut order_by: &[OrderByExpr] = &[];
-            for clause in list.iter().flat_map(|l| &l.clauses) {
-                match clause {
-                    FunctionArgumentClause::OrderBy(terms) => order_by = terms,
-                    _ => return Err(unsupported_feature("this clause of an aggregate").at(at)),
-                }
-            }
-            let filter = function.filter.as_deref();
-            return self.aggregate(ctx, name, args, distinct, order_by, filter, at);
-        }
-        if func::is_window_function(&name) {
-            let message = format!("window function {name} requires an OVER clause");
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
-        }
-        let star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
-        let of_aggregates = match list {
-            _ if star => Some(format!("{name}(*)")),
-            _ if distinct => Some("DISTINCT".to_owned()),
-            Some(list) if !list.clauses.is_empty() => Some("ORDER BY".to_owned()),
-            _ => function.filter.as_ref().map(|_| "FILTER".to_owned()),
-        };
-        if let Some(what) = of_aggregates {
-            // That there is no such function comes first.
-            if !table_function::is_table_function(&name) {
-                let args = self.call_args(ctx, &name, if star { &[] } else { args }, at)?;
-                self.call_function(ctx, &name, args, at)?;
-            }
-            let message = format!("{what} specified, but {name} is not an aggregate function");
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
-        }
-        if table_function::is_table_function(&name) {
-            self.last_table_function.set(at);
-            if !ctx.table_functions {
-                return Err(self.no_table_function(ctx, at));
-            }
-            let args = self.call_args(ctx, &name, args, at)?;
-            let populated = self.populated(&name, &args)?;
-            let call = self.table_call(&name, args, at)?.into_value().at(at);
-            return match populated {
-                Some(populated) => self.populated_value(call, &populated),
-                None => Ok(call),
-            };
-        }
-        if super::from::rows_from::returns_relation(&name) {
-            let error = unsupported_feature(format!("{name}() outside of FROM"));
-            return Err(error.with_hint("Write SELECT ... FROM it.").at(at));
-        }
-        if list.is_none()
-            && let Some(value) = self.bare_function(&name, at)?
-        {
-            return Ok(value);
-        }
-        let args = self.call_args(ctx, &name, args, at)?;
-        self.call_function(ctx, &name, args, at).map(|t| t.at(at))
+pub(super) fn function(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    function: &Function,
+) -> Result<Typed, SqlError> {
+    let (name, at) = function_name(&function.name)?;
+    super::expr::json::refuse_newer(&name).map_err(|e| e.at(at))?;
+    if function.null_treatment.is_some() {
+        return Err(unsupported_feature("IGNORE NULLS and RESPECT NULLS").at(at));
     }
-
-    /// The arguments of a function, some of which may have names.
-    pub(super) fn call_args(
-        &self,
-        ctx: &Ctx<'_>,
-        name: &str,
-        args: &[FunctionArg],
-        at: usize,
-    ) -> Result<Vec<Typed>, SqlError> {
-        if let Some((_, parameters)) = DEFAULTS.iter().find(|(function, _)| *function == name) {
-            return self.args_with_defaults(ctx, name, parameters, args, at);
-        }
-        // The form is a word of its own.
-        if name == "normalize"
-            && let [
-                value,
-                FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(form))),
-            ] = args
-        {
-            let mut args = vec![self.expr(ctx, plain_arg(value)?)?];
-            args.push(super::expr::literal::unknown_text(&form.value));
-            return Ok(args);
-        }
-        if name == "row" {
-            let mut fields = vec![];
-            for arg in args {
-                fields.extend(match arg {
-                    FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
-                        self.fields_of(ctx, name)?
-                    }
-                    arg => self.expanded(ctx, std::slice::from_ref(plain_arg(arg)?))?,
-                });
-            }
-            return Ok(fields);
-        }
-        let is_named = |arg: &FunctionArg| !matches!(arg, FunctionArg::Unnamed(_));
-        match parameters(name) {
-            Some(parameters) if args.iter().any(is_named) => {
-                self.args_with_defaults(ctx, name, parameters, args, at)
-            }
-            Some(_) | None if super::expr::json::is_record_function(name) => {
-                self.record_args(ctx, args)
-            }
-            Some(_) | None => self.function_args(ctx, args),
-        }
+    if let Some(over) = &function.over {
+        return window::window_function(qcx, ctx, function, over, name, at);
     }
-
-    /// Arguments by place or by name. Those that are left out have their defaults.
-    fn args_with_defaults(
-        &self,
-        ctx: &Ctx<'_>,
-        function: &str,
-        parameters: &[&str],
-        args: &[FunctionArg],
-        at: usize,
-    ) -> Result<Vec<Typed>, SqlError> {
-        let refused = || {
-            let message = format!("function {function} does not exist with these arguments");
-            SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
-                .with_hint(format!("Its arguments are {}.", parameters.join(", ")))
-                .at(at)
-        };
-        let mut given: Vec<Option<Typed>> = vec![None; parameters.len()];
-        let is_named = |arg: &FunctionArg| !matches!(arg, FunctionArg::Unnamed(_));
-        if !args.is_sorted_by_key(is_named) {
-            let message = "positional argument cannot follow named argument";
+    let list = match &function.args {
+        FunctionArguments::None => None,
+        FunctionArguments::Subquery(query) if name == "array" => {
+            return array_subquery(qcx, ctx, query);
+        }
+        FunctionArguments::Subquery(query) => {
+            // `f((SELECT ...))` with one pair of parentheses lost.
+            let arg = scalar_subquery(qcx, ctx, query)?;
+            return catalog_fn::call_function(qcx, ctx, &name, vec![arg], at);
+        }
+        FunctionArguments::List(list) => Some(list),
+    };
+    let args: &[FunctionArg] = list.map_or(&[], |l| &l.args);
+    let distinct =
+        list.is_some_and(|l| l.duplicate_treatment == Some(DuplicateTreatment::Distinct));
+    if !function.within_group.is_empty() {
+        if !qcx.stored && list.is_some_and(|l| !l.clauses.is_empty()) {
+            let message = "cannot use multiple ORDER BY clauses with WITHIN GROUP";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
-        for (place, arg) in args.iter().enumerate() {
-            let (place, value) = match arg {
-                FunctionArg::Named { name, arg, .. }
-                | FunctionArg::ExprNamed {
-                    name: Expr::Identifier(name),
-                    arg,
-                    ..
-                } => {
-                    let name = fold(name);
-                    let place = parameters.iter().position(|parameter| *parameter == name);
-                    let FunctionArgExpr::Expr(value) = arg else {
-                        return Err(refused());
-                    };
-                    (place.ok_or_else(refused)?, value)
-                }
-                arg => (place, plain_arg(arg)?),
-            };
-            let place = given.get_mut(place).ok_or_else(refused)?;
-            if place.replace(self.expr(ctx, value)?).is_some() {
-                return Err(refused());
-            }
-        }
-        let mut values = vec![];
-        for (value, parameter) in given.into_iter().zip(parameters) {
-            values.push(match value {
-                Some(value) => value,
-                // The last one, of a function that also exists without it.
-                None if *parameter == "timezone" => break,
-                None => super::expr::json::default_of(parameter).ok_or_else(refused)?,
-            });
-        }
-        Ok(values)
-    }
-
-    pub(super) fn function_args(
-        &self,
-        ctx: &Ctx<'_>,
-        args: &[FunctionArg],
-    ) -> Result<Vec<Typed>, SqlError> {
-        let mut typed = vec![];
-        for arg in args {
-            typed.push(match arg {
-                // `f(t.*)` is `f(t)`.
-                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
-                    self.row_of(ctx, name)?
-                }
-                arg => self.expr(ctx, plain_arg(arg)?)?,
-            });
-        }
-        // JDBC's `{? = call f(?)}` is `f($1, $2)`, where the type of $1 says that it stands for the result.
-        typed.retain(|arg| !matches!(arg.expr, HirScalar::Param(_, SqlType::Void)));
-        Ok(typed)
-    }
-
-    #[allow(clippy::too_many_arguments)]
-    fn aggregate(
-        &self,
-        ctx: &Ctx<'_>,
-        name: String,
-        args: &[FunctionArg],
-        distinct: bool,
-        order_by: &[OrderByExpr],
-        filter: Option<&Expr>,
-        at: usize,
-    ) -> Result<Typed, SqlError> {
-        if !ctx.aggregates {
-            if ctx.clause != ARGUMENT && ctx.env.outer.is_some() {
-                let inner = Ctx::new(ctx.scope, ctx.env, ARGUMENT);
-                refuse_outer_aggregate(
-                    &self.function_args(&inner, args).unwrap_or_default(),
-                    None,
-                    at,
-                )?;
-            }
-            let message = format!("aggregate functions are not allowed in {}", ctx.clause);
-            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
-        }
-        let inner = Ctx {
-            aggregates: false,
-            aggregated: Default::default(),
-            table_functions: false,
-            clause: ARGUMENT,
-            windows: Windows::Refused,
-            seen: Default::default(),
-            ..*ctx
-        };
-        let nested = |e: SqlError| match e.sqlstate {
-            SqlState::GROUPING_ERROR if e.cause == Some(Cause::WindowInAggregate) => e,
-            SqlState::GROUPING_ERROR => SqlError::new(
-                SqlState::GROUPING_ERROR,
-                "aggregate function calls cannot be nested",
-            )
-            .at(e.position.unwrap_or(at)),
-            _ => e,
-        };
-        let star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
-        if star && name != "count" {
-            return Err(func::no_function(&name, &[], at));
-        }
-        if args.is_empty() {
-            return Err(match name.as_str() {
-                "count" => count_without_star(at),
-                _ => func::no_function(&name, &[], at),
-            });
-        }
-        let args = match star {
-            true => vec![],
-            false => self.function_args(&inner, args).map_err(nested)?,
-        };
-        let of_filter = Ctx {
-            clause: "FILTER",
-            aggregated: Default::default(),
-            seen: Default::default(),
-            ..inner
-        };
-        let filter = filter
-            .map(|f| self.boolean(&of_filter, f, "FILTER"))
-            .transpose()?;
-        refuse_outer_aggregate(&args, filter.as_ref(), at)?;
-        ctx.aggregated.set(true);
-        if distinct {
-            for arg in &args {
-                check_equality(&arg.ty, arg.position)?;
-            }
-        }
-        let mut keys = self.aggregate_order(&inner, &args, distinct, order_by)?;
-        if keys.is_empty() && !distinct && is_collector(&name) {
-            // Several collections of one query belong together.
-            let order = match ctx.scope.order.is_empty() {
-                true => ctx.scope.by_keys(),
-                false => ctx.scope.order.clone(),
-            };
-            let order = order.into_iter();
-            keys.extend(order.map(|key| (self.column(&inner, 0, key.column, at), key)));
-        }
-        if super::expr::json::is_json_aggregate(&name) {
-            return self.json_aggregate(&name, args, distinct, keys, filter, at);
-        }
-        if func::is_regression(&name) {
-            return self.regression(&name, args, distinct, filter, at);
-        }
-        // Those of records in the array.
-        let names = match (name.as_str(), args.first()) {
-            ("array_agg", Some(arg)) => arg.names.clone(),
-            _ => Default::default(),
-        };
-        let keyed = match name.as_str() {
-            "string_agg" => {
-                let bytes = matches!(args.first(), Some(arg) if arg.ty == SqlType::Bytea);
-                !keys.is_empty() || filter.is_some() || bytes
-            }
-            // Arrays are put together in the end.
-            "array_agg" => {
-                let arrays =
-                    matches!(args.first(), Some(arg) if matches!(arg.ty, SqlType::Array(_)));
-                !keys.is_empty() || filter.is_some() || arrays
-            }
-            _ => false,
-        };
-        if keyed {
-            let ordered = self.ordered_aggregate(&name, args, distinct, keys, filter, at)?;
-            return Ok(ordered.named(names));
-        }
-        let scale = |expr: &HirScalar| {
-            fixed_scale(expr, &|c| match c.level {
-                0 => ctx.scope.columns[c.index].scale,
-                _ => None,
-            })
-        };
-        let call = AggregateCall {
-            name,
+        let call = within_group::Call {
+            name: &name,
             args,
+            order_by: &function.within_group,
             distinct,
-            filter,
-            position: at,
+            filter: function.filter.as_deref(),
+            at,
         };
-        let value = func::plan_aggregate(&self.coercer(), call, &scale)?;
-        Ok(value.named(names).at(at))
+        return within_group::within_group(qcx, ctx, call);
     }
-
-    /// The sort keys of an aggregate, each with its direction. With DISTINCT they must be among the arguments.
-    fn aggregate_order(
-        &self,
-        ctx: &Ctx<'_>,
-        args: &[Typed],
-        distinct: bool,
-        order_by: &[OrderByExpr],
-    ) -> Result<Vec<(Typed, ColumnOrder)>, SqlError> {
-        let mut keys = vec![];
-        for term in order_by {
-            let key = self.expr(ctx, &term.expr)?;
-            if distinct && !args.iter().any(|arg| arg.expr == key.expr) {
-                let message = "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
-                return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
-                    .at(position(term.expr.span())));
+    if within_group::is_ordered_set(&name) {
+        if args.len() == 1 + usize::from(name != "mode") {
+            let message = format!("WITHIN GROUP is required for ordered-set aggregate {name}");
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
+        }
+        let args = function_args(qcx, ctx, args)?;
+        let types: Vec<SqlType> = args.into_iter().map(|a| a.ty).collect();
+        return Err(func::no_function(&name, &types, at));
+    }
+    if name == "grouping" {
+        return grouping_call(qcx, ctx, args, at);
+    }
+    if let Some((array, first)) = variadic(args) {
+        return with_variadic(qcx, ctx, &name, first, array, at);
+    }
+    if func::is_aggregate(&name) || super::expr::json::is_json_aggregate(&name) {
+        let mut order_by: &[OrderByExpr] = &[];
+        for clause in list.iter().flat_map(|l| &l.clauses) {
+            match clause {
+                FunctionArgumentClause::OrderBy(terms) => order_by = terms,
+                _ => return Err(unsupported_feature("this clause of an aggregate").at(at)),
             }
-            let order = super::order::column_order(term, 0)?;
-            let key = self.coercer().concrete(key)?;
-            check_order(&key.ty, position(term.expr.span()))?;
-            keys.push((key, order));
         }
-        Ok(keys)
+        let filter = function.filter.as_deref();
+        return aggregate(qcx, ctx, name, args, distinct, order_by, filter, at);
     }
+    if func::is_window_function(&name) {
+        let message = format!("window function {name} requires an OVER clause");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
+    }
+    let star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
+    let of_aggregates = match list {
+        _ if star => Some(format!("{name}(*)")),
+        _ if distinct => Some("DISTINCT".to_owned()),
+        Some(list) if !list.clauses.is_empty() => Some("ORDER BY".to_owned()),
+        _ => function.filter.as_ref().map(|_| "FILTER".to_owned()),
+    };
+    if let Some(what) = of_aggregates {
+        // That there is no such function comes first.
+        if !table_function::is_table_function(&name) {
+            let args = call_args(qcx, ctx, &name, if star { &[] } else { args }, at)?;
+            catalog_fn::call_function(qcx, ctx, &name, args, at)?;
+        }
+        let message = format!("{what} specified, but {name} is not an aggregate function");
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
+    }
+    if table_function::is_table_function(&name) {
+        qcx.last_table_function.set(at);
+        if !ctx.table_functions {
+            return Err(no_table_function(ctx, at));
+        }
+        let args = call_args(qcx, ctx, &name, args, at)?;
+        let populated = populate::populated(qcx, &name, &args)?;
+        let call = table_function::table_call(qcx, &name, args, at)?
+            .into_value()
+            .at(at);
+        return match populated {
+            Some(populated) => populate::populated_value(qcx, call, &populated),
+            None => Ok(call),
+        };
+    }
+    if super::from::rows_from::returns_relation(&name) {
+        let error = unsupported_feature(format!("{name}() outside of FROM"));
+        return Err(error.with_hint("Write SELECT ... FROM it.").at(at));
+    }
+    if list.is_none()
+        && let Some(value) = catalog_fn::bare_function(qcx, &name, at)?
+    {
+        return Ok(value);
+    }
+    let args = call_args(qcx, ctx, &name, args, at)?;
+    catalog_fn::call_function(qcx, ctx, &name, args, at).map(|t| t.at(at))
+}
 
-    /// `array_agg` and `string_agg` with ORDER BY or FILTER, or of bytea: records of sort keys and value are collected, then put in order.
-    pub(super) fn ordered_aggregate(
-        &self,
-        name: &str,
-        args: Vec<Typed>,
-        distinct: bool,
-        keys: Vec<(Typed, ColumnOrder)>,
-        filter: Option<HirScalar>,
-        at: usize,
-    ) -> Result<Typed, SqlError> {
-        let is_string = name == "string_agg";
-        if args.len() != if is_string { 2 } else { 1 } {
-            let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
-            return Err(func::no_function(name, &types, at));
-        }
-        let mut fields = vec![];
-        let mut spec = String::new();
-        for (key, order) in keys {
-            fields.push(key);
-            spec.push_str(order_code(&order));
-        }
-        let mut values = vec![];
-        let joined = match args[0].ty {
-            SqlType::Bytea => SqlType::Bytea,
-            _ => SqlType::Text,
-        };
-        for arg in args {
-            let value = match is_string {
-                true => {
-                    let implicit = crate::types::CastContext::Implicit;
-                    Typed::new(
-                        self.coercer().coerce(arg, &joined, implicit)?,
-                        joined.clone(),
-                    )
-                }
-                false => self.coercer().concrete(arg)?,
-            };
-            values.push(value);
-        }
-        let array_ty = array_of(&values[0].ty);
-        fields.extend(values);
-        let collected = collected(fields, distinct, filter)?;
-        let spec = HirScalar::literal(Datum::String(&spec), SqlType::Text);
-        let (func, ty) = match (is_string, joined) {
-            (true, SqlType::Bytea) => ("bytes_ordered", SqlType::Bytea),
-            (true, text) => ("string_ordered", text),
-            (false, _) => ("array_ordered", array_ty),
-        };
-        func::exact(func, vec![collected, spec], ty).map(|t| t.at(at))
+/// The arguments of a function, some of which may have names.
+pub(super) fn call_args(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    name: &str,
+    args: &[FunctionArg],
+    at: usize,
+) -> Result<Vec<Typed>, SqlError> {
+    if let Some((_, parameters)) = DEFAULTS.iter().find(|(function, _)| *function == name) {
+        return args_with_defaults(qcx, ctx, name, parameters, args, at);
     }
+    // The form is a word of its own.
+    if name == "normalize"
+        && let [
+            value,
+            FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Identifier(form))),
+        ] = args
+    {
+        let mut args = vec![plan_expr(qcx, ctx, plain_arg(value)?)?];
+        args.push(super::expr::literal::unknown_text(&form.value));
+        return Ok(args);
+    }
+    if name == "row" {
+        let mut fields = vec![];
+        for arg in args {
+            fields.extend(match arg {
+                FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
+                    fields_of(qcx, ctx, name)?
+                }
+                arg => record::expanded(qcx, ctx, std::slice::from_ref(plain_arg(arg)?))?,
+            });
+        }
+        return Ok(fields);
+    }
+    let is_named = |arg: &FunctionArg| !matches!(arg, FunctionArg::Unnamed(_));
+    match parameters(name) {
+        Some(parameters) if args.iter().any(is_named) => {
+            args_with_defaults(qcx, ctx, name, parameters, args, at)
+        }
+        Some(_) | None if super::expr::json::is_record_function(name) => {
+            record_args(qcx, ctx, args)
+        }
+        Some(_) | None => function_args(qcx, ctx, args),
+    }
+}
+
+/// Arguments by place or by name. Those that are left out have their defaults.
+fn args_with_defaults(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    function: &str,
+    parameters: &[&str],
+    args: &[FunctionArg],
+    at: usize,
+) -> Result<Vec<Typed>, SqlError> {
+    let refused = || {
+        let message = format!("function {function} does not exist with these arguments");
+        SqlError::new(SqlState::UNDEFINED_FUNCTION, message)
+            .with_hint(format!("Its arguments are {}.", parameters.join(", ")))
+            .at(at)
+    };
+    let mut given: Vec<Option<Typed>> = vec![None; parameters.len()];
+    let is_named = |arg: &FunctionArg| !matches!(arg, FunctionArg::Unnamed(_));
+    if !args.is_sorted_by_key(is_named) {
+        let message = "positional argument cannot follow named argument";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+    }
+    for (place, arg) in args.iter().enumerate() {
+        let (place, value) = match arg {
+            FunctionArg::Named { name, arg, .. }
+            | FunctionArg::ExprNamed {
+                name: Expr::Identifier(name),
+                arg,
+                ..
+            } => {
+                let name = fold(name);
+                let place = parameters.iter().position(|parameter| *parameter == name);
+                let FunctionArgExpr::Expr(value) = arg else {
+                    return Err(refused());
+                };
+                (place.ok_or_else(refused)?, value)
+            }
+            arg => (place, plain_arg(arg)?),
+        };
+        let place = given.get_mut(place).ok_or_else(refused)?;
+        if place.replace(plan_expr(qcx, ctx, value)?).is_some() {
+            return Err(refused());
+        }
+    }
+    let mut values = vec![];
+    for (value, parameter) in given.into_iter().zip(parameters) {
+        values.push(match value {
+            Some(value) => value,
+            // The last one, of a function that also exists without it.
+            None if *parameter == "timezone" => break,
+            None => super::expr::json::default_of(parameter).ok_or_else(refused)?,
+        });
+    }
+    Ok(values)
+}
+
+pub(super) fn function_args(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    args: &[FunctionArg],
+) -> Result<Vec<Typed>, SqlError> {
+    let mut typed = vec![];
+    for arg in args {
+        typed.push(match arg {
+            // `f(t.*)` is `f(t)`.
+            FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) => {
+                row_of(qcx, ctx, name)?
+            }
+            arg => plan_expr(qcx, ctx, plain_arg(arg)?)?,
+        });
+    }
+    // JDBC's `{? = call f(?)}` is `f($1, $2)`, where the type of $1 says that it stands for the result.
+    typed.retain(|arg| !matches!(arg.expr, HirScalar::Param(_, SqlType::Void)));
+    Ok(typed)
+}
+
+#[allow(clippy::too_many_arguments)]
+fn aggregate(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    name: String,
+    args: &[FunctionArg],
+    distinct: bool,
+    order_by: &[OrderByExpr],
+    filter: Option<&Expr>,
+    at: usize,
+) -> Result<Typed, SqlError> {
+    if !ctx.aggregates {
+        if ctx.clause != ARGUMENT && ctx.env.outer.is_some() {
+            let inner = Ctx::new(ctx.scope, ctx.env, ARGUMENT);
+            refuse_outer_aggregate(
+                &function_args(qcx, &inner, args).unwrap_or_default(),
+                None,
+                at,
+            )?;
+        }
+        let message = format!("aggregate functions are not allowed in {}", ctx.clause);
+        return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
+    }
+    let inner = Ctx {
+        aggregates: false,
+        aggregated: Default::default(),
+        table_functions: false,
+        clause: ARGUMENT,
+        windows: Windows::Refused,
+        seen: Default::default(),
+        ..*ctx
+    };
+    let nested = |e: SqlError| match e.sqlstate {
+        SqlState::GROUPING_ERROR if e.cause == Some(Cause::WindowInAggregate) => e,
+        SqlState::GROUPING_ERROR => SqlError::new(
+            SqlState::GROUPING_ERROR,
+            "aggregate function calls cannot be nested",
+        )
+        .at(e.position.unwrap_or(at)),
+        _ => e,
+    };
+    let star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
+    if star && name != "count" {
+        return Err(func::no_function(&name, &[], at));
+    }
+    if args.is_empty() {
+        return Err(match name.as_str() {
+            "count" => count_without_star(at),
+            _ => func::no_function(&name, &[], at),
+        });
+    }
+    let args = match star {
+        true => vec![],
+        false => function_args(qcx, &inner, args).map_err(nested)?,
+    };
+    let of_filter = Ctx {
+        clause: "FILTER",
+        aggregated: Default::default(),
+        seen: Default::default(),
+        ..inner
+    };
+    let filter = filter
+        .map(|f| expr::boolean(qcx, &of_filter, f, "FILTER"))
+        .transpose()?;
+    refuse_outer_aggregate(&args, filter.as_ref(), at)?;
+    ctx.aggregated.set(true);
+    if distinct {
+        for arg in &args {
+            check_equality(&arg.ty, arg.position)?;
+        }
+    }
+    let mut keys = aggregate_order(qcx, &inner, &args, distinct, order_by)?;
+    if keys.is_empty() && !distinct && is_collector(&name) {
+        // Several collections of one query belong together.
+        let order = match ctx.scope.order.is_empty() {
+            true => ctx.scope.by_keys(),
+            false => ctx.scope.order.clone(),
+        };
+        let order = order.into_iter();
+        keys.extend(order.map(|key| (plan_column(&inner, 0, key.column, at), key)));
+    }
+    if super::expr::json::is_json_aggregate(&name) {
+        return json_aggregate(qcx, &name, args, distinct, keys, filter, at);
+    }
+    if func::is_regression(&name) {
+        return regression::regression(qcx, &name, args, distinct, filter, at);
+    }
+    // Those of records in the array.
+    let names = match (name.as_str(), args.first()) {
+        ("array_agg", Some(arg)) => arg.names.clone(),
+        _ => Default::default(),
+    };
+    let keyed = match name.as_str() {
+        "string_agg" => {
+            let bytes = matches!(args.first(), Some(arg) if arg.ty == SqlType::Bytea);
+            !keys.is_empty() || filter.is_some() || bytes
+        }
+        // Arrays are put together in the end.
+        "array_agg" => {
+            let arrays = matches!(args.first(), Some(arg) if matches!(arg.ty, SqlType::Array(_)));
+            !keys.is_empty() || filter.is_some() || arrays
+        }
+        _ => false,
+    };
+    if keyed {
+        let ordered = ordered_aggregate(qcx, &name, args, distinct, keys, filter, at)?;
+        return Ok(ordered.named(names));
+    }
+    let scale = |expr: &HirScalar| {
+        fixed_scale(expr, &|c| match c.level {
+            0 => ctx.scope.columns[c.index].scale,
+            _ => None,
+        })
+    };
+    let call = AggregateCall {
+        name,
+        args,
+        distinct,
+        filter,
+        position: at,
+    };
+    let value = func::plan_aggregate(&qcx.coercer(), call, &scale)?;
+    Ok(value.named(names).at(at))
+}
+
+/// The sort keys of an aggregate, each with its direction. With DISTINCT they must be among the arguments.
+fn aggregate_order(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    args: &[Typed],
+    distinct: bool,
+    order_by: &[OrderByExpr],
+) -> Result<Vec<(Typed, ColumnOrder)>, SqlError> {
+    let mut keys = vec![];
+    for term in order_by {
+        let key = plan_expr(qcx, ctx, &term.expr)?;
+        if distinct && !args.iter().any(|arg| arg.expr == key.expr) {
+            let message =
+                "in an aggregate with DISTINCT, ORDER BY expressions must appear in argument list";
+            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
+                .at(position(term.expr.span())));
+        }
+        let order = super::order::column_order(term, 0)?;
+        let key = qcx.coercer().concrete(key)?;
+        check_order(&key.ty, position(term.expr.span()))?;
+        keys.push((key, order));
+    }
+    Ok(keys)
+}
+
+/// `array_agg` and `string_agg` with ORDER BY or FILTER, or of bytea: records of sort keys and value are collected, then put in order.
+pub(super) fn ordered_aggregate(
+    qcx: &QueryContext<'_>,
+    name: &str,
+    args: Vec<Typed>,
+    distinct: bool,
+    keys: Vec<(Typed, ColumnOrder)>,
+    filter: Option<HirScalar>,
+    at: usize,
+) -> Result<Typed, SqlError> {
+    let is_string = name == "string_agg";
+    if args.len() != if is_string { 2 } else { 1 } {
+        let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();
+        return Err(func::no_function(name, &types, at));
+    }
+    let mut fields = vec![];
+    let mut spec = String::new();
+    for (key, order) in keys {
+        fields.push(key);
+        spec.push_str(order_code(&order));
+    }
+    let mut values = vec![];
+    let joined = match args[0].ty {
+        SqlType::Bytea => SqlType::Bytea,
+        _ => SqlType::Text,
+    };
+    for arg in args {
+        let value = match is_string {
+            true => {
+                let implicit = crate::types::CastContext::Implicit;
+                Typed::new(
+                    qcx.coercer().coerce(arg, &joined, implicit)?,
+                    joined.clone(),
+                )
+            }
+            false => qcx.coercer().concrete(arg)?,
+        };
+        values.push(value);
+    }
+    let array_ty = array_of(&values[0].ty);
+    fields.extend(values);
+    let collected = collected(fields, distinct, filter)?;
+    let spec = HirScalar::literal(Datum::String(&spec), SqlType::Text);
+    let (func, ty) = match (is_string, joined) {
+        (true, SqlType::Bytea) => ("bytes_ordered", SqlType::Bytea),
+        (true, text) => ("string_ordered", text),
+        (false, _) => ("array_ordered", array_ty),
+    };
+    func::exact(func, vec![collected, spec], ty).map(|t| t.at(at))
 }
 
 pub(super) fn count_without_star(at: usize) -> SqlError {

@@ -1,10 +1,11 @@
 //! Which tables and columns a definition names, and where in its text: to find what uses a column,
 //! and to write the text anew when names change.
 
-mod keep;
+pub(super) mod keep;
 
 use super::from::alias_scope;
-use super::{NameUse, QueryPlanner};
+use super::{NameUse, QueryContext};
+use crate::query::needs::note_column;
 use crate::scope::{RelationName, Scope, ScopeColumn};
 use repr::{GlobalId, Row, SqlError, SqlType};
 use std::cell::RefCell;
@@ -129,7 +130,7 @@ fn place_of(ident: &Ident) -> Range<usize> {
     position(ident.span)..ident.span.end.column as usize
 }
 
-impl QueryPlanner<'_> {
+impl QueryContext<'_> {
     /// From now on, remembers what is named.
     pub(crate) fn with_mentions(mut self) -> Self {
         self.mentions = Some(RefCell::default());
@@ -140,151 +141,171 @@ impl QueryPlanner<'_> {
         let mentions = self.mentions.as_ref();
         mentions.map_or_else(Mentions::default, RefCell::take)
     }
+}
 
-    /// Notes the name of a user's type.
-    pub(crate) fn note_type(&self, name: &Name, id: GlobalId, full_name: String) {
-        let (start, end) = (name.position, name.end);
-        if start == 0 {
-            return;
-        }
-        self.uses.borrow_mut().push(NameUse {
-            start,
-            end,
-            full_name,
+/// Notes the name of a user's type.
+pub(crate) fn note_type(qcx: &QueryContext<'_>, name: &Name, id: GlobalId, full_name: String) {
+    let (start, end) = (name.position, name.end);
+    if start == 0 {
+        return;
+    }
+    qcx.uses.borrow_mut().push(NameUse {
+        start,
+        end,
+        full_name,
+    });
+    if let Some(mentions) = &qcx.mentions {
+        let place = start..end;
+        mentions.borrow_mut().types.push(TypeMention { id, place });
+    }
+}
+
+/// Notes the name of a field.
+pub(super) fn mention_field(qcx: &QueryContext<'_>, ty: &SqlType, name: &Ident) {
+    let (Some(mentions), SqlType::Composite(ty)) = (&qcx.mentions, ty) else {
+        return;
+    };
+    if let Some(field) = ty.position(&fold(name)) {
+        mentions.borrow_mut().fields.push(FieldMention {
+            ty: GlobalId(u64::from(ty.oid)),
+            field,
+            place: place_of(name),
         });
-        if let Some(mentions) = &self.mentions {
-            let place = start..end;
-            mentions.borrow_mut().types.push(TypeMention { id, place });
-        }
     }
+}
 
-    /// Notes the name of a field.
-    pub(super) fn mention_field(&self, ty: &SqlType, name: &Ident) {
-        let (Some(mentions), SqlType::Composite(ty)) = (&self.mentions, ty) else {
-            return;
-        };
-        if let Some(field) = ty.position(&fold(name)) {
-            mentions.borrow_mut().fields.push(FieldMention {
-                ty: GlobalId(u64::from(ty.oid)),
-                field,
-                place: place_of(name),
-            });
-        }
-    }
-
-    /// Notes a relation in FROM.
-    pub(super) fn mention_relation(&self, name: &Name, scope: &Scope, alias: Option<&TableAlias>) {
-        self.mention_scope(scope, name.position..name.end, alias.is_some());
-        if let (Some(mentions), Some(alias)) = (&self.mentions, alias)
-            && !alias.columns.is_empty()
-        {
-            let mut mentions = mentions.borrow_mut();
-            let of = scope.columns.iter().find_map(|c| mentions.relation_of(c));
-            mentions.counted.extend(of.map(|(of, _)| of));
-        }
-    }
-
-    /// The scope of a join under its alias.
-    pub(super) fn aliased_join(&self, scope: Scope, alias: &TableAlias) -> Result<Scope, SqlError> {
-        let Some(mentions) = &self.mentions else {
-            return alias_scope(scope, alias);
-        };
-        let aliased = alias_scope(scope.clone(), alias)?;
+/// Notes a relation in FROM.
+pub(super) fn mention_relation(
+    qcx: &QueryContext<'_>,
+    name: &Name,
+    scope: &Scope,
+    alias: Option<&TableAlias>,
+) {
+    mention_scope(qcx, scope, name.position..name.end, alias.is_some());
+    if let (Some(mentions), Some(alias)) = (&qcx.mentions, alias)
+        && !alias.columns.is_empty()
+    {
         let mut mentions = mentions.borrow_mut();
-        for (before, column) in scope.columns.iter().zip(&aliased.columns) {
-            let (Some((of, _)), Some(name)) = (mentions.relation_of(before), &column.relation)
-            else {
-                continue;
-            };
-            mentions.joined.push(JoinedColumn {
-                alias: Rc::clone(name),
-                name: column.name.clone(),
-                of,
-            });
-            mentions
-                .counted
-                .extend((!alias.columns.is_empty()).then_some(of));
-        }
-        Ok(aliased)
+        let of = scope.columns.iter().find_map(|c| mentions.relation_of(c));
+        mentions.counted.extend(of.map(|(of, _)| of));
     }
+}
 
-    /// Notes that the scope's columns are those of one relation of the catalog.
-    pub(crate) fn mention_scope(&self, scope: &Scope, place: Range<usize>, has_alias: bool) {
-        let Some(mentions) = &self.mentions else {
-            return;
+/// The scope of a join under its alias.
+pub(super) fn aliased_join(
+    qcx: &QueryContext<'_>,
+    scope: Scope,
+    alias: &TableAlias,
+) -> Result<Scope, SqlError> {
+    let Some(mentions) = &qcx.mentions else {
+        return alias_scope(scope, alias);
+    };
+    let aliased = alias_scope(scope.clone(), alias)?;
+    let mut mentions = mentions.borrow_mut();
+    for (before, column) in scope.columns.iter().zip(&aliased.columns) {
+        let (Some((of, _)), Some(name)) = (mentions.relation_of(before), &column.relation) else {
+            continue;
         };
-        let Some(column) = scope.columns.iter().find(|c| c.origin.is_some()) else {
-            return;
-        };
-        if let Some(origin) = column.origin {
-            mentions.borrow_mut().relations.push(RelationMention {
-                id: origin.relation,
-                place,
-                has_alias,
-                name: column.relation.clone(),
-            });
-        }
-    }
-
-    /// Notes a column. `parts` is its name as written; nothing if the text does not name it.
-    pub(super) fn mention_column(&self, scope: &Scope, index: usize, parts: &[Ident]) {
-        let name = parts.split_last();
-        self.mention(
-            scope,
-            index,
-            name.map(|(name, _)| name),
-            name.map_or(&[], |(_, q)| q),
-        );
-    }
-
-    /// Notes the columns of a relation whose name stands for a row.
-    pub(super) fn mention_row(&self, scope: &Scope, columns: &[usize], name: &Ident) {
-        for (i, column) in columns.iter().enumerate() {
-            let qualifiers = if i == 0 {
-                std::slice::from_ref(name)
-            } else {
-                &[]
-            };
-            self.mention(scope, *column, None, qualifiers);
-        }
-    }
-
-    fn mention(&self, scope: &Scope, index: usize, name: Option<&Ident>, qualifiers: &[Ident]) {
-        self.note_column(scope, index);
-        let Some(mentions) = &self.mentions else {
-            return;
-        };
-        let column = &scope.columns[index];
-        let mut mentions = mentions.borrow_mut();
-        let (Some((of, qualifies)), Some(origin)) = (mentions.relation_of(column), column.origin)
-        else {
-            return;
-        };
-        let qualifier = match (qualifiers.first(), qualifiers.last()) {
-            (Some(first), Some(last)) if qualifies => {
-                Some((place_of(first).start..place_of(last).end, qualifiers.len()))
-            }
-            (_, _) => None,
-        };
-        mentions.columns.push(ColumnMention {
+        mentions.joined.push(JoinedColumn {
+            alias: Rc::clone(name),
+            name: column.name.clone(),
             of,
-            number: origin.number,
-            name: name.map(place_of),
-            qualifier,
+        });
+        mentions
+            .counted
+            .extend((!alias.columns.is_empty()).then_some(of));
+    }
+    Ok(aliased)
+}
+
+/// Notes that the scope's columns are those of one relation of the catalog.
+pub(crate) fn mention_scope(
+    qcx: &QueryContext<'_>,
+    scope: &Scope,
+    place: Range<usize>,
+    has_alias: bool,
+) {
+    let Some(mentions) = &qcx.mentions else {
+        return;
+    };
+    let Some(column) = scope.columns.iter().find(|c| c.origin.is_some()) else {
+        return;
+    };
+    if let Some(origin) = column.origin {
+        mentions.borrow_mut().relations.push(RelationMention {
+            id: origin.relation,
+            place,
+            has_alias,
+            name: column.relation.clone(),
         });
     }
+}
 
-    /// Notes an item of a select list that is named after what it is.
-    pub(super) fn mention_output(&self, expr: &Expr, name: &str) {
-        let Some(mentions) = &self.mentions else {
-            return;
+/// Notes a column. `parts` is its name as written; nothing if the text does not name it.
+pub(super) fn mention_column(qcx: &QueryContext<'_>, scope: &Scope, index: usize, parts: &[Ident]) {
+    let name = parts.split_last();
+    mention(
+        qcx,
+        scope,
+        index,
+        name.map(|(name, _)| name),
+        name.map_or(&[], |(_, q)| q),
+    );
+}
+
+/// Notes the columns of a relation whose name stands for a row.
+pub(super) fn mention_row(qcx: &QueryContext<'_>, scope: &Scope, columns: &[usize], name: &Ident) {
+    for (i, column) in columns.iter().enumerate() {
+        let qualifiers = if i == 0 {
+            std::slice::from_ref(name)
+        } else {
+            &[]
         };
-        let end = super::expr::end_of(expr);
-        if end > 0 {
-            mentions.borrow_mut().outputs.push(OutputMention {
-                place: position(expr.span())..end,
-                name: name.to_owned(),
-            });
+        mention(qcx, scope, *column, None, qualifiers);
+    }
+}
+
+fn mention(
+    qcx: &QueryContext<'_>,
+    scope: &Scope,
+    index: usize,
+    name: Option<&Ident>,
+    qualifiers: &[Ident],
+) {
+    note_column(qcx, scope, index);
+    let Some(mentions) = &qcx.mentions else {
+        return;
+    };
+    let column = &scope.columns[index];
+    let mut mentions = mentions.borrow_mut();
+    let (Some((of, qualifies)), Some(origin)) = (mentions.relation_of(column), column.origin)
+    else {
+        return;
+    };
+    let qualifier = match (qualifiers.first(), qualifiers.last()) {
+        (Some(first), Some(last)) if qualifies => {
+            Some((place_of(first).start..place_of(last).end, qualifiers.len()))
         }
+        (_, _) => None,
+    };
+    mentions.columns.push(ColumnMention {
+        of,
+        number: origin.number,
+        name: name.map(place_of),
+        qualifier,
+    });
+}
+
+/// Notes an item of a select list that is named after what it is.
+pub(super) fn mention_output(qcx: &QueryContext<'_>, expr: &Expr, name: &str) {
+    let Some(mentions) = &qcx.mentions else {
+        return;
+    };
+    let end = super::expr::end_of(expr);
+    if end > 0 {
+        mentions.borrow_mut().outputs.push(OutputMention {
+            place: position(expr.span())..end,
+            name: name.to_owned(),
+        });
     }
 }

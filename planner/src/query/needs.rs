@@ -1,6 +1,6 @@
 //! Notes the privileges that the names in a query need.
 
-use super::QueryPlanner;
+use super::QueryContext;
 use crate::scope::{RelationName, Scope};
 use crate::session::SessionView;
 use crate::statement::rights::Needs;
@@ -22,45 +22,50 @@ struct WrittenTable {
     views: Vec<GlobalId>,
 }
 
-impl<'a> QueryPlanner<'a> {
-    /// The session in which the names of the text are looked up.
-    pub fn names(&self) -> SessionView<'a> {
-        match self.stored {
-            true => self.session.for_stored_text(),
-            false => *self.session,
-        }
-    }
-
+impl<'a> QueryContext<'a> {
     pub(crate) fn take_needs(&self) -> Needs {
         self.noted.take().needs
     }
+}
 
-    pub(crate) fn note_read(&self, relation: GlobalId) {
-        self.noted.borrow_mut().needs.read(relation);
+/// The session in which the names of the text are looked up.
+pub fn names<'a>(qcx: &QueryContext<'a>) -> SessionView<'a> {
+    match qcx.stored {
+        true => qcx.session.for_stored_text(),
+        false => *qcx.session,
     }
+}
 
-    /// From now on, naming a column of this scope needs SELECT on the table that is written.
-    pub(crate) fn watch_target(&self, scope: &Scope, table: GlobalId, views: Vec<GlobalId>) {
-        let name = scope.columns.iter().find_map(|c| c.relation.clone());
-        self.noted.borrow_mut().target = name.map(|name| WrittenTable { name, table, views });
+pub(crate) fn note_read(qcx: &QueryContext<'_>, relation: GlobalId) {
+    qcx.noted.borrow_mut().needs.read(relation);
+}
+
+/// From now on, naming a column of this scope needs SELECT on the table that is written.
+pub(crate) fn watch_target(
+    qcx: &QueryContext<'_>,
+    scope: &Scope,
+    table: GlobalId,
+    views: Vec<GlobalId>,
+) {
+    let name = scope.columns.iter().find_map(|c| c.relation.clone());
+    qcx.noted.borrow_mut().target = name.map(|name| WrittenTable { name, table, views });
+}
+
+/// The statement looks at the rows of the table that it writes.
+pub(crate) fn note_target_read(qcx: &QueryContext<'_>) {
+    let mut noted = qcx.noted.borrow_mut();
+    if let Some(WrittenTable { table, views, .. }) = noted.target.take() {
+        let catalog = qcx.session.catalog;
+        (noted.needs).write(catalog, (table, &views), Privileges::SELECT);
     }
+}
 
-    /// The statement looks at the rows of the table that it writes.
-    pub(crate) fn note_target_read(&self) {
-        let mut noted = self.noted.borrow_mut();
-        if let Some(WrittenTable { table, views, .. }) = noted.target.take() {
-            let catalog = self.session.catalog;
-            (noted.needs).write(catalog, (table, &views), Privileges::SELECT);
-        }
-    }
-
-    pub(super) fn note_column(&self, scope: &Scope, index: usize) {
-        let is_target = match (&self.noted.borrow().target, &scope.columns[index].relation) {
-            (Some(target), Some(relation)) => Rc::ptr_eq(&target.name, relation),
-            (_, _) => false,
-        };
-        if is_target {
-            self.note_target_read();
-        }
+pub(super) fn note_column(qcx: &QueryContext<'_>, scope: &Scope, index: usize) {
+    let is_target = match (&qcx.noted.borrow().target, &scope.columns[index].relation) {
+        (Some(target), Some(relation)) => Rc::ptr_eq(&target.name, relation),
+        (_, _) => false,
+    };
+    if is_target {
+        note_target_read(qcx);
     }
 }

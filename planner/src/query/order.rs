@@ -6,8 +6,9 @@ pub(super) mod union_order;
 pub(super) mod view_order;
 
 use super::expr::unnested;
-use super::{Ctx, Env, QueryPlanner};
+use super::{Ctx, Env, QueryContext};
 use crate::hir::{Hir, HirScalar};
+use crate::query::expr::plan_expr;
 use crate::scope::Scope;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
@@ -129,206 +130,211 @@ fn non_integer(clause: &str) -> SqlError {
     )
 }
 
-impl QueryPlanner<'_> {
-    /// The output column that an ordinal means, also in parentheses. In a stored definition, one in parentheses may be a mere constant.
-    pub(super) fn output_at(
-        &self,
-        expr: &Expr,
-        arity: usize,
-        clause: &str,
-    ) -> Result<Option<usize>, SqlError> {
-        match ordinal(unnested(expr), arity, clause) {
-            Err(_) if self.stored && matches!(expr, Expr::Nested(_)) => Ok(None),
-            found => found,
-        }
+/// The output column that an ordinal means, also in parentheses. In a stored definition, one in parentheses may be a mere constant.
+pub(super) fn output_at(
+    qcx: &QueryContext<'_>,
+    expr: &Expr,
+    arity: usize,
+    clause: &str,
+) -> Result<Option<usize>, SqlError> {
+    match ordinal(unnested(expr), arity, clause) {
+        Err(_) if qcx.stored && matches!(expr, Expr::Nested(_)) => Ok(None),
+        found => found,
     }
+}
 
-    /// The output column that a name means in GROUP BY, ORDER BY and DISTINCT ON.
-    ///
-    /// # Errors
-    /// 42702 if columns with different expressions have the name.
-    pub(super) fn named_output(
-        &self,
-        ident: &Ident,
-        items: &[(Option<&Expr>, String)],
-        typed: &[Typed],
-        clause: &str,
-    ) -> Result<Option<usize>, SqlError> {
-        let name = syntax::parse::fold(ident);
-        let mut found = (0..items.len()).filter(|i| items[*i].1 == name);
-        let Some(first) = found.next() else {
-            return Ok(None);
+/// The output column that a name means in GROUP BY, ORDER BY and DISTINCT ON.
+///
+/// # Errors
+/// 42702 if columns with different expressions have the name.
+pub(super) fn named_output(
+    qcx: &QueryContext<'_>,
+    ident: &Ident,
+    items: &[(Option<&Expr>, String)],
+    typed: &[Typed],
+    clause: &str,
+) -> Result<Option<usize>, SqlError> {
+    let name = syntax::parse::fold(ident);
+    let mut found = (0..items.len()).filter(|i| items[*i].1 == name);
+    let Some(first) = found.next() else {
+        return Ok(None);
+    };
+    if qcx.stored || found.all(|i| typed[i].expr == typed[first].expr) {
+        return Ok(Some(first));
+    }
+    let message = format!("{clause} \"{name}\" is ambiguous");
+    Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message).at(position(ident.span)))
+}
+
+/// ORDER BY of a set operation or VALUES: only output columns can be named.
+pub(super) fn order_outputs(
+    qcx: &QueryContext<'_>,
+    terms: &[OrderByExpr],
+    scope: &Scope,
+) -> Result<Vec<ColumnOrder>, SqlError> {
+    let mut order = vec![];
+    for term in terms {
+        let column = match output_at(qcx, &term.expr, scope.columns.len(), "ORDER BY")? {
+            Some(column) => column,
+            None => output_column(&term.expr, scope)?,
         };
-        if self.stored || found.all(|i| typed[i].expr == typed[first].expr) {
-            return Ok(Some(first));
-        }
-        let message = format!("{clause} \"{name}\" is ambiguous");
-        Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message).at(position(ident.span)))
+        let ty = &scope.columns[column].ty.ty;
+        check_order(ty, position(term.expr.span()))?;
+        order.push(column_order(term, column)?);
     }
+    Ok(order)
+}
 
-    /// ORDER BY of a set operation or VALUES: only output columns can be named.
-    pub(super) fn order_outputs(
-        &self,
-        terms: &[OrderByExpr],
-        scope: &Scope,
-    ) -> Result<Vec<ColumnOrder>, SqlError> {
-        let mut order = vec![];
-        for term in terms {
-            let column = match self.output_at(&term.expr, scope.columns.len(), "ORDER BY")? {
-                Some(column) => column,
-                None => self.output_column(&term.expr, scope)?,
-            };
-            let ty = &scope.columns[column].ty.ty;
-            check_order(ty, position(term.expr.span()))?;
-            order.push(column_order(term, column)?);
-        }
-        Ok(order)
+fn output_column(expr: &Expr, scope: &Scope) -> Result<usize, SqlError> {
+    if let Expr::Identifier(ident) = unnested(expr) {
+        let at = position(ident.span);
+        let name = syntax::parse::fold(ident);
+        return match scope.column(&name).map_err(|e| e.at(at))? {
+            Some(column) => Ok(column),
+            None => {
+                let message = format!("column \"{name}\" does not exist");
+                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(at))
+            }
+        };
     }
+    Err(SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        "invalid UNION/INTERSECT/EXCEPT ORDER BY clause",
+    )
+    .at(position(expr.span()))
+    .with_detail("Only result column names can be used, not expressions or functions.")
+    .with_hint(
+        "Add the expression/function to every SELECT, or move the UNION into a FROM clause.",
+    ))
+}
 
-    fn output_column(&self, expr: &Expr, scope: &Scope) -> Result<usize, SqlError> {
-        if let Expr::Identifier(ident) = unnested(expr) {
-            let at = position(ident.span);
-            let name = syntax::parse::fold(ident);
-            return match scope.column(&name).map_err(|e| e.at(at))? {
-                Some(column) => Ok(column),
-                None => {
-                    let message = format!("column \"{name}\" does not exist");
-                    Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(at))
-                }
-            };
+/// LIMIT and OFFSET as int8 expressions without columns.
+pub(super) fn limit(
+    qcx: &QueryContext<'_>,
+    query: &Query,
+    env: Env<'_>,
+) -> Result<(Option<HirScalar>, Option<HirScalar>), SqlError> {
+    let (mut limit, mut offset) = (None, None);
+    match &query.limit_clause {
+        None => {}
+        Some(LimitClause::LimitOffset {
+            limit: l,
+            offset: o,
+            limit_by,
+        }) if limit_by.is_empty() => {
+            limit = l.as_ref();
+            offset = o.as_ref().map(|o| &o.value);
         }
-        Err(SqlError::new(
-            SqlState::FEATURE_NOT_SUPPORTED,
-            "invalid UNION/INTERSECT/EXCEPT ORDER BY clause",
+        Some(LimitClause::LimitOffset { .. } | LimitClause::OffsetCommaLimit { .. }) => {
+            return Err(
+                SqlError::new(SqlState::SYNTAX_ERROR, "LIMIT #,# syntax is not supported")
+                    .with_hint("Use separate LIMIT and OFFSET clauses."),
+            );
+        }
+    }
+    let mut limit = limit
+        .map(|e| {
+            count(
+                qcx,
+                e,
+                env,
+                "LIMIT",
+                SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+            )
+        })
+        .transpose()?;
+    let offset = offset
+        .map(|e| {
+            count(
+                qcx,
+                e,
+                env,
+                "OFFSET",
+                SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+            )
+        })
+        .transpose()?;
+    if let Some(fetch) = &query.fetch {
+        if fetch.percent {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "syntax error at or near \"percent\"",
+            ));
+        }
+        if fetch.with_ties && query.order_by.is_none() {
+            let message = "WITH TIES cannot be specified without ORDER BY clause";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        let skips = |lock| {
+            syntax::parse::rewrite::locking::written_lock(lock).is_some_and(|lock| lock.skips)
+        };
+        if fetch.with_ties && !qcx.stored && query.locks.iter().any(skips) {
+            let message = "SKIP LOCKED and WITH TIES options cannot be used together";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        limit = match &fetch.quantity {
+            Some(quantity) if syntax::parse::rewrite::fetch_first::is_limit(quantity) => limit,
+            _ if limit.is_some() && !qcx.stored => {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "multiple LIMIT clauses not allowed",
+                ));
+            }
+            Some(quantity) => Some(count(
+                qcx,
+                quantity,
+                env,
+                "FETCH FIRST",
+                SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+            )?),
+            None => Some(HirScalar::literal(Datum::Int64(1), SqlType::Int64)),
+        };
+        let is_null = |count: &HirScalar| count.as_literal() == Some(Datum::Null);
+        if fetch.with_ties && !qcx.stored && limit.as_ref().is_some_and(is_null) {
+            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+            return Err(SqlError::new(
+                SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
+                message,
+            ));
+        }
+    }
+    // LIMIT NULL is no limit.
+    let given = |e: &HirScalar| !matches!(e.as_literal(), Some(Datum::Null));
+    Ok((limit.filter(given), offset.filter(given)))
+}
+
+fn count(
+    qcx: &QueryContext<'_>,
+    expr: &Expr,
+    env: Env<'_>,
+    clause: &'static str,
+    sqlstate: SqlState,
+) -> Result<HirScalar, SqlError> {
+    let scope = Scope::default();
+    let ctx = Ctx::new(&scope, env, clause);
+    let typed = plan_expr(qcx, &ctx, expr).map_err(|error| match error.sqlstate {
+        SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE => SqlError::new(
+            SqlState::INVALID_COLUMN_REFERENCE,
+            format!("argument of {clause} must not contain variables"),
         )
-        .at(position(expr.span()))
-        .with_detail("Only result column names can be used, not expressions or functions.")
-        .with_hint(
-            "Add the expression/function to every SELECT, or move the UNION into a FROM clause.",
-        ))
-    }
-
-    /// LIMIT and OFFSET as int8 expressions without columns.
-    pub(super) fn limit(
-        &self,
-        query: &Query,
-        env: Env<'_>,
-    ) -> Result<(Option<HirScalar>, Option<HirScalar>), SqlError> {
-        let (mut limit, mut offset) = (None, None);
-        match &query.limit_clause {
-            None => {}
-            Some(LimitClause::LimitOffset {
-                limit: l,
-                offset: o,
-                limit_by,
-            }) if limit_by.is_empty() => {
-                limit = l.as_ref();
-                offset = o.as_ref().map(|o| &o.value);
-            }
-            Some(LimitClause::LimitOffset { .. } | LimitClause::OffsetCommaLimit { .. }) => {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "LIMIT #,# syntax is not supported",
-                )
-                .with_hint("Use separate LIMIT and OFFSET clauses."));
-            }
-        }
-        let mut limit = limit
-            .map(|e| self.count(e, env, "LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE))
-            .transpose()?;
-        let offset = offset
-            .map(|e| {
-                self.count(
-                    e,
-                    env,
-                    "OFFSET",
-                    SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
-                )
-            })
-            .transpose()?;
-        if let Some(fetch) = &query.fetch {
-            if fetch.percent {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "syntax error at or near \"percent\"",
-                ));
-            }
-            if fetch.with_ties && query.order_by.is_none() {
-                let message = "WITH TIES cannot be specified without ORDER BY clause";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
-            let skips = |lock| {
-                syntax::parse::rewrite::locking::written_lock(lock).is_some_and(|lock| lock.skips)
+        .at(error.position.unwrap_or(0)),
+        _ => error,
+    })?;
+    let at = typed.position;
+    let expr = qcx
+        .coercer()
+        .coerce(typed, &SqlType::Int64, CastContext::Assignment)?;
+    let expr = qcx.coercer().fold(expr)?;
+    match expr.as_literal() {
+        Some(Datum::Int64(n)) if n < 0 => {
+            let name = if clause == "OFFSET" {
+                "OFFSET"
+            } else {
+                "LIMIT"
             };
-            if fetch.with_ties && !self.stored && query.locks.iter().any(skips) {
-                let message = "SKIP LOCKED and WITH TIES options cannot be used together";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
-            limit = match &fetch.quantity {
-                Some(quantity) if syntax::parse::rewrite::fetch_first::is_limit(quantity) => limit,
-                _ if limit.is_some() && !self.stored => {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "multiple LIMIT clauses not allowed",
-                    ));
-                }
-                Some(quantity) => Some(self.count(
-                    quantity,
-                    env,
-                    "FETCH FIRST",
-                    SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
-                )?),
-                None => Some(HirScalar::literal(Datum::Int64(1), SqlType::Int64)),
-            };
-            let is_null = |count: &HirScalar| count.as_literal() == Some(Datum::Null);
-            if fetch.with_ties && !self.stored && limit.as_ref().is_some_and(is_null) {
-                let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
-                return Err(SqlError::new(
-                    SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE,
-                    message,
-                ));
-            }
+            Err(SqlError::new(sqlstate, format!("{name} must not be negative")).at(at))
         }
-        // LIMIT NULL is no limit.
-        let given = |e: &HirScalar| !matches!(e.as_literal(), Some(Datum::Null));
-        Ok((limit.filter(given), offset.filter(given)))
-    }
-
-    fn count(
-        &self,
-        expr: &Expr,
-        env: Env<'_>,
-        clause: &'static str,
-        sqlstate: SqlState,
-    ) -> Result<HirScalar, SqlError> {
-        let scope = Scope::default();
-        let ctx = Ctx::new(&scope, env, clause);
-        let typed = self
-            .expr(&ctx, expr)
-            .map_err(|error| match error.sqlstate {
-                SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE => SqlError::new(
-                    SqlState::INVALID_COLUMN_REFERENCE,
-                    format!("argument of {clause} must not contain variables"),
-                )
-                .at(error.position.unwrap_or(0)),
-                _ => error,
-            })?;
-        let at = typed.position;
-        let expr = self
-            .coercer()
-            .coerce(typed, &SqlType::Int64, CastContext::Assignment)?;
-        let expr = self.coercer().fold(expr)?;
-        match expr.as_literal() {
-            Some(Datum::Int64(n)) if n < 0 => {
-                let name = if clause == "OFFSET" {
-                    "OFFSET"
-                } else {
-                    "LIMIT"
-                };
-                Err(SqlError::new(sqlstate, format!("{name} must not be negative")).at(at))
-            }
-            _ => Ok(expr),
-        }
+        _ => Ok(expr),
     }
 }
 

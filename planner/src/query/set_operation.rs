@@ -1,8 +1,9 @@
 //! UNION, INTERSECT, EXCEPT.
 
-use super::{Env, QueryPlanner};
+use super::{Env, QueryContext};
 use crate::hir::{Hir, HirAggregate, HirScalar};
 use crate::lower::has_interval;
+use crate::query::{self, set_expr};
 use crate::scope::Scope;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
@@ -26,151 +27,145 @@ pub(super) fn check_rows(types: &[SqlType], place: &SetExpr) -> Result<(), SqlEr
     columns.try_for_each(|(column, ty)| check_equality(ty, item_position(place, column)))
 }
 
-impl QueryPlanner<'_> {
-    /// A chain of set operations: left-deep in the syntax, walked without recursion.
-    pub(super) fn set_operations(
-        &self,
-        body: &SetExpr,
-        env: Env<'_>,
-    ) -> Result<(Hir, Scope), SqlError> {
-        let mut spine = vec![];
-        let mut first = body;
-        while let SetExpr::SetOperation {
-            left,
-            op,
-            set_quantifier,
-            right,
-        } = first
-        {
-            let all = match set_quantifier {
-                SetQuantifier::All => true,
-                SetQuantifier::None | SetQuantifier::Distinct => false,
-                SetQuantifier::ByName
-                | SetQuantifier::AllByName
-                | SetQuantifier::DistinctByName => {
-                    return Err(unsupported_feature("set operations BY NAME"));
-                }
-            };
-            spine.push((*op, all, right));
-            first = left;
-        }
-        // Each change of the operator, and each operator but UNION, is a level of the plan.
-        let levels = spine
-            .windows(2)
-            .filter(|pair| {
-                let unions = pair.iter().all(|(op, _, _)| *op == SetOperator::Union);
-                !unions || pair[0].1 != pair[1].1
-            })
-            .count();
-        if levels > LEVELS_MAX {
-            return Err(SqlError::too_complex());
-        }
-        let mut result = self.set_expr(first, env)?;
-        for (op, all, right) in spine.into_iter().rev() {
-            let places = (first, &**right);
-            let right = self.set_expr(right, env)?;
-            result = self.set_operation((op, all), result, right, places)?;
-        }
-        Ok(result)
+/// A chain of set operations: left-deep in the syntax, walked without recursion.
+pub(super) fn set_operations(
+    qcx: &QueryContext<'_>,
+    body: &SetExpr,
+    env: Env<'_>,
+) -> Result<(Hir, Scope), SqlError> {
+    let mut spine = vec![];
+    let mut first = body;
+    while let SetExpr::SetOperation {
+        left,
+        op,
+        set_quantifier,
+        right,
+    } = first
+    {
+        let all = match set_quantifier {
+            SetQuantifier::All => true,
+            SetQuantifier::None | SetQuantifier::Distinct => false,
+            SetQuantifier::ByName | SetQuantifier::AllByName | SetQuantifier::DistinctByName => {
+                return Err(unsupported_feature("set operations BY NAME"));
+            }
+        };
+        spine.push((*op, all, right));
+        first = left;
     }
+    // Each change of the operator, and each operator but UNION, is a level of the plan.
+    let levels = spine
+        .windows(2)
+        .filter(|pair| {
+            let unions = pair.iter().all(|(op, _, _)| *op == SetOperator::Union);
+            !unions || pair[0].1 != pair[1].1
+        })
+        .count();
+    if levels > LEVELS_MAX {
+        return Err(SqlError::too_complex());
+    }
+    let mut result = set_expr(qcx, first, env)?;
+    for (op, all, right) in spine.into_iter().rev() {
+        let places = (first, &**right);
+        let right = set_expr(qcx, right, env)?;
+        result = set_operation(qcx, (op, all), result, right, places)?;
+    }
+    Ok(result)
+}
 
-    /// One set operation. `places`: the syntax of both sides, for the positions of errors.
-    pub(super) fn set_operation(
-        &self,
-        (op, all): (SetOperator, bool),
-        left: Side,
-        right: Side,
-        places: (&SetExpr, &SetExpr),
-    ) -> Result<Side, SqlError> {
-        let ((left_hir, mut scope), (right_hir, right_scope)) =
-            self.align(left, right, name_of(op), places)?;
-        for (column, other) in scope.columns.iter_mut().zip(&right_scope.columns) {
-            column.origin = None;
-            column.ty.nullable |= other.ty.nullable;
-            if column.scale != other.scale {
-                column.scale = None;
-            }
+/// One set operation. `places`: the syntax of both sides, for the positions of errors.
+pub(super) fn set_operation(
+    qcx: &QueryContext<'_>,
+    (op, all): (SetOperator, bool),
+    left: Side,
+    right: Side,
+    places: (&SetExpr, &SetExpr),
+) -> Result<Side, SqlError> {
+    let ((left_hir, mut scope), (right_hir, right_scope)) =
+        align(qcx, left, right, name_of(op), places)?;
+    for (column, other) in scope.columns.iter_mut().zip(&right_scope.columns) {
+        column.origin = None;
+        column.ty.nullable |= other.ty.nullable;
+        if column.scale != other.scale {
+            column.scale = None;
         }
-        scope.determined.clear();
-        scope.field_names.clear();
-        let types: Vec<SqlType> = scope.columns.iter().map(|c| c.ty.ty.clone()).collect();
-        if !all || op != SetOperator::Union {
-            check_rows(&types, places.0)?;
-        }
-        let hir = combine(op, all, left_hir, right_hir, &types);
-        Ok((hir, scope))
     }
+    scope.determined.clear();
+    scope.field_names.clear();
+    let types: Vec<SqlType> = scope.columns.iter().map(|c| c.ty.ty.clone()).collect();
+    if !all || op != SetOperator::Union {
+        check_rows(&types, places.0)?;
+    }
+    let hir = combine(op, all, left_hir, right_hir, &types);
+    Ok((hir, scope))
+}
 
-    /// Brings both sides to common types. `places`: their syntax, for the positions of errors.
-    pub(super) fn align(
-        &self,
-        left: Side,
-        right: Side,
-        name: &str,
-        places: (&SetExpr, &SetExpr),
-    ) -> Result<(Side, Side), SqlError> {
-        let at = |column| item_position(places.1, column);
-        if left.1.columns.len() != right.1.columns.len() {
-            let message = format!("each {name} query must have the same number of columns");
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at(0)));
-        }
-        let mut targets = vec![];
-        for (i, (l, r)) in left.1.columns.iter().zip(&right.1.columns).enumerate() {
-            let ty = common_type(&[l.ty.ty.clone(), r.ty.ty.clone()]).ok_or_else(|| {
-                let message = format!(
-                    "{name} types {} and {} cannot be matched",
-                    l.ty.ty.base_name(),
-                    r.ty.ty.base_name()
-                );
-                SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at(i))
-            })?;
-            targets.push(ty);
-        }
-        Ok((
-            self.cast_columns(left, &targets, places.0)?,
-            self.cast_columns(right, &targets, places.1)?,
-        ))
+/// Brings both sides to common types. `places`: their syntax, for the positions of errors.
+pub(super) fn align(
+    qcx: &QueryContext<'_>,
+    left: Side,
+    right: Side,
+    name: &str,
+    places: (&SetExpr, &SetExpr),
+) -> Result<(Side, Side), SqlError> {
+    let at = |column| item_position(places.1, column);
+    if left.1.columns.len() != right.1.columns.len() {
+        let message = format!("each {name} query must have the same number of columns");
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at(0)));
     }
+    let mut targets = vec![];
+    for (i, (l, r)) in left.1.columns.iter().zip(&right.1.columns).enumerate() {
+        let ty = common_type(&[l.ty.ty.clone(), r.ty.ty.clone()]).ok_or_else(|| {
+            let message = format!(
+                "{name} types {} and {} cannot be matched",
+                l.ty.ty.base_name(),
+                r.ty.ty.base_name()
+            );
+            SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(at(i))
+        })?;
+        targets.push(ty);
+    }
+    Ok((
+        cast_columns(qcx, left, &targets, places.0)?,
+        cast_columns(qcx, right, &targets, places.1)?,
+    ))
+}
 
-    /// Casts a relation's columns implicitly.
-    fn cast_columns(
-        &self,
-        (mut hir, mut scope): Side,
-        targets: &[SqlType],
-        place: &SetExpr,
-    ) -> Result<Side, SqlError> {
-        for (i, target) in targets.iter().enumerate() {
-            if scope.columns[i].ty.ty == SqlType::Unknown {
-                let retyped = self.retype(hir, &[i], target);
-                hir = retyped.map_err(|e| e.at(item_position(place, i)))?;
-                scope.columns[i].ty.ty = target.clone();
-            }
+/// Casts a relation's columns implicitly.
+fn cast_columns(
+    qcx: &QueryContext<'_>,
+    (mut hir, mut scope): Side,
+    targets: &[SqlType],
+    place: &SetExpr,
+) -> Result<Side, SqlError> {
+    for (i, target) in targets.iter().enumerate() {
+        if scope.columns[i].ty.ty == SqlType::Unknown {
+            let retyped = query::retype(qcx, hir, &[i], target);
+            hir = retyped.map_err(|e| e.at(item_position(place, i)))?;
+            scope.columns[i].ty.ty = target.clone();
         }
-        let arity = scope.columns.len();
-        let mut scalars = vec![];
-        let mut outputs: Vec<usize> = (0..arity).collect();
-        for (i, target) in targets.iter().enumerate() {
-            let column = &mut scope.columns[i];
-            if column.ty.ty == *target {
-                continue;
-            }
-            if !column.ty.ty.same_base(target) {
-                let typed = Typed::new(HirScalar::column(i), column.ty.ty.clone());
-                let cast = self
-                    .coercer()
-                    .coerce(typed, target, CastContext::Implicit)?;
-                let scale = crate::types::scale::fixed_scale(&cast, &|_| column.scale);
-                column.scale = scale;
-                outputs[i] = arity + scalars.len();
-                scalars.push(cast);
-            }
-            column.ty.ty = target.clone();
-        }
-        if !scalars.is_empty() {
-            hir = hir.map(scalars).project(outputs);
-        }
-        Ok((hir, scope))
     }
+    let arity = scope.columns.len();
+    let mut scalars = vec![];
+    let mut outputs: Vec<usize> = (0..arity).collect();
+    for (i, target) in targets.iter().enumerate() {
+        let column = &mut scope.columns[i];
+        if column.ty.ty == *target {
+            continue;
+        }
+        if !column.ty.ty.same_base(target) {
+            let typed = Typed::new(HirScalar::column(i), column.ty.ty.clone());
+            let cast = qcx.coercer().coerce(typed, target, CastContext::Implicit)?;
+            let scale = crate::types::scale::fixed_scale(&cast, &|_| column.scale);
+            column.scale = scale;
+            outputs[i] = arity + scalars.len();
+            scalars.push(cast);
+        }
+        column.ty.ty = target.clone();
+    }
+    if !scalars.is_empty() {
+        hir = hir.map(scalars).project(outputs);
+    }
+    Ok((hir, scope))
 }
 
 /// Where the expression of a query's output column is; 0 if that is not known.

@@ -7,9 +7,11 @@ pub(crate) mod recursive;
 pub(super) mod search_cycle;
 
 use super::from::cte_scope;
-use super::{Env, QueryPlanner};
+use super::{Env, QueryContext};
 use crate::hir::Hir;
 use crate::lower::lower;
+use crate::query::order::input::as_source;
+use crate::query::{concrete_outputs, plan_query};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::Mir;
 use repr::{ColumnOrigin, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
@@ -126,13 +128,13 @@ impl StatementCtes {
     }
 }
 
-impl<'a> QueryPlanner<'a> {
+impl<'a> QueryContext<'a> {
     /// A planner for one query of a statement with these WITH queries.
     #[must_use]
     pub fn for_statement(self, ctes: &'a StatementCtes) -> Self {
         self.next_cte.set(ctes.next_cte.get());
         self.random_calls.set(ctes.random_calls.get());
-        QueryPlanner {
+        QueryContext {
             statement: Some(ctes),
             ..self
         }
@@ -145,96 +147,101 @@ impl<'a> QueryPlanner<'a> {
             ctes.random_calls.set(self.random_calls.get());
         }
     }
+}
 
-    /// Adds a WITH query that only reads.
-    pub fn add_statement_cte(&self, cte: &Cte) -> Result<(), SqlError> {
-        let Some(ctes) = self.statement else {
-            return Err(SqlError::new(
-                SqlState::INTERNAL_ERROR,
-                "no statement has this WITH query",
-            ));
-        };
-        let (hir, scope) = self.cte_relation(cte, Env::root())?;
-        let id = self.next_cte.get();
-        self.next_cte.set(id + 1);
-        ctes.queries.borrow_mut().push(StatementCte {
-            name: fold(&cte.alias.name),
-            scope,
-            source: Source::Query { id, hir },
-            reads: self.read_ctes.take(),
-        });
-        Ok(())
-    }
+/// Adds a WITH query that only reads.
+pub fn add_statement_cte(qcx: &QueryContext<'_>, cte: &Cte) -> Result<(), SqlError> {
+    let Some(ctes) = qcx.statement else {
+        return Err(SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            "no statement has this WITH query",
+        ));
+    };
+    let (hir, scope) = cte_relation(qcx, cte, Env::root())?;
+    let id = qcx.next_cte.get();
+    qcx.next_cte.set(id + 1);
+    ctes.queries.borrow_mut().push(StatementCte {
+        name: fold(&cte.alias.name),
+        scope,
+        source: Source::Query { id, hir },
+        reads: qcx.read_ctes.take(),
+    });
+    Ok(())
+}
 
-    /// The statement's WITH query of this name.
-    pub(super) fn statement_cte(&self, name: &Name) -> Result<Option<(Hir, Scope)>, SqlError> {
-        let Some(ctes) = self.statement.filter(|_| name.schema.is_none()) else {
-            return Ok(None);
-        };
-        let queries = ctes.queries.borrow();
-        let Some((number, cte)) = queries
-            .iter()
-            .enumerate()
-            .rfind(|(_, cte)| cte.name == name.name)
-        else {
-            return Ok(None);
-        };
-        let types = cte.scope.types();
-        let hir = match &cte.source {
-            Source::Query { id, .. } => Hir::LocalGet { id: *id, types },
-            Source::Written { rows, .. } => Hir::Get {
-                id: *rows,
-                types,
-                keys: vec![],
-            },
-            Source::Silent => {
-                let message = format!(
-                    "WITH query \"{}\" does not have a RETURNING clause",
-                    name.name
-                );
-                return Err(
-                    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(name.position)
-                );
+/// The statement's WITH query of this name.
+pub(super) fn statement_cte(
+    qcx: &QueryContext<'_>,
+    name: &Name,
+) -> Result<Option<(Hir, Scope)>, SqlError> {
+    let Some(ctes) = qcx.statement.filter(|_| name.schema.is_none()) else {
+        return Ok(None);
+    };
+    let queries = ctes.queries.borrow();
+    let Some((number, cte)) = queries
+        .iter()
+        .enumerate()
+        .rfind(|(_, cte)| cte.name == name.name)
+    else {
+        return Ok(None);
+    };
+    let types = cte.scope.types();
+    let hir = match &cte.source {
+        Source::Query { id, .. } => Hir::LocalGet { id: *id, types },
+        Source::Written { rows, .. } => Hir::Get {
+            id: *rows,
+            types,
+            keys: vec![],
+        },
+        Source::Silent => {
+            let message = format!(
+                "WITH query \"{}\" does not have a RETURNING clause",
+                name.name
+            );
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(name.position));
+        }
+    };
+    qcx.read_ctes.borrow_mut().insert(number);
+    Ok(Some((hir, cte.scope.clone())))
+}
+
+/// Lowers a query of the statement, together with the WITH queries that it reads.
+pub fn lower_with_ctes(qcx: &QueryContext<'_>, mut hir: Hir) -> Result<Mir, SqlError> {
+    if let Some(ctes) = qcx.statement {
+        let mut read = qcx.read_ctes.borrow().clone();
+        for (number, cte) in ctes.queries.borrow().iter().enumerate().rev() {
+            if !read.contains(&number) {
+                continue;
             }
-        };
-        self.read_ctes.borrow_mut().insert(number);
-        Ok(Some((hir, cte.scope.clone())))
-    }
-
-    /// Lowers a query of the statement, together with the WITH queries that it reads.
-    pub fn lower(&self, mut hir: Hir) -> Result<Mir, SqlError> {
-        if let Some(ctes) = self.statement {
-            let mut read = self.read_ctes.borrow().clone();
-            for (number, cte) in ctes.queries.borrow().iter().enumerate().rev() {
-                if !read.contains(&number) {
-                    continue;
-                }
-                read.extend(&cte.reads);
-                if let Source::Query { id, hir: value } = &cte.source {
-                    hir = Hir::Let {
-                        id: *id,
-                        value: Box::new(value.clone()),
-                        body: Box::new(hir),
-                    };
-                }
+            read.extend(&cte.reads);
+            if let Source::Query { id, hir: value } = &cte.source {
+                hir = Hir::Let {
+                    id: *id,
+                    value: Box::new(value.clone()),
+                    body: Box::new(hir),
+                };
             }
         }
-        lower(hir)
     }
+    lower(hir)
+}
 
-    /// A WITH query as a relation, under its name.
-    pub(super) fn cte_relation(&self, cte: &Cte, env: Env<'_>) -> Result<(Hir, Scope), SqlError> {
-        search_cycle::refuse_clauses(cte)?;
-        let planned = self.query(&cte.query, env, false)?;
-        let planned = self.concrete_outputs(planned)?;
-        let (hir, scope) = self.as_source(planned)?;
-        if hir.is_correlated() {
-            return Err(unsupported_feature(
-                "a WITH query that refers to an enclosing query",
-            ));
-        }
-        Ok((hir, cte_scope(scope, &cte.alias)?))
+/// A WITH query as a relation, under its name.
+pub(super) fn cte_relation(
+    qcx: &QueryContext<'_>,
+    cte: &Cte,
+    env: Env<'_>,
+) -> Result<(Hir, Scope), SqlError> {
+    search_cycle::refuse_clauses(cte)?;
+    let planned = plan_query(qcx, &cte.query, env, false)?;
+    let planned = concrete_outputs(qcx, planned)?;
+    let (hir, scope) = as_source(planned)?;
+    if hir.is_correlated() {
+        return Err(unsupported_feature(
+            "a WITH query that refers to an enclosing query",
+        ));
     }
+    Ok((hir, cte_scope(scope, &cte.alias)?))
 }
 
 /// 42712 if two WITH queries have the same name.

@@ -2,12 +2,12 @@
 
 pub mod alter;
 pub(super) mod cluster;
-mod comment;
-mod create;
-mod create_as;
+pub(super) mod comment;
+pub(super) mod create;
+pub(crate) mod create_as;
 pub(super) mod drop;
 pub mod index;
-mod like;
+pub(crate) mod like;
 pub(super) mod retain;
 pub mod rules;
 pub mod sequence;

@@ -4,12 +4,12 @@ mod conflict;
 pub(crate) mod drawn;
 pub(super) mod given;
 pub(crate) mod locked;
-mod merge;
+pub(super) mod merge;
 mod subfield;
-mod with;
+pub(super) mod with;
 pub mod writable;
 
-use super::StatementPlanner;
+use super::StatementContext;
 use super::connector::ingest::check_not_upstream;
 use super::ddl::rules::{RowRules, generated_columns};
 use super::ddl::sequence::calls::{lower_rows, take_calls};
@@ -20,9 +20,20 @@ use crate::lower::lower_scalar;
 use crate::names::{Relation, item_desc, visible_columns};
 use crate::params::ParamTypes;
 use crate::plans::{DeletePlan, InsertPlan, Plan, Returning, UpdatePlan, WritePlan};
+use crate::query::expr::json::assign_part;
+use crate::query::expr::subquery::row_subquery;
+use crate::query::function::sequence_fn;
+use crate::query::needs::watch_target;
+use crate::query::select::project_set::calls_table_function;
 use crate::query::set_operation::item_position;
-use crate::query::{QueryPlanner, desc_scope, row_fields, stored_hir};
+use crate::query::with::lower_with_ctes;
+use crate::query::{
+    self, QueryContext, desc_scope, exists_from, from_clause, returning_list, row_fields, rows_of,
+    scalar_for, source_relation, stored_hir,
+};
 use crate::scope::{RelationName, Scope, ScopeColumn, Written};
+use crate::session::SessionView;
+use crate::statement::ddl::sequence::column::{check_updatable, ignores_value};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::rules::Rule;
@@ -46,7 +57,7 @@ use syntax::parse::rewrite::subscript::subscripts;
 use writable::Shown;
 
 /// A table to be written.
-pub(super) struct Target<'a> {
+pub(crate) struct Target<'a> {
     pub item: &'a Arc<Item>,
     pub table: &'a Table,
     pub desc: RelationDesc,
@@ -137,720 +148,733 @@ enum Part<'s> {
 pub(super) const INSERTED: &str = "cannot insert a non-DEFAULT value into column {}";
 const UPDATED: &str = "column {} can only be updated to DEFAULT";
 
-impl<'a> StatementPlanner<'a> {
-    /// The table that a name means, for writing.
-    pub(super) fn target(&self, name: &ObjectName, verb: &str) -> Result<Target<'a>, SqlError> {
-        let name = Name::new(name)?;
-        self.target_of(self.session.resolve(&name)?, &name, verb)
-    }
+/// The table that a name means, for writing.
+pub(super) fn target<'a>(
+    session: &'a SessionView<'_>,
+    name: &ObjectName,
+    verb: &str,
+) -> Result<Target<'a>, SqlError> {
+    let name = Name::new(name)?;
+    target_of(session, session.resolve(&name)?, &name, verb)
+}
 
-    /// The same for a name that has been looked up.
-    pub(super) fn target_of(
-        &self,
-        relation: Relation<'a>,
-        name: &Name,
-        verb: &str,
-    ) -> Result<Target<'a>, SqlError> {
-        match relation {
-            Relation::Builtin(builtin) => {
-                let message = format!("permission denied for table {}", builtin.name);
-                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(name.position))
-            }
-            Relation::Item(item) => match &item.kind {
-                ItemKind::Table(table) => {
-                    check_not_upstream(self.session.catalog, item)
-                        .map_err(|e| e.at(name.position))?;
-                    Ok(Target {
-                        item,
-                        table,
-                        desc: item_desc(item).unwrap_or_default(),
-                        generated: generated_columns(self.session.catalog, item),
-                        inherited: self.inherited_defaults(item),
-                        shown: None,
-                    })
-                }
-                ItemKind::View(view)
-                    if ["insert into", "update", "delete from"].contains(&verb) =>
-                {
-                    self.shown_table(item, view, verb)
-                        .map_err(|e| e.at(name.position))
-                }
-                ItemKind::View(_)
-                | ItemKind::MaterializedView(_)
-                | ItemKind::Source(_)
-                | ItemKind::Sink(_)
-                | ItemKind::Index(_) => {
-                    if verb == "truncate" {
-                        let message = format!("\"{}\" is not a table", item.name);
-                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-                    }
-                    let kind = super::query::item_kind(item).name();
-                    let message = format!("cannot {verb} {kind} \"{}\"", item.name);
-                    let sqlstate = if kind == "view" {
-                        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
-                    } else {
-                        SqlState::WRONG_OBJECT_TYPE
-                    };
-                    Err(SqlError::new(sqlstate, message).at(name.position))
-                }
-                ItemKind::Sequence(_) => {
-                    let message = match verb {
-                        "truncate" => format!("\"{}\" is not a table", item.name),
-                        _ => format!("cannot change sequence \"{}\"", item.name),
-                    };
-                    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
-                }
-            },
+/// The same for a name that has been looked up.
+pub(super) fn target_of<'a>(
+    session: &'a SessionView<'_>,
+    relation: Relation<'a>,
+    name: &Name,
+    verb: &str,
+) -> Result<Target<'a>, SqlError> {
+    match relation {
+        Relation::Builtin(builtin) => {
+            let message = format!("permission denied for table {}", builtin.name);
+            Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(name.position))
         }
-    }
-
-    fn inherited_defaults(&self, table: &Item) -> Vec<(usize, &'a str)> {
-        let catalog = self.session.catalog;
-        let domains = catalog.rules.of(table.id).iter().filter_map(Rule::domain);
-        let defaults =
-            domains.filter_map(|(column, id)| Some((column, inherited_default(catalog, id)?)));
-        defaults.collect()
-    }
-
-    /// The value of a column that is not given.
-    pub(crate) fn default(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        column: usize,
-    ) -> Result<HirScalar, SqlError> {
-        let ty = &target.desc.types[column].ty;
-        match target.default(column) {
-            Some(default) => plan_default(planner, self.session, default, ty),
-            None => Ok(HirScalar::null(ty.clone())),
-        }
-    }
-
-    pub(super) fn insert(
-        &self,
-        insert: &Insert,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        let TableObject::TableName(name) = &insert.table else {
-            return Err(unsupported_feature("INSERT into this"));
-        };
-        let on_conflict = match &insert.on {
-            None => None,
-            Some(OnInsert::OnConflict(on)) => Some(on),
-            Some(_) => return Err(SqlError::syntax(Some("ON"))),
-        };
-        if !insert.assignments.is_empty() || insert.partitioned.is_some() || insert.overwrite {
-            return Err(unsupported_feature("this form of INSERT"));
-        }
-        let target = self.target(name, "insert into")?;
-        let whole = self.with_whole_columns(&target, insert)?;
-        let insert = whole.as_ref().unwrap_or(insert);
-        let mut idents = vec![];
-        for column in &insert.columns {
-            match column.0.as_slice() {
-                [syntax::ast::sql::ObjectNamePart::Identifier(ident)] => idents.push(ident.clone()),
-                _ => return Err(unsupported_feature("a qualified column name in INSERT")),
-            }
-        }
-        let columns = target.columns(&idents)?;
-        self.with_queries(params, |planner| {
-            let (rows, drawn, order_by) = match &insert.source {
-                None => {
-                    let mut row = vec![];
-                    for column in 0..target.desc.arity() {
-                        row.push(self.default(planner, &target, column)?);
-                    }
-                    (Hir::unit().map(row), vec![], vec![])
-                }
-                Some(query) => {
-                    let shows_order = on_conflict.is_some() || insert.returning.is_some();
-                    self.source_rows(planner, &target, &columns, query, &idents, shows_order)?
-                }
-            };
-            let arity = target.desc.arity();
-            let (rows, sequences) = lower_rows(planner, rows, arity)?;
-            let alias = insert.table_alias.as_ref().map(|a| fold(&a.alias));
-            let scope = self.target_scope(&target, alias);
-            planner.watch_target(&scope, target.item.id, target.views());
-            let on_conflict = on_conflict
-                .map(|on| self.on_conflict(planner, &target, &scope, on))
-                .transpose()?;
-            let updates = on_conflict.as_ref().is_some_and(|on| on.update.is_some());
-            let written = match updates {
-                true => Written::Either(arity),
-                false => Written::Plainly,
-            };
-            let items = insert.returning.as_deref();
-            let returning = self.returning(planner, &target, &scope, written, items)?;
-            Ok(Plan::Write(WritePlan::Insert(InsertPlan {
-                table: target.item.id,
-                views: target.views(),
-                rows,
-                order_by,
-                drawn,
-                sequences,
-                rules: self.row_rules(&target, |_| true)?,
-                on_conflict,
-                returning,
-            })))
-        })
-    }
-
-    /// What new rows pass, of which these columns are given.
-    pub(super) fn row_rules(
-        &self,
-        target: &Target<'_>,
-        is_given: impl Fn(usize) -> bool,
-    ) -> Result<RowRules, SqlError> {
-        RowRules::new(self.session.catalog, target.item, is_given)
-    }
-
-    /// Rows of the whole table made from VALUES or a query for some of its columns, the defaults that are not in them yet, and the order of the rows if that matters.
-    fn source_rows(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        columns: &[usize],
-        query: &Query,
-        named: &[Ident],
-        shows_order: bool,
-    ) -> Result<(Hir, Vec<DrawnDefault>, Vec<ColumnOrder>), SqlError> {
-        let plain = query.with.is_none()
-            && query.order_by.is_none()
-            && query.limit_clause.is_none()
-            && query.fetch.is_none();
-        if let (SetExpr::Values(values), true) = (query.body.as_ref(), plain) {
-            let mut rows = vec![];
-            for row in &values.rows {
-                rows.push(row.content.as_slice());
-            }
-            let planned = self.values_rows(planner, target, columns, &rows, named);
-            // A single row is a select list, in which functions may return several.
-            if planned.is_ok() || rows.len() > 1 || !planner.calls_table_function() {
-                return Ok((planned?, vec![], vec![]));
-            }
-        }
-        let (hir, scope, order_by) = planner.source_relation(query)?;
-        let given = scope.columns.len();
-        let extra = item_position(&query.body, columns.len());
-        check_count(given, columns.len(), named, extra)?;
-        let columns = &columns[..given.min(columns.len())];
-        let mut hir = hir;
-        let mut types: Vec<SqlType> = scope.columns.iter().map(|c| c.ty.ty.clone()).collect();
-        for (i, column) in columns.iter().enumerate() {
-            if types[i] == SqlType::Unknown {
-                let ty = target.desc.types[*column].ty.clone();
-                let retyped = planner.retype(hir, &[i], &ty);
-                hir = retyped.map_err(|e| e.at(item_position(&query.body, i)))?;
-                types[i] = ty;
-            }
-        }
-        let (mut scalars, mut drawn) = (vec![], vec![]);
-        for column in 0..target.desc.arity() {
-            let given = columns.iter().position(|c| *c == column);
-            let given = match given {
-                Some(_) if self.ignores(target, column)? => None,
-                given => given,
-            };
-            scalars.push(match given {
-                Some(i) => {
-                    target.check_given(column, INSERTED)?;
-                    let typed = Typed::new(HirScalar::column(i), types[i].clone());
-                    let typed = typed.at(item_position(&query.body, i));
-                    self.assign(planner, target, column, typed)?
-                }
-                None => match self.default(planner, target, column)? {
-                    default if default.is_drawn() => {
-                        drawn.push(DrawnDefault::new(column, default)?);
-                        HirScalar::null(target.desc.types[column].ty.clone())
-                    }
-                    default => default,
-                },
-            });
-        }
-        let (width, arity) = (hir.arity(), scalars.len());
-        let mut outputs: Vec<usize> = (width..width + arity).collect();
-        let mut order = vec![];
-        // Numbers of sequences are given in the order of the query.
-        if shows_order || planner.sequence_use().by_row {
-            for (by, column) in order_by.into_iter().zip(arity..) {
-                outputs.push(by.column);
-                order.push(ColumnOrder { column, ..by });
-            }
-        }
-        Ok((hir.map(scalars).project(outputs), drawn, order))
-    }
-
-    fn values_rows(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        columns: &[usize],
-        rows: &[&[Expr]],
-        named: &[Ident],
-    ) -> Result<Hir, SqlError> {
-        let arity = target.desc.arity();
-        let mut by_column: Vec<Vec<HirScalar>> = vec![vec![]; arity];
-        let width = rows.first().map_or(0, |r| r.len());
-        for row in rows {
-            if row.len() != width {
-                let at = row.first().map_or(0, |e| position(e.span()));
-                let message = "VALUES lists must all be the same length";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-            }
-            let extra = row.get(columns.len()).map_or(0, |e| position(e.span()));
-            check_count(row.len(), columns.len(), named, extra)?;
-            let mut values: Vec<Option<HirScalar>> = vec![None; arity];
-            for (column, expr) in columns.iter().zip(*row) {
-                if is_default(expr) || self.ignores(target, *column)? {
-                    continue;
-                }
-                target.check_given(*column, INSERTED)?;
-                let ty = &target.desc.types[*column].ty;
-                let typed = planner.scalar_for(expr, &Scope::default(), "VALUES", ty)?;
-                values[*column] = Some(self.assign(planner, target, *column, typed)?);
-            }
-            for (column, value) in values.into_iter().enumerate() {
-                by_column[column].push(match value {
-                    Some(value) => value,
-                    None => self.default(planner, target, column)?,
-                });
-            }
-        }
-        let types = target.desc.types.iter().map(|t| t.ty.clone()).collect();
-        let (hir, _) = planner.rows_of(by_column, types, rows.len())?;
-        Ok(hir)
-    }
-
-    /// Whether what an INSERT gives for the column is not used: see [`StatementPlanner::ignores_value`].
-    pub(super) fn ignores(&self, target: &Target<'_>, column: usize) -> Result<bool, SqlError> {
-        self.ignores_value(
-            target.item,
-            &target.desc.names[column],
-            target.default(column),
-        )
-    }
-
-    /// A value for a column, cast as an assignment does.
-    pub(super) fn assign(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        column: usize,
-        typed: Typed,
-    ) -> Result<HirScalar, SqlError> {
-        let ty = &target.desc.types[column].ty;
-        planner
-            .coercer()
-            .try_coerce(typed, ty, CastContext::Assignment)
-            .map_err(|e| {
-                let (name, ty) = (&target.desc.names[column], ty.base_name());
-                e.of_assignment(|from| {
-                    format!("column \"{name}\" is of type {ty} but expression is of type {from}")
+        Relation::Item(item) => match &item.kind {
+            ItemKind::Table(table) => {
+                check_not_upstream(session.catalog, item).map_err(|e| e.at(name.position))?;
+                Ok(Target {
+                    item,
+                    table,
+                    desc: item_desc(item).unwrap_or_default(),
+                    generated: generated_columns(session.catalog, item),
+                    inherited: inherited_defaults(session, item),
+                    shown: None,
                 })
-            })
+            }
+            ItemKind::View(view) if ["insert into", "update", "delete from"].contains(&verb) => {
+                writable::shown_table(session, item, view, verb).map_err(|e| e.at(name.position))
+            }
+            ItemKind::View(_)
+            | ItemKind::MaterializedView(_)
+            | ItemKind::Source(_)
+            | ItemKind::Sink(_)
+            | ItemKind::Index(_) => {
+                if verb == "truncate" {
+                    let message = format!("\"{}\" is not a table", item.name);
+                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+                }
+                let kind = super::query::item_kind(item).name();
+                let message = format!("cannot {verb} {kind} \"{}\"", item.name);
+                let sqlstate = if kind == "view" {
+                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE
+                } else {
+                    SqlState::WRONG_OBJECT_TYPE
+                };
+                Err(SqlError::new(sqlstate, message).at(name.position))
+            }
+            ItemKind::Sequence(_) => {
+                let message = match verb {
+                    "truncate" => format!("\"{}\" is not a table", item.name),
+                    _ => format!("cannot change sequence \"{}\"", item.name),
+                };
+                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+            }
+        },
     }
+}
 
-    fn returning(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        scope: &Scope,
-        written: Written,
-        items: Option<&[SelectItem]>,
-    ) -> Result<Option<Returning>, SqlError> {
-        let Some(items) = items else { return Ok(None) };
-        let mut scope = scope.clone();
-        let table = scope.tables.first();
-        scope.written = table.map(|(table, _)| (table.clone(), written));
-        if let Written::Either(_) = written {
-            scope
-                .columns
-                .push(ScopeColumn::nameless(SqlType::Xid.nullable(false)));
+fn inherited_defaults<'a>(session: &'a SessionView<'_>, table: &Item) -> Vec<(usize, &'a str)> {
+    let catalog = session.catalog;
+    let domains = catalog.rules.of(table.id).iter().filter_map(Rule::domain);
+    let defaults =
+        domains.filter_map(|(column, id)| Some((column, inherited_default(catalog, id)?)));
+    defaults.collect()
+}
+
+/// The value of a column that is not given.
+pub(crate) fn default(
+    session: &SessionView<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    column: usize,
+) -> Result<HirScalar, SqlError> {
+    let ty = &target.desc.types[column].ty;
+    match target.default(column) {
+        Some(default) => plan_default(planner, session, default, ty),
+        None => Ok(HirScalar::null(ty.clone())),
+    }
+}
+
+pub(super) fn insert(
+    scx: &StatementContext<'_>,
+    insert: &Insert,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    let TableObject::TableName(name) = &insert.table else {
+        return Err(unsupported_feature("INSERT into this"));
+    };
+    let on_conflict = match &insert.on {
+        None => None,
+        Some(OnInsert::OnConflict(on)) => Some(on),
+        Some(_) => return Err(SqlError::syntax(Some("ON"))),
+    };
+    if !insert.assignments.is_empty() || insert.partitioned.is_some() || insert.overwrite {
+        return Err(unsupported_feature("this form of INSERT"));
+    }
+    let target = target(scx.session, name, "insert into")?;
+    let whole = subfield::with_whole_columns(&target, insert)?;
+    let insert = whole.as_ref().unwrap_or(insert);
+    let mut idents = vec![];
+    for column in &insert.columns {
+        match column.0.as_slice() {
+            [syntax::ast::sql::ObjectNamePart::Identifier(ident)] => idents.push(ident.clone()),
+            _ => return Err(unsupported_feature("a qualified column name in INSERT")),
         }
-        let scope = &scope;
-        let list = match &target.shown {
-            None => planner.returning_list(scope, items)?,
-            Some(view) => {
-                let is_joined = scope.columns.len() > target.desc.arity();
-                planner.returning_list(scope, &view.returned(items, is_joined)?)?
+    }
+    let columns = target.columns(&idents)?;
+    scx.with_queries(params, |planner| {
+        let (rows, drawn, order_by) = match &insert.source {
+            None => {
+                let mut row = vec![];
+                for column in 0..target.desc.arity() {
+                    row.push(default(scx.session, planner, &target, column)?);
+                }
+                (Hir::unit().map(row), vec![], vec![])
+            }
+            Some(query) => {
+                let shows_order = on_conflict.is_some() || insert.returning.is_some();
+                source_rows(scx, planner, &target, &columns, query, &idents, shows_order)?
             }
         };
-        let types = scope.types();
-        let mut exprs = vec![];
-        let mut desc = RelationDesc::empty();
-        for (name, typed) in list {
-            if typed.expr.has_subquery() {
-                return Err(unsupported_feature("a subquery in RETURNING").with_hint(
-                    "Make the statement a WITH query, and query the rows that it returns.",
-                ));
-            }
-            let expr = lower_scalar(typed.expr, &types)?;
-            let nullable = expr.typ(&types).nullable;
-            desc.push(name, typed.ty.nullable(nullable));
-            desc.origins.push(match &expr {
-                plan::ScalarExpr::Column(column) => scope.columns[*column].origin,
-                _ => None,
-            });
-            exprs.push(expr);
-        }
-        Ok(Some(Returning { exprs, desc }))
-    }
-
-    /// The table's columns under its name or alias.
-    pub(super) fn target_scope(&self, target: &Target<'_>, alias: Option<String>) -> Scope {
-        let (_, mut scope) =
-            match stored_hir(&Relation::Item(target.item), &self.schema_name(target)) {
-                Ok(found) => found,
-                Err(_) => (
-                    Hir::unit(),
-                    desc_scope(&target.desc, None, &target.item.name),
-                ),
-            };
-        if let Some(view) = &target.shown {
-            scope = view.scope(scope);
-        }
-        if let Some(name) = alias {
-            let relation = Rc::new(RelationName { schema: None, name });
-            for column in scope.columns.iter_mut().filter(|c| !c.is_nameless()) {
-                column.relation = Some(relation.clone());
-            }
-            for (table, _) in &mut scope.tables {
-                *table = relation.clone();
-            }
-        }
-        scope
-    }
-
-    fn schema_name(&self, target: &Target<'_>) -> String {
-        let schema = self.session.catalog.schemas.get(&target.item.schema);
-        schema.map_or_else(String::new, |s| s.name.clone())
-    }
-
-    pub(crate) fn update(
-        &self,
-        update: &Update,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        if !update.order_by.is_empty() || update.limit.is_some() || update.output.is_some() {
-            return Err(unsupported_feature("this clause of UPDATE"));
-        }
-        let (target, alias) = self.dml_table(&update.table, "update")?;
-        let scope = self.target_scope(&target, alias);
         let arity = target.desc.arity();
-        self.with_queries(params, |planner| {
-            planner.watch_target(&scope, target.item.id, target.views());
-            let mut hir = self.table_hir(&target)?;
-            let mut all = scope.clone();
-            let mut joined = false;
-            if let Some(
-                UpdateTableFromKind::AfterSet(from) | UpdateTableFromKind::BeforeSet(from),
-            ) = &update.from
-            {
-                let (other, other_scope) = planner.from_clause(from, &scope)?;
-                hir = cross(hir, other);
-                all = all.concat(other_scope);
-                joined = true;
-            }
-            let mut conditions = vec![];
-            if let Some(selection) = &update.selection {
-                let predicate = planner.condition(selection, &all, "WHERE")?;
-                conditions = predicate.into_conjuncts();
-                hir = hir.filter(conditions.clone());
-            }
-            let (new, assigned) = self.assigned_row(planner, &target, &all, &update.assignments)?;
-            let width = all.columns.len();
-            let mut outputs: Vec<usize> = (0..arity).chain(width..width + arity).collect();
-            let sequence_use = planner.sequence_use();
-            let items = update.returning.as_deref();
-            let returning = self.returning(planner, &target, &all, Written::Plainly, items)?;
-            if returning.is_some() {
-                outputs.extend(arity..width);
-            }
-            let rows = hir.map(new).project(outputs);
-            let (mut rows, calls) = take_calls(rows, sequence_use)?;
-            if joined {
-                rows = self.once_per_row(&target, rows)?;
-            }
-            let rows = planner.lower(rows)?;
-            let sequences = calls.map(|calls| calls.lower(&rows.types())).transpose()?;
-            let (item, table) = (target.item, target.table);
-            Ok(Plan::Write(WritePlan::Update(UpdatePlan {
-                table: target.item.id,
-                views: target.views(),
-                finds_locked: self.finds_locked(item, table, &all, &conditions, &rows),
-                rows,
-                sequences,
-                rules: self.row_rules(&target, |c| assigned.contains(&c))?,
-                assigned,
-                returning,
-            })))
-        })
-    }
+        let (rows, sequences) = lower_rows(planner, rows, arity)?;
+        let alias = insert.table_alias.as_ref().map(|a| fold(&a.alias));
+        let scope = target_scope(scx.session, &target, alias);
+        watch_target(planner, &scope, target.item.id, target.views());
+        let on_conflict = on_conflict
+            .map(|on| conflict::on_conflict(scx.session, planner, &target, &scope, on))
+            .transpose()?;
+        let updates = on_conflict.as_ref().is_some_and(|on| on.update.is_some());
+        let written = match updates {
+            true => Written::Either(arity),
+            false => Written::Plainly,
+        };
+        let items = insert.returning.as_deref();
+        let returning = returning(planner, &target, &scope, written, items)?;
+        Ok(Plan::Write(WritePlan::Insert(InsertPlan {
+            table: target.item.id,
+            views: target.views(),
+            rows,
+            order_by,
+            drawn,
+            sequences,
+            rules: row_rules(scx.session, &target, |_| true)?,
+            on_conflict,
+            returning,
+        })))
+    })
+}
 
-    /// The row that SET makes of a row of the table, whose columns are the first of the scope, and the columns that are assigned.
-    pub(super) fn assigned_row(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        scope: &Scope,
-        assignments: &[Assignment],
-    ) -> Result<(Vec<HirScalar>, Vec<usize>), SqlError> {
-        let arity = target.desc.arity();
+/// What new rows pass, of which these columns are given.
+pub(super) fn row_rules(
+    session: &SessionView<'_>,
+    target: &Target<'_>,
+    is_given: impl Fn(usize) -> bool,
+) -> Result<RowRules, SqlError> {
+    RowRules::new(session.catalog, target.item, is_given)
+}
+
+/// Rows of the whole table made from VALUES or a query for some of its columns, the defaults that are not in them yet, and the order of the rows if that matters.
+fn source_rows(
+    scx: &StatementContext<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    columns: &[usize],
+    query: &Query,
+    named: &[Ident],
+    shows_order: bool,
+) -> Result<(Hir, Vec<DrawnDefault>, Vec<ColumnOrder>), SqlError> {
+    let plain = query.with.is_none()
+        && query.order_by.is_none()
+        && query.limit_clause.is_none()
+        && query.fetch.is_none();
+    if let (SetExpr::Values(values), true) = (query.body.as_ref(), plain) {
+        let mut rows = vec![];
+        for row in &values.rows {
+            rows.push(row.content.as_slice());
+        }
+        let planned = values_rows(scx, planner, target, columns, &rows, named);
+        // A single row is a select list, in which functions may return several.
+        if planned.is_ok() || rows.len() > 1 || !calls_table_function(planner) {
+            return Ok((planned?, vec![], vec![]));
+        }
+    }
+    let (hir, scope, order_by) = source_relation(planner, query)?;
+    let given = scope.columns.len();
+    let extra = item_position(&query.body, columns.len());
+    check_count(given, columns.len(), named, extra)?;
+    let columns = &columns[..given.min(columns.len())];
+    let mut hir = hir;
+    let mut types: Vec<SqlType> = scope.columns.iter().map(|c| c.ty.ty.clone()).collect();
+    for (i, column) in columns.iter().enumerate() {
+        if types[i] == SqlType::Unknown {
+            let ty = target.desc.types[*column].ty.clone();
+            let retyped = query::retype(planner, hir, &[i], &ty);
+            hir = retyped.map_err(|e| e.at(item_position(&query.body, i)))?;
+            types[i] = ty;
+        }
+    }
+    let (mut scalars, mut drawn) = (vec![], vec![]);
+    for column in 0..target.desc.arity() {
+        let given = columns.iter().position(|c| *c == column);
+        let given = match given {
+            Some(_) if ignores(scx, target, column)? => None,
+            given => given,
+        };
+        scalars.push(match given {
+            Some(i) => {
+                target.check_given(column, INSERTED)?;
+                let typed = Typed::new(HirScalar::column(i), types[i].clone());
+                let typed = typed.at(item_position(&query.body, i));
+                assign(planner, target, column, typed)?
+            }
+            None => match default(scx.session, planner, target, column)? {
+                default if default.is_drawn() => {
+                    drawn.push(DrawnDefault::new(column, default)?);
+                    HirScalar::null(target.desc.types[column].ty.clone())
+                }
+                default => default,
+            },
+        });
+    }
+    let (width, arity) = (hir.arity(), scalars.len());
+    let mut outputs: Vec<usize> = (width..width + arity).collect();
+    let mut order = vec![];
+    // Numbers of sequences are given in the order of the query.
+    if shows_order || sequence_fn::sequence_use(planner).by_row {
+        for (by, column) in order_by.into_iter().zip(arity..) {
+            outputs.push(by.column);
+            order.push(ColumnOrder { column, ..by });
+        }
+    }
+    Ok((hir.map(scalars).project(outputs), drawn, order))
+}
+
+fn values_rows(
+    scx: &StatementContext<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    columns: &[usize],
+    rows: &[&[Expr]],
+    named: &[Ident],
+) -> Result<Hir, SqlError> {
+    let arity = target.desc.arity();
+    let mut by_column: Vec<Vec<HirScalar>> = vec![vec![]; arity];
+    let width = rows.first().map_or(0, |r| r.len());
+    for row in rows {
+        if row.len() != width {
+            let at = row.first().map_or(0, |e| position(e.span()));
+            let message = "VALUES lists must all be the same length";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+        }
+        let extra = row.get(columns.len()).map_or(0, |e| position(e.span()));
+        check_count(row.len(), columns.len(), named, extra)?;
         let mut values: Vec<Option<HirScalar>> = vec![None; arity];
-        let mut in_parts = vec![];
-        for assignment in assignments {
-            if let Some((column, part)) = self.part_of_column(target, &assignment.target)? {
-                let before = match &values[column] {
-                    Some(value) if in_parts.contains(&column) => value.clone(),
-                    Some(_) => return Err(assigned_twice(target, column)),
-                    None => HirScalar::column(column),
-                };
-                target.check_given(column, UPDATED)?;
-                let name = &target.desc.names[column];
-                self.check_updatable(target.item, name, target.default(column))?;
-                let typed = Typed::new(before, target.desc.types[column].ty.clone());
-                let new = &assignment.value;
-                values[column] = Some(match part {
-                    Part::Element(steps) => planner.assign_part(typed, name, steps, new, scope)?,
-                    Part::Field(fields) => with_field(planner, typed, name, &fields, new, scope)?,
-                });
-                in_parts.push(column);
+        for (column, expr) in columns.iter().zip(*row) {
+            if is_default(expr) || ignores(scx, target, *column)? {
                 continue;
             }
-            for (column, value) in self.assignment(planner, target, scope, assignment)? {
-                if values[column].is_some() {
-                    return Err(assigned_twice(target, column));
-                }
-                values[column] = Some(value);
-            }
+            target.check_given(*column, INSERTED)?;
+            let ty = &target.desc.types[*column].ty;
+            let typed = scalar_for(planner, expr, &Scope::default(), "VALUES", ty)?;
+            values[*column] = Some(assign(planner, target, *column, typed)?);
         }
-        let assigned = (0..arity).filter(|c| values[*c].is_some()).collect();
-        let new = values
-            .into_iter()
-            .enumerate()
-            .map(|(c, v)| v.unwrap_or_else(|| target.kept(c)))
-            .collect();
-        Ok((new, assigned))
+        for (column, value) in values.into_iter().enumerate() {
+            by_column[column].push(match value {
+                Some(value) => value,
+                None => default(scx.session, planner, target, column)?,
+            });
+        }
     }
+    let types = target.desc.types.iter().map(|t| t.ty.clone()).collect();
+    let (hir, _) = rows_of(by_column, types, rows.len())?;
+    Ok(hir)
+}
 
-    fn assignment(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        scope: &Scope,
-        assignment: &Assignment,
-    ) -> Result<Vec<(usize, HirScalar)>, SqlError> {
-        let value_of = |column: usize, expr: &Expr| -> Result<(usize, HirScalar), SqlError> {
-            if is_default(expr) {
-                return Ok((column, self.default(planner, target, column)?));
-            }
+/// Whether what an INSERT gives for the column is not used: see [`StatementContext::ignores_value`].
+pub(super) fn ignores(
+    scx: &StatementContext<'_>,
+    target: &Target<'_>,
+    column: usize,
+) -> Result<bool, SqlError> {
+    ignores_value(
+        scx,
+        target.item,
+        &target.desc.names[column],
+        target.default(column),
+    )
+}
+
+/// A value for a column, cast as an assignment does.
+pub(super) fn assign(
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    column: usize,
+    typed: Typed,
+) -> Result<HirScalar, SqlError> {
+    let ty = &target.desc.types[column].ty;
+    planner
+        .coercer()
+        .try_coerce(typed, ty, CastContext::Assignment)
+        .map_err(|e| {
+            let (name, ty) = (&target.desc.names[column], ty.base_name());
+            e.of_assignment(|from| {
+                format!("column \"{name}\" is of type {ty} but expression is of type {from}")
+            })
+        })
+}
+
+fn returning(
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    scope: &Scope,
+    written: Written,
+    items: Option<&[SelectItem]>,
+) -> Result<Option<Returning>, SqlError> {
+    let Some(items) = items else { return Ok(None) };
+    let mut scope = scope.clone();
+    let table = scope.tables.first();
+    scope.written = table.map(|(table, _)| (table.clone(), written));
+    if let Written::Either(_) = written {
+        scope
+            .columns
+            .push(ScopeColumn::nameless(SqlType::Xid.nullable(false)));
+    }
+    let scope = &scope;
+    let list = match &target.shown {
+        None => returning_list(planner, scope, items)?,
+        Some(view) => {
+            let is_joined = scope.columns.len() > target.desc.arity();
+            returning_list(planner, scope, &view.returned(items, is_joined)?)?
+        }
+    };
+    let types = scope.types();
+    let mut exprs = vec![];
+    let mut desc = RelationDesc::empty();
+    for (name, typed) in list {
+        if typed.expr.has_subquery() {
+            return Err(unsupported_feature("a subquery in RETURNING").with_hint(
+                "Make the statement a WITH query, and query the rows that it returns.",
+            ));
+        }
+        let expr = lower_scalar(typed.expr, &types)?;
+        let nullable = expr.typ(&types).nullable;
+        desc.push(name, typed.ty.nullable(nullable));
+        desc.origins.push(match &expr {
+            plan::ScalarExpr::Column(column) => scope.columns[*column].origin,
+            _ => None,
+        });
+        exprs.push(expr);
+    }
+    Ok(Some(Returning { exprs, desc }))
+}
+
+/// The table's columns under its name or alias.
+pub(super) fn target_scope(
+    session: &SessionView<'_>,
+    target: &Target<'_>,
+    alias: Option<String>,
+) -> Scope {
+    let (_, mut scope) =
+        match stored_hir(&Relation::Item(target.item), &schema_name(session, target)) {
+            Ok(found) => found,
+            Err(_) => (
+                Hir::unit(),
+                desc_scope(&target.desc, None, &target.item.name),
+            ),
+        };
+    if let Some(view) = &target.shown {
+        scope = view.scope(scope);
+    }
+    if let Some(name) = alias {
+        let relation = Rc::new(RelationName { schema: None, name });
+        for column in scope.columns.iter_mut().filter(|c| !c.is_nameless()) {
+            column.relation = Some(relation.clone());
+        }
+        for (table, _) in &mut scope.tables {
+            *table = relation.clone();
+        }
+    }
+    scope
+}
+
+fn schema_name(session: &SessionView<'_>, target: &Target<'_>) -> String {
+    let schema = session.catalog.schemas.get(&target.item.schema);
+    schema.map_or_else(String::new, |s| s.name.clone())
+}
+
+pub(crate) fn update(
+    scx: &StatementContext<'_>,
+    update: &Update,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    if !update.order_by.is_empty() || update.limit.is_some() || update.output.is_some() {
+        return Err(unsupported_feature("this clause of UPDATE"));
+    }
+    let (target, alias) = dml_table(scx.session, &update.table, "update")?;
+    let scope = target_scope(scx.session, &target, alias);
+    let arity = target.desc.arity();
+    scx.with_queries(params, |planner| {
+        watch_target(planner, &scope, target.item.id, target.views());
+        let mut hir = table_hir(scx, &target)?;
+        let mut all = scope.clone();
+        let mut joined = false;
+        if let Some(UpdateTableFromKind::AfterSet(from) | UpdateTableFromKind::BeforeSet(from)) =
+            &update.from
+        {
+            let (other, other_scope) = from_clause(planner, from, &scope)?;
+            hir = cross(hir, other);
+            all = all.concat(other_scope);
+            joined = true;
+        }
+        let mut conditions = vec![];
+        if let Some(selection) = &update.selection {
+            let predicate = query::condition(planner, selection, &all, "WHERE")?;
+            conditions = predicate.into_conjuncts();
+            hir = hir.filter(conditions.clone());
+        }
+        let (new, assigned) =
+            assigned_row(scx.session, planner, &target, &all, &update.assignments)?;
+        let width = all.columns.len();
+        let mut outputs: Vec<usize> = (0..arity).chain(width..width + arity).collect();
+        let sequence_use = sequence_fn::sequence_use(planner);
+        let items = update.returning.as_deref();
+        let returning = returning(planner, &target, &all, Written::Plainly, items)?;
+        if returning.is_some() {
+            outputs.extend(arity..width);
+        }
+        let rows = hir.map(new).project(outputs);
+        let (mut rows, calls) = take_calls(rows, sequence_use)?;
+        if joined {
+            rows = once_per_row(scx, &target, rows)?;
+        }
+        let rows = lower_with_ctes(planner, rows)?;
+        let sequences = calls.map(|calls| calls.lower(&rows.types())).transpose()?;
+        let (item, table) = (target.item, target.table);
+        Ok(Plan::Write(WritePlan::Update(UpdatePlan {
+            table: target.item.id,
+            views: target.views(),
+            finds_locked: locked::finds_locked(scx, item, table, &all, &conditions, &rows),
+            rows,
+            sequences,
+            rules: row_rules(scx.session, &target, |c| assigned.contains(&c))?,
+            assigned,
+            returning,
+        })))
+    })
+}
+
+/// The row that SET makes of a row of the table, whose columns are the first of the scope, and the columns that are assigned.
+pub(super) fn assigned_row(
+    session: &SessionView<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    scope: &Scope,
+    assignments: &[Assignment],
+) -> Result<(Vec<HirScalar>, Vec<usize>), SqlError> {
+    let arity = target.desc.arity();
+    let mut values: Vec<Option<HirScalar>> = vec![None; arity];
+    let mut in_parts = vec![];
+    for assignment in assignments {
+        if let Some((column, part)) = part_of_column(target, &assignment.target)? {
+            let before = match &values[column] {
+                Some(value) if in_parts.contains(&column) => value.clone(),
+                Some(_) => return Err(assigned_twice(target, column)),
+                None => HirScalar::column(column),
+            };
             target.check_given(column, UPDATED)?;
             let name = &target.desc.names[column];
-            self.check_updatable(target.item, name, target.default(column))?;
-            let typed = planner.scalar_for(expr, scope, "UPDATE", &target.desc.types[column].ty)?;
-            Ok((column, self.assign(planner, target, column, typed)?))
-        };
-        match &assignment.target {
-            AssignmentTarget::ColumnName(name) => {
-                let column = self.assigned_column(target, name)?;
-                Ok(vec![value_of(column, &assignment.value)?])
+            check_updatable(session, target.item, name, target.default(column))?;
+            let typed = Typed::new(before, target.desc.types[column].ty.clone());
+            let new = &assignment.value;
+            values[column] = Some(match part {
+                Part::Element(steps) => assign_part(planner, typed, name, steps, new, scope)?,
+                Part::Field(fields) => with_field(planner, typed, name, &fields, new, scope)?,
+            });
+            in_parts.push(column);
+            continue;
+        }
+        for (column, value) in plan_assignment(session, planner, target, scope, assignment)? {
+            if values[column].is_some() {
+                return Err(assigned_twice(target, column));
             }
-            AssignmentTarget::Tuple(names) => {
-                let mismatch = || {
-                    let message = "number of columns does not match number of values";
-                    let at = position(assignment.value.span());
-                    // At the parenthesis.
-                    let lead = usize::from(matches!(assignment.value, Expr::Tuple(_)));
-                    SqlError::new(SqlState::SYNTAX_ERROR, message).at(at.saturating_sub(lead))
-                };
-                let mut assigned = vec![];
-                if let Expr::Subquery(query) = &assignment.value {
-                    let values = planner.row_subquery(query, scope, "UPDATE")?;
-                    if values.len() != names.len() {
-                        return Err(mismatch());
-                    }
-                    for (name, value) in names.iter().zip(values) {
-                        let column = self.assigned_column(target, name)?;
-                        target.check_given(column, UPDATED)?;
-                        let name = &target.desc.names[column];
-                        self.check_updatable(target.item, name, target.default(column))?;
-                        assigned.push((column, self.assign(planner, target, column, value)?));
-                    }
-                    return Ok(assigned);
-                }
-                let Some(values) = row_fields(&assignment.value) else {
-                    let message = "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
-                    let at = position(assignment.value.span());
-                    return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-                };
+            values[column] = Some(value);
+        }
+    }
+    let assigned = (0..arity).filter(|c| values[*c].is_some()).collect();
+    let new = values
+        .into_iter()
+        .enumerate()
+        .map(|(c, v)| v.unwrap_or_else(|| target.kept(c)))
+        .collect();
+    Ok((new, assigned))
+}
+
+fn plan_assignment(
+    session: &SessionView<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    scope: &Scope,
+    assignment: &Assignment,
+) -> Result<Vec<(usize, HirScalar)>, SqlError> {
+    let value_of = |column: usize, expr: &Expr| -> Result<(usize, HirScalar), SqlError> {
+        if is_default(expr) {
+            return Ok((column, default(session, planner, target, column)?));
+        }
+        target.check_given(column, UPDATED)?;
+        let name = &target.desc.names[column];
+        check_updatable(session, target.item, name, target.default(column))?;
+        let typed = scalar_for(
+            planner,
+            expr,
+            scope,
+            "UPDATE",
+            &target.desc.types[column].ty,
+        )?;
+        Ok((column, assign(planner, target, column, typed)?))
+    };
+    match &assignment.target {
+        AssignmentTarget::ColumnName(name) => {
+            let column = assigned_column(target, name)?;
+            Ok(vec![value_of(column, &assignment.value)?])
+        }
+        AssignmentTarget::Tuple(names) => {
+            let mismatch = || {
+                let message = "number of columns does not match number of values";
+                let at = position(assignment.value.span());
+                // At the parenthesis.
+                let lead = usize::from(matches!(assignment.value, Expr::Tuple(_)));
+                SqlError::new(SqlState::SYNTAX_ERROR, message).at(at.saturating_sub(lead))
+            };
+            let mut assigned = vec![];
+            if let Expr::Subquery(query) = &assignment.value {
+                let values = row_subquery(planner, query, scope, "UPDATE")?;
                 if values.len() != names.len() {
                     return Err(mismatch());
                 }
                 for (name, value) in names.iter().zip(values) {
-                    assigned.push(value_of(self.assigned_column(target, name)?, value)?);
+                    let column = assigned_column(target, name)?;
+                    target.check_given(column, UPDATED)?;
+                    let name = &target.desc.names[column];
+                    check_updatable(session, target.item, name, target.default(column))?;
+                    assigned.push((column, assign(planner, target, column, value)?));
                 }
-                Ok(assigned)
+                return Ok(assigned);
             }
+            let Some(values) = row_fields(&assignment.value) else {
+                let message = "source for a multiple-column UPDATE item must be a sub-SELECT or ROW() expression";
+                let at = position(assignment.value.span());
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+            };
+            if values.len() != names.len() {
+                return Err(mismatch());
+            }
+            for (name, value) in names.iter().zip(values) {
+                assigned.push(value_of(assigned_column(target, name)?, value)?);
+            }
+            Ok(assigned)
         }
     }
+}
 
-    /// The column of a target with subscripts or fields, and these.
-    fn part_of_column<'s>(
-        &self,
-        target: &Target<'_>,
-        assigned: &'s AssignmentTarget,
-    ) -> Result<Option<(usize, Part<'s>)>, SqlError> {
-        let AssignmentTarget::ColumnName(name) = assigned else {
-            return Ok(None);
-        };
-        if let Some((column, fields)) = field_target(target, name) {
-            return Ok(Some((column, Part::Field(fields))));
+/// The column of a target with subscripts or fields, and these.
+fn part_of_column<'s>(
+    target: &Target<'_>,
+    assigned: &'s AssignmentTarget,
+) -> Result<Option<(usize, Part<'s>)>, SqlError> {
+    let AssignmentTarget::ColumnName(name) = assigned else {
+        return Ok(None);
+    };
+    if let Some((column, fields)) = field_target(target, name) {
+        return Ok(Some((column, Part::Field(fields))));
+    }
+    let [ObjectNamePart::Identifier(ident), part] = name.0.as_slice() else {
+        return Ok(None);
+    };
+    match subscripts(part) {
+        Some(Expr::CompoundFieldAccess { access_chain, .. }) => {
+            Ok(Some((target.column(ident)?, Part::Element(access_chain))))
         }
-        let [ObjectNamePart::Identifier(ident), part] = name.0.as_slice() else {
-            return Ok(None);
-        };
-        match subscripts(part) {
-            Some(Expr::CompoundFieldAccess { access_chain, .. }) => {
-                Ok(Some((target.column(ident)?, Part::Element(access_chain))))
-            }
-            Some(_) | None => Ok(None),
+        Some(_) | None => Ok(None),
+    }
+}
+
+fn assigned_column(target: &Target<'_>, name: &ObjectName) -> Result<usize, SqlError> {
+    match name.0.as_slice() {
+        [syntax::ast::sql::ObjectNamePart::Identifier(ident)] => target.column(ident),
+        _ => {
+            let name = Name::new(name)?;
+            let schema = name.schema.unwrap_or_default();
+            let message = format!(
+                "column \"{schema}\" of relation \"{}\" does not exist",
+                target.item.name
+            );
+            Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+                .at(name.position)
+                .with_hint("SET target columns cannot be qualified with the relation name."))
         }
     }
+}
 
-    fn assigned_column(&self, target: &Target<'_>, name: &ObjectName) -> Result<usize, SqlError> {
-        match name.0.as_slice() {
-            [syntax::ast::sql::ObjectNamePart::Identifier(ident)] => target.column(ident),
-            _ => {
-                let name = Name::new(name)?;
-                let schema = name.schema.unwrap_or_default();
-                let message = format!(
-                    "column \"{schema}\" of relation \"{}\" does not exist",
-                    target.item.name
-                );
-                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-                    .at(name.position)
-                    .with_hint("SET target columns cannot be qualified with the relation name."))
-            }
-        }
+pub(super) fn delete(
+    scx: &StatementContext<'_>,
+    delete: &Delete,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = &delete.from;
+    let ([table], true) = (from.as_slice(), delete.tables.is_empty()) else {
+        return Err(unsupported_feature("DELETE from several tables"));
+    };
+    if !delete.order_by.is_empty() || delete.limit.is_some() || delete.output.is_some() {
+        return Err(unsupported_feature("this clause of DELETE"));
     }
-
-    pub(super) fn delete(
-        &self,
-        delete: &Delete,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        let (FromTable::WithFromKeyword(from) | FromTable::WithoutKeyword(from)) = &delete.from;
-        let ([table], true) = (from.as_slice(), delete.tables.is_empty()) else {
-            return Err(unsupported_feature("DELETE from several tables"));
-        };
-        if !delete.order_by.is_empty() || delete.limit.is_some() || delete.output.is_some() {
-            return Err(unsupported_feature("this clause of DELETE"));
-        }
-        let (target, alias) = self.dml_table(table, "delete from")?;
-        let scope = self.target_scope(&target, alias);
-        self.with_queries(params, |planner| {
-            planner.watch_target(&scope, target.item.id, target.views());
-            let mut hir = self.table_hir(&target)?;
-            let mut all = scope.clone();
-            let mut conditions = vec![];
-            match (&delete.using, &delete.selection) {
-                (None, None) => {}
-                (None, Some(selection)) => {
-                    let predicate = planner.condition(selection, &scope, "WHERE")?;
+    let (target, alias) = dml_table(scx.session, table, "delete from")?;
+    let scope = target_scope(scx.session, &target, alias);
+    scx.with_queries(params, |planner| {
+        watch_target(planner, &scope, target.item.id, target.views());
+        let mut hir = table_hir(scx, &target)?;
+        let mut all = scope.clone();
+        let mut conditions = vec![];
+        match (&delete.using, &delete.selection) {
+            (None, None) => {}
+            (None, Some(selection)) => {
+                let predicate = query::condition(planner, selection, &scope, "WHERE")?;
+                conditions = predicate.into_conjuncts();
+                hir = hir.filter(conditions.clone());
+            }
+            (Some(using), selection) if delete.returning.is_some() => {
+                let (other, other_scope) = from_clause(planner, using, &scope)?;
+                hir = cross(hir, other);
+                all = all.concat(other_scope);
+                if let Some(selection) = selection {
+                    let predicate = query::condition(planner, selection, &all, "WHERE")?;
                     conditions = predicate.into_conjuncts();
                     hir = hir.filter(conditions.clone());
                 }
-                (Some(using), selection) if delete.returning.is_some() => {
-                    let (other, other_scope) = planner.from_clause(using, &scope)?;
-                    hir = cross(hir, other);
-                    all = all.concat(other_scope);
-                    if let Some(selection) = selection {
-                        let predicate = planner.condition(selection, &all, "WHERE")?;
-                        conditions = predicate.into_conjuncts();
-                        hir = hir.filter(conditions.clone());
-                    }
-                    hir = self.once_per_row(&target, hir)?;
-                }
-                (Some(using), selection) => {
-                    let exists = planner.exists_from(using, selection.as_ref(), &scope)?;
-                    hir = hir.filter(vec![exists]);
-                }
+                hir = once_per_row(scx, &target, hir)?;
             }
-            let items = delete.returning.as_deref();
-            let returning = self.returning(planner, &target, &all, Written::Deleted, items)?;
-            let rows = planner.lower(hir)?;
-            let (item, table) = (target.item, target.table);
-            Ok(Plan::Write(WritePlan::Delete(DeletePlan {
-                table: target.item.id,
-                views: target.views(),
-                finds_locked: self.finds_locked(item, table, &all, &conditions, &rows),
-                rows,
-                returning,
-            })))
-        })
-    }
-
-    /// Of rows that begin with one of the table, one for each that the table has: a row that joins several times is changed once.
-    fn once_per_row(&self, target: &Target<'_>, rows: Hir) -> Result<Hir, SqlError> {
-        let arity = target.desc.arity();
-        let distinct = Hir::TopK {
-            input: Box::new(rows),
-            group_key: (0..arity).collect(),
-            order_key: vec![],
-            limit: Some(HirScalar::literal(Datum::Int64(1), SqlType::Int64)),
-            offset: None,
-        };
-        let required = |c: &usize| !target.desc.types[*c].nullable;
-        if (target.table.keys.iter()).any(|key| key.columns.iter().all(required)) {
-            return Ok(distinct);
+            (Some(using), selection) => {
+                let exists = exists_from(planner, using, selection.as_ref(), &scope)?;
+                hir = hir.filter(vec![exists]);
+            }
         }
-        // Without a key the same row may be there several times.
-        let identity = |column| {
-            let column = vec![HirScalar::column(column)];
-            HirScalar::call("identity", column, SqlType::Bytea)
-        };
-        let same = |c| HirScalar::call("eq", vec![identity(arity + c), identity(c)], SqlType::Bool);
-        let Some(width) = arity.checked_add(distinct.arity()) else {
-            return Err(SqlError::too_complex());
-        };
-        let joined =
-            cross(self.table_hir(target)?, distinct).filter((0..arity).map(same).collect());
-        Ok(joined.project((arity..width).collect()))
-    }
+        let items = delete.returning.as_deref();
+        let returning = returning(planner, &target, &all, Written::Deleted, items)?;
+        let rows = lower_with_ctes(planner, hir)?;
+        let (item, table) = (target.item, target.table);
+        Ok(Plan::Write(WritePlan::Delete(DeletePlan {
+            table: target.item.id,
+            views: target.views(),
+            finds_locked: locked::finds_locked(scx, item, table, &all, &conditions, &rows),
+            rows,
+            returning,
+        })))
+    })
+}
 
-    pub(super) fn table_hir(&self, target: &Target<'_>) -> Result<Hir, SqlError> {
-        let (rows, _) = stored_hir(&Relation::Item(target.item), "")?;
-        Ok(match &target.shown {
-            Some(view) if !view.conditions.is_empty() => {
-                self.needs.borrow_mut().extend(&view.needs);
-                rows.filter(view.conditions.clone())
-            }
-            Some(_) | None => rows,
-        })
+/// Of rows that begin with one of the table, one for each that the table has: a row that joins several times is changed once.
+fn once_per_row(
+    scx: &StatementContext<'_>,
+    target: &Target<'_>,
+    rows: Hir,
+) -> Result<Hir, SqlError> {
+    let arity = target.desc.arity();
+    let distinct = Hir::TopK {
+        input: Box::new(rows),
+        group_key: (0..arity).collect(),
+        order_key: vec![],
+        limit: Some(HirScalar::literal(Datum::Int64(1), SqlType::Int64)),
+        offset: None,
+    };
+    let required = |c: &usize| !target.desc.types[*c].nullable;
+    if (target.table.keys.iter()).any(|key| key.columns.iter().all(required)) {
+        return Ok(distinct);
     }
+    // Without a key the same row may be there several times.
+    let identity = |column| {
+        let column = vec![HirScalar::column(column)];
+        HirScalar::call("identity", column, SqlType::Bytea)
+    };
+    let same = |c| HirScalar::call("eq", vec![identity(arity + c), identity(c)], SqlType::Bool);
+    let Some(width) = arity.checked_add(distinct.arity()) else {
+        return Err(SqlError::too_complex());
+    };
+    let joined = cross(table_hir(scx, target)?, distinct).filter((0..arity).map(same).collect());
+    Ok(joined.project((arity..width).collect()))
+}
 
-    /// The table of UPDATE or DELETE, and its alias.
-    fn dml_table(
-        &self,
-        table: &TableWithJoins,
-        verb: &str,
-    ) -> Result<(Target<'a>, Option<String>), SqlError> {
-        match (&table.relation, table.joins.is_empty()) {
-            (
-                TableFactor::Table {
-                    name,
-                    alias,
-                    args: None,
-                    ..
-                },
-                true,
-            ) => {
-                let target = self.target(name, verb)?;
-                Ok((target, alias.as_ref().map(|a| fold(&a.name))))
-            }
-            _ => Err(unsupported_feature("this target of UPDATE or DELETE")),
+pub(super) fn table_hir(scx: &StatementContext<'_>, target: &Target<'_>) -> Result<Hir, SqlError> {
+    let (rows, _) = stored_hir(&Relation::Item(target.item), "")?;
+    Ok(match &target.shown {
+        Some(view) if !view.conditions.is_empty() => {
+            scx.needs.borrow_mut().extend(&view.needs);
+            rows.filter(view.conditions.clone())
         }
+        Some(_) | None => rows,
+    })
+}
+
+/// The table of UPDATE or DELETE, and its alias.
+fn dml_table<'a>(
+    session: &'a SessionView<'_>,
+    table: &TableWithJoins,
+    verb: &str,
+) -> Result<(Target<'a>, Option<String>), SqlError> {
+    match (&table.relation, table.joins.is_empty()) {
+        (
+            TableFactor::Table {
+                name,
+                alias,
+                args: None,
+                ..
+            },
+            true,
+        ) => {
+            let target = target(session, name, verb)?;
+            Ok((target, alias.as_ref().map(|a| fold(&a.name))))
+        }
+        _ => Err(unsupported_feature("this target of UPDATE or DELETE")),
     }
 }
 

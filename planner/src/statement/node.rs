@@ -1,7 +1,9 @@
 //! ALTER NODE, DROP NODE, CREATE JOIN TOKEN, ALTER SYSTEM ROTATE. Nodes are not in the catalog: whether there is such a node is known when the change is made.
 
-use super::StatementPlanner;
 use crate::plans::{AdminPlan, Plan};
+use crate::session::SessionView;
+use crate::statement::ddl::cluster::check_superuser;
+use crate::statement::ddl::create::duration_us;
 use repr::{SqlError, SqlState};
 use syntax::ast::{ChangeNode, CreateJoinToken, NodeChange, RenewKeys};
 
@@ -10,38 +12,43 @@ const DAY_US: u64 = 24 * 3600 * 1_000_000;
 const VALID_FOR_US: u64 = DAY_US;
 const VALID_FOR_US_MAX: u64 = 365 * DAY_US;
 
-impl StatementPlanner<'_> {
-    pub(super) fn change_node(&self, change: &ChangeNode) -> Result<Plan, SqlError> {
-        self.check_superuser(match change.change {
+pub(super) fn change_node(
+    session: &SessionView<'_>,
+    change: &ChangeNode,
+) -> Result<Plan, SqlError> {
+    check_superuser(
+        session,
+        match change.change {
             NodeChange::Drain | NodeChange::Undrain => "alter a node",
             NodeChange::Drop { .. } => "drop a node",
-        })?;
-        Ok(Plan::Admin(AdminPlan::ChangeNode(change.clone())))
-    }
+        },
+    )?;
+    Ok(Plan::Admin(AdminPlan::ChangeNode(change.clone())))
+}
 
-    pub(super) fn renew_keys(&self, renew: RenewKeys) -> Result<Plan, SqlError> {
-        self.check_superuser("replace keys of the environment")?;
-        Ok(Plan::Admin(AdminPlan::RenewKeys(renew)))
-    }
+pub(super) fn renew_keys(session: &SessionView<'_>, renew: RenewKeys) -> Result<Plan, SqlError> {
+    check_superuser(session, "replace keys of the environment")?;
+    Ok(Plan::Admin(AdminPlan::RenewKeys(renew)))
+}
 
-    pub(super) fn create_join_token(&self, create: &CreateJoinToken) -> Result<Plan, SqlError> {
-        self.check_superuser("create a join token")?;
-        let valid_for_us = match &create.valid_for {
-            None => VALID_FOR_US,
-            Some((text, position)) => {
-                let us = self.duration_us("VALID FOR", text);
-                let us = us.map_err(|error| error.at(*position))?;
-                if us > VALID_FOR_US_MAX {
-                    let message = "a join token is valid for at most 365 days";
-                    return Err(
-                        SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(*position)
-                    );
-                }
-                us
+pub(super) fn create_join_token(
+    session: &SessionView<'_>,
+    create: &CreateJoinToken,
+) -> Result<Plan, SqlError> {
+    check_superuser(session, "create a join token")?;
+    let valid_for_us = match &create.valid_for {
+        None => VALID_FOR_US,
+        Some((text, position)) => {
+            let us = duration_us(session, "VALID FOR", text);
+            let us = us.map_err(|error| error.at(*position))?;
+            if us > VALID_FOR_US_MAX {
+                let message = "a join token is valid for at most 365 days";
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).at(*position));
             }
-        };
-        Ok(Plan::Admin(AdminPlan::CreateJoinToken { valid_for_us }))
-    }
+            us
+        }
+    };
+    Ok(Plan::Admin(AdminPlan::CreateJoinToken { valid_for_us }))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Statements around queries: SELECT itself, SUBSCRIBE, EXPLAIN, cursors, prepared statements.
 
-use super::StatementPlanner;
+use super::StatementContext;
 use super::ddl::sequence::calls::lower_parts;
 use super::ddl::sequence::steps::lower_in_steps;
 use crate::hir::HirScalar;
@@ -11,8 +11,14 @@ use crate::plans::{
     AsOfPlan, ControlPlan, DdlPlan, DeclarePlan, DeclareSource, Effect, ExplainPlan, FetchPlan,
     Plan, PreparePlan, QueryPlan, SelectPlan, SubscribePlan,
 };
-use crate::query::{QueryPlanner, relation_hir};
+use crate::query::from::any_time::read_at_any_time;
+use crate::query::function::sequence_fn::sequence_use;
+use crate::query::needs::note_read;
+use crate::query::select::locking::{allow_locks, take_locked_rows};
+use crate::query::{self, QueryContext, relation_hir, root_in_order, root_relation};
 use crate::scope::Scope;
+use crate::session::SessionView;
+use crate::statement;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::ItemKind;
@@ -27,428 +33,421 @@ use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
 
-impl<'a> StatementPlanner<'a> {
-    pub(super) fn select(
-        &self,
-        statement: &QueryStatement,
-        params: &mut ParamTypes,
-    ) -> Result<SelectPlan, SqlError> {
-        self.select_with(statement, params, false)
-    }
+pub(super) fn select(
+    scx: &StatementContext<'_>,
+    statement: &QueryStatement,
+    params: &mut ParamTypes,
+) -> Result<SelectPlan, SqlError> {
+    select_with(scx, statement, params, false)
+}
 
-    /// A query that the session runs itself, so that it may lock rows.
-    pub(super) fn locking_select(
-        &self,
-        statement: &QueryStatement,
-        params: &mut ParamTypes,
-    ) -> Result<SelectPlan, SqlError> {
-        self.select_with(statement, params, true)
-    }
+/// A query that the session runs itself, so that it may lock rows.
+pub(super) fn locking_select(
+    scx: &StatementContext<'_>,
+    statement: &QueryStatement,
+    params: &mut ParamTypes,
+) -> Result<SelectPlan, SqlError> {
+    select_with(scx, statement, params, true)
+}
 
-    fn select_with(
-        &self,
-        statement: &QueryStatement,
-        params: &mut ParamTypes,
-        may_lock: bool,
-    ) -> Result<SelectPlan, SqlError> {
-        self.with_queries(params, |planner| {
-            if may_lock {
-                planner.allow_locks();
-            }
-            if statement.as_of.is_some() {
-                planner.read_at_any_time();
-            }
-            let mut parts = planner.root(&statement.query)?.into_parts()?;
-            let locked = planner.take_locked_rows();
-            let (mir, sequences) = match lower_parts(planner, &mut parts) {
-                Err(_) if planner.sequence_use().by_row && locked.is_none() => {
-                    planner.take_effects();
-                    parts = planner.root_in_order(&statement.query)?.into_parts()?;
-                    let (mir, steps) = lower_in_steps(planner, &mut parts)?;
-                    (mir, Some(Effect::Steps(steps)))
-                }
-                lowered => lowered?,
-            };
-            let as_of = self.as_of(planner, statement.as_of.as_ref())?;
-            let locked = locked.map(|locked| locked.found_in(&mir));
-            if let Some(locked) = &locked {
-                if sequences.is_some() || as_of.is_some() {
-                    let what = match as_of {
-                        Some(_) => "AS OF",
-                        None => "nextval(), pg_notify() or pg_advisory_lock()",
-                    };
-                    let what = format!("{} with {what}", locked.clause);
-                    return Err(unsupported_feature(what));
-                }
-                parts.finishing.project = (0..locked.arity + locked.keys).collect();
-            }
-            Ok(SelectPlan {
-                mir,
-                finishing: parts.finishing,
-                limit: parts.limit,
-                offset: parts.offset,
-                desc: parts.desc,
-                as_of,
-                effects: planner
-                    .take_effects()
-                    .into_iter()
-                    .chain(sequences)
-                    .chain(locked.map(Effect::Lock))
-                    .collect(),
-            })
-        })
-    }
-
-    fn as_of(
-        &self,
-        planner: &QueryPlanner<'_>,
-        as_of: Option<&AsOf>,
-    ) -> Result<Option<AsOfPlan>, SqlError> {
-        let Some(as_of) = as_of else { return Ok(None) };
-        Ok(Some(AsOfPlan {
-            at_least: as_of.at_least,
-            time: self.time(planner, &as_of.expr, "AS OF")?,
-        }))
-    }
-
-    /// An expression without columns as an mz_timestamp.
-    fn time(
-        &self,
-        planner: &QueryPlanner<'_>,
-        expr: &Expr,
-        clause: &'static str,
-    ) -> Result<ScalarExpr, SqlError> {
-        let typed = planner.scalar(expr, &Scope::default(), clause)?;
-        let time = planner
-            .coercer()
-            .coerce(typed, &SqlType::MzTimestamp, CastContext::Explicit)?;
-        lower_scalar(time, &[])
-    }
-
-    pub(super) fn subscribe(
-        &self,
-        subscribe: &Subscribe,
-        params: &mut ParamTypes,
-    ) -> Result<SubscribePlan, SqlError> {
-        let (mut snapshot, mut progress) = (true, false);
-        for option in &subscribe.options {
-            let value = option.as_bool().ok_or_else(|| {
-                SqlError::new(
-                    SqlState::INVALID_PARAMETER_VALUE,
-                    format!("the option {} needs a boolean value", option.name),
-                )
-            })?;
-            match option.name.as_str() {
-                "snapshot" => snapshot = value,
-                "progress" => progress = value,
-                other => {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        format!("unrecognized SUBSCRIBE option \"{other}\""),
-                    ));
-                }
-            }
+fn select_with(
+    scx: &StatementContext<'_>,
+    statement: &QueryStatement,
+    params: &mut ParamTypes,
+    may_lock: bool,
+) -> Result<SelectPlan, SqlError> {
+    scx.with_queries(params, |planner| {
+        if may_lock {
+            allow_locks(planner);
         }
-        self.with_queries(params, |planner| {
-            if subscribe.as_of.is_some() {
-                planner.read_at_any_time();
-            }
-            let (mir, desc) = match &subscribe.relation {
-                SubscribeRelation::Name(name) => {
-                    let name = Name::new(name)?;
-                    let relation = self.session.resolve(&name)?;
-                    let desc = relation.desc().map_err(|e| e.at(name.position))?;
-                    planner.note_read(relation.id());
-                    let (hir, _) = relation_hir(&relation, "")?;
-                    (lower(hir)?, desc)
-                }
-                SubscribeRelation::Query(query) => {
-                    let (hir, desc) = planner.root_relation(query)?;
-                    (lower(hir)?, desc)
-                }
-            };
-            let as_of = self.as_of(planner, subscribe.as_of.as_ref())?;
-            let up_to = subscribe
-                .up_to
-                .as_ref()
-                .map(|e| self.time(planner, e, "UP TO"))
-                .transpose()?;
-            Ok(SubscribePlan {
-                mir,
-                desc,
-                snapshot,
-                progress,
-                as_of,
-                up_to,
-            })
-        })
-    }
-
-    pub(super) fn explain(
-        &self,
-        explain: &Explain,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        if explain.analyze {
-            return Err(unsupported_feature("EXPLAIN ANALYZE"));
+        if statement.as_of.is_some() {
+            read_at_any_time(planner);
         }
-        let mut raw = None;
-        let target = match &explain.target {
-            ExplainTarget::Statement(statement) => {
-                if let (ExplainStage::Raw, syntax::ast::Statement::Query(query)) =
-                    (explain.stage, statement.as_ref())
-                {
-                    let hir = self.with_queries(params, |p| Ok(p.root(&query.query)?.hir))?;
-                    raw = Some(Box::new(hir));
-                }
-                let plan = match self.plan(statement, params)? {
-                    Plan::Ddl(DdlPlan::CreateRetaining { create, .. }) => {
-                        Plan::Ddl(std::sync::Arc::unwrap_or_clone(create))
-                    }
-                    plan => plan,
+        let mut parts = query::root(planner, &statement.query)?.into_parts()?;
+        let locked = take_locked_rows(planner);
+        let (mir, sequences) = match lower_parts(planner, &mut parts) {
+            Err(_) if sequence_use(planner).by_row && locked.is_none() => {
+                planner.take_effects();
+                parts = root_in_order(planner, &statement.query)?.into_parts()?;
+                let (mir, steps) = lower_in_steps(planner, &mut parts)?;
+                (mir, Some(Effect::Steps(steps)))
+            }
+            lowered => lowered?,
+        };
+        let as_of = as_of(planner, statement.as_of.as_ref())?;
+        let locked = locked.map(|locked| locked.found_in(&mir));
+        if let Some(locked) = &locked {
+            if sequences.is_some() || as_of.is_some() {
+                let what = match as_of {
+                    Some(_) => "AS OF",
+                    None => "nextval(), pg_notify() or pg_advisory_lock()",
                 };
-                match plan {
-                    Plan::Ddl(DdlPlan::CreateTableAs(create)) => {
-                        Plan::Query(QueryPlan::Select(create.into_select()))
-                    }
-                    plan => plan,
-                }
+                let what = format!("{} with {what}", locked.clause);
+                return Err(unsupported_feature(what));
             }
-            ExplainTarget::View(name) => self.explain_item(name, ObjectKind::View)?,
-            ExplainTarget::MaterializedView(name) => {
-                self.explain_item(name, ObjectKind::MaterializedView)?
-            }
-            ExplainTarget::Index(name) => self.explain_item(name, ObjectKind::Index)?,
-        };
-        Ok(Plan::Query(QueryPlan::Explain(ExplainPlan {
-            stage: explain.stage,
-            format: explain.format,
-            target: Box::new(target),
-            raw,
-        })))
-    }
-
-    /// The plan that made an existing object.
-    fn explain_item(
-        &self,
-        name: &syntax::ast::sql::ObjectName,
-        kind: ObjectKind,
-    ) -> Result<Plan, SqlError> {
-        let name = Name::new(name)?;
-        let item = self.item_of_kind(&name, kind)?;
-        match &item.kind {
-            ItemKind::View(view) => {
-                let mir = super::plan_stored_query(self.session.catalog, item.id, &view.query_sql)?;
-                let desc = crate::names::item_desc(item).unwrap_or_default();
-                Ok(Plan::Query(QueryPlan::Select(SelectPlan {
-                    finishing: plan::Finishing::trivial(mir.arity()),
-                    mir,
-                    limit: None,
-                    offset: None,
-                    desc,
-                    as_of: None,
-                    effects: vec![],
-                })))
-            }
-            ItemKind::MaterializedView(view) => {
-                let mir = super::plan_stored_query(self.session.catalog, item.id, &view.query_sql)?;
-                Ok(Plan::Ddl(DdlPlan::CreateMaterializedView(
-                    crate::plans::CreateDataflowPlan {
-                        desc: crate::names::item_desc(item).unwrap_or_default(),
-                        item: item.as_ref().clone(),
-                        mir,
-                    },
-                )))
-            }
-            ItemKind::Index(index) => {
-                let mut keys = vec![];
-                for key in &index.keys {
-                    keys.push(match key.column {
-                        Some(column) => ScalarExpr::Column(column),
-                        None => super::plan_stored_expr(self.session.catalog, index.on, &key.sql)?,
-                    });
-                }
-                Ok(Plan::Ddl(DdlPlan::CreateIndex(
-                    crate::plans::CreateIndexPlan {
-                        item: item.as_ref().clone(),
-                        on: index.on,
-                        keys,
-                        rules: None,
-                        notices: vec![],
-                    },
-                )))
-            }
-            ItemKind::Table(_)
-            | ItemKind::Source(_)
-            | ItemKind::Sink(_)
-            | ItemKind::Sequence(_) => Err(unsupported_feature("EXPLAIN of this object")),
+            parts.finishing.project = (0..locked.arity + locked.keys).collect();
         }
-    }
-
-    pub(super) fn declare(
-        &self,
-        declare: &Declare,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        let scrolls = declare.scroll == Some(true);
-        if scrolls && matches!(declare.source, CursorSource::Subscribe(_)) {
-            return Err(unsupported_feature("a SCROLL cursor for SUBSCRIBE"));
-        }
-        let source = match &declare.source {
-            CursorSource::Query(query) => {
-                let select = self.locking_select(query, params)?;
-                let locked = select.effects.iter().find_map(Effect::locked_rows);
-                if let Some(locked) = locked.filter(|_| declare.hold) {
-                    let what = format!("DECLARE CURSOR WITH HOLD ... {}", locked.clause);
-                    return Err(unsupported_feature(what)
-                        .with_detail("Holdable cursors must be READ ONLY."));
-                }
-                DeclareSource::Select(Box::new(select))
-            }
-            CursorSource::Subscribe(subscribe) => {
-                DeclareSource::Subscribe(Box::new(self.subscribe(subscribe, params)?))
-            }
-        };
-        Ok(Plan::Query(QueryPlan::Declare(DeclarePlan {
-            name: fold(&declare.name),
-            hold: declare.hold,
-            binary: declare.binary,
-            scroll: declare.scroll,
-            source,
-        })))
-    }
-
-    pub(super) fn fetch(&self, fetch: &Fetch) -> Result<Plan, SqlError> {
-        let timeout_us = match &fetch.timeout {
-            None => None,
-            Some(text) => {
-                let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
-                let literal = HirScalar::literal(repr::Datum::String(text), SqlType::Unknown);
-                let typed = Typed::new(literal, SqlType::Unknown);
-                let interval =
-                    planner
-                        .coercer()
-                        .coerce(typed, &SqlType::Interval, CastContext::Explicit)?;
-                match interval.as_literal() {
-                    Some(repr::Datum::Interval(interval)) => {
-                        u64::try_from(interval.justified_usecs()).ok()
-                    }
-                    _ => None,
-                }
-            }
-        };
-        Ok(Plan::Control(ControlPlan::Fetch(FetchPlan {
-            name: fold(&fetch.name),
-            direction: fetch.direction,
-            is_move: fetch.is_move,
-            timeout_us,
-        })))
-    }
-
-    pub(super) fn prepare(&self, prepare: &Prepare) -> Result<Plan, SqlError> {
-        if matches!(&*prepare.statement, syntax::ast::Statement::Copy(copy) if !copy.streams()) {
-            let error = unsupported_feature("PREPARE of COPY with a file or S3");
-            return Err(error.with_hint("Run the COPY itself."));
-        }
-        let mut declared = vec![];
-        for ty in &prepare.types {
-            declared.push(Some(self.session.plain_type(ty)?.without_typmod()));
-        }
-        Ok(Plan::Control(ControlPlan::Prepare(PreparePlan {
-            name: fold(&prepare.name),
-            statement: prepare.statement.as_ref().clone(),
-            text: prepare.text.clone(),
-            declared,
-        })))
-    }
-
-    pub(super) fn execute(
-        &self,
-        name: &Ident,
-        args: &[Expr],
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        Ok(Plan::Control(ControlPlan::Execute {
-            name: fold(name),
-            args: self.arguments(args, params)?,
-        }))
-    }
-
-    /// The arguments of EXECUTE.
-    pub(super) fn arguments(
-        &self,
-        args: &[Expr],
-        params: &mut ParamTypes,
-    ) -> Result<Vec<ScalarExpr>, SqlError> {
-        self.with_queries(params, |planner| {
-            let mut lowered = vec![];
-            for arg in args {
-                let typed = planner.scalar(arg, &Scope::default(), "EXECUTE")?;
-                // Constants without a type cross over as text.
-                let typed = planner.coercer().concrete(typed)?;
-                lowered.push(lower_scalar(typed.expr, &[])?);
-            }
-            Ok(lowered)
+        Ok(SelectPlan {
+            mir,
+            finishing: parts.finishing,
+            limit: parts.limit,
+            offset: parts.offset,
+            desc: parts.desc,
+            as_of,
+            effects: planner
+                .take_effects()
+                .into_iter()
+                .chain(sequences)
+                .chain(locked.map(Effect::Lock))
+                .collect(),
         })
-    }
+    })
+}
 
-    /// The item of this name and kind; 42809 if it is of another kind.
-    pub(super) fn item_of_kind(
-        &self,
-        name: &Name,
-        kind: ObjectKind,
-    ) -> Result<&'a std::sync::Arc<catalog::Item>, SqlError> {
-        let missing = || {
-            let message = match kind {
-                ObjectKind::Table => format!("table \"{name}\" does not exist"),
-                _ => format!("{} \"{name}\" does not exist", kind.name()),
-            };
-            let sqlstate = if kind == ObjectKind::Index {
-                SqlState::UNDEFINED_OBJECT
-            } else {
-                SqlState::UNDEFINED_TABLE
-            };
-            SqlError::new(sqlstate, message).at(name.position)
-        };
-        let found = match self.session.find(name) {
-            Ok(found) => found,
-            Err(error) if error.sqlstate == SqlState::INVALID_SCHEMA_NAME => None,
-            Err(error) => return Err(error),
-        };
-        match found {
-            None => Err(missing()),
-            Some(Relation::Builtin(_)) => Err(SqlError::new(
-                SqlState::INSUFFICIENT_PRIVILEGE,
-                format!("permission denied: \"{}\" is a system catalog", name.name),
+fn as_of(planner: &QueryContext<'_>, as_of: Option<&AsOf>) -> Result<Option<AsOfPlan>, SqlError> {
+    let Some(as_of) = as_of else { return Ok(None) };
+    Ok(Some(AsOfPlan {
+        at_least: as_of.at_least,
+        time: time(planner, &as_of.expr, "AS OF")?,
+    }))
+}
+
+/// An expression without columns as an mz_timestamp.
+fn time(
+    planner: &QueryContext<'_>,
+    expr: &Expr,
+    clause: &'static str,
+) -> Result<ScalarExpr, SqlError> {
+    let typed = query::scalar(planner, expr, &Scope::default(), clause)?;
+    let time = planner
+        .coercer()
+        .coerce(typed, &SqlType::MzTimestamp, CastContext::Explicit)?;
+    lower_scalar(time, &[])
+}
+
+pub(super) fn plan_subscribe(
+    scx: &StatementContext<'_>,
+    subscribe: &Subscribe,
+    params: &mut ParamTypes,
+) -> Result<SubscribePlan, SqlError> {
+    let (mut snapshot, mut progress) = (true, false);
+    for option in &subscribe.options {
+        let value = option.as_bool().ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_PARAMETER_VALUE,
+                format!("the option {} needs a boolean value", option.name),
             )
-            .at(name.position)),
-            Some(Relation::Item(item)) if item_kind(item) == kind => Ok(item),
-            Some(Relation::Item(item)) => {
-                let found = item_kind(item);
-                let article = |kind: ObjectKind| match kind {
-                    ObjectKind::Index => "an index",
-                    ObjectKind::Table => "a table",
-                    ObjectKind::View => "a view",
-                    ObjectKind::MaterializedView => "a materialized view",
-                    ObjectKind::Source => "a source",
-                    ObjectKind::Sink => "a sink",
-                    ObjectKind::Sequence => "a sequence",
-                    ObjectKind::Schema
-                    | ObjectKind::Database
-                    | ObjectKind::Cluster
-                    | ObjectKind::Secret
-                    | ObjectKind::Connection
-                    | ObjectKind::Role => "an object of this kind",
-                };
-                let message = format!("\"{}\" is not {}", item.name, article(kind));
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-                    .at(name.position)
-                    .with_hint(format!(
-                        "Use DROP {} to remove {}.",
-                        found.name().to_uppercase(),
-                        article(found)
-                    )))
+        })?;
+        match option.name.as_str() {
+            "snapshot" => snapshot = value,
+            "progress" => progress = value,
+            other => {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    format!("unrecognized SUBSCRIBE option \"{other}\""),
+                ));
             }
+        }
+    }
+    scx.with_queries(params, |planner| {
+        if subscribe.as_of.is_some() {
+            read_at_any_time(planner);
+        }
+        let (mir, desc) = match &subscribe.relation {
+            SubscribeRelation::Name(name) => {
+                let name = Name::new(name)?;
+                let relation = scx.session.resolve(&name)?;
+                let desc = relation.desc().map_err(|e| e.at(name.position))?;
+                note_read(planner, relation.id());
+                let (hir, _) = relation_hir(&relation, "")?;
+                (lower(hir)?, desc)
+            }
+            SubscribeRelation::Query(query) => {
+                let (hir, desc) = root_relation(planner, query)?;
+                (lower(hir)?, desc)
+            }
+        };
+        let as_of = as_of(planner, subscribe.as_of.as_ref())?;
+        let up_to = subscribe
+            .up_to
+            .as_ref()
+            .map(|e| time(planner, e, "UP TO"))
+            .transpose()?;
+        Ok(SubscribePlan {
+            mir,
+            desc,
+            snapshot,
+            progress,
+            as_of,
+            up_to,
+        })
+    })
+}
+
+pub(super) fn explain(
+    scx: &StatementContext<'_>,
+    explain: &Explain,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    if explain.analyze {
+        return Err(unsupported_feature("EXPLAIN ANALYZE"));
+    }
+    let mut raw = None;
+    let target = match &explain.target {
+        ExplainTarget::Statement(statement) => {
+            if let (ExplainStage::Raw, syntax::ast::Statement::Query(query)) =
+                (explain.stage, statement.as_ref())
+            {
+                let hir = scx.with_queries(params, |p| Ok(query::root(p, &query.query)?.hir))?;
+                raw = Some(Box::new(hir));
+            }
+            let plan = match statement::plan(scx, statement, params)? {
+                Plan::Ddl(DdlPlan::CreateRetaining { create, .. }) => {
+                    Plan::Ddl(std::sync::Arc::unwrap_or_clone(create))
+                }
+                plan => plan,
+            };
+            match plan {
+                Plan::Ddl(DdlPlan::CreateTableAs(create)) => {
+                    Plan::Query(QueryPlan::Select(create.into_select()))
+                }
+                plan => plan,
+            }
+        }
+        ExplainTarget::View(name) => explain_item(scx.session, name, ObjectKind::View)?,
+        ExplainTarget::MaterializedView(name) => {
+            explain_item(scx.session, name, ObjectKind::MaterializedView)?
+        }
+        ExplainTarget::Index(name) => explain_item(scx.session, name, ObjectKind::Index)?,
+    };
+    Ok(Plan::Query(QueryPlan::Explain(ExplainPlan {
+        stage: explain.stage,
+        format: explain.format,
+        target: Box::new(target),
+        raw,
+    })))
+}
+
+/// The plan that made an existing object.
+fn explain_item(
+    session: &SessionView<'_>,
+    name: &syntax::ast::sql::ObjectName,
+    kind: ObjectKind,
+) -> Result<Plan, SqlError> {
+    let name = Name::new(name)?;
+    let item = item_of_kind(session, &name, kind)?;
+    match &item.kind {
+        ItemKind::View(view) => {
+            let mir = super::plan_stored_query(session.catalog, item.id, &view.query_sql)?;
+            let desc = crate::names::item_desc(item).unwrap_or_default();
+            Ok(Plan::Query(QueryPlan::Select(SelectPlan {
+                finishing: plan::Finishing::trivial(mir.arity()),
+                mir,
+                limit: None,
+                offset: None,
+                desc,
+                as_of: None,
+                effects: vec![],
+            })))
+        }
+        ItemKind::MaterializedView(view) => {
+            let mir = super::plan_stored_query(session.catalog, item.id, &view.query_sql)?;
+            Ok(Plan::Ddl(DdlPlan::CreateMaterializedView(
+                crate::plans::CreateDataflowPlan {
+                    desc: crate::names::item_desc(item).unwrap_or_default(),
+                    item: item.as_ref().clone(),
+                    mir,
+                },
+            )))
+        }
+        ItemKind::Index(index) => {
+            let mut keys = vec![];
+            for key in &index.keys {
+                keys.push(match key.column {
+                    Some(column) => ScalarExpr::Column(column),
+                    None => super::plan_stored_expr(session.catalog, index.on, &key.sql)?,
+                });
+            }
+            Ok(Plan::Ddl(DdlPlan::CreateIndex(
+                crate::plans::CreateIndexPlan {
+                    item: item.as_ref().clone(),
+                    on: index.on,
+                    keys,
+                    rules: None,
+                    notices: vec![],
+                },
+            )))
+        }
+        ItemKind::Table(_) | ItemKind::Source(_) | ItemKind::Sink(_) | ItemKind::Sequence(_) => {
+            Err(unsupported_feature("EXPLAIN of this object"))
+        }
+    }
+}
+
+pub(super) fn declare(
+    scx: &StatementContext<'_>,
+    declare: &Declare,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    let scrolls = declare.scroll == Some(true);
+    if scrolls && matches!(declare.source, CursorSource::Subscribe(_)) {
+        return Err(unsupported_feature("a SCROLL cursor for SUBSCRIBE"));
+    }
+    let source = match &declare.source {
+        CursorSource::Query(query) => {
+            let select = locking_select(scx, query, params)?;
+            let locked = select.effects.iter().find_map(Effect::locked_rows);
+            if let Some(locked) = locked.filter(|_| declare.hold) {
+                let what = format!("DECLARE CURSOR WITH HOLD ... {}", locked.clause);
+                return Err(
+                    unsupported_feature(what).with_detail("Holdable cursors must be READ ONLY.")
+                );
+            }
+            DeclareSource::Select(Box::new(select))
+        }
+        CursorSource::Subscribe(subscribe) => {
+            DeclareSource::Subscribe(Box::new(plan_subscribe(scx, subscribe, params)?))
+        }
+    };
+    Ok(Plan::Query(QueryPlan::Declare(DeclarePlan {
+        name: fold(&declare.name),
+        hold: declare.hold,
+        binary: declare.binary,
+        scroll: declare.scroll,
+        source,
+    })))
+}
+
+pub(super) fn fetch(session: &SessionView<'_>, fetch: &Fetch) -> Result<Plan, SqlError> {
+    let timeout_us = match &fetch.timeout {
+        None => None,
+        Some(text) => {
+            let planner = QueryContext::new(session, ParamTypes::forbidden());
+            let literal = HirScalar::literal(repr::Datum::String(text), SqlType::Unknown);
+            let typed = Typed::new(literal, SqlType::Unknown);
+            let interval =
+                planner
+                    .coercer()
+                    .coerce(typed, &SqlType::Interval, CastContext::Explicit)?;
+            match interval.as_literal() {
+                Some(repr::Datum::Interval(interval)) => {
+                    u64::try_from(interval.justified_usecs()).ok()
+                }
+                _ => None,
+            }
+        }
+    };
+    Ok(Plan::Control(ControlPlan::Fetch(FetchPlan {
+        name: fold(&fetch.name),
+        direction: fetch.direction,
+        is_move: fetch.is_move,
+        timeout_us,
+    })))
+}
+
+pub(super) fn prepare(session: &SessionView<'_>, prepare: &Prepare) -> Result<Plan, SqlError> {
+    if matches!(&*prepare.statement, syntax::ast::Statement::Copy(copy) if !copy.streams()) {
+        let error = unsupported_feature("PREPARE of COPY with a file or S3");
+        return Err(error.with_hint("Run the COPY itself."));
+    }
+    let mut declared = vec![];
+    for ty in &prepare.types {
+        declared.push(Some(session.plain_type(ty)?.without_typmod()));
+    }
+    Ok(Plan::Control(ControlPlan::Prepare(PreparePlan {
+        name: fold(&prepare.name),
+        statement: prepare.statement.as_ref().clone(),
+        text: prepare.text.clone(),
+        declared,
+    })))
+}
+
+pub(super) fn execute(
+    scx: &StatementContext<'_>,
+    name: &Ident,
+    args: &[Expr],
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    Ok(Plan::Control(ControlPlan::Execute {
+        name: fold(name),
+        args: arguments(scx, args, params)?,
+    }))
+}
+
+/// The arguments of EXECUTE.
+pub(super) fn arguments(
+    scx: &StatementContext<'_>,
+    args: &[Expr],
+    params: &mut ParamTypes,
+) -> Result<Vec<ScalarExpr>, SqlError> {
+    scx.with_queries(params, |planner| {
+        let mut lowered = vec![];
+        for arg in args {
+            let typed = query::scalar(planner, arg, &Scope::default(), "EXECUTE")?;
+            // Constants without a type cross over as text.
+            let typed = planner.coercer().concrete(typed)?;
+            lowered.push(lower_scalar(typed.expr, &[])?);
+        }
+        Ok(lowered)
+    })
+}
+
+/// The item of this name and kind; 42809 if it is of another kind.
+pub(super) fn item_of_kind<'a>(
+    session: &'a SessionView<'_>,
+    name: &Name,
+    kind: ObjectKind,
+) -> Result<&'a std::sync::Arc<catalog::Item>, SqlError> {
+    let missing = || {
+        let message = match kind {
+            ObjectKind::Table => format!("table \"{name}\" does not exist"),
+            _ => format!("{} \"{name}\" does not exist", kind.name()),
+        };
+        let sqlstate = if kind == ObjectKind::Index {
+            SqlState::UNDEFINED_OBJECT
+        } else {
+            SqlState::UNDEFINED_TABLE
+        };
+        SqlError::new(sqlstate, message).at(name.position)
+    };
+    let found = match session.find(name) {
+        Ok(found) => found,
+        Err(error) if error.sqlstate == SqlState::INVALID_SCHEMA_NAME => None,
+        Err(error) => return Err(error),
+    };
+    match found {
+        None => Err(missing()),
+        Some(Relation::Builtin(_)) => Err(SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied: \"{}\" is a system catalog", name.name),
+        )
+        .at(name.position)),
+        Some(Relation::Item(item)) if item_kind(item) == kind => Ok(item),
+        Some(Relation::Item(item)) => {
+            let found = item_kind(item);
+            let article = |kind: ObjectKind| match kind {
+                ObjectKind::Index => "an index",
+                ObjectKind::Table => "a table",
+                ObjectKind::View => "a view",
+                ObjectKind::MaterializedView => "a materialized view",
+                ObjectKind::Source => "a source",
+                ObjectKind::Sink => "a sink",
+                ObjectKind::Sequence => "a sequence",
+                ObjectKind::Schema
+                | ObjectKind::Database
+                | ObjectKind::Cluster
+                | ObjectKind::Secret
+                | ObjectKind::Connection
+                | ObjectKind::Role => "an object of this kind",
+            };
+            let message = format!("\"{}\" is not {}", item.name, article(kind));
+            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+                .at(name.position)
+                .with_hint(format!(
+                    "Use DROP {} to remove {}.",
+                    found.name().to_uppercase(),
+                    article(found)
+                )))
         }
     }
 }

@@ -15,7 +15,7 @@ pub use needs::Needs;
 
 use super::connector::external::{ExternalPlan, kind_of};
 use super::connector::ingest::{IngestPlan, WantedTables};
-use super::{StatementPlanner, TypeStep};
+use super::{StatementContext, TypeStep};
 use crate::builtin;
 use crate::plans::{
     AdminPlan, AlterPlan, ControlPlan, CreateItemPlan, DdlPlan, Plan, QueryPlan, WritePlan,
@@ -598,33 +598,31 @@ impl<'a> Guard<'a> {
     }
 }
 
-impl StatementPlanner<'_> {
-    /// # Errors
-    /// 42501 if the session's role may not do what was planned.
-    pub(super) fn check_rights(&self, plan: &Plan) -> Result<(), SqlError> {
-        let guard = match (self.session.guard(), plan) {
-            (Ok(guard), _) => guard,
-            // The way out when the role of SET ROLE was dropped.
-            (
-                Err(_),
-                Plan::Control(
-                    ControlPlan::SetVariable { .. }
-                    | ControlPlan::ResetVariable { .. }
-                    | ControlPlan::Discard(_)
-                    | ControlPlan::Commit { .. }
-                    | ControlPlan::Rollback { .. },
-                ),
-            ) => return Ok(()),
-            (Err(missing), _) => return Err(missing),
-        };
-        if !guard.is_superuser() {
-            guard.check_plan(plan)?;
-        }
-        let mut needs = self.needs.borrow_mut();
-        needs.add_plan(plan, guard.catalog);
-        needs.add_inputs(guard.catalog)?;
-        guard.check_needs(&needs)
+/// # Errors
+/// 42501 if the session's role may not do what was planned.
+pub(super) fn check_rights(scx: &StatementContext<'_>, plan: &Plan) -> Result<(), SqlError> {
+    let guard = match (scx.session.guard(), plan) {
+        (Ok(guard), _) => guard,
+        // The way out when the role of SET ROLE was dropped.
+        (
+            Err(_),
+            Plan::Control(
+                ControlPlan::SetVariable { .. }
+                | ControlPlan::ResetVariable { .. }
+                | ControlPlan::Discard(_)
+                | ControlPlan::Commit { .. }
+                | ControlPlan::Rollback { .. },
+            ),
+        ) => return Ok(()),
+        (Err(missing), _) => return Err(missing),
+    };
+    if !guard.is_superuser() {
+        guard.check_plan(plan)?;
     }
+    let mut needs = scx.needs.borrow_mut();
+    needs.add_plan(plan, guard.catalog);
+    needs.add_inputs(guard.catalog)?;
+    guard.check_needs(&needs)
 }
 
 /// 42501 unless the rights have one of these privileges on a relation, if that exists.

@@ -71,9 +71,9 @@ pub struct Coercer<'a> {
     pub eval: &'a EvalCtx,
     /// Collects the quoted constants that mean something else under other settings; nobody asks about those of a statement that only runs.
     pub rewritten: Option<&'a RefCell<Vec<Rewritten>>>,
-    /// The text is that of a stored definition: see [`QueryPlanner::of_stored`].
+    /// The text is that of a stored definition: see [`QueryContext::of_stored`].
     ///
-    /// [`QueryPlanner::of_stored`]: crate::query::QueryPlanner::of_stored
+    /// [`QueryContext::of_stored`]: crate::query::QueryPlanner::of_stored
     pub stored: bool,
     /// Collects the constants of enum types, if somebody wants to know.
     pub(crate) mentions: Option<&'a RefCell<Mentions>>,

@@ -2,7 +2,8 @@
 
 use super::name::{access_privileges, resolve_type};
 use crate::names::{PathEntry, Relation, is_system_schema};
-use crate::query::QueryPlanner;
+use crate::query::mentions::note_type;
+use crate::query::{QueryContext, needs};
 use crate::session::SessionView;
 use catalog::Catalog;
 use catalog::types::{TypeKind, UserType};
@@ -212,25 +213,26 @@ impl<'a> SessionView<'a> {
     }
 }
 
-impl QueryPlanner<'_> {
-    /// What a type's name means, remembered where the text is to be stored.
-    ///
-    /// # Errors
-    /// If there is no such type.
-    pub fn declared_type(&self, data_type: &DataType) -> Result<Declared, SqlError> {
-        let catalog = self.session.catalog;
-        let found = self.names().type_noting(data_type, &mut |name, ty| {
-            self.note_type(name, ty.id, full_name(catalog, ty));
-        });
-        found.map_err(|error| self.session.unless_rows(data_type, error))
-    }
+/// What a type's name means, remembered where the text is to be stored.
+///
+/// # Errors
+/// If there is no such type.
+pub fn declared_type(qcx: &QueryContext<'_>, data_type: &DataType) -> Result<Declared, SqlError> {
+    let catalog = qcx.session.catalog;
+    let found = needs::names(qcx).type_noting(data_type, &mut |name, ty| {
+        note_type(qcx, name, ty.id, full_name(catalog, ty));
+    });
+    found.map_err(|error| qcx.session.unless_rows(data_type, error))
+}
 
-    /// The type that a value is cast to. Access privileges are text in the catalog: a cast to their type keeps it.
-    pub(crate) fn cast_target(&self, data_type: &DataType) -> Result<Declared, SqlError> {
-        match access_privileges(data_type) {
-            Some(ty) => Ok(ty.into()),
-            None => self.declared_type(data_type),
-        }
+/// The type that a value is cast to. Access privileges are text in the catalog: a cast to their type keeps it.
+pub(crate) fn cast_target(
+    qcx: &QueryContext<'_>,
+    data_type: &DataType,
+) -> Result<Declared, SqlError> {
+    match access_privileges(data_type) {
+        Some(ty) => Ok(ty.into()),
+        None => declared_type(qcx, data_type),
     }
 }
 

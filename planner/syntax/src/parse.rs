@@ -23,6 +23,17 @@ pub mod stored;
 
 use crate::ast::{Discard, Drop, NoOp, ObjectKind, Prepare, Statement, Truncate, sql};
 use crate::error::unsupported_feature;
+use crate::parse::access::grant::{self, drop_owned, reassign_owned};
+use crate::parse::access::login::{drop_access_token, drop_login_rule};
+use crate::parse::connector::external;
+use crate::parse::control::{cursor, lock, notify, set, show, transaction};
+use crate::parse::ddl::retain::create_retaining;
+use crate::parse::ddl::sequence::take_overriding;
+use crate::parse::ddl::types::{drop_type, type_keyword};
+use crate::parse::ddl::{alter, comment};
+use crate::parse::query::{copy, explain, merge, with};
+use crate::parse::rewrite::conflict::take_conflict_targets;
+use crate::parse::rewrite::subscript::take_subscripts;
 use lex::Source;
 use plan::guard::without_panic;
 use repr::error::Cause;
@@ -67,8 +78,8 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
         };
         let span = source.byte_range(first).start..source.byte_range(last).end;
         lex::depth::check(group)?;
-        let mut front = Front::new(&source, group.to_vec());
-        let statement = front.whole_statement();
+        let mut front = StatementParser::new(&source, group.to_vec());
+        let statement = whole_statement(&mut front);
         let statement = statement.map_err(|error| connector::ingest::not_supported(group, error));
         let statement = statement.map_err(|error| missing::not_supported(group, error));
         let statement = statement.map_err(|error| match semicolon {
@@ -94,7 +105,7 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
 pub fn parse_expr(sql: &str) -> Result<sql::Expr, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
     lex::depth::check(&tokens)?;
-    let mut front = Front::new(&source, tokens);
+    let mut front = StatementParser::new(&source, tokens);
     let expr = front.expr()?;
     front.expect_end()?;
     Ok(expr)
@@ -113,7 +124,7 @@ pub fn token_places(sql: &str) -> Result<BTreeMap<usize, usize>, SqlError> {
 pub fn parse_query(sql: &str) -> Result<Box<sql::Query>, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
     lex::depth::check(&tokens)?;
-    let mut front = Front::new(&source, tokens);
+    let mut front = StatementParser::new(&source, tokens);
     let query = front.sql(|p| p.parse_query())?;
     front.expect_end()?;
     Ok(query)
@@ -144,415 +155,31 @@ const NESTING_MAX: usize = 64;
 static DIALECT: dialect::Postgres = dialect::Postgres;
 
 /// A parser at some token of one statement.
-struct Front<'s> {
+pub(crate) struct StatementParser<'s> {
     source: &'s Source<'s>,
-    /// The tokens of `parser`, whose indexes are those of `Parser::index`.
+    /// The tokens of `sqlparser`, whose indexes are those of `Parser::index`.
     tokens: Vec<TokenWithSpan>,
-    parser: Parser<'static>,
+    sqlparser: Parser<'static>,
     /// Statements inside statements: EXPLAIN, PREPARE, COPY.
     depth: usize,
 }
 
 type Parse<T> = Result<T, SqlError>;
 
-impl<'s> Front<'s> {
-    fn new(source: &'s Source<'s>, tokens: Vec<TokenWithSpan>) -> Front<'s> {
-        Front {
+impl<'s> StatementParser<'s> {
+    fn new(source: &'s Source<'s>, tokens: Vec<TokenWithSpan>) -> StatementParser<'s> {
+        StatementParser {
             source,
-            parser: new_parser(&tokens),
+            sqlparser: new_parser(&tokens),
             tokens,
             depth: 0,
         }
     }
 
-    fn whole_statement(&mut self) -> Parse<Statement> {
-        let statement = self.statement()?;
-        if !matches!(statement, Statement::Unsupported { .. }) {
-            self.expect_end()?;
-        }
-        Ok(statement)
-    }
-
-    fn statement(&mut self) -> Parse<Statement> {
-        const STATEMENT_DEPTH_MAX: usize = 8;
-        if self.depth == STATEMENT_DEPTH_MAX {
-            return Err(SqlError::too_complex());
-        }
-        self.depth += 1;
-        let statement = self.statement_inner();
-        self.depth -= 1;
-        statement
-    }
-
-    fn statement_inner(&mut self) -> Parse<Statement> {
-        let Some(word) = self.word(0) else {
-            return match self.parser.peek_token_ref().token {
-                Token::LParen => self.query_statement(),
-                _ => Err(self.unexpected()),
-            };
-        };
-        match word.as_str() {
-            "SELECT" | "VALUES" | "TABLE" => self.query_statement(),
-            "WITH" => self.with(),
-            "INSERT" | "UPDATE" | "DELETE" => self.dml(),
-            "MERGE" => self.merge(),
-            "CREATE" => self.create_retaining(),
-            "DROP" => self.drop(),
-            "ALTER" => self.alter(),
-            "TRUNCATE" => self.truncate(),
-            "COPY" => self.copy(),
-            "BACKUP" => self.backup(),
-            "SUBSCRIBE" => Ok(Statement::Subscribe(self.subscribe()?)),
-            "EXPLAIN" => self.explain(),
-            "SHOW" => self.show(),
-            "DECLARE" => self.declare(),
-            "FETCH" | "MOVE" => self.fetch(),
-            "CLOSE" => self.close(),
-            "PREPARE" => self.prepare(),
-            "EXECUTE" => self.execute(),
-            "DEALLOCATE" => self.deallocate(),
-            "DISCARD" => self.discard(),
-            "SET" => self.set(),
-            "RESET" => self.reset(),
-            "BEGIN" | "START" | "COMMIT" | "END" | "ROLLBACK" | "ABORT" | "SAVEPOINT"
-            | "RELEASE" => self.transaction(),
-            "ANALYZE" | "ANALYSE" | "VACUUM" | "REINDEX" | "CHECKPOINT" => {
-                Ok(self.maintenance(&word))
-            }
-            "LISTEN" | "UNLISTEN" | "NOTIFY" => self.notification(),
-            "COMMENT" => self.comment(),
-            "LOCK" => self.lock(),
-            "DO" => self.do_block(),
-            "REFRESH" => self.refresh(),
-            "VALIDATE" => self.validate(),
-            "GRANT" | "REVOKE" => self.grant(),
-            "REASSIGN" => self.reassign_owned(),
-            "CLUSTER" | "CALL" | "LOAD" | "SECURITY" | "IMPORT" => Ok(self.unsupported(&word)),
-            _ => Err(self.unexpected()),
-        }
-    }
-
-    fn dml(&mut self) -> Parse<Statement> {
-        let overriding = match self.peek_words(&["INSERT"]) {
-            true => self.take_overriding(),
-            false => None,
-        };
-        let conflicts = self.take_conflict_targets()?;
-        let subscripts = self.take_subscripts(Where::Outside)?;
-        let mut statement = self.sql(|p| p.parse_statement())?;
-        rewrite::subscript::put_back(&mut statement, &subscripts);
-        let locked = rewrite::hoist::take_locking(&mut statement, 0)?;
-        let statement = match statement {
-            sql::Statement::Insert(mut insert) => {
-                rewrite::conflict::put_back(&mut insert, &conflicts);
-                let insert = Box::new(insert);
-                match overriding {
-                    None => Statement::Insert(insert),
-                    Some(overriding) => Statement::InsertOverriding { insert, overriding },
-                }
-            }
-            sql::Statement::Update(update) => Statement::Update(Box::new(update)),
-            sql::Statement::Delete(delete) => Statement::Delete(Box::new(delete)),
-            _ => return Err(self.unexpected()),
-        };
-        Ok(query::with::preceded_by(locked, statement))
-    }
-
-    fn drop(&mut self) -> Parse<Statement> {
-        self.expect("DROP")?;
-        if self.accept(&["NODE"]) {
-            return self.drop_node();
-        }
-        if self.accept(&["AUTHENTICATION", "RULE"]) {
-            return self.drop_login_rule();
-        }
-        if self.accept(&["ACCESS", "TOKEN"]) {
-            return self.drop_access_token();
-        }
-        if self.accept(&["OWNED"]) {
-            return self.drop_owned();
-        }
-        if let Some(kind) = self.type_keyword() {
-            return self.drop_type(kind);
-        }
-        let Some(kind) = self.object_kind() else {
-            return self.drop_other();
-        };
-        if kind == ObjectKind::Index {
-            self.accept(&["CONCURRENTLY"]);
-        }
-        let if_exists = self.accept(&["IF", "EXISTS"]);
-        let names = self.object_names()?;
-        let mut force = false;
-        if kind == ObjectKind::Database && (self.accept(&["WITH"]) || self.peek_is(&Token::LParen))
-        {
-            self.expect_token(&Token::LParen)?;
-            self.expect("FORCE")?;
-            self.expect_token(&Token::RParen)?;
-            force = true;
-        }
-        let restrict = self.word(0).as_deref() == Some("RESTRICT");
-        let cascade = self.cascade() || kind == ObjectKind::Database && !restrict;
-        Ok(Statement::Drop(Drop {
-            kind,
-            if_exists,
-            names,
-            cascade,
-            force,
-        }))
-    }
-
-    /// Migrations and dumps drop things IF EXISTS before they make them. Of some kinds there never are any.
-    fn drop_other(&mut self) -> Parse<Statement> {
-        const TAGS: [&str; 13] = [
-            "DROP AGGREGATE",
-            "DROP EVENT TRIGGER",
-            "DROP EXTENSION",
-            "DROP FOREIGN TABLE",
-            "DROP FUNCTION",
-            "DROP POLICY",
-            "DROP PROCEDURE",
-            "DROP PUBLICATION",
-            "DROP ROUTINE",
-            "DROP RULE",
-            "DROP SERVER",
-            "DROP STATISTICS",
-            "DROP TRIGGER",
-        ];
-        for tag in TAGS {
-            let kind = &tag["DROP ".len()..];
-            let words: Vec<&str> = kind.split(' ').chain(["IF", "EXISTS"]).collect();
-            if self.accept(&words) {
-                let name = self.object_name()?;
-                self.skip_rest();
-                let warning = format!("{} {name} does not exist, skipping", kind.to_lowercase());
-                return Ok(Statement::NoOp(NoOp {
-                    tag,
-                    warning: Some(warning),
-                }));
-            }
-        }
-        self.unsupported_kind("DROP")
-    }
-
-    fn truncate(&mut self) -> Parse<Statement> {
-        self.expect("TRUNCATE")?;
-        self.accept(&["TABLE"]);
-        let names = self.tables()?;
-        let restart_identity = self.accept(&["RESTART", "IDENTITY"]);
-        if !restart_identity {
-            self.accept(&["CONTINUE", "IDENTITY"]);
-        }
-        let cascade = self.cascade();
-        Ok(Statement::Truncate(Truncate {
-            names,
-            cascade,
-            restart_identity,
-        }))
-    }
-
-    /// `[ONLY] name [*], ...`: no table inherits from another.
-    fn tables(&mut self) -> Parse<Vec<ObjectName>> {
-        let mut names = vec![];
-        loop {
-            self.accept(&["ONLY"]);
-            names.push(self.object_name()?);
-            self.accept_token(&Token::Mul);
-            if !self.accept_token(&Token::Comma) {
-                return Ok(names);
-            }
-        }
-    }
-
-    fn prepare(&mut self) -> Parse<Statement> {
-        self.expect("PREPARE")?;
-        if self.accept(&["TRANSACTION"]) {
-            self.string()?;
-            return Ok(Statement::PrepareTransaction);
-        }
-        let name = self.ident()?;
-        let mut types = vec![];
-        if self.peek_is(&Token::LParen) {
-            types = self.sql(|p| {
-                p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_data_type()))
-            })?;
-        }
-        self.expect("AS")?;
-        let start = self.source.byte_range(self.parser.peek_token_ref()).start;
-        let statement = Box::new(self.statement()?);
-        let end = self.source.byte_range(self.last_token()).end;
-        Ok(Statement::Prepare(Prepare {
-            name,
-            types,
-            statement,
-            text: self.source.text()[start..end].to_owned(),
-        }))
-    }
-
-    fn execute(&mut self) -> Parse<Statement> {
-        self.expect("EXECUTE")?;
-        let name = self.ident()?;
-        let args = if self.peek_is(&Token::LParen) {
-            self.sql(|p| p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_expr())))?
-        } else {
-            vec![]
-        };
-        Ok(Statement::Execute { name, args })
-    }
-
-    fn deallocate(&mut self) -> Parse<Statement> {
-        self.expect("DEALLOCATE")?;
-        self.accept(&["PREPARE"]);
-        let name = if self.accept(&["ALL"]) {
-            None
-        } else {
-            Some(self.ident()?)
-        };
-        Ok(Statement::Deallocate { name })
-    }
-
-    fn discard(&mut self) -> Parse<Statement> {
-        self.expect("DISCARD")?;
-        let Some(word) = self.word(0) else {
-            return Err(self.unexpected());
-        };
-        let what = match word.as_str() {
-            "ALL" => Discard::All,
-            "PLANS" => Discard::Plans,
-            "SEQUENCES" => Discard::Sequences,
-            "TEMP" | "TEMPORARY" => Discard::Temp,
-            _ => return Err(self.unexpected()),
-        };
-        self.parser.advance_token();
-        Ok(Statement::Discard(what))
-    }
-
-    fn refresh(&mut self) -> Parse<Statement> {
-        self.expect("REFRESH")?;
-        self.expect("MATERIALIZED")?;
-        self.expect("VIEW")?;
-        self.accept(&["CONCURRENTLY"]);
-        let name = self.object_name()?;
-        if self.accept(&["WITH", "NO", "DATA"]) {
-            return Ok(self.unsupported("REFRESH MATERIALIZED VIEW ... WITH NO DATA"));
-        }
-        self.accept(&["WITH", "DATA"]);
-        Ok(Statement::Refresh(name))
-    }
-
-    /// There are no statistics, no dead rows and no damaged indexes here, and what is committed is on disk.
-    fn maintenance(&mut self, word: &str) -> Statement {
-        self.skip_rest();
-        let tag = match word {
-            "VACUUM" => "VACUUM",
-            "REINDEX" => "REINDEX",
-            "CHECKPOINT" => "CHECKPOINT",
-            _ => "ANALYZE",
-        };
-        Statement::NoOp(NoOp {
-            tag,
-            warning: Some(format!("{tag} has no effect")),
-        })
-    }
-
-    fn unsupported(&mut self, what: &str) -> Statement {
-        self.skip_rest();
-        Statement::Unsupported {
-            what: what.to_owned(),
-            hint: None,
-        }
-    }
-
-    fn unsupported_with(&mut self, what: &str, hint: &str) -> Statement {
-        self.skip_rest();
-        Statement::Unsupported {
-            what: what.to_owned(),
-            hint: Some(hint.to_owned()),
-        }
-    }
-
-    /// `verb KIND` of a kind of object that is not supported here, or a syntax error if there is no further word.
-    fn unsupported_after(&mut self, verb: &str) -> Parse<Statement> {
-        match self.word(0) {
-            Some(word) => Ok(self.unsupported(&format!("{verb} {word}"))),
-            None if self.at_end() => Err(self.unexpected()),
-            None => Ok(self.unsupported(verb)),
-        }
-    }
-
-    /// The same after ALTER and DROP: a syntax error also if there is no such kind of object.
-    fn unsupported_kind(&mut self, verb: &str) -> Parse<Statement> {
-        const KINDS: [&str; 27] = [
-            "ACCESS",
-            "AGGREGATE",
-            "CAST",
-            "COLLATION",
-            "CONNECTION",
-            "CONVERSION",
-            "DEFAULT",
-            "EVENT",
-            "EXTENSION",
-            "FOREIGN",
-            "FUNCTION",
-            "LANGUAGE",
-            "LARGE",
-            "OPERATOR",
-            "OWNED",
-            "POLICY",
-            "PROCEDURE",
-            "PUBLICATION",
-            "ROUTINE",
-            "RULE",
-            "SERVER",
-            "STATISTICS",
-            "SUBSCRIPTION",
-            "SYSTEM",
-            "TABLESPACE",
-            "TEXT",
-            "TRIGGER",
-        ];
-        match self.word(0) {
-            Some(word) if !KINDS.contains(&word.as_str()) => Err(self.unexpected()),
-            _ => self.unsupported_after(verb),
-        }
-    }
-
     fn skip_rest(&mut self) {
         while !self.at_end() {
-            self.parser.advance_token();
+            self.sqlparser.advance_token();
         }
-    }
-
-    fn object_kind(&mut self) -> Option<ObjectKind> {
-        let kinds: [(&[&str], ObjectKind); 15] = [
-            (&["TABLE"], ObjectKind::Table),
-            (&["VIEW"], ObjectKind::View),
-            (&["MATERIALIZED", "VIEW"], ObjectKind::MaterializedView),
-            (&["INDEX"], ObjectKind::Index),
-            (&["SOURCE"], ObjectKind::Source),
-            (&["SINK"], ObjectKind::Sink),
-            (&["SCHEMA"], ObjectKind::Schema),
-            (&["DATABASE"], ObjectKind::Database),
-            (&["CLUSTER"], ObjectKind::Cluster),
-            (&["ROLE"], ObjectKind::Role),
-            (&["USER"], ObjectKind::Role),
-            (&["GROUP"], ObjectKind::Role),
-            (&["SEQUENCE"], ObjectKind::Sequence),
-            (&["SECRET"], ObjectKind::Secret),
-            (&["CONNECTION"], ObjectKind::Connection),
-        ];
-        kinds
-            .into_iter()
-            .find(|(words, _)| self.accept(words))
-            .map(|(_, kind)| kind)
-    }
-
-    fn cascade(&mut self) -> bool {
-        let cascade = self.accept(&["CASCADE"]);
-        if !cascade {
-            self.accept(&["RESTRICT"]);
-        }
-        cascade
     }
 
     // Building blocks.
@@ -562,7 +189,7 @@ impl<'s> Front<'s> {
         &mut self,
         f: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
     ) -> Parse<T> {
-        f(&mut self.parser).map_err(|e| self.translate(e))
+        f(&mut self.sqlparser).map_err(|e| self.translate(e))
     }
 
     fn expr(&mut self) -> Parse<sql::Expr> {
@@ -570,7 +197,7 @@ impl<'s> Front<'s> {
     }
 
     fn ident(&mut self) -> Parse<Ident> {
-        match self.parser.peek_token_ref().token {
+        match self.sqlparser.peek_token_ref().token {
             Token::Word(_) => self.sql(|p| p.parse_identifier()),
             _ => Err(self.unexpected()),
         }
@@ -597,7 +224,7 @@ impl<'s> Front<'s> {
 
     /// The unquoted word that comes after `n` tokens, in upper case.
     fn word(&self, n: usize) -> Option<String> {
-        match &self.parser.peek_nth_token_ref(n).token {
+        match &self.sqlparser.peek_nth_token_ref(n).token {
             Token::Word(Word {
                 value,
                 quote_style: None,
@@ -615,20 +242,20 @@ impl<'s> Front<'s> {
     }
 
     fn peek_is(&self, token: &Token) -> bool {
-        self.parser.peek_token_ref().token == *token
+        self.sqlparser.peek_token_ref().token == *token
     }
 
     /// Consumes the words if all of them come next.
     fn accept(&mut self, words: &[&str]) -> bool {
         let found = self.peek_words(words);
         if found {
-            words.iter().for_each(|_| self.parser.advance_token());
+            words.iter().for_each(|_| self.sqlparser.advance_token());
         }
         found
     }
 
     fn accept_token(&mut self, token: &Token) -> bool {
-        self.parser.consume_token(token)
+        self.sqlparser.consume_token(token)
     }
 
     fn expect(&mut self, word: &str) -> Parse<()> {
@@ -648,17 +275,17 @@ impl<'s> Front<'s> {
     }
 
     fn string(&mut self) -> Parse<String> {
-        let value = match &self.parser.peek_token_ref().token {
+        let value = match &self.sqlparser.peek_token_ref().token {
             Token::SingleQuotedString(s) | Token::EscapedStringLiteral(s) => s.clone(),
             Token::DollarQuotedString(s) => s.value.clone(),
             _ => return Err(self.unexpected()),
         };
-        self.parser.advance_token();
+        self.sqlparser.advance_token();
         Ok(value)
     }
 
     fn at_end(&self) -> bool {
-        self.parser.peek_token_ref().token == Token::EOF
+        self.sqlparser.peek_token_ref().token == Token::EOF
     }
 
     fn expect_end(&self) -> Parse<()> {
@@ -671,12 +298,12 @@ impl<'s> Front<'s> {
 
     /// The token consumed last.
     fn last_token(&self) -> &TokenWithSpan {
-        self.parser.get_current_token()
+        self.sqlparser.get_current_token()
     }
 
     /// A syntax error at the next token.
     fn unexpected(&self) -> SqlError {
-        self.error_at(self.parser.peek_token_ref())
+        self.error_at(self.sqlparser.peek_token_ref())
     }
 
     /// PostgreSQL's syntax has more than the library knows: what follows from it is no mistake of the text.
@@ -753,8 +380,398 @@ impl<'s> Front<'s> {
     /// Continues with the tokens from `index` on.
     fn restart_at(&mut self, index: usize) {
         self.tokens.drain(..index);
-        self.parser = new_parser(&self.tokens);
+        self.sqlparser = new_parser(&self.tokens);
     }
+}
+
+fn whole_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let statement = statement(parser)?;
+    if !matches!(statement, Statement::Unsupported { .. }) {
+        parser.expect_end()?;
+    }
+    Ok(statement)
+}
+
+fn statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    const STATEMENT_DEPTH_MAX: usize = 8;
+    if parser.depth == STATEMENT_DEPTH_MAX {
+        return Err(SqlError::too_complex());
+    }
+    parser.depth += 1;
+    let statement = statement_inner(parser);
+    parser.depth -= 1;
+    statement
+}
+
+fn statement_inner(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let Some(word) = parser.word(0) else {
+        return match parser.sqlparser.peek_token_ref().token {
+            Token::LParen => query::query_statement(parser),
+            _ => Err(parser.unexpected()),
+        };
+    };
+    match word.as_str() {
+        "SELECT" | "VALUES" | "TABLE" => query::query_statement(parser),
+        "WITH" => with::with(parser),
+        "INSERT" | "UPDATE" | "DELETE" => dml(parser),
+        "MERGE" => merge::merge(parser),
+        "CREATE" => create_retaining(parser),
+        "DROP" => drop_statement(parser),
+        "ALTER" => alter::alter(parser),
+        "TRUNCATE" => truncate(parser),
+        "COPY" => copy::copy(parser),
+        "BACKUP" => copy::backup(parser),
+        "SUBSCRIBE" => Ok(Statement::Subscribe(query::subscribe(parser)?)),
+        "EXPLAIN" => explain::explain(parser),
+        "SHOW" => show::show(parser),
+        "DECLARE" => cursor::declare(parser),
+        "FETCH" | "MOVE" => cursor::fetch(parser),
+        "CLOSE" => cursor::close(parser),
+        "PREPARE" => prepare(parser),
+        "EXECUTE" => execute(parser),
+        "DEALLOCATE" => deallocate(parser),
+        "DISCARD" => discard(parser),
+        "SET" => set::set(parser),
+        "RESET" => set::reset(parser),
+        "BEGIN" | "START" | "COMMIT" | "END" | "ROLLBACK" | "ABORT" | "SAVEPOINT" | "RELEASE" => {
+            transaction::transaction(parser)
+        }
+        "ANALYZE" | "ANALYSE" | "VACUUM" | "REINDEX" | "CHECKPOINT" => {
+            Ok(maintenance(parser, &word))
+        }
+        "LISTEN" | "UNLISTEN" | "NOTIFY" => notify::notification(parser),
+        "COMMENT" => comment::comment(parser),
+        "LOCK" => lock::lock(parser),
+        "DO" => do_block::do_block(parser),
+        "REFRESH" => refresh(parser),
+        "VALIDATE" => external::validate(parser),
+        "GRANT" | "REVOKE" => grant::grant(parser),
+        "REASSIGN" => reassign_owned(parser),
+        "CLUSTER" | "CALL" | "LOAD" | "SECURITY" | "IMPORT" => Ok(unsupported(parser, &word)),
+        _ => Err(parser.unexpected()),
+    }
+}
+
+fn dml(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let overriding = match parser.peek_words(&["INSERT"]) {
+        true => take_overriding(parser),
+        false => None,
+    };
+    let conflicts = take_conflict_targets(parser)?;
+    let subscripts = take_subscripts(parser, Where::Outside)?;
+    let mut statement = parser.sql(|p| p.parse_statement())?;
+    rewrite::subscript::put_back(&mut statement, &subscripts);
+    let locked = rewrite::hoist::take_locking(&mut statement, 0)?;
+    let statement = match statement {
+        sql::Statement::Insert(mut insert) => {
+            rewrite::conflict::put_back(&mut insert, &conflicts);
+            let insert = Box::new(insert);
+            match overriding {
+                None => Statement::Insert(insert),
+                Some(overriding) => Statement::InsertOverriding { insert, overriding },
+            }
+        }
+        sql::Statement::Update(update) => Statement::Update(Box::new(update)),
+        sql::Statement::Delete(delete) => Statement::Delete(Box::new(delete)),
+        _ => return Err(parser.unexpected()),
+    };
+    Ok(query::with::preceded_by(locked, statement))
+}
+
+fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("DROP")?;
+    if parser.accept(&["NODE"]) {
+        return node::drop_node(parser);
+    }
+    if parser.accept(&["AUTHENTICATION", "RULE"]) {
+        return drop_login_rule(parser);
+    }
+    if parser.accept(&["ACCESS", "TOKEN"]) {
+        return drop_access_token(parser);
+    }
+    if parser.accept(&["OWNED"]) {
+        return drop_owned(parser);
+    }
+    if let Some(kind) = type_keyword(parser) {
+        return drop_type(parser, kind);
+    }
+    let Some(kind) = object_kind(parser) else {
+        return drop_other(parser);
+    };
+    if kind == ObjectKind::Index {
+        parser.accept(&["CONCURRENTLY"]);
+    }
+    let if_exists = parser.accept(&["IF", "EXISTS"]);
+    let names = parser.object_names()?;
+    let mut force = false;
+    if kind == ObjectKind::Database && (parser.accept(&["WITH"]) || parser.peek_is(&Token::LParen))
+    {
+        parser.expect_token(&Token::LParen)?;
+        parser.expect("FORCE")?;
+        parser.expect_token(&Token::RParen)?;
+        force = true;
+    }
+    let restrict = parser.word(0).as_deref() == Some("RESTRICT");
+    let cascade = cascade(parser) || kind == ObjectKind::Database && !restrict;
+    Ok(Statement::Drop(Drop {
+        kind,
+        if_exists,
+        names,
+        cascade,
+        force,
+    }))
+}
+
+/// Migrations and dumps drop things IF EXISTS before they make them. Of some kinds there never are any.
+fn drop_other(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    const TAGS: [&str; 13] = [
+        "DROP AGGREGATE",
+        "DROP EVENT TRIGGER",
+        "DROP EXTENSION",
+        "DROP FOREIGN TABLE",
+        "DROP FUNCTION",
+        "DROP POLICY",
+        "DROP PROCEDURE",
+        "DROP PUBLICATION",
+        "DROP ROUTINE",
+        "DROP RULE",
+        "DROP SERVER",
+        "DROP STATISTICS",
+        "DROP TRIGGER",
+    ];
+    for tag in TAGS {
+        let kind = &tag["DROP ".len()..];
+        let words: Vec<&str> = kind.split(' ').chain(["IF", "EXISTS"]).collect();
+        if parser.accept(&words) {
+            let name = parser.object_name()?;
+            parser.skip_rest();
+            let warning = format!("{} {name} does not exist, skipping", kind.to_lowercase());
+            return Ok(Statement::NoOp(NoOp {
+                tag,
+                warning: Some(warning),
+            }));
+        }
+    }
+    unsupported_kind(parser, "DROP")
+}
+
+fn truncate(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("TRUNCATE")?;
+    parser.accept(&["TABLE"]);
+    let names = tables(parser)?;
+    let restart_identity = parser.accept(&["RESTART", "IDENTITY"]);
+    if !restart_identity {
+        parser.accept(&["CONTINUE", "IDENTITY"]);
+    }
+    let cascade = cascade(parser);
+    Ok(Statement::Truncate(Truncate {
+        names,
+        cascade,
+        restart_identity,
+    }))
+}
+
+/// `[ONLY] name [*], ...`: no table inherits from another.
+fn tables(parser: &mut StatementParser<'_>) -> Parse<Vec<ObjectName>> {
+    let mut names = vec![];
+    loop {
+        parser.accept(&["ONLY"]);
+        names.push(parser.object_name()?);
+        parser.accept_token(&Token::Mul);
+        if !parser.accept_token(&Token::Comma) {
+            return Ok(names);
+        }
+    }
+}
+
+fn prepare(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("PREPARE")?;
+    if parser.accept(&["TRANSACTION"]) {
+        parser.string()?;
+        return Ok(Statement::PrepareTransaction);
+    }
+    let name = parser.ident()?;
+    let mut types = vec![];
+    if parser.peek_is(&Token::LParen) {
+        types = parser
+            .sql(|p| p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_data_type())))?;
+    }
+    parser.expect("AS")?;
+    let start = parser
+        .source
+        .byte_range(parser.sqlparser.peek_token_ref())
+        .start;
+    let statement = Box::new(statement(parser)?);
+    let end = parser.source.byte_range(parser.last_token()).end;
+    Ok(Statement::Prepare(Prepare {
+        name,
+        types,
+        statement,
+        text: parser.source.text()[start..end].to_owned(),
+    }))
+}
+
+fn execute(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("EXECUTE")?;
+    let name = parser.ident()?;
+    let args = if parser.peek_is(&Token::LParen) {
+        parser.sql(|p| p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_expr())))?
+    } else {
+        vec![]
+    };
+    Ok(Statement::Execute { name, args })
+}
+
+fn deallocate(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("DEALLOCATE")?;
+    parser.accept(&["PREPARE"]);
+    let name = if parser.accept(&["ALL"]) {
+        None
+    } else {
+        Some(parser.ident()?)
+    };
+    Ok(Statement::Deallocate { name })
+}
+
+fn discard(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("DISCARD")?;
+    let Some(word) = parser.word(0) else {
+        return Err(parser.unexpected());
+    };
+    let what = match word.as_str() {
+        "ALL" => Discard::All,
+        "PLANS" => Discard::Plans,
+        "SEQUENCES" => Discard::Sequences,
+        "TEMP" | "TEMPORARY" => Discard::Temp,
+        _ => return Err(parser.unexpected()),
+    };
+    parser.sqlparser.advance_token();
+    Ok(Statement::Discard(what))
+}
+
+fn refresh(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("REFRESH")?;
+    parser.expect("MATERIALIZED")?;
+    parser.expect("VIEW")?;
+    parser.accept(&["CONCURRENTLY"]);
+    let name = parser.object_name()?;
+    if parser.accept(&["WITH", "NO", "DATA"]) {
+        return Ok(unsupported(
+            parser,
+            "REFRESH MATERIALIZED VIEW ... WITH NO DATA",
+        ));
+    }
+    parser.accept(&["WITH", "DATA"]);
+    Ok(Statement::Refresh(name))
+}
+
+/// There are no statistics, no dead rows and no damaged indexes here, and what is committed is on disk.
+fn maintenance(parser: &mut StatementParser<'_>, word: &str) -> Statement {
+    parser.skip_rest();
+    let tag = match word {
+        "VACUUM" => "VACUUM",
+        "REINDEX" => "REINDEX",
+        "CHECKPOINT" => "CHECKPOINT",
+        _ => "ANALYZE",
+    };
+    Statement::NoOp(NoOp {
+        tag,
+        warning: Some(format!("{tag} has no effect")),
+    })
+}
+
+fn unsupported(parser: &mut StatementParser<'_>, what: &str) -> Statement {
+    parser.skip_rest();
+    Statement::Unsupported {
+        what: what.to_owned(),
+        hint: None,
+    }
+}
+
+fn unsupported_with(parser: &mut StatementParser<'_>, what: &str, hint: &str) -> Statement {
+    parser.skip_rest();
+    Statement::Unsupported {
+        what: what.to_owned(),
+        hint: Some(hint.to_owned()),
+    }
+}
+
+/// `verb KIND` of a kind of object that is not supported here, or a syntax error if there is no further word.
+fn unsupported_after(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Statement> {
+    match parser.word(0) {
+        Some(word) => Ok(unsupported(parser, &format!("{verb} {word}"))),
+        None if parser.at_end() => Err(parser.unexpected()),
+        None => Ok(unsupported(parser, verb)),
+    }
+}
+
+/// The same after ALTER and DROP: a syntax error also if there is no such kind of object.
+fn unsupported_kind(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Statement> {
+    const KINDS: [&str; 27] = [
+        "ACCESS",
+        "AGGREGATE",
+        "CAST",
+        "COLLATION",
+        "CONNECTION",
+        "CONVERSION",
+        "DEFAULT",
+        "EVENT",
+        "EXTENSION",
+        "FOREIGN",
+        "FUNCTION",
+        "LANGUAGE",
+        "LARGE",
+        "OPERATOR",
+        "OWNED",
+        "POLICY",
+        "PROCEDURE",
+        "PUBLICATION",
+        "ROUTINE",
+        "RULE",
+        "SERVER",
+        "STATISTICS",
+        "SUBSCRIPTION",
+        "SYSTEM",
+        "TABLESPACE",
+        "TEXT",
+        "TRIGGER",
+    ];
+    match parser.word(0) {
+        Some(word) if !KINDS.contains(&word.as_str()) => Err(parser.unexpected()),
+        _ => unsupported_after(parser, verb),
+    }
+}
+
+fn object_kind(parser: &mut StatementParser<'_>) -> Option<ObjectKind> {
+    let kinds: [(&[&str], ObjectKind); 15] = [
+        (&["TABLE"], ObjectKind::Table),
+        (&["VIEW"], ObjectKind::View),
+        (&["MATERIALIZED", "VIEW"], ObjectKind::MaterializedView),
+        (&["INDEX"], ObjectKind::Index),
+        (&["SOURCE"], ObjectKind::Source),
+        (&["SINK"], ObjectKind::Sink),
+        (&["SCHEMA"], ObjectKind::Schema),
+        (&["DATABASE"], ObjectKind::Database),
+        (&["CLUSTER"], ObjectKind::Cluster),
+        (&["ROLE"], ObjectKind::Role),
+        (&["USER"], ObjectKind::Role),
+        (&["GROUP"], ObjectKind::Role),
+        (&["SEQUENCE"], ObjectKind::Sequence),
+        (&["SECRET"], ObjectKind::Secret),
+        (&["CONNECTION"], ObjectKind::Connection),
+    ];
+    kinds
+        .into_iter()
+        .find(|(words, _)| parser.accept(words))
+        .map(|(_, kind)| kind)
+}
+
+fn cascade(parser: &mut StatementParser<'_>) -> bool {
+    let cascade = parser.accept(&["CASCADE"]);
+    if !cascade {
+        parser.accept(&["RESTRICT"]);
+    }
+    cascade
 }
 
 fn new_parser(tokens: &[TokenWithSpan]) -> Parser<'static> {

@@ -18,7 +18,7 @@ use plan::scalar::EvalCtx;
 use plan::{Finishing, Mir, ScalarExpr};
 use planner::lower::lower;
 use planner::params::ParamTypes;
-use planner::query::QueryPlanner;
+use planner::query::{self, QueryContext};
 use planner::session::{NoSettings, SessionView};
 use repr::{
     ClusterId, ColumnType, DatabaseId, GlobalId, Level, RoleId, SchemaId, ShardId, SqlError,
@@ -63,9 +63,9 @@ fn session<'a>(
 fn plan_query(catalog: &Catalog, sql: &str) -> Result<(Mir, Finishing, Vec<String>), SqlError> {
     let (path, eval) = (vec!["public".to_owned()], EvalCtx::default());
     let session = session(catalog, &path, &eval);
-    let planner = QueryPlanner::new(&session, ParamTypes::default());
+    let planner = QueryContext::new(&session, ParamTypes::default());
     let query = syntax::parse::parse_query(sql)?;
-    let planned = planner.root(&query)?;
+    let planned = query::root(&planner, &query)?;
     let names = planned
         .scope
         .columns

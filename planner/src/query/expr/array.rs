@@ -1,7 +1,8 @@
 //! Subscripts and slices of arrays: read, and assigned to.
 
 use crate::hir::HirScalar;
-use crate::query::{Ctx, QueryPlanner};
+use crate::query::expr::plan_expr;
+use crate::query::{Ctx, QueryContext};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{CoerceError, Typed};
 use repr::{Datum, SqlError, SqlState, SqlType};
@@ -15,82 +16,84 @@ pub(super) enum Part {
     Slice(HirScalar, HirScalar),
 }
 
-impl QueryPlanner<'_> {
-    pub(super) fn array_part(
-        &self,
-        ctx: &Ctx<'_>,
-        subscript: &Subscript,
-    ) -> Result<Part, SqlError> {
-        let bound = |bound: Option<&Expr>, otherwise: i32| match bound {
-            None => Ok(integer(otherwise)),
-            Some(expr) => self.integer_subscript(ctx, expr),
-        };
-        match subscript {
-            Subscript::Index { index } => Ok(Part::At(self.integer_subscript(ctx, index)?)),
-            Subscript::Slice {
-                lower_bound,
-                upper_bound,
-                stride: None,
-            } => Ok(Part::Slice(
-                bound(lower_bound.as_ref(), i32::MIN)?,
-                bound(upper_bound.as_ref(), i32::MAX)?,
-            )),
-            Subscript::Slice {
-                stride: Some(stride),
-                ..
-            } => Err(SqlError::syntax(Some(":")).at(position(stride.span()))),
-        }
+pub(super) fn array_part(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    subscript: &Subscript,
+) -> Result<Part, SqlError> {
+    let bound = |bound: Option<&Expr>, otherwise: i32| match bound {
+        None => Ok(integer(otherwise)),
+        Some(expr) => integer_subscript(qcx, ctx, expr),
+    };
+    match subscript {
+        Subscript::Index { index } => Ok(Part::At(integer_subscript(qcx, ctx, index)?)),
+        Subscript::Slice {
+            lower_bound,
+            upper_bound,
+            stride: None,
+        } => Ok(Part::Slice(
+            bound(lower_bound.as_ref(), i32::MIN)?,
+            bound(upper_bound.as_ref(), i32::MAX)?,
+        )),
+        Subscript::Slice {
+            stride: Some(stride),
+            ..
+        } => Err(SqlError::syntax(Some(":")).at(position(stride.span()))),
     }
+}
 
-    fn integer_subscript(&self, ctx: &Ctx<'_>, expr: &Expr) -> Result<HirScalar, SqlError> {
-        let index = self.expr(ctx, expr)?;
-        let at = index.position;
-        let index = self
-            .coercer()
-            .try_coerce(index, &SqlType::Int32, CastContext::Assignment);
-        index.map_err(|e| match e {
-            CoerceError::NoCast { .. } => SqlError::new(
-                SqlState::DATATYPE_MISMATCH,
-                "array subscript must have type integer",
-            )
-            .at(at),
-            CoerceError::Other(error) => error,
-        })
-    }
+fn integer_subscript(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    expr: &Expr,
+) -> Result<HirScalar, SqlError> {
+    let index = plan_expr(qcx, ctx, expr)?;
+    let at = index.position;
+    let index = qcx
+        .coercer()
+        .try_coerce(index, &SqlType::Int32, CastContext::Assignment);
+    index.map_err(|e| match e {
+        CoerceError::NoCast { .. } => SqlError::new(
+            SqlState::DATATYPE_MISMATCH,
+            "array subscript must have type integer",
+        )
+        .at(at),
+        CoerceError::Other(error) => error,
+    })
+}
 
-    /// What a column that is an array has after `SET column[steps] = new`.
-    pub(super) fn assign_array_part(
-        &self,
-        ctx: &Ctx<'_>,
-        column: Typed,
-        name: &str,
-        steps: &[AccessExpr],
-        new: Typed,
-    ) -> Result<HirScalar, SqlError> {
-        let mut parts = vec![];
-        for step in steps {
-            let AccessExpr::Subscript(subscript) = step else {
-                let message = format!(
-                    "cannot assign to a field of column \"{name}\" because its type {} is not a composite type",
-                    column.ty.base_name()
-                );
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(column.position));
-            };
-            parts.push(self.array_part(ctx, subscript)?);
-        }
-        let element = column.ty.element().unwrap_or(SqlType::Text);
-        let (func, ty) = match parts.iter().any(|part| matches!(part, Part::Slice(..))) {
-            true => ("array_assign_slice", column.ty.clone()),
-            false => ("array_assign", element),
+/// What a column that is an array has after `SET column[steps] = new`.
+pub(super) fn assign_array_part(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    column: Typed,
+    name: &str,
+    steps: &[AccessExpr],
+    new: Typed,
+) -> Result<HirScalar, SqlError> {
+    let mut parts = vec![];
+    for step in steps {
+        let AccessExpr::Subscript(subscript) = step else {
+            let message = format!(
+                "cannot assign to a field of column \"{name}\" because its type {} is not a composite type",
+                column.ty.base_name()
+            );
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(column.position));
         };
-        let new = self
-            .coercer()
-            .try_coerce(new, &ty, CastContext::Assignment)
-            .map_err(|e| wrong_part(e, name, &ty))?;
-        let mut args = vec![column.expr, new];
-        args.extend(arguments(parts));
-        cast::call(func, args, column.ty)
+        parts.push(array_part(qcx, ctx, subscript)?);
     }
+    let element = column.ty.element().unwrap_or(SqlType::Text);
+    let (func, ty) = match parts.iter().any(|part| matches!(part, Part::Slice(..))) {
+        true => ("array_assign_slice", column.ty.clone()),
+        false => ("array_assign", element),
+    };
+    let new = qcx
+        .coercer()
+        .try_coerce(new, &ty, CastContext::Assignment)
+        .map_err(|e| wrong_part(e, name, &ty))?;
+    let mut args = vec![column.expr, new];
+    args.extend(arguments(parts));
+    cast::call(func, args, column.ty)
 }
 
 /// A value of the wrong type for a part of an array or of a jsonb value.

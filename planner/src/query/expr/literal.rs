@@ -1,7 +1,8 @@
 //! Constants.
 
 use crate::hir::HirScalar;
-use crate::query::{Ctx, QueryPlanner};
+use crate::query::expr::plan_expr;
+use crate::query::{Ctx, QueryContext};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use crate::types::{interval_type, precision};
@@ -10,66 +11,68 @@ use syntax::ast::position;
 use syntax::ast::sql::{DateTimeField, Expr, Interval, Value, ValueWithSpan};
 use syntax::error::unsupported_feature;
 
-impl QueryPlanner<'_> {
-    pub(crate) fn value(&self, value: &ValueWithSpan) -> Result<Typed, SqlError> {
-        let at = position(value.span);
-        let typed = match &value.value {
-            Value::Number(digits, _) => number(digits, false)?,
-            Value::Boolean(b) => Typed::bool(HirScalar::bool(*b)),
-            Value::Null => unknown_null(),
-            Value::SingleQuotedString(s)
-            | Value::EscapedStringLiteral(s)
-            | Value::NationalStringLiteral(s) => unknown_text(s),
-            Value::DollarQuotedString(s) => unknown_text(&s.value),
-            Value::Placeholder(name) => self.parameter(name).map_err(|e| e.at(at))?,
-            Value::HexStringLiteral(_) | Value::SingleQuotedByteStringLiteral(_) => {
-                return Err(unsupported_feature("type bit").at(at));
-            }
-            _ => return Err(unsupported_feature("this kind of constant").at(at)),
-        };
-        Ok(typed.at(at))
-    }
+pub(crate) fn value(qcx: &QueryContext<'_>, value: &ValueWithSpan) -> Result<Typed, SqlError> {
+    let at = position(value.span);
+    let typed = match &value.value {
+        Value::Number(digits, _) => number(digits, false)?,
+        Value::Boolean(b) => Typed::bool(HirScalar::bool(*b)),
+        Value::Null => unknown_null(),
+        Value::SingleQuotedString(s)
+        | Value::EscapedStringLiteral(s)
+        | Value::NationalStringLiteral(s) => unknown_text(s),
+        Value::DollarQuotedString(s) => unknown_text(&s.value),
+        Value::Placeholder(name) => parameter(qcx, name).map_err(|e| e.at(at))?,
+        Value::HexStringLiteral(_) | Value::SingleQuotedByteStringLiteral(_) => {
+            return Err(unsupported_feature("type bit").at(at));
+        }
+        _ => return Err(unsupported_feature("this kind of constant").at(at)),
+    };
+    Ok(typed.at(at))
+}
 
-    fn parameter(&self, name: &str) -> Result<Typed, SqlError> {
-        let number: Option<usize> = name.strip_prefix('$').and_then(|n| n.parse().ok());
-        let Some(index) = number.and_then(|n| n.checked_sub(1)) else {
-            return Err(SqlError::new(
-                SqlState::UNDEFINED_PARAMETER,
-                format!("there is no parameter {name}"),
-            ));
-        };
-        let mut params = self.params.borrow_mut();
-        params.mention(index)?;
-        let ty = params.get(index).cloned().unwrap_or(SqlType::Unknown);
-        Ok(Typed::new(HirScalar::Param(index, ty.clone()), ty))
-    }
+fn parameter(qcx: &QueryContext<'_>, name: &str) -> Result<Typed, SqlError> {
+    let number: Option<usize> = name.strip_prefix('$').and_then(|n| n.parse().ok());
+    let Some(index) = number.and_then(|n| n.checked_sub(1)) else {
+        return Err(SqlError::new(
+            SqlState::UNDEFINED_PARAMETER,
+            format!("there is no parameter {name}"),
+        ));
+    };
+    let mut params = qcx.params.borrow_mut();
+    params.mention(index)?;
+    let ty = params.get(index).cloned().unwrap_or(SqlType::Unknown);
+    Ok(Typed::new(HirScalar::Param(index, ty.clone()), ty))
+}
 
-    /// `interval '1' day`: a number alone takes the field as its unit.
-    pub(super) fn interval(&self, ctx: &Ctx<'_>, interval: &Interval) -> Result<Typed, SqlError> {
-        let value = self.expr(ctx, &interval.value)?;
-        let at = value.position;
-        let Some(text) = value.constant_text() else {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "an interval constant must be a string",
-            )
-            .at(at));
-        };
-        let fields = match &interval.leading_field {
-            None => None,
-            Some(first) => Some(fields(first, interval.last_field.as_ref()).ok_or_else(|| {
-                SqlError::new(SqlState::SYNTAX_ERROR, "these fields make no interval").at(at)
-            })?),
-        };
-        let digits = match interval.leading_field {
-            Some(DateTimeField::Second) => interval.leading_precision,
-            _ => interval.fractional_seconds_precision,
-        };
-        let ty = interval_type(fields, precision(digits)?);
-        let text = unknown_text(text).at(at);
-        let expr = self.coercer().coerce(text, &ty, CastContext::Explicit)?;
-        Ok(Typed::new(expr, ty).at(at))
-    }
+/// `interval '1' day`: a number alone takes the field as its unit.
+pub(super) fn interval(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    interval: &Interval,
+) -> Result<Typed, SqlError> {
+    let value = plan_expr(qcx, ctx, &interval.value)?;
+    let at = value.position;
+    let Some(text) = value.constant_text() else {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "an interval constant must be a string",
+        )
+        .at(at));
+    };
+    let fields = match &interval.leading_field {
+        None => None,
+        Some(first) => Some(fields(first, interval.last_field.as_ref()).ok_or_else(|| {
+            SqlError::new(SqlState::SYNTAX_ERROR, "these fields make no interval").at(at)
+        })?),
+    };
+    let digits = match interval.leading_field {
+        Some(DateTimeField::Second) => interval.leading_precision,
+        _ => interval.fractional_seconds_precision,
+    };
+    let ty = interval_type(fields, precision(digits)?);
+    let text = unknown_text(text).at(at);
+    let expr = qcx.coercer().coerce(text, &ty, CastContext::Explicit)?;
+    Ok(Typed::new(expr, ty).at(at))
 }
 
 /// `first TO last`, or one field.

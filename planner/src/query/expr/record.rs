@@ -2,7 +2,8 @@
 
 use super::special::row_fields;
 use crate::hir::HirScalar;
-use crate::query::{Ctx, QueryPlanner};
+use crate::query::expr::plan_expr;
+use crate::query::{Ctx, QueryContext};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use repr::{Datum, SqlError, SqlState, SqlType};
@@ -89,64 +90,66 @@ fn before_star(expr: &Expr) -> Option<Expr> {
     })
 }
 
-impl QueryPlanner<'_> {
-    /// An expression in a place that wants a type. The fields of a row that is written out take their types from it, as a literal does.
-    pub(crate) fn wanted(
-        &self,
-        ctx: &Ctx<'_>,
-        expr: &Expr,
-        to: &SqlType,
-        context: CastContext,
-    ) -> Result<Typed, SqlError> {
-        let written =
-            row_fields(expr).filter(|fields| !fields.iter().any(|f| before_star(f).is_some()));
-        let (SqlType::Composite(composite), Some(written)) = (to, written) else {
-            return self.expr(ctx, expr);
-        };
-        let mut fields = vec![];
-        for (i, field) in written.into_iter().enumerate() {
-            fields.push(match composite.types.get(i) {
-                Some(ty) => self.wanted(ctx, field, ty, context)?,
-                None => self.expr(ctx, field)?,
-            });
-        }
-        let at = position(expr.span());
-        let row = self.coercer().composite(fields, composite, context, at)?;
-        Ok(Typed::new(row, to.clone()).at(at))
+/// An expression in a place that wants a type. The fields of a row that is written out take their types from it, as a literal does.
+pub(crate) fn wanted(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    expr: &Expr,
+    to: &SqlType,
+    context: CastContext,
+) -> Result<Typed, SqlError> {
+    let written =
+        row_fields(expr).filter(|fields| !fields.iter().any(|f| before_star(f).is_some()));
+    let (SqlType::Composite(composite), Some(written)) = (to, written) else {
+        return plan_expr(qcx, ctx, expr);
+    };
+    let mut fields = vec![];
+    for (i, field) in written.into_iter().enumerate() {
+        fields.push(match composite.types.get(i) {
+            Some(ty) => wanted(qcx, ctx, field, ty, context)?,
+            None => plan_expr(qcx, ctx, field)?,
+        });
     }
+    let at = position(expr.span());
+    let row = qcx.coercer().composite(fields, composite, context, at)?;
+    Ok(Typed::new(row, to.clone()).at(at))
+}
 
-    /// The items of a row or of VALUES, where `t.*` and `(record).*` stand for several.
-    pub(crate) fn expanded(&self, ctx: &Ctx<'_>, items: &[Expr]) -> Result<Vec<Typed>, SqlError> {
-        let mut values = Vec::with_capacity(items.len());
-        for item in items {
-            match self.all_fields(ctx, item)? {
-                Some(fields) => values.extend(fields.into_iter().map(|(_, field)| field)),
-                None => values.push(self.expr(ctx, item)?),
-            }
+/// The items of a row or of VALUES, where `t.*` and `(record).*` stand for several.
+pub(crate) fn expanded(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    items: &[Expr],
+) -> Result<Vec<Typed>, SqlError> {
+    let mut values = Vec::with_capacity(items.len());
+    for item in items {
+        match all_fields(qcx, ctx, item)? {
+            Some(fields) => values.extend(fields.into_iter().map(|(_, field)| field)),
+            None => values.push(plan_expr(qcx, ctx, item)?),
         }
-        Ok(values)
     }
+    Ok(values)
+}
 
-    /// The fields that an item `(record).*` of a select list stands for, with their names; none if it is no such item.
-    pub(crate) fn all_fields(
-        &self,
-        ctx: &Ctx<'_>,
-        item: &Expr,
-    ) -> Result<Option<Vec<(String, Typed)>>, SqlError> {
-        let Some(record) = before_star(item) else {
-            return Ok(None);
-        };
-        let value = self.expr(ctx, &record)?;
-        let Some(types) = value.ty.fields() else {
-            let message = format!("type {} is not composite", value.ty.base_name());
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
-        };
-        if !value.names.are_known() {
-            let message = "record type has not been registered";
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
-        }
-        let fields = value.names.fields().iter().take(types.len()).enumerate();
-        let fields = fields.map(|(i, field)| Ok((field.name.clone(), numbered(&value, i)?)));
-        fields.collect::<Result<_, _>>().map(Some)
+/// The fields that an item `(record).*` of a select list stands for, with their names; none if it is no such item.
+pub(crate) fn all_fields(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    item: &Expr,
+) -> Result<Option<Vec<(String, Typed)>>, SqlError> {
+    let Some(record) = before_star(item) else {
+        return Ok(None);
+    };
+    let value = plan_expr(qcx, ctx, &record)?;
+    let Some(types) = value.ty.fields() else {
+        let message = format!("type {} is not composite", value.ty.base_name());
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
+    };
+    if !value.names.are_known() {
+        let message = "record type has not been registered";
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(value.position));
     }
+    let fields = value.names.fields().iter().take(types.len()).enumerate();
+    let fields = fields.map(|(i, field)| Ok((field.name.clone(), numbered(&value, i)?)));
+    fields.collect::<Result<_, _>>().map(Some)
 }

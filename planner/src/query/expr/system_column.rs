@@ -1,7 +1,7 @@
 //! The columns that every table has without being asked.
 
 use crate::hir::{ColumnRef, HirScalar};
-use crate::query::{Ctx, Place, QueryPlanner};
+use crate::query::{Ctx, Place};
 use crate::scope::{RelationName, TABLEOID, Written, ambiguous_column};
 use crate::types::coerce::Typed;
 use repr::{Datum, SqlError, SqlType};
@@ -20,38 +20,34 @@ fn is_system(name: &str) -> bool {
     name == TABLEOID || OF_STORAGE.contains(&name)
 }
 
-impl QueryPlanner<'_> {
-    /// The system column that a name means where no other column has it.
-    pub(super) fn system_column(
-        &self,
-        ctx: &Ctx<'_>,
-        of: Option<(Option<&str>, &str)>,
-        name: &str,
-        at: usize,
-    ) -> Result<Option<Typed>, SqlError> {
-        if !is_system(name) {
-            return Ok(None);
-        }
-        for place in ctx.places() {
-            if let Some(value) = system_column_at(place, of, name, at)? {
-                return Ok(Some(value));
-            }
-        }
-        Ok(None)
+/// The system column that a name means where no other column has it.
+pub(super) fn system_column(
+    ctx: &Ctx<'_>,
+    of: Option<(Option<&str>, &str)>,
+    name: &str,
+    at: usize,
+) -> Result<Option<Typed>, SqlError> {
+    if !is_system(name) {
+        return Ok(None);
     }
-
-    /// The same of a FROM item that this place has.
-    pub(super) fn system_column_of(
-        &self,
-        place: Place<'_>,
-        of: (Option<&str>, &str),
-        name: &str,
-        at: usize,
-    ) -> Result<Option<Typed>, SqlError> {
-        match is_system(name) {
-            true => system_column_at(place, Some(of), name, at),
-            false => Ok(None),
+    for place in ctx.places() {
+        if let Some(value) = system_column_at(place, of, name, at)? {
+            return Ok(Some(value));
         }
+    }
+    Ok(None)
+}
+
+/// The same of a FROM item that this place has.
+pub(super) fn system_column_of(
+    place: Place<'_>,
+    of: (Option<&str>, &str),
+    name: &str,
+    at: usize,
+) -> Result<Option<Typed>, SqlError> {
+    match is_system(name) {
+        true => system_column_at(place, Some(of), name, at),
+        false => Ok(None),
     }
 }
 

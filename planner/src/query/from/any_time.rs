@@ -8,15 +8,13 @@
 //! label, but has other bytes. So columns of such types are passed through an expression, which no lookup by key sees through.
 
 use crate::hir::{Hir, HirScalar};
-use crate::query::QueryPlanner;
+use crate::query::QueryContext;
 use crate::scope::Scope;
 use repr::SqlType;
 
-impl QueryPlanner<'_> {
-    /// From now on, relies on nothing that holds for the rows of relations only at some times.
-    pub(crate) fn read_at_any_time(&self) {
-        self.any_time.set(true);
-    }
+/// From now on, relies on nothing that holds for the rows of relations only at some times.
+pub(crate) fn read_at_any_time(qcx: &QueryContext<'_>) {
+    qcx.any_time.set(true);
 }
 
 /// A relation of the catalog as [`super::relation_hir`] reads it, with only what holds at any time.

@@ -4,14 +4,20 @@ use super::{Item, alias_scope};
 use crate::builtin::{self, keywords};
 use crate::hir::{Hir, HirScalar};
 use crate::names::Relation;
-use crate::query::expr::json::is_record_function;
-use crate::query::expr::record;
-use crate::query::function::table_function::{Returns, TableCall, is_table_function};
-use crate::query::{Ctx, Env, QueryPlanner};
+use crate::query::expr::json::{is_record_function, record_call};
+use crate::query::expr::{self, record};
+use crate::query::from::in_lateral;
+use crate::query::function::call_args;
+use crate::query::function::catalog_fn::call_function;
+use crate::query::function::populate::{self, populated_rows};
+use crate::query::function::table_function::{Returns, TableCall, is_table_function, table_call};
+use crate::query::order::input::with_order_of_rows;
+use crate::query::{Ctx, Env, QueryContext};
 use crate::scope::{RelationName, Scope, ScopeColumn};
 use crate::session::PG_CATALOG;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
+use crate::types::declared::declared_type;
 use plan::TableFunc;
 use plan::table_func::StepCall;
 use repr::{Row, SqlError, SqlState, SqlType};
@@ -101,190 +107,191 @@ pub(super) fn unnest(arrays: &[Expr]) -> Vec<Written<'_>> {
         .collect()
 }
 
-impl QueryPlanner<'_> {
-    /// A FROM item of functions, which may refer to the items before it.
-    pub(super) fn function_item(
-        &self,
-        calls: Vec<Written<'_>>,
-        with_ordinality: bool,
-        alias: Option<&TableAlias>,
-        left: Option<&Scope>,
-        env: Env<'_>,
-    ) -> Result<Item, SqlError> {
-        self.in_lateral(left, env, |env, lateral| {
-            let scope = Scope::default();
-            let ctx = Ctx::new(&scope, env, "FROM");
-            let Some(first) = calls.first() else {
-                return Err(SqlError::syntax(Some(")")));
-            };
-            let mut defined = alias.map_or(Ok(None), |alias| self.definitions(alias))?;
-            if defined.is_some() && (calls.len() > 1 || with_ordinality) {
-                let message = match with_ordinality {
-                    true => "WITH ORDINALITY cannot be used with a column definition list",
-                    false => {
-                        "ROWS FROM() with multiple functions cannot have a column definition list"
-                    }
-                };
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(first.at));
-            }
-            let (mut rows, mut populated) = (vec![], None);
-            for call in &calls {
-                let args = match call.args {
-                    Args::Call(args) => self.call_args(&ctx, &call.name, args, call.at)?,
-                    Args::Exprs(exprs) => self.exprs(&ctx, exprs)?,
-                };
-                populated = self.populated(&call.name, &args)?;
-                if populated.is_some() && calls.len() > 1 {
-                    let what = format!("{}() of rows with domains in ROWS FROM", call.name);
-                    return Err(unsupported_feature(what)
-                        .with_hint("Call it in a FROM item of its own.")
-                        .at(call.at));
-                }
-                // The columns of these are what they look for.
-                if is_record_function(&call.name) && calls.len() == 1 && !with_ordinality {
-                    let defined = defined.take().unwrap_or_default();
-                    let call = self.record_call(&call.name, args, defined, call.at)?;
-                    rows.push(Rows::Set(call));
-                    continue;
-                }
-                rows.push(self.rows_of_call(&call.name, args, call.at)?);
-            }
-            let is_alone = rows.len() == 1 && !with_ordinality;
-            let whole = whole_values(&rows);
-            let is_value = is_alone && rows.iter().all(Rows::is_value) && defined.is_none();
-            let (mut hir, columns) = match (is_alone, defined) {
-                (true, Some(defined)) => {
-                    let columns = alias.and_then(|a| a.columns.first());
-                    let at = columns.map_or(0, |c| position(c.name.span));
-                    self.defined(rows.remove(0), defined, at)?
-                }
-                (true, None) => by_field(alone(rows.remove(0), first.at)?, &whole)?,
-                (false, _) => by_field(in_step(rows, &calls, with_ordinality)?, &whole)?,
-            };
-            if let Some(populated) = &populated {
-                hir = self.populated_rows(hir, populated)?;
-            }
-            let is_value = is_value && columns.len() == 1;
-            let own_name = alias.filter(|a| !is_no_alias(&a.name));
-            let relation = own_name.map_or_else(|| first.name.clone(), |a| fold(&a.name));
-            let shared = Rc::new(RelationName {
-                schema: None,
-                name: relation.clone(),
-            });
-            let columns = columns.into_iter().map(|(name, ty)| ScopeColumn {
-                relation: Some(shared.clone()),
-                name: name.unwrap_or_else(|| relation.clone()),
-                ty: ty.nullable(true),
-                scale: None,
-                origin: None,
-                hidden: false,
-                is_function_result: is_value,
-            });
-            let scope = Scope {
-                columns: columns.collect(),
-                ..Scope::default()
-            };
-            let scope = match own_name {
-                Some(alias) => alias_scope(scope, &without_types(alias))?,
-                None => scope,
-            };
-            let scope = self.with_order_of_rows(&mut hir, scope);
-            Ok(Item {
-                hir,
-                scope,
-                lateral,
-            })
-        })
-    }
-
-    fn rows_of_call(&self, name: &str, mut args: Vec<Typed>, at: usize) -> Result<Rows, SqlError> {
-        if is_table_function(name) {
-            return Ok(Rows::Set(self.table_call(name, args, at)?));
-        }
-        if args.is_empty()
-            && let Some((hir, columns)) = relation_function(name)?
-        {
-            return Ok(Rows::Relation(hir, columns));
-        }
-        if let Some((_, columns)) = PARTITIONS.iter().find(|(function, _)| *function == name)
-            && args.len() == 1
-            && let Some(relation) = args.pop()
-        {
-            let class = SqlType::RegClass;
-            self.coercer()
-                .coerce(relation, &class, CastContext::Implicit)?;
-            let columns = columns
-                .iter()
-                .map(|(name, ty)| ((*name).to_owned(), ty.clone()));
-            let columns: NamedColumns = columns.collect();
-            let types = columns.iter().map(|(_, ty)| ty.clone().nullable(true));
-            let hir = Hir::Constant {
-                rows: vec![],
-                types: types.collect(),
-            };
-            return Ok(Rows::Relation(hir, columns));
-        }
+/// A FROM item of functions, which may refer to the items before it.
+pub(super) fn function_item(
+    qcx: &QueryContext<'_>,
+    calls: Vec<Written<'_>>,
+    with_ordinality: bool,
+    alias: Option<&TableAlias>,
+    left: Option<&Scope>,
+    env: Env<'_>,
+) -> Result<Item, SqlError> {
+    in_lateral(left, env, |env, lateral| {
         let scope = Scope::default();
-        let ctx = Ctx::new(&scope, Env::root(), "FROM");
-        let value = self.call_function(&ctx, name, args, at)?;
-        let value = self.coercer().concrete(value)?;
-        Ok(Rows::Value(value))
-    }
+        let ctx = Ctx::new(&scope, env, "FROM");
+        let Some(first) = calls.first() else {
+            return Err(SqlError::syntax(Some(")")));
+        };
+        let mut defined = alias.map_or(Ok(None), |alias| definitions(qcx, alias))?;
+        if defined.is_some() && (calls.len() > 1 || with_ordinality) {
+            let message = match with_ordinality {
+                true => "WITH ORDINALITY cannot be used with a column definition list",
+                false => "ROWS FROM() with multiple functions cannot have a column definition list",
+            };
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(first.at));
+        }
+        let (mut rows, mut populated) = (vec![], None);
+        for call in &calls {
+            let args = match call.args {
+                Args::Call(args) => call_args(qcx, &ctx, &call.name, args, call.at)?,
+                Args::Exprs(exprs) => expr::exprs(qcx, &ctx, exprs)?,
+            };
+            populated = populate::populated(qcx, &call.name, &args)?;
+            if populated.is_some() && calls.len() > 1 {
+                let what = format!("{}() of rows with domains in ROWS FROM", call.name);
+                return Err(unsupported_feature(what)
+                    .with_hint("Call it in a FROM item of its own.")
+                    .at(call.at));
+            }
+            // The columns of these are what they look for.
+            if is_record_function(&call.name) && calls.len() == 1 && !with_ordinality {
+                let defined = defined.take().unwrap_or_default();
+                let call = record_call(qcx, &call.name, args, defined, call.at)?;
+                rows.push(Rows::Set(call));
+                continue;
+            }
+            rows.push(rows_of_call(qcx, &call.name, args, call.at)?);
+        }
+        let is_alone = rows.len() == 1 && !with_ordinality;
+        let whole = whole_values(&rows);
+        let is_value = is_alone && rows.iter().all(Rows::is_value) && defined.is_none();
+        let (mut hir, columns) = match (is_alone, defined) {
+            (true, Some(defined)) => {
+                let columns = alias.and_then(|a| a.columns.first());
+                let at = columns.map_or(0, |c| position(c.name.span));
+                defined_columns(qcx, rows.remove(0), defined, at)?
+            }
+            (true, None) => by_field(alone(rows.remove(0), first.at)?, &whole)?,
+            (false, _) => by_field(in_step(rows, &calls, with_ordinality)?, &whole)?,
+        };
+        if let Some(populated) = &populated {
+            hir = populated_rows(hir, populated)?;
+        }
+        let is_value = is_value && columns.len() == 1;
+        let own_name = alias.filter(|a| !is_no_alias(&a.name));
+        let relation = own_name.map_or_else(|| first.name.clone(), |a| fold(&a.name));
+        let shared = Rc::new(RelationName {
+            schema: None,
+            name: relation.clone(),
+        });
+        let columns = columns.into_iter().map(|(name, ty)| ScopeColumn {
+            relation: Some(shared.clone()),
+            name: name.unwrap_or_else(|| relation.clone()),
+            ty: ty.nullable(true),
+            scale: None,
+            origin: None,
+            hidden: false,
+            is_function_result: is_value,
+        });
+        let scope = Scope {
+            columns: columns.collect(),
+            ..Scope::default()
+        };
+        let scope = match own_name {
+            Some(alias) => alias_scope(scope, &without_types(alias))?,
+            None => scope,
+        };
+        let scope = with_order_of_rows(qcx, &mut hir, scope);
+        Ok(Item {
+            hir,
+            scope,
+            lateral,
+        })
+    })
+}
 
-    /// The fields of the records that a function returns, as the alias defines them.
-    fn defined(
-        &self,
-        rows: Rows,
-        defined: Vec<(String, SqlType)>,
-        at: usize,
-    ) -> Result<(Hir, Vec<Column>), SqlError> {
-        let (hir, mut columns) = relation(rows)?;
-        let record = match (columns.len(), columns.pop()) {
-            (1, Some((_, record @ SqlType::Record(_)))) => record,
-            (1, _) => {
-                let message =
-                    "a column definition list is only allowed for functions returning \"record\"";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-            }
-            _ => {
-                let message =
-                    "a column definition list is redundant for a function with OUT parameters";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-            }
+fn rows_of_call(
+    qcx: &QueryContext<'_>,
+    name: &str,
+    mut args: Vec<Typed>,
+    at: usize,
+) -> Result<Rows, SqlError> {
+    if is_table_function(name) {
+        return Ok(Rows::Set(table_call(qcx, name, args, at)?));
+    }
+    if args.is_empty()
+        && let Some((hir, columns)) = relation_function(name)?
+    {
+        return Ok(Rows::Relation(hir, columns));
+    }
+    if let Some((_, columns)) = PARTITIONS.iter().find(|(function, _)| *function == name)
+        && args.len() == 1
+        && let Some(relation) = args.pop()
+    {
+        let class = SqlType::RegClass;
+        qcx.coercer()
+            .coerce(relation, &class, CastContext::Implicit)?;
+        let columns = columns
+            .iter()
+            .map(|(name, ty)| ((*name).to_owned(), ty.clone()));
+        let columns: NamedColumns = columns.collect();
+        let types = columns.iter().map(|(_, ty)| ty.clone().nullable(true));
+        let hir = Hir::Constant {
+            rows: vec![],
+            types: types.collect(),
         };
-        let SqlType::Record(types) = &record else {
-            return Err(SqlError::too_complex());
-        };
-        let mismatch = |detail: String| {
-            let message = "function return row and query-specified return row do not match";
-            SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail)
-        };
-        if types.len() != defined.len() {
-            let plural = if types.len() == 1 { "" } else { "s" };
+        return Ok(Rows::Relation(hir, columns));
+    }
+    let scope = Scope::default();
+    let ctx = Ctx::new(&scope, Env::root(), "FROM");
+    let value = call_function(qcx, &ctx, name, args, at)?;
+    let value = qcx.coercer().concrete(value)?;
+    Ok(Rows::Value(value))
+}
+
+/// The fields of the records that a function returns, as the alias defines them.
+fn defined_columns(
+    qcx: &QueryContext<'_>,
+    rows: Rows,
+    defined: Vec<(String, SqlType)>,
+    at: usize,
+) -> Result<(Hir, Vec<Column>), SqlError> {
+    let (hir, mut columns) = relation(rows)?;
+    let record = match (columns.len(), columns.pop()) {
+        (1, Some((_, record @ SqlType::Record(_)))) => record,
+        (1, _) => {
+            let message =
+                "a column definition list is only allowed for functions returning \"record\"";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+        }
+        _ => {
+            let message =
+                "a column definition list is redundant for a function with OUT parameters";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+        }
+    };
+    let SqlType::Record(types) = &record else {
+        return Err(SqlError::too_complex());
+    };
+    let mismatch = |detail: String| {
+        let message = "function return row and query-specified return row do not match";
+        SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_detail(detail)
+    };
+    if types.len() != defined.len() {
+        let plural = if types.len() == 1 { "" } else { "s" };
+        return Err(mismatch(format!(
+            "Returned row contains {} attribute{plural}, but query expects {}.",
+            types.len(),
+            defined.len()
+        )));
+    }
+    let value = Typed::new(HirScalar::column(0), record.clone());
+    let (mut fields, mut columns) = (vec![], vec![]);
+    for (i, (name, ty)) in defined.into_iter().enumerate() {
+        let field = record::numbered(&value, i)?;
+        if !field.ty.same_base(&ty) {
             return Err(mismatch(format!(
-                "Returned row contains {} attribute{plural}, but query expects {}.",
-                types.len(),
-                defined.len()
+                "Returned type {} at ordinal position {}, but query expects {}.",
+                field.ty.base_name(),
+                i + 1,
+                ty.base_name()
             )));
         }
-        let value = Typed::new(HirScalar::column(0), record.clone());
-        let (mut fields, mut columns) = (vec![], vec![]);
-        for (i, (name, ty)) in defined.into_iter().enumerate() {
-            let field = record::numbered(&value, i)?;
-            if !field.ty.same_base(&ty) {
-                return Err(mismatch(format!(
-                    "Returned type {} at ordinal position {}, but query expects {}.",
-                    field.ty.base_name(),
-                    i + 1,
-                    ty.base_name()
-                )));
-            }
-            fields.push(self.coercer().coerce(field, &ty, CastContext::Implicit)?);
-            columns.push((Some(name), ty));
-        }
-        let outputs = (1..=fields.len()).collect();
-        Ok((hir.map(fields).project(outputs), columns))
+        fields.push(qcx.coercer().coerce(field, &ty, CastContext::Implicit)?);
+        columns.push((Some(name), ty));
     }
+    let outputs = (1..=fields.len()).collect();
+    Ok((hir.map(fields).project(outputs), columns))
 }
 
 impl Rows {
@@ -298,28 +305,29 @@ impl Rows {
     }
 }
 
-impl QueryPlanner<'_> {
-    /// The columns that an alias defines with their types; none if it only gives names.
-    fn definitions(&self, alias: &TableAlias) -> Result<Option<Vec<(String, SqlType)>>, SqlError> {
-        if alias.columns.iter().all(|c| c.data_type.is_none()) {
-            return Ok(None);
-        }
-        let define = |column: &syntax::ast::sql::TableAliasColumnDef| match &column.data_type {
-            Some(ty) => Ok((fold(&column.name), self.declared_type(ty)?.plain()?)),
-            None => Err(SqlError::syntax(Some(&column.name.value)).at(position(column.name.span))),
-        };
-        let columns: Vec<(String, SqlType)> = (alias.columns.iter())
-            .map(define)
-            .collect::<Result<_, _>>()?;
-        for (i, (name, _)) in columns.iter().enumerate() {
-            if columns[..i].iter().any(|(other, _)| other == name) {
-                let message = format!("column name \"{name}\" specified more than once");
-                let at = position(alias.columns[i].name.span);
-                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(at));
-            }
-        }
-        Ok(Some(columns))
+/// The columns that an alias defines with their types; none if it only gives names.
+fn definitions(
+    qcx: &QueryContext<'_>,
+    alias: &TableAlias,
+) -> Result<Option<Vec<(String, SqlType)>>, SqlError> {
+    if alias.columns.iter().all(|c| c.data_type.is_none()) {
+        return Ok(None);
     }
+    let define = |column: &syntax::ast::sql::TableAliasColumnDef| match &column.data_type {
+        Some(ty) => Ok((fold(&column.name), declared_type(qcx, ty)?.plain()?)),
+        None => Err(SqlError::syntax(Some(&column.name.value)).at(position(column.name.span))),
+    };
+    let columns: Vec<(String, SqlType)> = (alias.columns.iter())
+        .map(define)
+        .collect::<Result<_, _>>()?;
+    for (i, (name, _)) in columns.iter().enumerate() {
+        if columns[..i].iter().any(|(other, _)| other == name) {
+            let message = format!("column name \"{name}\" specified more than once");
+            let at = position(alias.columns[i].name.span);
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(at));
+        }
+    }
+    Ok(Some(columns))
 }
 
 fn without_types(alias: &TableAlias) -> TableAlias {

@@ -6,9 +6,10 @@
 use crate::builtin;
 use crate::hir::{Hir, HirScalar};
 use crate::names::item_desc;
-use crate::query::{QueryPlanner, desc_scope};
+use crate::query::{QueryContext, desc_scope};
 use crate::scope::Scope;
 use crate::session::MZ_INTERNAL;
+use crate::session::SessionView;
 use crate::statement::ddl::sequence::calls::asks;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
@@ -26,108 +27,104 @@ pub struct SequenceUse {
     pub once: bool,
 }
 
-impl QueryPlanner<'_> {
-    pub fn sequence_use(&self) -> SequenceUse {
-        self.sequence_use.get()
-    }
+pub fn sequence_use(qcx: &QueryContext<'_>) -> SequenceUse {
+    qcx.sequence_use.get()
+}
 
-    /// Notes a call that is planned elsewhere.
-    pub fn count_sequence_call(&self, by_row: bool) {
-        let SequenceUse {
-            calls,
-            by_row: before,
-            once,
-        } = self.sequence_use.get();
-        self.sequence_use.set(SequenceUse {
-            calls: calls + 1,
-            by_row: before || by_row,
-            once,
+/// Notes a call that is planned elsewhere.
+pub fn count_sequence_call(qcx: &QueryContext<'_>, by_row: bool) {
+    let SequenceUse {
+        calls,
+        by_row: before,
+        once,
+    } = qcx.sequence_use.get();
+    qcx.sequence_use.set(SequenceUse {
+        calls: calls + 1,
+        by_row: before || by_row,
+        once,
+    });
+}
+
+/// Notes calls in a subquery that takes the place of its only expression. What does not read the rows around it is evaluated once.
+pub(crate) fn note_subquery(qcx: &QueryContext<'_>, expr: &HirScalar) {
+    let mut reads_rows = false;
+    expr.visit_columns(&mut |_| reads_rows = true);
+    if !reads_rows && asks(expr) {
+        let planned = qcx.sequence_use.get();
+        qcx.sequence_use.set(SequenceUse {
+            once: true,
+            ..planned
         });
-    }
-
-    /// Notes calls in a subquery that takes the place of its only expression. What does not read the rows around it is evaluated once.
-    pub(crate) fn note_subquery(&self, expr: &HirScalar) {
-        let mut reads_rows = false;
-        expr.visit_columns(&mut |_| reads_rows = true);
-        if !reads_rows && asks(expr) {
-            let planned = self.sequence_use.get();
-            self.sequence_use.set(SequenceUse {
-                once: true,
-                ..planned
-            });
-        }
-    }
-
-    /// Plans a call if it is one of a sequence function.
-    pub(super) fn sequence_function(
-        &self,
-        name: &str,
-        args: &[Typed],
-    ) -> Result<Option<Typed>, SqlError> {
-        let func = match (name, args.len()) {
-            ("nextval", 1) => "nextval_oid",
-            ("currval", 1) => "currval_oid",
-            ("lastval", 0) => "lastval",
-            ("setval", 2) => "setval_oid",
-            ("setval", 3) => "setval3_oid",
-            ("pg_sequence_last_value", 1) => "pg_sequence_last_value",
-            _ => return Ok(None),
-        };
-        let mut planned = vec![];
-        for (arg, ty) in args
-            .iter()
-            .zip([SqlType::RegClass, SqlType::Int64, SqlType::Bool])
-        {
-            planned.push(match ty {
-                SqlType::RegClass => self.sequence_argument(arg.clone())?,
-                ty => self
-                    .coercer()
-                    .coerce(arg.clone(), &ty, CastContext::Implicit)?,
-            });
-        }
-        let is_known = planned.iter().all(|arg| arg.as_literal().is_some());
-        self.count_sequence_call(!(is_known && matches!(name, "currval" | "lastval")));
-        let call = cast::call(func, planned, SqlType::Int64)?;
-        Ok(Some(Typed::new(call, SqlType::Int64)))
-    }
-
-    /// A regclass, known now if it can be.
-    fn sequence_argument(&self, arg: Typed) -> Result<HirScalar, SqlError> {
-        let at = arg.position;
-        let known = |id: GlobalId| HirScalar::literal(Datum::Oid(id.oid()), SqlType::RegClass);
-        let number = arg.constant_text().and_then(|text| text.parse().ok());
-        let sequence = match (number, arg.constant_text()) {
-            (Some(number), _) => known(GlobalId(number)),
-            // A name is a part of the plan, as that of a table is. Nobody has to look it up again while the plan is valid. A definition keeps the number, which the cast notes.
-            (None, Some(text)) if self.rewritten.is_none() && !self.stored => {
-                let name = sequence_name(text, at)?;
-                known(self.session.resolve(&name)?.id())
-            }
-            (None, _) => {
-                let coercer = self.coercer();
-                let named = coercer.coerce(arg, &SqlType::RegClass, CastContext::Implicit)?;
-                coercer.fold(named)?
-            }
-        };
-        if let Some(Datum::Oid(oid)) = sequence.as_literal() {
-            self.check_is_sequence(GlobalId(u64::from(oid)))?;
-        }
-        Ok(sequence)
     }
 }
 
-impl QueryPlanner<'_> {
-    fn check_is_sequence(&self, id: GlobalId) -> Result<(), SqlError> {
-        let other = match (self.session.catalog.item(id), builtin::by_id(id)) {
-            (Some(item), _) if item.sequence().is_none() => &item.name,
-            (None, Some(builtin)) => builtin.name,
-            (_, _) => return Ok(()),
-        };
-        Err(SqlError::new(
-            SqlState::WRONG_OBJECT_TYPE,
-            format!("\"{other}\" is not a sequence"),
-        ))
+/// Plans a call if it is one of a sequence function.
+pub(super) fn sequence_function(
+    qcx: &QueryContext<'_>,
+    name: &str,
+    args: &[Typed],
+) -> Result<Option<Typed>, SqlError> {
+    let func = match (name, args.len()) {
+        ("nextval", 1) => "nextval_oid",
+        ("currval", 1) => "currval_oid",
+        ("lastval", 0) => "lastval",
+        ("setval", 2) => "setval_oid",
+        ("setval", 3) => "setval3_oid",
+        ("pg_sequence_last_value", 1) => "pg_sequence_last_value",
+        _ => return Ok(None),
+    };
+    let mut planned = vec![];
+    for (arg, ty) in args
+        .iter()
+        .zip([SqlType::RegClass, SqlType::Int64, SqlType::Bool])
+    {
+        planned.push(match ty {
+            SqlType::RegClass => sequence_argument(qcx, arg.clone())?,
+            ty => qcx
+                .coercer()
+                .coerce(arg.clone(), &ty, CastContext::Implicit)?,
+        });
     }
+    let is_known = planned.iter().all(|arg| arg.as_literal().is_some());
+    count_sequence_call(qcx, !(is_known && matches!(name, "currval" | "lastval")));
+    let call = cast::call(func, planned, SqlType::Int64)?;
+    Ok(Some(Typed::new(call, SqlType::Int64)))
+}
+
+/// A regclass, known now if it can be.
+fn sequence_argument(qcx: &QueryContext<'_>, arg: Typed) -> Result<HirScalar, SqlError> {
+    let at = arg.position;
+    let known = |id: GlobalId| HirScalar::literal(Datum::Oid(id.oid()), SqlType::RegClass);
+    let number = arg.constant_text().and_then(|text| text.parse().ok());
+    let sequence = match (number, arg.constant_text()) {
+        (Some(number), _) => known(GlobalId(number)),
+        // A name is a part of the plan, as that of a table is. Nobody has to look it up again while the plan is valid. A definition keeps the number, which the cast notes.
+        (None, Some(text)) if qcx.rewritten.is_none() && !qcx.stored => {
+            let name = sequence_name(text, at)?;
+            known(qcx.session.resolve(&name)?.id())
+        }
+        (None, _) => {
+            let coercer = qcx.coercer();
+            let named = coercer.coerce(arg, &SqlType::RegClass, CastContext::Implicit)?;
+            coercer.fold(named)?
+        }
+    };
+    if let Some(Datum::Oid(oid)) = sequence.as_literal() {
+        check_is_sequence(qcx.session, GlobalId(u64::from(oid)))?;
+    }
+    Ok(sequence)
+}
+
+fn check_is_sequence(session: &SessionView<'_>, id: GlobalId) -> Result<(), SqlError> {
+    let other = match (session.catalog.item(id), builtin::by_id(id)) {
+        (Some(item), _) if item.sequence().is_none() => &item.name,
+        (None, Some(builtin)) => builtin.name,
+        (_, _) => return Ok(()),
+    };
+    Err(SqlError::new(
+        SqlState::WRONG_OBJECT_TYPE,
+        format!("\"{other}\" is not a sequence"),
+    ))
 }
 
 /// A name in a text, as `regclass` reads it.

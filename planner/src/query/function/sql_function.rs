@@ -3,7 +3,8 @@
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::params::ParamTypes;
 use crate::query::expr::operands::{Operands, binds_operands};
-use crate::query::{Ctx, Env, QueryPlanner};
+use crate::query::expr::plan_expr;
+use crate::query::{Ctx, Env, QueryContext};
 use crate::scope::{Scope, ScopeColumn};
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
@@ -170,62 +171,60 @@ const DEFINITIONS: &[Definition] = &[
     },
 ];
 
-impl QueryPlanner<'_> {
-    /// The value of a call, if the function is one of these.
-    pub(super) fn function_in_sql(
-        &self,
-        name: &str,
-        args: &[Typed],
-    ) -> Result<Option<Typed>, SqlError> {
-        let mut all = DEFINITIONS.iter();
-        let Some(definition) = all.find(|d| d.name == name && d.args.len() == args.len()) else {
-            return Ok(None);
-        };
-        let (mut scope, mut values) = (Scope::default(), vec![]);
-        for (i, ((name, ty), arg)) in definition.args.iter().zip(args).enumerate() {
-            let ty = SqlType::from_typname(ty).unwrap_or_else(|| arg.ty.clone());
-            let coercer = self.coercer();
-            values.push(coercer.coerce(arg.clone(), &ty, CastContext::Implicit)?);
-            if arg.names.are_known() {
-                scope.field_names.push((i, arg.names.clone()));
-            }
-            scope.columns.push(ScopeColumn {
-                relation: None,
-                name: (*name).to_owned(),
-                ty: ty.nullable(true),
-                scale: None,
-                origin: None,
-                hidden: false,
-                is_function_result: false,
-            });
+/// The value of a call, if the function is one of these.
+pub(super) fn function_in_sql(
+    qcx: &QueryContext<'_>,
+    name: &str,
+    args: &[Typed],
+) -> Result<Option<Typed>, SqlError> {
+    let mut all = DEFINITIONS.iter();
+    let Some(definition) = all.find(|d| d.name == name && d.args.len() == args.len()) else {
+        return Ok(None);
+    };
+    let (mut scope, mut values) = (Scope::default(), vec![]);
+    for (i, ((name, ty), arg)) in definition.args.iter().zip(args).enumerate() {
+        let ty = SqlType::from_typname(ty).unwrap_or_else(|| arg.ty.clone());
+        let coercer = qcx.coercer();
+        values.push(coercer.coerce(arg.clone(), &ty, CastContext::Implicit)?);
+        if arg.names.are_known() {
+            scope.field_names.push((i, arg.names.clone()));
         }
-        let body = syntax::parse::parse_expr(definition.body)?;
-        // A planner of its own: what it notes about its text is not about the statement's.
-        let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
-        planner.next_cte.set(self.next_cte.get());
-        let value = planner.expr(&Ctx::new(&scope, Env::root(), "SELECT"), &body);
-        self.next_cte.set(planner.next_cte.get());
-        // Places in the definition are none in the statement.
-        let value = value.map_err(|error| error.without_position())?;
-        let ty = SqlType::from_typname(definition.returns).unwrap_or(SqlType::Text);
-        let mut expr = self.coercer().coerce(value, &ty, CastContext::Explicit)?;
-        if expr.has_subquery() {
-            // Its subqueries read the arguments as columns of the row that they are evaluated for.
-            let width = values.len();
-            let values = values.into_iter().map(|value| value.shifted(1)).collect();
-            let row = Hir::unit().map(values).map(vec![expr]);
-            expr = HirScalar::Subquery(Box::new(row.project(vec![width])), ty.clone());
-        } else {
-            let mut operands = Operands::default();
-            if !binds_operands(&expr) {
-                let typed = values.into_iter().zip(&scope.columns);
-                values = typed.map(|(v, c)| operands.add(v, &c.ty.ty)).collect();
-            }
-            put_arguments(&mut expr, &values);
-            expr = operands.around(expr, &ty);
-        }
-        Ok(Some(Typed::new(expr, ty)))
+        scope.columns.push(ScopeColumn {
+            relation: None,
+            name: (*name).to_owned(),
+            ty: ty.nullable(true),
+            scale: None,
+            origin: None,
+            hidden: false,
+            is_function_result: false,
+        });
     }
+    let body = syntax::parse::parse_expr(definition.body)?;
+    // A planner of its own: what it notes about its text is not about the statement's.
+    let planner = QueryContext::new(qcx.session, ParamTypes::forbidden());
+    planner.next_cte.set(qcx.next_cte.get());
+    let value = plan_expr(&planner, &Ctx::new(&scope, Env::root(), "SELECT"), &body);
+    qcx.next_cte.set(planner.next_cte.get());
+    // Places in the definition are none in the statement.
+    let value = value.map_err(|error| error.without_position())?;
+    let ty = SqlType::from_typname(definition.returns).unwrap_or(SqlType::Text);
+    let mut expr = qcx.coercer().coerce(value, &ty, CastContext::Explicit)?;
+    if expr.has_subquery() {
+        // Its subqueries read the arguments as columns of the row that they are evaluated for.
+        let width = values.len();
+        let values = values.into_iter().map(|value| value.shifted(1)).collect();
+        let row = Hir::unit().map(values).map(vec![expr]);
+        expr = HirScalar::Subquery(Box::new(row.project(vec![width])), ty.clone());
+    } else {
+        let mut operands = Operands::default();
+        if !binds_operands(&expr) {
+            let typed = values.into_iter().zip(&scope.columns);
+            values = typed.map(|(v, c)| operands.add(v, &c.ty.ty)).collect();
+        }
+        put_arguments(&mut expr, &values);
+        expr = operands.around(expr, &ty);
+    }
+    Ok(Some(Typed::new(expr, ty)))
 }
 
 fn put_arguments(expr: &mut HirScalar, values: &[HirScalar]) {

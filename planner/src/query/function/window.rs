@@ -4,9 +4,12 @@ use super::ARGUMENT;
 use super::table_function::is_table_function;
 use crate::func::{self, AggregateCall};
 use crate::hir::{ColumnRef, Hir, HirScalar, HirWindow};
-use crate::query::expr::json::is_json_aggregate;
+use crate::query::expr::json::{is_json_aggregate, json_aggregate};
+use crate::query::expr::{self, plan_expr};
+use crate::query::function::catalog_fn::call_function;
+use crate::query::function::{function_args, ordered_aggregate, regression};
 use crate::query::order::column_order;
-use crate::query::{Ctx, QueryPlanner};
+use crate::query::{Ctx, QueryContext};
 use crate::types::cast::{CastContext, cast_context};
 use crate::types::coerce::Typed;
 use crate::types::equality::{check_equality, check_order};
@@ -85,370 +88,365 @@ fn allowed<'e>(ctx: &Ctx<'e>, at: usize) -> Result<&'e [Window], SqlError> {
     Err(refused.at(at))
 }
 
-impl QueryPlanner<'_> {
-    /// Plans a part of a call as if it stood by itself; what it does to its context, it does to that of the call.
-    fn within<T>(
-        &self,
-        ctx: &Ctx<'_>,
-        change: impl FnOnce(&mut Ctx<'_>),
-        plan: impl FnOnce(&Ctx<'_>) -> Result<T, SqlError>,
-    ) -> Result<T, SqlError> {
-        let mut inner = Ctx {
-            aggregated: ctx.aggregated.clone(),
-            seen: ctx.seen.clone(),
-            table_functions: false,
-            ..*ctx
-        };
-        change(&mut inner);
-        let planned = plan(&inner)?;
-        ctx.aggregated.set(inner.aggregated.get());
-        ctx.seen.replace(inner.seen.take());
-        Ok(planned)
-    }
+/// Plans a part of a call as if it stood by itself; what it does to its context, it does to that of the call.
+fn within<T>(
+    ctx: &Ctx<'_>,
+    change: impl FnOnce(&mut Ctx<'_>),
+    plan: impl FnOnce(&Ctx<'_>) -> Result<T, SqlError>,
+) -> Result<T, SqlError> {
+    let mut inner = Ctx {
+        aggregated: ctx.aggregated.clone(),
+        seen: ctx.seen.clone(),
+        table_functions: false,
+        ..*ctx
+    };
+    change(&mut inner);
+    let planned = plan(&inner)?;
+    ctx.aggregated.set(inner.aggregated.get());
+    ctx.seen.replace(inner.seen.take());
+    Ok(planned)
+}
 
-    /// `name(...) OVER ...`
-    pub(super) fn window_function(
-        &self,
-        ctx: &Ctx<'_>,
-        function: &Function,
-        over: &WindowType,
-        name: String,
-        at: usize,
-    ) -> Result<Typed, SqlError> {
-        let list = match &function.args {
-            FunctionArguments::None => None,
-            FunctionArguments::List(list) => Some(list),
-            FunctionArguments::Subquery(_) => {
-                return Err(unsupported_feature("a subquery in place of arguments").at(at));
-            }
-        };
-        let args: &[FunctionArg] = list.map_or(&[], |list| &list.args);
-        let is_star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
-        let typed = match is_star {
-            true => vec![],
-            false => self
-                .within(
-                    ctx,
-                    |inner| {
-                        // Outside of a select list the inner one is refused for the same reason as the outer one.
-                        if matches!(inner.windows, Windows::Allowed(_)) {
-                            inner.windows = Windows::Nested;
-                        }
-                    },
-                    |inner| self.function_args(inner, args),
-                )
-                .map_err(in_window_function)?,
-        };
-        let is_json = is_json_aggregate(&name);
-        let is_aggregate = func::is_aggregate(&name) || is_json;
-        if !is_aggregate && !func::is_window_function(&name) {
-            if !is_table_function(&name) {
-                self.call_function(ctx, &name, typed, at)?;
-            }
-            let message = format!(
-                "OVER specified, but {name} is not a window function nor an aggregate function"
-            );
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
+/// `name(...) OVER ...`
+pub(super) fn window_function(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    function: &Function,
+    over: &WindowType,
+    name: String,
+    at: usize,
+) -> Result<Typed, SqlError> {
+    let list = match &function.args {
+        FunctionArguments::None => None,
+        FunctionArguments::List(list) => Some(list),
+        FunctionArguments::Subquery(_) => {
+            return Err(unsupported_feature("a subquery in place of arguments").at(at));
         }
-        let unimplemented =
-            |message: &str| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-        if list.is_some_and(|l| l.duplicate_treatment == Some(DuplicateTreatment::Distinct)) {
-            return unimplemented("DISTINCT is not implemented for window functions");
+    };
+    let args: &[FunctionArg] = list.map_or(&[], |list| &list.args);
+    let is_star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
+    let typed = match is_star {
+        true => vec![],
+        false => within(
+            ctx,
+            |inner| {
+                // Outside of a select list the inner one is refused for the same reason as the outer one.
+                if matches!(inner.windows, Windows::Allowed(_)) {
+                    inner.windows = Windows::Nested;
+                }
+            },
+            |inner| function_args(qcx, inner, args),
+        )
+        .map_err(in_window_function)?,
+    };
+    let is_json = is_json_aggregate(&name);
+    let is_aggregate = func::is_aggregate(&name) || is_json;
+    if !is_aggregate && !func::is_window_function(&name) {
+        if !is_table_function(&name) {
+            call_function(qcx, ctx, &name, typed, at)?;
         }
-        match list.map(|list| list.clauses.as_slice()) {
-            None | Some([]) => {}
-            Some([FunctionArgumentClause::OrderBy(_)]) => {
-                return unimplemented("aggregate ORDER BY is not implemented for window functions");
-            }
-            Some(_) => {
-                return Err(unsupported_feature("this clause of a window function").at(at));
-            }
+        let message = format!(
+            "OVER specified, but {name} is not a window function nor an aggregate function"
+        );
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(at));
+    }
+    let unimplemented =
+        |message: &str| Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    if list.is_some_and(|l| l.duplicate_treatment == Some(DuplicateTreatment::Distinct)) {
+        return unimplemented("DISTINCT is not implemented for window functions");
+    }
+    match list.map(|list| list.clauses.as_slice()) {
+        None | Some([]) => {}
+        Some([FunctionArgumentClause::OrderBy(_)]) => {
+            return unimplemented("aggregate ORDER BY is not implemented for window functions");
         }
-        if !is_aggregate {
-            if function.filter.is_some() {
-                return unimplemented(
-                    "FILTER is not implemented for non-aggregate window functions",
-                );
-            }
-            let call = func::plan_window_function(&self.coercer(), &name, typed, at);
-            let (func, args, ty) = call.map_err(|e| e.at(at))?;
-            let window = self.window(ctx, over, at)?;
-            let nullable = !matches!(
-                func,
-                WindowFunc::RowNumber
-                    | WindowFunc::Rank
-                    | WindowFunc::DenseRank
-                    | WindowFunc::PercentRank
-                    | WindowFunc::CumeDist
-            );
-            let expr = window.over(func, args, ty.clone().nullable(nullable));
-            return Ok(Typed::new(expr, ty).at(at));
+        Some(_) => {
+            return Err(unsupported_feature("this clause of a window function").at(at));
         }
-        let filter = function.filter.as_deref().map(|filter| {
-            self.within(
-                ctx,
-                |inner| {
-                    (inner.clause, inner.aggregates) = ("FILTER", false);
-                    inner.windows = Windows::Refused;
-                },
-                |inner| self.boolean(inner, filter, "FILTER"),
-            )
+    }
+    if !is_aggregate {
+        if function.filter.is_some() {
+            return unimplemented("FILTER is not implemented for non-aggregate window functions");
+        }
+        let call = func::plan_window_function(&qcx.coercer(), &name, typed, at);
+        let (func, args, ty) = call.map_err(|e| e.at(at))?;
+        let window = plan_window(qcx, ctx, over, at)?;
+        let nullable = !matches!(
+            func,
+            WindowFunc::RowNumber
+                | WindowFunc::Rank
+                | WindowFunc::DenseRank
+                | WindowFunc::PercentRank
+                | WindowFunc::CumeDist
+        );
+        let expr = window.over(func, args, ty.clone().nullable(nullable));
+        return Ok(Typed::new(expr, ty).at(at));
+    }
+    let filter = function.filter.as_deref().map(|filter| {
+        within(
+            ctx,
+            |inner| {
+                (inner.clause, inner.aggregates) = ("FILTER", false);
+                inner.windows = Windows::Refused;
+            },
+            |inner| expr::boolean(qcx, inner, filter, "FILTER"),
+        )
+    });
+    let filter = filter.transpose()?;
+    if is_star != typed.is_empty() || (is_star && name != "count") {
+        return Err(match name.as_str() {
+            "count" => super::count_without_star(at),
+            _ => func::no_function(&name, &[], at),
         });
-        let filter = filter.transpose()?;
-        if is_star != typed.is_empty() || (is_star && name != "count") {
-            return Err(match name.as_str() {
-                "count" => super::count_without_star(at),
-                _ => func::no_function(&name, &[], at),
+    }
+    let first = typed.first().map(|arg| &arg.ty);
+    let collects = match name.as_str() {
+        "array_agg" => filter.is_some() || matches!(first, Some(SqlType::Array(_))),
+        "string_agg" => first == Some(&SqlType::Bytea),
+        _ => false,
+    };
+    // Without keys the values stay in the order of the window.
+    let mut call = if is_json {
+        json_aggregate(qcx, &name, typed, false, vec![], filter, at)?
+    } else if func::is_regression(&name) {
+        regression::regression(qcx, &name, typed, false, filter, at)?
+    } else if collects {
+        ordered_aggregate(qcx, &name, typed, false, vec![], filter, at)?
+    } else {
+        let call = AggregateCall {
+            name,
+            args: typed,
+            distinct: false,
+            filter,
+            position: at,
+        };
+        func::plan_aggregate(&qcx.coercer(), call, &|_| None)?
+    };
+    let window = plan_window(qcx, ctx, over, at)?;
+    window.take_aggregates(&mut call.expr);
+    Ok(call.at(at))
+}
+
+fn plan_window(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    over: &WindowType,
+    at: usize,
+) -> Result<Window, SqlError> {
+    let windows = allowed(ctx, at)?;
+    match over {
+        WindowType::NamedWindow(ident) => {
+            let name = fold(ident);
+            let window = find(windows, &name).cloned();
+            window.ok_or_else(|| no_window(&name).at(position(ident.span)))
+        }
+        WindowType::WindowSpec(spec) => window_of_spec(qcx, ctx, spec, windows, ""),
+    }
+}
+
+/// The windows of a WINDOW clause. Each may extend those before it.
+pub(crate) fn named_windows(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    definitions: &[NamedWindowDefinition],
+) -> Result<Vec<Window>, SqlError> {
+    let mut windows: Vec<Window> = vec![];
+    for NamedWindowDefinition(ident, definition) in definitions {
+        let NamedWindowExpr::WindowSpec(spec) = definition else {
+            return Err(SqlError::syntax(Some(&ident.value)).at(position(ident.span)));
+        };
+        let name = fold(ident);
+        if find(&windows, &name).is_some() {
+            let message = format!("window \"{name}\" is already defined");
+            return Err(windowing(message).at(window_head(spec).position));
+        }
+        let window = window_of_spec(qcx, ctx, spec, &windows, &name)?;
+        windows.push(window);
+    }
+    Ok(windows)
+}
+
+fn window_of_spec(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    spec: &WindowSpec,
+    windows: &[Window],
+    name: &str,
+) -> Result<Window, SqlError> {
+    let head = window_head(spec);
+    let refused = |message: String| Err(windowing(message).at(head.position));
+    let extended = match head.extends {
+        None => None,
+        Some(name) => {
+            let found = find(windows, name);
+            Some(found.ok_or_else(|| no_window(name).at(head.position))?)
+        }
+    };
+    let definition = |inner: &mut Ctx<'_>| {
+        (inner.clause, inner.windows) = ("window definitions", Windows::Refused);
+    };
+    let (mut order_by, mut partition_by) = within(ctx, definition, |inner| {
+        let mut order_by = vec![];
+        for (place, term) in spec.order_by.iter().enumerate() {
+            let key = qcx.coercer().concrete(plan_expr(qcx, inner, &term.expr)?)?;
+            check_order(&key.ty, position(term.expr.span()))?;
+            order_by.push((key, column_order(term, place)?));
+        }
+        let mut partition_by = vec![];
+        for expr in &spec.partition_by {
+            let key = qcx.coercer().concrete(plan_expr(qcx, inner, expr)?)?;
+            check_equality(&key.ty, position(expr.span()))?;
+            partition_by.push(key.expr);
+        }
+        Ok((order_by, partition_by))
+    })?;
+    if let Some(extended) = extended {
+        let base = &extended.name;
+        if !partition_by.is_empty() {
+            return refused(format!(
+                "cannot override PARTITION BY clause of window \"{base}\""
+            ));
+        }
+        if !order_by.is_empty() && !extended.order_by.is_empty() {
+            return refused(format!(
+                "cannot override ORDER BY clause of window \"{base}\""
+            ));
+        }
+        if extended.has_frame {
+            let message = format!("cannot copy window \"{base}\" because it has a frame clause");
+            let error = windowing(message).at(head.position);
+            let is_plain = name.is_empty() && order_by.is_empty() && spec.window_frame.is_none();
+            return Err(match is_plain {
+                true => error.with_hint("Omit the parentheses in this OVER clause."),
+                false => error,
             });
         }
-        let first = typed.first().map(|arg| &arg.ty);
-        let collects = match name.as_str() {
-            "array_agg" => filter.is_some() || matches!(first, Some(SqlType::Array(_))),
-            "string_agg" => first == Some(&SqlType::Bytea),
-            _ => false,
-        };
-        // Without keys the values stay in the order of the window.
-        let mut call = if is_json {
-            self.json_aggregate(&name, typed, false, vec![], filter, at)?
-        } else if func::is_regression(&name) {
-            self.regression(&name, typed, false, filter, at)?
-        } else if collects {
-            self.ordered_aggregate(&name, typed, false, vec![], filter, at)?
-        } else {
-            let call = AggregateCall {
-                name,
-                args: typed,
-                distinct: false,
-                filter,
-                position: at,
-            };
-            func::plan_aggregate(&self.coercer(), call, &|_| None)?
-        };
-        let window = self.window(ctx, over, at)?;
-        window.take_aggregates(&mut call.expr);
-        Ok(call.at(at))
-    }
-
-    fn window(&self, ctx: &Ctx<'_>, over: &WindowType, at: usize) -> Result<Window, SqlError> {
-        let windows = allowed(ctx, at)?;
-        match over {
-            WindowType::NamedWindow(ident) => {
-                let name = fold(ident);
-                let window = find(windows, &name).cloned();
-                window.ok_or_else(|| no_window(&name).at(position(ident.span)))
-            }
-            WindowType::WindowSpec(spec) => self.window_of_spec(ctx, spec, windows, ""),
+        partition_by.clone_from(&extended.partition_by);
+        if order_by.is_empty() {
+            order_by.clone_from(&extended.order_by);
         }
     }
+    let frame = match &spec.window_frame {
+        None => Frame::default(),
+        Some(frame) => Frame {
+            exclude: head.exclude,
+            ..plan_frame(qcx, ctx, frame, &order_by, head.position)?
+        },
+    };
+    Ok(Window {
+        name: name.to_owned(),
+        partition_by,
+        order_by,
+        frame,
+        has_frame: spec.window_frame.is_some(),
+    })
+}
 
-    /// The windows of a WINDOW clause. Each may extend those before it.
-    pub(crate) fn named_windows(
-        &self,
-        ctx: &Ctx<'_>,
-        definitions: &[NamedWindowDefinition],
-    ) -> Result<Vec<Window>, SqlError> {
-        let mut windows: Vec<Window> = vec![];
-        for NamedWindowDefinition(ident, definition) in definitions {
-            let NamedWindowExpr::WindowSpec(spec) = definition else {
-                return Err(SqlError::syntax(Some(&ident.value)).at(position(ident.span)));
-            };
-            let name = fold(ident);
-            if find(&windows, &name).is_some() {
-                let message = format!("window \"{name}\" is already defined");
-                return Err(windowing(message).at(window_head(spec).position));
-            }
-            let window = self.window_of_spec(ctx, spec, &windows, &name)?;
-            windows.push(window);
+fn plan_frame(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    frame: &WindowFrame,
+    order_by: &[(Typed, ColumnOrder)],
+    at: usize,
+) -> Result<Frame<HirScalar>, SqlError> {
+    use WindowFrameBound::{CurrentRow, Following, Preceding};
+    let current = CurrentRow;
+    let (start, end) = (&frame.start_bound, frame.end_bound.as_ref());
+    let wrong = match (start, end) {
+        (Following(None), _) => Some("frame start cannot be UNBOUNDED FOLLOWING"),
+        (Following(Some(_)), None) => {
+            Some("frame starting from following row cannot end with current row")
         }
-        Ok(windows)
-    }
-
-    fn window_of_spec(
-        &self,
-        ctx: &Ctx<'_>,
-        spec: &WindowSpec,
-        windows: &[Window],
-        name: &str,
-    ) -> Result<Window, SqlError> {
-        let head = window_head(spec);
-        let refused = |message: String| Err(windowing(message).at(head.position));
-        let extended = match head.extends {
-            None => None,
-            Some(name) => {
-                let found = find(windows, name);
-                Some(found.ok_or_else(|| no_window(name).at(head.position))?)
-            }
-        };
-        let definition = |inner: &mut Ctx<'_>| {
-            (inner.clause, inner.windows) = ("window definitions", Windows::Refused);
-        };
-        let (mut order_by, mut partition_by) = self.within(ctx, definition, |inner| {
-            let mut order_by = vec![];
-            for (place, term) in spec.order_by.iter().enumerate() {
-                let key = self.coercer().concrete(self.expr(inner, &term.expr)?)?;
-                check_order(&key.ty, position(term.expr.span()))?;
-                order_by.push((key, column_order(term, place)?));
-            }
-            let mut partition_by = vec![];
-            for expr in &spec.partition_by {
-                let key = self.coercer().concrete(self.expr(inner, expr)?)?;
-                check_equality(&key.ty, position(expr.span()))?;
-                partition_by.push(key.expr);
-            }
-            Ok((order_by, partition_by))
-        })?;
-        if let Some(extended) = extended {
-            let base = &extended.name;
-            if !partition_by.is_empty() {
-                return refused(format!(
-                    "cannot override PARTITION BY clause of window \"{base}\""
-                ));
-            }
-            if !order_by.is_empty() && !extended.order_by.is_empty() {
-                return refused(format!(
-                    "cannot override ORDER BY clause of window \"{base}\""
-                ));
-            }
-            if extended.has_frame {
-                let message =
-                    format!("cannot copy window \"{base}\" because it has a frame clause");
-                let error = windowing(message).at(head.position);
-                let is_plain =
-                    name.is_empty() && order_by.is_empty() && spec.window_frame.is_none();
-                return Err(match is_plain {
-                    true => error.with_hint("Omit the parentheses in this OVER clause."),
-                    false => error,
-                });
-            }
-            partition_by.clone_from(&extended.partition_by);
-            if order_by.is_empty() {
-                order_by.clone_from(&extended.order_by);
-            }
+        (_, Some(Preceding(None))) => Some("frame end cannot be UNBOUNDED PRECEDING"),
+        (CurrentRow, Some(Preceding(Some(_)))) => {
+            Some("frame starting from current row cannot have preceding rows")
         }
-        let frame = match &spec.window_frame {
-            None => Frame::default(),
-            Some(frame) => Frame {
-                exclude: head.exclude,
-                ..self.frame(ctx, frame, &order_by, head.position)?
-            },
-        };
-        Ok(Window {
-            name: name.to_owned(),
-            partition_by,
-            order_by,
-            frame,
-            has_frame: spec.window_frame.is_some(),
-        })
+        (Following(Some(_)), Some(Preceding(Some(_)) | CurrentRow)) => {
+            Some("frame starting from following row cannot have preceding rows")
+        }
+        _ => None,
+    };
+    if let Some(message) = wrong {
+        return Err(windowing(message).at(at));
     }
-
-    fn frame(
-        &self,
-        ctx: &Ctx<'_>,
-        frame: &WindowFrame,
-        order_by: &[(Typed, ColumnOrder)],
-        at: usize,
-    ) -> Result<Frame<HirScalar>, SqlError> {
-        use WindowFrameBound::{CurrentRow, Following, Preceding};
-        let current = CurrentRow;
-        let (start, end) = (&frame.start_bound, frame.end_bound.as_ref());
-        let wrong = match (start, end) {
-            (Following(None), _) => Some("frame start cannot be UNBOUNDED FOLLOWING"),
-            (Following(Some(_)), None) => {
-                Some("frame starting from following row cannot end with current row")
-            }
-            (_, Some(Preceding(None))) => Some("frame end cannot be UNBOUNDED PRECEDING"),
-            (CurrentRow, Some(Preceding(Some(_)))) => {
-                Some("frame starting from current row cannot have preceding rows")
-            }
-            (Following(Some(_)), Some(Preceding(Some(_)) | CurrentRow)) => {
-                Some("frame starting from following row cannot have preceding rows")
-            }
-            _ => None,
-        };
-        if let Some(message) = wrong {
+    let end = end.unwrap_or(&current);
+    let has_offset = [start, end]
+        .iter()
+        .any(|bound| matches!(bound, Preceding(Some(_)) | Following(Some(_))));
+    let units = match frame.units {
+        WindowFrameUnits::Rows => FrameUnits::Rows,
+        WindowFrameUnits::Range if has_offset && order_by.len() != 1 => {
+            let message =
+                "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column";
             return Err(windowing(message).at(at));
         }
-        let end = end.unwrap_or(&current);
-        let has_offset = [start, end]
-            .iter()
-            .any(|bound| matches!(bound, Preceding(Some(_)) | Following(Some(_))));
-        let units = match frame.units {
-            WindowFrameUnits::Rows => FrameUnits::Rows,
-            WindowFrameUnits::Range if has_offset && order_by.len() != 1 => {
-                let message =
-                    "RANGE with offset PRECEDING/FOLLOWING requires exactly one ORDER BY column";
-                return Err(windowing(message).at(at));
-            }
-            WindowFrameUnits::Range => FrameUnits::Range,
-            WindowFrameUnits::Groups if order_by.is_empty() => {
-                return Err(windowing("GROUPS mode requires an ORDER BY clause").at(at));
-            }
-            WindowFrameUnits::Groups => FrameUnits::Groups,
-        };
-        let bound = |bound: &WindowFrameBound, is_end: bool| -> Result<_, SqlError> {
-            let (offset, is_following) = match bound {
-                CurrentRow => return Ok(Bound::CurrentRow),
-                Preceding(None) | Following(None) => return Ok(Bound::Unbounded),
-                Preceding(Some(offset)) => (offset, false),
-                Following(Some(offset)) => (offset, true),
-            };
-            let offset = self.frame_offset(ctx, offset, units, order_by)?;
-            Ok(match (units, order_by) {
-                (FrameUnits::Range, [(key, order)]) => {
-                    Bound::Reach(reach(key, order, offset, is_end, is_following))
-                }
-                (_, _) if is_following => Bound::Following(offset),
-                (_, _) => Bound::Preceding(offset),
-            })
-        };
-        Ok(Frame {
-            units,
-            start: bound(start, false)?,
-            end: bound(end, true)?,
-            ..Frame::default()
-        })
-    }
-
-    /// How far a frame goes: the same for all rows.
-    fn frame_offset(
-        &self,
-        ctx: &Ctx<'_>,
-        offset: &Expr,
-        units: FrameUnits,
-        order_by: &[(Typed, ColumnOrder)],
-    ) -> Result<HirScalar, SqlError> {
-        let (name, clause) = match units {
-            FrameUnits::Rows => ("ROWS", "window ROWS"),
-            FrameUnits::Range => ("RANGE", "window RANGE"),
-            FrameUnits::Groups => ("GROUPS", "window GROUPS"),
-        };
-        let at = position(offset.span());
-        let definition = |inner: &mut Ctx<'_>| {
-            (inner.clause, inner.aggregates) = (clause, false);
-            inner.windows = Windows::Refused;
-        };
-        let typed = self.within(ctx, definition, |inner| self.expr(inner, offset))?;
-        let ty = match (units, order_by) {
-            (FrameUnits::Range, [(key, _)]) => {
-                offset_type(&key.ty, &typed.ty).map_err(|e| e.at(at))?
-            }
-            (_, _) => SqlType::Int64,
-        };
-        let found = typed.ty.clone();
-        let expr = match cast_context(&found, &ty) {
-            Some(needed) if needed <= CastContext::Assignment => {
-                self.coercer().coerce(typed, &ty, CastContext::Assignment)?
-            }
-            Some(_) | None => return Err(SqlError::wrong_type(name, &ty, &found).at(at)),
-        };
-        let mut has_variables = false;
-        expr.visit_columns(&mut |c| has_variables |= c.level == 0);
-        if has_variables {
-            let message = format!("argument of {name} must not contain variables");
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(at));
+        WindowFrameUnits::Range => FrameUnits::Range,
+        WindowFrameUnits::Groups if order_by.is_empty() => {
+            return Err(windowing("GROUPS mode requires an ORDER BY clause").at(at));
         }
-        self.coercer().fold(expr)
+        WindowFrameUnits::Groups => FrameUnits::Groups,
+    };
+    let bound = |bound: &WindowFrameBound, is_end: bool| -> Result<_, SqlError> {
+        let (offset, is_following) = match bound {
+            CurrentRow => return Ok(Bound::CurrentRow),
+            Preceding(None) | Following(None) => return Ok(Bound::Unbounded),
+            Preceding(Some(offset)) => (offset, false),
+            Following(Some(offset)) => (offset, true),
+        };
+        let offset = frame_offset(qcx, ctx, offset, units, order_by)?;
+        Ok(match (units, order_by) {
+            (FrameUnits::Range, [(key, order)]) => {
+                Bound::Reach(reach(key, order, offset, is_end, is_following))
+            }
+            (_, _) if is_following => Bound::Following(offset),
+            (_, _) => Bound::Preceding(offset),
+        })
+    };
+    Ok(Frame {
+        units,
+        start: bound(start, false)?,
+        end: bound(end, true)?,
+        ..Frame::default()
+    })
+}
+
+/// How far a frame goes: the same for all rows.
+fn frame_offset(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    offset: &Expr,
+    units: FrameUnits,
+    order_by: &[(Typed, ColumnOrder)],
+) -> Result<HirScalar, SqlError> {
+    let (name, clause) = match units {
+        FrameUnits::Rows => ("ROWS", "window ROWS"),
+        FrameUnits::Range => ("RANGE", "window RANGE"),
+        FrameUnits::Groups => ("GROUPS", "window GROUPS"),
+    };
+    let at = position(offset.span());
+    let definition = |inner: &mut Ctx<'_>| {
+        (inner.clause, inner.aggregates) = (clause, false);
+        inner.windows = Windows::Refused;
+    };
+    let typed = within(ctx, definition, |inner| plan_expr(qcx, inner, offset))?;
+    let ty = match (units, order_by) {
+        (FrameUnits::Range, [(key, _)]) => offset_type(&key.ty, &typed.ty).map_err(|e| e.at(at))?,
+        (_, _) => SqlType::Int64,
+    };
+    let found = typed.ty.clone();
+    let expr = match cast_context(&found, &ty) {
+        Some(needed) if needed <= CastContext::Assignment => {
+            qcx.coercer().coerce(typed, &ty, CastContext::Assignment)?
+        }
+        Some(_) | None => return Err(SqlError::wrong_type(name, &ty, &found).at(at)),
+    };
+    let mut has_variables = false;
+    expr.visit_columns(&mut |c| has_variables |= c.level == 0);
+    if has_variables {
+        let message = format!("argument of {name} must not contain variables");
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(at));
     }
+    qcx.coercer().fold(expr)
 }
 
 /// What PostgreSQL says of a set-returning function in a window function.

@@ -3,7 +3,9 @@
 use super::{ARGUMENT, array_of, refuse_outer_aggregate};
 use crate::func;
 use crate::hir::{HirAggregate, HirScalar};
-use crate::query::{Ctx, QueryPlanner};
+use crate::query::expr::{self, plan_expr};
+use crate::query::function::{function_args, hypothetical};
+use crate::query::{Ctx, QueryContext};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use crate::types::equality::check_order;
@@ -32,108 +34,110 @@ pub(super) struct Call<'s> {
     pub at: usize,
 }
 
-impl QueryPlanner<'_> {
-    pub(super) fn within_group(&self, ctx: &Ctx<'_>, call: Call<'_>) -> Result<Typed, SqlError> {
-        let Call {
-            name,
-            args,
-            order_by,
-            distinct,
-            filter,
-            at,
-        } = call;
-        if distinct {
-            let message = "cannot use DISTINCT with WITHIN GROUP";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-        }
-        if !ctx.aggregates {
-            let message = format!("aggregate functions are not allowed in {}", ctx.clause);
+pub(super) fn within_group(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    call: Call<'_>,
+) -> Result<Typed, SqlError> {
+    let Call {
+        name,
+        args,
+        order_by,
+        distinct,
+        filter,
+        at,
+    } = call;
+    if distinct {
+        let message = "cannot use DISTINCT with WITHIN GROUP";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+    }
+    if !ctx.aggregates {
+        let message = format!("aggregate functions are not allowed in {}", ctx.clause);
+        return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
+    }
+    // What is said of the group as a whole: only its keys have one value in it.
+    let direct = function_args(qcx, ctx, args)?;
+    let inner = Ctx {
+        aggregates: false,
+        aggregated: Default::default(),
+        table_functions: false,
+        clause: ARGUMENT,
+        seen: Default::default(),
+        ..*ctx
+    };
+    let mut values = vec![];
+    for term in order_by {
+        let order = crate::query::order::column_order(term, 0)?;
+        let value = plan_expr(qcx, &inner, &term.expr)?;
+        check_order(&value.ty, position(term.expr.span()))?;
+        values.push((value, order));
+    }
+    let filter = filter
+        .map(|f| expr::boolean(qcx, &inner, f, "FILTER"))
+        .transpose()?;
+    if !qcx.stored {
+        if direct.iter().any(|arg| arg.expr.has_aggregate()) {
+            let message = "aggregate function calls cannot be nested";
             return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
         }
-        // What is said of the group as a whole: only its keys have one value in it.
-        let direct = self.function_args(ctx, args)?;
-        let inner = Ctx {
-            aggregates: false,
-            aggregated: Default::default(),
-            table_functions: false,
-            clause: ARGUMENT,
-            seen: Default::default(),
-            ..*ctx
-        };
-        let mut values = vec![];
-        for term in order_by {
-            let order = crate::query::order::column_order(term, 0)?;
-            let value = self.expr(&inner, &term.expr)?;
-            check_order(&value.ty, position(term.expr.span()))?;
-            values.push((value, order));
-        }
-        let filter = filter
-            .map(|f| self.boolean(&inner, f, "FILTER"))
-            .transpose()?;
-        if !self.stored {
-            if direct.iter().any(|arg| arg.expr.has_aggregate()) {
-                let message = "aggregate function calls cannot be nested";
-                return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
-            }
-            let collected: Vec<Typed> = values.iter().map(|(value, _)| value.clone()).collect();
-            refuse_outer_aggregate(&collected, filter.as_ref(), at)?;
-        }
-        ctx.aggregated.set(true);
-        if is_hypothetical(name) {
-            return self.hypothetical(name, direct, values, filter, at);
-        }
-        let types: Vec<SqlType> = direct
-            .iter()
-            .map(|a| a.ty.clone())
-            .chain(values.iter().map(|(v, _)| v.ty.clone()))
-            .collect();
-        let missing = || func::no_function(name, &types, at);
-        let expected = usize::from(name != "mode");
-        let (Some((value, desc)), 1) = (values.pop(), order_by.len()) else {
-            return Err(missing());
-        };
-        if !is_ordered_set(name) || direct.len() != expected {
-            return Err(missing());
-        }
-        let value = match name {
-            // Between two values there are others only of some types.
-            "percentile_cont" => {
-                let ty = match &value.ty {
-                    SqlType::Interval | SqlType::IntervalOf(_) => SqlType::Interval,
-                    _ => SqlType::Float64,
-                };
-                let value = self.coercer().try_coerce(value, &ty, CastContext::Implicit);
-                Typed::new(value.map_err(|_| missing())?, ty)
-            }
-            _ => self.coercer().concrete(value)?,
-        };
-        let ty = value.ty.without_typmod();
-        let collected = collected(value, filter)?;
-        let desc = HirScalar::bool(desc.desc);
-        let Some(fraction) = direct.into_iter().next() else {
-            return Ok(Typed::new(
-                cast::call("array_mode", vec![collected, desc], ty.clone())?,
-                ty,
-            )
-            .at(at));
-        };
-        let is_list = fraction.ty.element().is_some();
-        let fraction_ty = match is_list {
-            true => SqlType::Float64.array_of(),
-            false => SqlType::Float64,
-        };
-        let fraction = self
-            .coercer()
-            .try_coerce(fraction, &fraction_ty, CastContext::Implicit);
-        let fraction = fraction.map_err(|_| missing())?;
-        let function = match name {
-            "percentile_cont" => "array_percentile_cont",
-            _ => "array_percentile_disc",
-        };
-        let result = if is_list { array_of(&ty) } else { ty };
-        let value = cast::call(function, vec![collected, fraction, desc], result.clone())?;
-        Ok(Typed::new(value, result).at(at))
+        let collected: Vec<Typed> = values.iter().map(|(value, _)| value.clone()).collect();
+        refuse_outer_aggregate(&collected, filter.as_ref(), at)?;
     }
+    ctx.aggregated.set(true);
+    if is_hypothetical(name) {
+        return hypothetical::hypothetical(qcx, name, direct, values, filter, at);
+    }
+    let types: Vec<SqlType> = direct
+        .iter()
+        .map(|a| a.ty.clone())
+        .chain(values.iter().map(|(v, _)| v.ty.clone()))
+        .collect();
+    let missing = || func::no_function(name, &types, at);
+    let expected = usize::from(name != "mode");
+    let (Some((value, desc)), 1) = (values.pop(), order_by.len()) else {
+        return Err(missing());
+    };
+    if !is_ordered_set(name) || direct.len() != expected {
+        return Err(missing());
+    }
+    let value = match name {
+        // Between two values there are others only of some types.
+        "percentile_cont" => {
+            let ty = match &value.ty {
+                SqlType::Interval | SqlType::IntervalOf(_) => SqlType::Interval,
+                _ => SqlType::Float64,
+            };
+            let value = qcx.coercer().try_coerce(value, &ty, CastContext::Implicit);
+            Typed::new(value.map_err(|_| missing())?, ty)
+        }
+        _ => qcx.coercer().concrete(value)?,
+    };
+    let ty = value.ty.without_typmod();
+    let collected = collected(value, filter)?;
+    let desc = HirScalar::bool(desc.desc);
+    let Some(fraction) = direct.into_iter().next() else {
+        return Ok(Typed::new(
+            cast::call("array_mode", vec![collected, desc], ty.clone())?,
+            ty,
+        )
+        .at(at));
+    };
+    let is_list = fraction.ty.element().is_some();
+    let fraction_ty = match is_list {
+        true => SqlType::Float64.array_of(),
+        false => SqlType::Float64,
+    };
+    let fraction = qcx
+        .coercer()
+        .try_coerce(fraction, &fraction_ty, CastContext::Implicit);
+    let fraction = fraction.map_err(|_| missing())?;
+    let function = match name {
+        "percentile_cont" => "array_percentile_cont",
+        _ => "array_percentile_disc",
+    };
+    let result = if is_list { array_of(&ty) } else { ty };
+    let value = cast::call(function, vec![collected, fraction, desc], result.clone())?;
+    Ok(Typed::new(value, result).at(at))
 }
 
 /// The values of a group in ascending order, NULLs last.

@@ -8,8 +8,9 @@
 //! where something observes their order (`in_order`, `keeps_order`).
 
 use crate::hir::{Hir, HirScalar, HirWindow};
-use crate::query::{PlannedQuery, QueryPlanner};
+use crate::query::{PlannedQuery, QueryContext, as_relation};
 use crate::scope::{Scope, ScopeColumn, ascending};
+use crate::session::SessionView;
 use plan::mir::ColumnOrder;
 use plan::table_func::StepCall;
 use plan::window::{Bound, Exclude, FrameUnits};
@@ -143,75 +144,73 @@ fn collects(expr: &Expr) -> bool {
     }
 }
 
-impl QueryPlanner<'_> {
-    /// Adds a column with the number of each row to the rows of a function, if they have an order of their own.
-    pub(crate) fn number_rows(&self, hir: &mut Hir) -> bool {
-        let Hir::FlatMap {
-            func, args, types, ..
-        } = hir
-        else {
-            return false;
-        };
-        if !has_order(func) || self.session.catalog.level < Level(1) {
-            return false;
-        }
-        let args = args.len();
-        let calls = match std::mem::replace(func, TableFunc::Repeat) {
-            TableFunc::InStep { calls, .. } => calls,
-            func => vec![StepCall { func, args }],
-        };
-        *func = TableFunc::InStep {
-            calls,
-            ordinality: true,
-        };
-        types.push(SqlType::Int64.nullable(false));
-        true
+/// Adds a column with the number of each row to the rows of a function, if they have an order of their own.
+pub(crate) fn number_rows(session: &SessionView<'_>, hir: &mut Hir) -> bool {
+    let Hir::FlatMap {
+        func, args, types, ..
+    } = hir
+    else {
+        return false;
+    };
+    if !has_order(func) || session.catalog.level < Level(1) {
+        return false;
     }
+    let args = args.len();
+    let calls = match std::mem::replace(func, TableFunc::Repeat) {
+        TableFunc::InStep { calls, .. } => calls,
+        func => vec![StepCall { func, args }],
+    };
+    *func = TableFunc::InStep {
+        calls,
+        ordinality: true,
+    };
+    types.push(SqlType::Int64.nullable(false));
+    true
+}
 
-    /// The scope of a FROM item of functions, with the numbers of its rows if they matter.
-    pub(crate) fn with_order_of_rows(&self, hir: &mut Hir, mut scope: Scope) -> Scope {
-        if self.keeps_order.get() && self.number_rows(hir) {
-            scope.order = vec![ascending(scope.columns.len())];
-            let number = SqlType::Int64.nullable(false);
-            scope.columns.push(ScopeColumn::nameless(number));
-        }
-        scope
+/// The scope of a FROM item of functions, with the numbers of its rows if they matter.
+pub(crate) fn with_order_of_rows(qcx: &QueryContext<'_>, hir: &mut Hir, mut scope: Scope) -> Scope {
+    if qcx.keeps_order.get() && number_rows(qcx.session, hir) {
+        scope.order = vec![ascending(scope.columns.len())];
+        let number = SqlType::Int64.nullable(false);
+        scope.columns.push(ScopeColumn::nameless(number));
     }
+    scope
+}
 
-    /// A query in FROM or WITH, with its order. Sort keys that are not among its columns follow them, without names.
-    pub(crate) fn as_source(&self, mut planned: PlannedQuery) -> Result<(Hir, Scope), SqlError> {
-        let (arity, mut order) = (planned.arity, planned.order_by.clone());
-        let limit = planned.limit.as_ref().and_then(HirScalar::as_literal);
-        if limit == Some(Datum::Int64(1)) || planned.hir.at_most_one_row() {
-            order.clear();
+/// A query in FROM or WITH, with its order. Sort keys that are not among its columns follow them, without names.
+pub(crate) fn as_source(mut planned: PlannedQuery) -> Result<(Hir, Scope), SqlError> {
+    let (arity, mut order) = (planned.arity, planned.order_by.clone());
+    let limit = planned.limit.as_ref().and_then(HirScalar::as_literal);
+    if limit == Some(Datum::Int64(1)) || planned.hir.at_most_one_row() {
+        order.clear();
+    }
+    let mut outputs: Vec<usize> = (0..arity).collect();
+    for key in &order {
+        if !outputs.contains(&key.column) {
+            outputs.push(key.column);
         }
-        let mut outputs: Vec<usize> = (0..arity).collect();
-        for key in &order {
-            if !outputs.contains(&key.column) {
-                outputs.push(key.column);
-            }
-        }
-        planned.arity = planned.scope.columns.len();
-        let (mut hir, scope) = self.as_relation(planned)?;
-        if !outputs.iter().copied().eq(0..scope.columns.len()) {
-            hir = hir.project(outputs.clone());
-        }
-        let mut scope = scope.project(&outputs);
-        for column in &mut scope.columns[arity..] {
-            column.hide();
-        }
-        let place = |column| outputs.iter().position(|output| *output == column);
-        scope.order = order
-            .into_iter()
-            .filter_map(|key| {
-                Some(ColumnOrder {
-                    column: place(key.column)?,
-                    ..key
-                })
+    }
+    planned.arity = planned.scope.columns.len();
+    let (mut hir, scope) = as_relation(planned)?;
+    if !outputs.iter().copied().eq(0..scope.columns.len()) {
+        hir = hir.project(outputs.clone());
+    }
+    let mut scope = scope.project(&outputs);
+    for column in &mut scope.columns[arity..] {
+        column.hide();
+    }
+    let place = |column| outputs.iter().position(|output| *output == column);
+    scope.order = order
+        .into_iter()
+        .filter_map(|key| {
+            Some(ColumnOrder {
+                column: place(key.column)?,
+                ..key
             })
-            .collect();
-        Ok((hir, scope))
-    }
+        })
+        .collect();
+    Ok((hir, scope))
 }
 
 /// Whether the rows of a function have an order that is not that of their values.

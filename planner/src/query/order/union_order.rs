@@ -5,7 +5,9 @@
 
 use super::input::is_cut;
 use crate::hir::{Hir, HirScalar};
-use crate::query::{Env, PlannedQuery, QueryPlanner};
+use crate::query::order::input::as_source;
+use crate::query::set_operation::set_operation;
+use crate::query::{Env, PlannedQuery, QueryContext, plan_query, select, set_expr};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use plan::mir::ColumnOrder;
 use repr::{Datum, SqlError, SqlType};
@@ -35,7 +37,7 @@ pub(crate) fn branches(body: &SetExpr) -> Option<Vec<&SetExpr>> {
 /// Plans the union. It has an order if a branch has one, or with `in_order`. A single row, such as a heading or a total, counts as sorted, and so do
 /// the first rows of anything.
 pub(crate) fn plan(
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
     branches: &[&SetExpr],
     env: Env<'_>,
     in_order: bool,
@@ -44,10 +46,10 @@ pub(crate) fn plan(
     for branch in branches {
         sides.push(planner.nested(|| match branch {
             SetExpr::Select(select) => {
-                planner.as_source(planner.select(select, &[], env, in_order)?)
+                as_source(select::select(planner, select, &[], env, in_order)?)
             }
-            SetExpr::Query(query) => planner.as_source(planner.query(query, env, in_order)?),
-            other => planner.set_expr(other, env),
+            SetExpr::Query(query) => as_source(plan_query(planner, query, env, in_order)?),
+            other => set_expr(planner, other, env),
         })?);
     }
     let mut keys = vec![];
@@ -63,7 +65,7 @@ pub(crate) fn plan(
     let mut result = sides.remove(0);
     for (side, branch) in sides.into_iter().zip(&branches[1..]) {
         let places = (branches[0], *branch);
-        result = planner.set_operation((SetOperator::Union, true), result, side, places)?;
+        result = set_operation(planner, (SetOperator::Union, true), result, side, places)?;
     }
     let (hir, scope) = result;
     let arity = scope.columns.len() - keys.len();

@@ -5,7 +5,7 @@
 //! [`plan_ordered_query`](crate::statement::plan_ordered_query) has.
 
 use crate::hir::Hir;
-use crate::query::QueryPlanner;
+use crate::query::{QueryContext, ordered_relation};
 use crate::scope::{Scope, ScopeColumn};
 use crate::statement::definition::stored::stored_view_session;
 use catalog::{Catalog, Item, ItemKind};
@@ -35,7 +35,7 @@ struct ViewOrder {
 
 /// Gives the rows of a view their order. Other relations stay as they are.
 pub(crate) fn in_order(
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
     item: &Item,
     (mut hir, mut scope): (Hir, Scope),
 ) -> (Hir, Scope) {
@@ -60,7 +60,7 @@ pub(crate) fn in_order(
     (hir, scope)
 }
 
-fn order_of(planner: &QueryPlanner<'_>, item: &Item, arity: usize) -> ViewOrder {
+fn order_of(planner: &QueryContext<'_>, item: &Item, arity: usize) -> ViewOrder {
     let orders = &planner.view_orders;
     if let Some(known) = orders.known.borrow().get(&item.id) {
         return known.clone();
@@ -76,18 +76,18 @@ fn order_of(planner: &QueryPlanner<'_>, item: &Item, arity: usize) -> ViewOrder 
 }
 
 fn planned(
-    outside: &QueryPlanner<'_>,
+    outside: &QueryContext<'_>,
     id: GlobalId,
     sql: &str,
     arity: usize,
 ) -> Result<ViewOrder, SqlError> {
     let query = syntax::parse::parse_query(sql)?;
     stored_view_session(outside.session.catalog, id, |session| {
-        let mut planner = QueryPlanner::of_stored(session);
+        let mut planner = QueryContext::of_stored(session);
         planner.view_orders = outside.view_orders.clone();
         planner.view_orders.depth += 1;
         planner.depth.set(outside.depth.get());
-        let (_, scope) = planner.ordered_relation(&query)?;
+        let (_, scope) = ordered_relation(&planner, &query)?;
         let hidden = scope.columns.iter().filter(|column| column.is_nameless());
         let hidden: Vec<SqlType> = hidden.map(|column| column.ty.ty.clone()).collect();
         // A star of release 0.1.0 may have come to stand for more columns.

@@ -2,7 +2,9 @@
 
 use super::grouping_sets::{self, Sets};
 use crate::hir::{ColumnRef, HirAggregate, HirScalar};
-use crate::query::{Ctx, QueryPlanner};
+use crate::query::expr::plan_expr;
+use crate::query::order::{named_output, output_at};
+use crate::query::{Ctx, QueryContext};
 use crate::scope::Scope;
 use crate::types::coerce::Typed;
 use crate::types::equality::check_equality;
@@ -37,111 +39,113 @@ pub(super) struct GroupKeys {
     sets: Option<Sets>,
 }
 
-impl QueryPlanner<'_> {
-    pub(super) fn group_exprs(
-        &self,
-        ctx: &Ctx<'_>,
-        group_by: &GroupByExpr,
-        select_list: &[(Option<&Expr>, String)],
-        typed: &[Typed],
-    ) -> Result<GroupKeys, SqlError> {
-        let exprs = match group_by {
-            GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => exprs,
-            GroupByExpr::Expressions(..) | GroupByExpr::All(_) => {
-                return Err(unsupported_feature("this form of GROUP BY"));
-            }
-        };
-        let mut keys: Vec<(HirScalar, Option<usize>)> = vec![];
-        let mut add = |expr: &Expr| -> Result<usize, SqlError> {
-            let key = self.group_key(ctx, expr, select_list, typed)?;
-            let known = keys.iter().position(|k| *k == key);
-            Ok(known.unwrap_or_else(|| {
-                keys.push(key);
-                keys.len() - 1
-            }))
-        };
-        let (is_distinct, exprs) = match exprs.split_first() {
-            Some((Expr::Identifier(mark), rest)) if is_distinct_sets(mark) => (true, rest),
-            _ => (false, exprs.as_slice()),
-        };
-        let mut items = vec![];
-        for expr in exprs {
-            items.push(grouping_sets::sets_of(expr, &mut add)?);
+pub(super) fn group_exprs(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    group_by: &GroupByExpr,
+    select_list: &[(Option<&Expr>, String)],
+    typed: &[Typed],
+) -> Result<GroupKeys, SqlError> {
+    let exprs = match group_by {
+        GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => exprs,
+        GroupByExpr::Expressions(..) | GroupByExpr::All(_) => {
+            return Err(unsupported_feature("this form of GROUP BY"));
         }
-        let mut sets = grouping_sets::product(items)?;
-        if is_distinct {
-            let mut known = BTreeSet::new();
-            sets.retain(|set| known.insert(set.iter().copied().collect::<BTreeSet<_>>()));
-        }
-        let (mut exprs, mut outputs): (Vec<_>, Vec<_>) = keys.into_iter().unzip();
-        // One set of all keys is what GROUP BY is without sets.
-        let is_plain = matches!(sets.as_slice(), [only] if only.len() == exprs.len());
-        if is_plain {
-            for expr in std::mem::take(&mut exprs) {
-                if !exprs.contains(&expr) {
-                    exprs.push(expr);
-                }
-            }
-            outputs.clear();
-        }
-        Ok(GroupKeys {
-            exprs,
-            outputs,
-            sets: (!is_plain).then_some(sets),
-        })
+    };
+    let mut keys: Vec<(HirScalar, Option<usize>)> = vec![];
+    let mut add = |expr: &Expr| -> Result<usize, SqlError> {
+        let key = group_key(qcx, ctx, expr, select_list, typed)?;
+        let known = keys.iter().position(|k| *k == key);
+        Ok(known.unwrap_or_else(|| {
+            keys.push(key);
+            keys.len() - 1
+        }))
+    };
+    let (is_distinct, exprs) = match exprs.split_first() {
+        Some((Expr::Identifier(mark), rest)) if is_distinct_sets(mark) => (true, rest),
+        _ => (false, exprs.as_slice()),
+    };
+    let mut items = vec![];
+    for expr in exprs {
+        items.push(grouping_sets::sets_of(expr, &mut add)?);
     }
-
-    /// A key, and the output column that it is.
-    fn group_key(
-        &self,
-        ctx: &Ctx<'_>,
-        expr: &Expr,
-        select_list: &[(Option<&Expr>, String)],
-        typed: &[Typed],
-    ) -> Result<(HirScalar, Option<usize>), SqlError> {
-        let is_key = |e: &HirScalar| !e.has_aggregate() && !e.has_window();
-        let named = match self.output_at(expr, typed.len(), "GROUP BY")? {
-            // Older releases took `(1)` for a constant.
-            Some(i) if self.stored && !is_key(&typed[i].expr) => None,
-            Some(i) => Some(i),
-            None => {
-                self.group_alias(ctx, crate::query::expr::unnested(expr), select_list, typed)?
-            }
-        };
-        let key = match named {
-            Some(i) => typed[i].clone(),
-            None => self.expr(ctx, expr)?,
-        };
-        let output = named.or_else(|| typed.iter().position(|t| t.expr == key.expr));
-        let key = self.coercer().concrete(key)?;
-        if key.expr.has_aggregate() {
-            let message = "aggregate functions are not allowed in GROUP BY";
-            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position(expr.span())));
-        }
-        if key.expr.has_window() {
-            let message = "window functions are not allowed in GROUP BY";
-            return Err(SqlError::new(SqlState::WINDOWING_ERROR, message).at(position(expr.span())));
-        }
-        check_equality(&key.ty, position(expr.span()))?;
-        Ok((key.expr, output))
+    let mut sets = grouping_sets::product(items)?;
+    if is_distinct {
+        let mut known = BTreeSet::new();
+        sets.retain(|set| known.insert(set.iter().copied().collect::<BTreeSet<_>>()));
     }
-
-    /// A name that is no input column may be an output column's.
-    fn group_alias(
-        &self,
-        ctx: &Ctx<'_>,
-        expr: &Expr,
-        select_list: &[(Option<&Expr>, String)],
-        typed: &[Typed],
-    ) -> Result<Option<usize>, SqlError> {
-        let Expr::Identifier(ident) = expr else {
-            return Ok(None);
-        };
-        match ctx.scope.column(&fold(ident)) {
-            Ok(None) => self.named_output(ident, select_list, typed, "GROUP BY"),
-            // It is planned as an input column, which says what is wrong with it.
-            Ok(Some(_)) | Err(_) => Ok(None),
+    let (mut exprs, mut outputs): (Vec<_>, Vec<_>) = keys.into_iter().unzip();
+    // One set of all keys is what GROUP BY is without sets.
+    let is_plain = matches!(sets.as_slice(), [only] if only.len() == exprs.len());
+    if is_plain {
+        for expr in std::mem::take(&mut exprs) {
+            if !exprs.contains(&expr) {
+                exprs.push(expr);
+            }
         }
+        outputs.clear();
+    }
+    Ok(GroupKeys {
+        exprs,
+        outputs,
+        sets: (!is_plain).then_some(sets),
+    })
+}
+
+/// A key, and the output column that it is.
+fn group_key(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    expr: &Expr,
+    select_list: &[(Option<&Expr>, String)],
+    typed: &[Typed],
+) -> Result<(HirScalar, Option<usize>), SqlError> {
+    let is_key = |e: &HirScalar| !e.has_aggregate() && !e.has_window();
+    let named = match output_at(qcx, expr, typed.len(), "GROUP BY")? {
+        // Older releases took `(1)` for a constant.
+        Some(i) if qcx.stored && !is_key(&typed[i].expr) => None,
+        Some(i) => Some(i),
+        None => group_alias(
+            qcx,
+            ctx,
+            crate::query::expr::unnested(expr),
+            select_list,
+            typed,
+        )?,
+    };
+    let key = match named {
+        Some(i) => typed[i].clone(),
+        None => plan_expr(qcx, ctx, expr)?,
+    };
+    let output = named.or_else(|| typed.iter().position(|t| t.expr == key.expr));
+    let key = qcx.coercer().concrete(key)?;
+    if key.expr.has_aggregate() {
+        let message = "aggregate functions are not allowed in GROUP BY";
+        return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(position(expr.span())));
+    }
+    if key.expr.has_window() {
+        let message = "window functions are not allowed in GROUP BY";
+        return Err(SqlError::new(SqlState::WINDOWING_ERROR, message).at(position(expr.span())));
+    }
+    check_equality(&key.ty, position(expr.span()))?;
+    Ok((key.expr, output))
+}
+
+/// A name that is no input column may be an output column's.
+fn group_alias(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    expr: &Expr,
+    select_list: &[(Option<&Expr>, String)],
+    typed: &[Typed],
+) -> Result<Option<usize>, SqlError> {
+    let Expr::Identifier(ident) = expr else {
+        return Ok(None);
+    };
+    match ctx.scope.column(&fold(ident)) {
+        Ok(None) => named_output(qcx, ident, select_list, typed, "GROUP BY"),
+        // It is planned as an input column, which says what is wrong with it.
+        Ok(Some(_)) | Err(_) => Ok(None),
     }
 }
 

@@ -4,7 +4,8 @@
 //! GROUPING() tells them apart.
 
 use crate::hir::{Hir, HirAggregate, HirScalar};
-use crate::query::{Ctx, QueryPlanner};
+use crate::query::function::function_args;
+use crate::query::{Ctx, QueryContext};
 use crate::types::cast;
 use crate::types::coerce::Typed;
 use repr::{ColumnType, Datum, RowPacker, SqlError, SqlState, SqlType};
@@ -144,33 +145,31 @@ pub(super) fn product(items: Vec<Sets>) -> Result<Sets, SqlError> {
     Ok(all)
 }
 
-impl QueryPlanner<'_> {
-    /// `GROUPING(a, b)`: which of these keys the row's set lacks, as bits.
-    pub(crate) fn grouping_call(
-        &self,
-        ctx: &Ctx<'_>,
-        args: &[FunctionArg],
-        at: usize,
-    ) -> Result<Typed, SqlError> {
-        if !ctx.aggregates {
-            let message = format!("grouping operations are not allowed in {}", ctx.clause);
-            return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
-        }
-        if args.len() > GROUPING_ARGUMENTS_MAX {
-            let message = "GROUPING must have fewer than 32 arguments";
-            return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message).at(at));
-        }
-        let args = self.function_args(ctx, args)?;
-        if !self.stored {
-            crate::query::function::refuse_outer_aggregate(&args, None, at)?;
-        }
-        ctx.aggregated.set(true);
-        let mut keys = vec![];
-        for arg in args {
-            keys.push(self.coercer().concrete(arg)?.expr);
-        }
-        Ok(Typed::new(HirScalar::Grouping(keys), SqlType::Int32).at(at))
+/// `GROUPING(a, b)`: which of these keys the row's set lacks, as bits.
+pub(crate) fn grouping_call(
+    qcx: &QueryContext<'_>,
+    ctx: &Ctx<'_>,
+    args: &[FunctionArg],
+    at: usize,
+) -> Result<Typed, SqlError> {
+    if !ctx.aggregates {
+        let message = format!("grouping operations are not allowed in {}", ctx.clause);
+        return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(at));
     }
+    if args.len() > GROUPING_ARGUMENTS_MAX {
+        let message = "GROUPING must have fewer than 32 arguments";
+        return Err(SqlError::new(SqlState::TOO_MANY_ARGUMENTS, message).at(at));
+    }
+    let args = function_args(qcx, ctx, args)?;
+    if !qcx.stored {
+        crate::query::function::refuse_outer_aggregate(&args, None, at)?;
+    }
+    ctx.aggregated.set(true);
+    let mut keys = vec![];
+    for arg in args {
+        keys.push(qcx.coercer().concrete(arg)?.expr);
+    }
+    Ok(Typed::new(HirScalar::Grouping(keys), SqlType::Int32).at(at))
 }
 
 /// The value of `GROUPING(args)` over the groups, whose first column is the number of the set; `args` are numbers of keys.

@@ -2,8 +2,11 @@
 
 use super::is_grouped;
 use crate::hir::HirScalar;
-use crate::query::{Env, QueryPlanner};
+use crate::query::function::lock_fn::check_session_has_locks;
+use crate::query::with::recursive::is_with_query;
+use crate::query::{Env, QueryContext};
 use crate::scope::{RelationName, Scope};
+use crate::session::SessionView;
 use crate::statement::{LockWait, LockedKey, LockedRows, LockedTable};
 use crate::types::coerce::Typed;
 use catalog::lock_mode::LockMode;
@@ -52,225 +55,223 @@ impl Clause {
     }
 }
 
-impl QueryPlanner<'_> {
-    /// From now on, the session locks the rows of the root query.
-    pub fn allow_locks(&self) {
-        self.locking.replace(Locking::Allowed);
-    }
+/// From now on, the session locks the rows of the root query.
+pub fn allow_locks(qcx: &QueryContext<'_>) {
+    qcx.locking.replace(Locking::Allowed);
+}
 
-    pub fn take_locked_rows(&self) -> Option<LockedRows> {
-        match self.locking.take() {
-            Locking::Planned(rows) => Some(rows),
-            Locking::Refused | Locking::Allowed | Locking::Written(_) => None,
-        }
+pub fn take_locked_rows(qcx: &QueryContext<'_>) -> Option<LockedRows> {
+    match qcx.locking.take() {
+        Locking::Planned(rows) => Some(rows),
+        Locking::Refused | Locking::Allowed | Locking::Written(_) => None,
     }
+}
 
-    /// Reads the clauses of a query before its body is planned.
-    pub(crate) fn note_locks(&self, query: &Query) -> Result<(), SqlError> {
-        let Some(first) = query.locks.first() else {
-            return Ok(());
-        };
-        let is_root = self.depth.get() == 1;
-        let allowed = is_root && matches!(*self.locking.borrow(), Locking::Allowed);
-        let kind = written_lock(first).map_or("FOR UPDATE", |written| written.kind);
-        if !allowed {
-            return Err(unsupported_feature(format!("{kind} in this place"))
+/// Reads the clauses of a query before its body is planned.
+pub(crate) fn note_locks(qcx: &QueryContext<'_>, query: &Query) -> Result<(), SqlError> {
+    let Some(first) = query.locks.first() else {
+        return Ok(());
+    };
+    let is_root = qcx.depth.get() == 1;
+    let allowed = is_root && matches!(*qcx.locking.borrow(), Locking::Allowed);
+    let kind = written_lock(first).map_or("FOR UPDATE", |written| written.kind);
+    if !allowed {
+        return Err(unsupported_feature(format!("{kind} in this place"))
                 .with_hint("Lock the rows in the main query, in a WITH query, or in the WHERE clause of UPDATE and DELETE."));
+    }
+    let mut clauses = vec![];
+    for clause in &query.locks {
+        let written = written_lock(clause).ok_or_else(|| {
+            SqlError::new(
+                SqlState::INTERNAL_ERROR,
+                "a locking clause without its kind",
+            )
+        })?;
+        let name = |ident: &&Ident| (fold(ident), position(ident.span));
+        clauses.push(Clause {
+            kind: written.kind,
+            mode: written.mode,
+            of: written.of.iter().map(name).collect(),
+            nowait: written.nowait,
+            skips: written.skips,
+        });
+    }
+    match query.body.as_ref() {
+        SetExpr::SetOperation { .. } => {
+            Err(clauses[0].is_not_allowed_with("UNION/INTERSECT/EXCEPT"))
         }
-        let mut clauses = vec![];
-        for clause in &query.locks {
-            let written = written_lock(clause).ok_or_else(|| {
-                SqlError::new(
-                    SqlState::INTERNAL_ERROR,
-                    "a locking clause without its kind",
-                )
-            })?;
-            let name = |ident: &&Ident| (fold(ident), position(ident.span));
-            clauses.push(Clause {
-                kind: written.kind,
-                mode: written.mode,
-                of: written.of.iter().map(name).collect(),
-                nowait: written.nowait,
-                skips: written.skips,
+        SetExpr::Values(_) => Err(clauses[0].cannot_be_applied_to("VALUES")),
+        _ => {
+            check_session_has_locks(qcx.session, kind)?;
+            qcx.locking.replace(Locking::Written(clauses));
+            Ok(())
+        }
+    }
+}
+
+/// The clauses of the SELECT that begins. Queries inside of it have none.
+pub(super) fn own_locks(qcx: &QueryContext<'_>) -> Vec<Clause> {
+    match qcx.locking.take() {
+        Locking::Written(clauses) => clauses,
+        other => {
+            qcx.locking.replace(other);
+            vec![]
+        }
+    }
+}
+
+/// The columns that have to follow those of the answer.
+pub(super) fn lock_rows(
+    qcx: &QueryContext<'_>,
+    clauses: &[Clause],
+    select: &Select,
+    scope: &Scope,
+    answer: &[Typed],
+    is_aggregated: bool,
+    env: Env<'_>,
+) -> Result<Vec<Typed>, SqlError> {
+    let Some(first) = clauses.first() else {
+        return Ok(vec![]);
+    };
+    let with_queries = with_queries_in(qcx, select, env);
+    let any = |f: fn(&HirScalar) -> bool| answer.iter().any(|item| f(&item.expr));
+    let is_distinct = matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_)));
+    for (found, what) in [
+        (is_distinct, "DISTINCT clause"),
+        (is_grouped(select), "GROUP BY clause"),
+        (select.having.is_some(), "HAVING clause"),
+        (is_aggregated, "aggregate functions"),
+        (any(HirScalar::has_window), "window functions"),
+        (
+            any(HirScalar::has_table_func),
+            "set-returning functions in the target list",
+        ),
+    ] {
+        if found {
+            return Err(first.is_not_allowed_with(what));
+        }
+    }
+    let mut tables: Vec<(Rc<RelationName>, LockedTable)> = vec![];
+    let mut keys = vec![];
+    for clause in clauses {
+        for relation in meant(clause, scope)? {
+            if with_queries.contains(&relation.name) {
+                match clause.of.is_empty() {
+                    true => continue,
+                    false => return Err(clause.cannot_be_applied_to("a WITH query")),
+                }
+            }
+            let Some((item, table)) = lockable(qcx.session, clause, &relation, scope)? else {
+                continue;
+            };
+            let known = tables.iter_mut().find(|(of, _)| Rc::ptr_eq(of, &relation));
+            if let Some((_, known)) = known {
+                known.mode = known.mode.max(clause.mode);
+                continue;
+            }
+            let key = key_columns(table, &relation, scope).map(|(space, columns)| {
+                let first = answer.len() + keys.len();
+                let places = (first..first + columns.len()).collect();
+                keys.extend(columns);
+                LockedKey { space, places }
             });
-        }
-        match query.body.as_ref() {
-            SetExpr::SetOperation { .. } => {
-                Err(clauses[0].is_not_allowed_with("UNION/INTERSECT/EXCEPT"))
-            }
-            SetExpr::Values(_) => Err(clauses[0].cannot_be_applied_to("VALUES")),
-            _ => {
-                self.check_locks_are_known(kind)?;
-                self.locking.replace(Locking::Written(clauses));
-                Ok(())
-            }
+            let locked = LockedTable {
+                table: item.id,
+                name: relation.name.clone(),
+                mode: clause.mode,
+                key,
+                is_alone: false,
+            };
+            tables.push((relation, locked));
         }
     }
+    let otherwise = match clauses {
+        clauses if clauses.iter().any(|c| c.nowait) => LockWait::Refuse,
+        clauses if clauses.iter().any(|c| c.skips) => LockWait::Skip,
+        _ => LockWait::Wait,
+    };
+    qcx.locking.replace(Locking::Planned(LockedRows {
+        clause: first.kind,
+        arity: answer.len(),
+        keys: keys.len(),
+        tables: tables.into_iter().map(|(_, table)| table).collect(),
+        otherwise,
+        spare: 0,
+    }));
+    let column = |c: usize| {
+        let ty = scope.columns[c].ty.ty.clone();
+        Typed::new(HirScalar::column(c), ty)
+    };
+    Ok(keys.into_iter().map(column).collect())
+}
 
-    /// The clauses of the SELECT that begins. Queries inside of it have none.
-    pub(super) fn own_locks(&self) -> Vec<Clause> {
-        match self.locking.take() {
-            Locking::Written(clauses) => clauses,
-            other => {
-                self.locking.replace(other);
-                vec![]
+/// The names of the FROM items that are WITH queries. Their rows are not locked.
+fn with_queries_in(qcx: &QueryContext<'_>, select: &Select, env: Env<'_>) -> BTreeSet<String> {
+    let trees = select.from.iter();
+    let items = trees.flat_map(|tree| {
+        let joined = tree.joins.iter().map(|join| &join.relation);
+        std::iter::once(&tree.relation).chain(joined)
+    });
+    let named = items.filter_map(|item| match item {
+        TableFactor::Table { name, alias, .. } => match name.0.as_slice() {
+            [ObjectNamePart::Identifier(name)] if is_with_query(qcx, &fold(name), env) => {
+                let name = alias.as_ref().map_or(name, |alias| &alias.name);
+                Some(fold(name))
             }
-        }
-    }
-
-    /// The columns that have to follow those of the answer.
-    pub(super) fn lock_rows(
-        &self,
-        clauses: &[Clause],
-        select: &Select,
-        scope: &Scope,
-        answer: &[Typed],
-        is_aggregated: bool,
-        env: Env<'_>,
-    ) -> Result<Vec<Typed>, SqlError> {
-        let Some(first) = clauses.first() else {
-            return Ok(vec![]);
-        };
-        let with_queries = self.with_queries_in(select, env);
-        let any = |f: fn(&HirScalar) -> bool| answer.iter().any(|item| f(&item.expr));
-        let is_distinct = matches!(select.distinct, Some(Distinct::Distinct | Distinct::On(_)));
-        for (found, what) in [
-            (is_distinct, "DISTINCT clause"),
-            (is_grouped(select), "GROUP BY clause"),
-            (select.having.is_some(), "HAVING clause"),
-            (is_aggregated, "aggregate functions"),
-            (any(HirScalar::has_window), "window functions"),
-            (
-                any(HirScalar::has_table_func),
-                "set-returning functions in the target list",
-            ),
-        ] {
-            if found {
-                return Err(first.is_not_allowed_with(what));
-            }
-        }
-        let mut tables: Vec<(Rc<RelationName>, LockedTable)> = vec![];
-        let mut keys = vec![];
-        for clause in clauses {
-            for relation in meant(clause, scope)? {
-                if with_queries.contains(&relation.name) {
-                    match clause.of.is_empty() {
-                        true => continue,
-                        false => return Err(clause.cannot_be_applied_to("a WITH query")),
-                    }
-                }
-                let Some((item, table)) = self.lockable(clause, &relation, scope)? else {
-                    continue;
-                };
-                let known = tables.iter_mut().find(|(of, _)| Rc::ptr_eq(of, &relation));
-                if let Some((_, known)) = known {
-                    known.mode = known.mode.max(clause.mode);
-                    continue;
-                }
-                let key = key_columns(table, &relation, scope).map(|(space, columns)| {
-                    let first = answer.len() + keys.len();
-                    let places = (first..first + columns.len()).collect();
-                    keys.extend(columns);
-                    LockedKey { space, places }
-                });
-                let locked = LockedTable {
-                    table: item.id,
-                    name: relation.name.clone(),
-                    mode: clause.mode,
-                    key,
-                    is_alone: false,
-                };
-                tables.push((relation, locked));
-            }
-        }
-        let otherwise = match clauses {
-            clauses if clauses.iter().any(|c| c.nowait) => LockWait::Refuse,
-            clauses if clauses.iter().any(|c| c.skips) => LockWait::Skip,
-            _ => LockWait::Wait,
-        };
-        self.locking.replace(Locking::Planned(LockedRows {
-            clause: first.kind,
-            arity: answer.len(),
-            keys: keys.len(),
-            tables: tables.into_iter().map(|(_, table)| table).collect(),
-            otherwise,
-            spare: 0,
-        }));
-        let column = |c: usize| {
-            let ty = scope.columns[c].ty.ty.clone();
-            Typed::new(HirScalar::column(c), ty)
-        };
-        Ok(keys.into_iter().map(column).collect())
-    }
-
-    /// The names of the FROM items that are WITH queries. Their rows are not locked.
-    fn with_queries_in(&self, select: &Select, env: Env<'_>) -> BTreeSet<String> {
-        let trees = select.from.iter();
-        let items = trees.flat_map(|tree| {
-            let joined = tree.joins.iter().map(|join| &join.relation);
-            std::iter::once(&tree.relation).chain(joined)
-        });
-        let named = items.filter_map(|item| match item {
-            TableFactor::Table { name, alias, .. } => match name.0.as_slice() {
-                [ObjectNamePart::Identifier(name)] if self.is_with_query(&fold(name), env) => {
-                    let name = alias.as_ref().map_or(name, |alias| &alias.name);
-                    Some(fold(name))
-                }
-                _ => None,
-            },
             _ => None,
-        });
-        named.collect()
-    }
+        },
+        _ => None,
+    });
+    named.collect()
+}
 
-    /// The table whose rows are locked for a FROM item; `None` if PostgreSQL locks nothing for it.
-    fn lockable(
-        &self,
-        clause: &Clause,
-        relation: &Rc<RelationName>,
-        scope: &Scope,
-    ) -> Result<Option<(&Arc<Item>, &Table)>, SqlError> {
-        let mut columns = scope.columns.iter();
-        let column = columns.find(|c| c.relation.as_ref().is_some_and(|r| Rc::ptr_eq(r, relation)));
-        if column.is_some_and(|column| column.is_function_result) {
-            return match clause.of.is_empty() {
-                true => Ok(None),
-                false => Err(clause.cannot_be_applied_to("a function")),
-            };
-        }
-        let mut tables = scope.tables.iter();
-        let table = tables.find(|(r, _)| Rc::ptr_eq(r, relation));
-        let item = table.and_then(|(_, id)| self.session.catalog.item(*id));
-        let Some(item) = item else {
-            let origin = column.and_then(|column| column.origin);
-            return match origin.is_some_and(|origin| origin.relation.is_system()) {
-                true => Ok(None),
-                false => Err(unsupported_feature(format!(
-                    "{} of a view, a subquery or a WITH query",
-                    clause.kind
-                ))
-                .with_hint("Name the tables whose rows are to be locked: OF table.")),
-            };
+/// The table whose rows are locked for a FROM item; `None` if PostgreSQL locks nothing for it.
+fn lockable<'s>(
+    session: &'s SessionView<'_>,
+    clause: &Clause,
+    relation: &Rc<RelationName>,
+    scope: &Scope,
+) -> Result<Option<(&'s Arc<Item>, &'s Table)>, SqlError> {
+    let mut columns = scope.columns.iter();
+    let column = columns.find(|c| c.relation.as_ref().is_some_and(|r| Rc::ptr_eq(r, relation)));
+    if column.is_some_and(|column| column.is_function_result) {
+        return match clause.of.is_empty() {
+            true => Ok(None),
+            false => Err(clause.cannot_be_applied_to("a function")),
         };
-        if scope.witness(relation).is_some() {
-            return Err(clause.cannot_be_applied_to("the nullable side of an outer join"));
-        }
-        let what = match &item.kind {
-            // Its source would have to wait, with all its tables.
-            ItemKind::Table(_) if self.session.catalog.rules.upstream_of(item.id).is_some() => {
-                "a source's table"
-            }
-            ItemKind::Table(table) => return Ok(Some((item, table))),
-            ItemKind::MaterializedView(_) => "materialized view",
-            ItemKind::Source(_) => "source",
-            ItemKind::Sink(_) => "sink",
-            ItemKind::Sequence(_) => "sequence",
-            ItemKind::View(_) => "view",
-            ItemKind::Index(_) => "index",
-        };
-        let message = format!("cannot lock rows in {what} \"{}\"", item.name);
-        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
     }
+    let mut tables = scope.tables.iter();
+    let table = tables.find(|(r, _)| Rc::ptr_eq(r, relation));
+    let item = table.and_then(|(_, id)| session.catalog.item(*id));
+    let Some(item) = item else {
+        let origin = column.and_then(|column| column.origin);
+        return match origin.is_some_and(|origin| origin.relation.is_system()) {
+            true => Ok(None),
+            false => Err(unsupported_feature(format!(
+                "{} of a view, a subquery or a WITH query",
+                clause.kind
+            ))
+            .with_hint("Name the tables whose rows are to be locked: OF table.")),
+        };
+    };
+    if scope.witness(relation).is_some() {
+        return Err(clause.cannot_be_applied_to("the nullable side of an outer join"));
+    }
+    let what = match &item.kind {
+        // Its source would have to wait, with all its tables.
+        ItemKind::Table(_) if session.catalog.rules.upstream_of(item.id).is_some() => {
+            "a source's table"
+        }
+        ItemKind::Table(table) => return Ok(Some((item, table))),
+        ItemKind::MaterializedView(_) => "materialized view",
+        ItemKind::Source(_) => "source",
+        ItemKind::Sink(_) => "sink",
+        ItemKind::Sequence(_) => "sequence",
+        ItemKind::View(_) => "view",
+        ItemKind::Index(_) => "index",
+    };
+    let message = format!("cannot lock rows in {what} \"{}\"", item.name);
+    Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
 }
 
 /// The FROM items that a clause means.

@@ -4,7 +4,7 @@
 //! is called for each of its rows (PostgreSQL 15, 38.5.9).
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
-use crate::query::{Ctx, PlannedQuery, QueryPlanner};
+use crate::query::{Ctx, PlannedQuery, QueryContext, rows_of};
 use crate::scope::Scope;
 use crate::types::coerce::Typed;
 use crate::types::scale;
@@ -165,59 +165,55 @@ fn in_step(input: Hir, calls: Vec<HirScalar>, columns: &mut Vec<ColumnType>) -> 
     }
 }
 
-impl QueryPlanner<'_> {
-    /// The relation of a VALUES list of one row with set-returning functions; `columns` has one expression for each column.
-    pub(crate) fn rows_of_functions(
-        &self,
-        columns: Vec<Vec<HirScalar>>,
-        types: Vec<SqlType>,
-    ) -> Result<(Hir, Scope), SqlError> {
-        let nulls = types.iter().map(|ty| vec![HirScalar::null(ty.clone())]);
-        let (_, scope) = self.rows_of(nulls.collect(), types, 1)?;
-        let mut exprs: Vec<HirScalar> = columns.into_iter().flatten().collect();
-        let mut places: Vec<&mut HirScalar> = exprs.iter_mut().collect();
-        let (hir, added) = expand(Hir::unit(), vec![], &mut places);
-        let outputs = (added.len()..added.len() + exprs.len()).collect();
-        Ok((hir.map(exprs).project(outputs), scope))
-    }
+/// The relation of a VALUES list of one row with set-returning functions; `columns` has one expression for each column.
+pub(crate) fn rows_of_functions(
+    columns: Vec<Vec<HirScalar>>,
+    types: Vec<SqlType>,
+) -> Result<(Hir, Scope), SqlError> {
+    let nulls = types.iter().map(|ty| vec![HirScalar::null(ty.clone())]);
+    let (_, scope) = rows_of(nulls.collect(), types, 1)?;
+    let mut exprs: Vec<HirScalar> = columns.into_iter().flatten().collect();
+    let mut places: Vec<&mut HirScalar> = exprs.iter_mut().collect();
+    let (hir, added) = expand(Hir::unit(), vec![], &mut places);
+    let outputs = (added.len()..added.len() + exprs.len()).collect();
+    Ok((hir.map(exprs).project(outputs), scope))
+}
 
-    /// Whether one was called, even where it may not be.
-    pub(crate) fn calls_table_function(&self) -> bool {
-        self.last_table_function.get() != 0
-    }
+/// Whether one was called, even where it may not be.
+pub(crate) fn calls_table_function(qcx: &QueryContext<'_>) -> bool {
+    qcx.last_table_function.get() != 0
+}
 
-    /// Why a set-returning function cannot stand in this clause.
-    pub(crate) fn no_table_function(&self, ctx: &Ctx<'_>, at: usize) -> SqlError {
-        let message = match ctx.clause {
-            "FROM" => "set-returning functions must appear at top level of FROM".to_owned(),
-            "JOIN/ON" => "set-returning functions are not allowed in JOIN conditions".to_owned(),
-            crate::query::function::ARGUMENT => {
-                let message =
-                    "aggregate function calls cannot contain set-returning function calls";
-                return SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                    .at(at)
-                    .with_hint(HINT);
-            }
-            clause => format!("set-returning functions are not allowed in {clause}"),
-        };
-        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at)
-    }
+/// Why a set-returning function cannot stand in this clause.
+pub(crate) fn no_table_function(ctx: &Ctx<'_>, at: usize) -> SqlError {
+    let message = match ctx.clause {
+        "FROM" => "set-returning functions must appear at top level of FROM".to_owned(),
+        "JOIN/ON" => "set-returning functions are not allowed in JOIN conditions".to_owned(),
+        crate::query::function::ARGUMENT => {
+            let message = "aggregate function calls cannot contain set-returning function calls";
+            return SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .at(at)
+                .with_hint(HINT);
+        }
+        clause => format!("set-returning functions are not allowed in {clause}"),
+    };
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at)
+}
 
-    /// Refuses set-returning functions in what is not evaluated for every row: the branches of a CASE, the arguments of COALESCE.
-    pub(crate) fn refuse_table_functions<'e>(
-        &self,
-        mut exprs: impl Iterator<Item = &'e HirScalar>,
-        place: &str,
-    ) -> Result<(), SqlError> {
-        match exprs.any(HirScalar::has_table_func) {
-            false => Ok(()),
-            true => {
-                let message = format!("set-returning functions are not allowed in {place}");
-                let at = self.last_table_function.get();
-                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                    .at(at)
-                    .with_hint(HINT))
-            }
+/// Refuses set-returning functions in what is not evaluated for every row: the branches of a CASE, the arguments of COALESCE.
+pub(crate) fn refuse_table_functions<'e>(
+    qcx: &QueryContext<'_>,
+    mut exprs: impl Iterator<Item = &'e HirScalar>,
+    place: &str,
+) -> Result<(), SqlError> {
+    match exprs.any(HirScalar::has_table_func) {
+        false => Ok(()),
+        true => {
+            let message = format!("set-returning functions are not allowed in {place}");
+            let at = qcx.last_table_function.get();
+            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .at(at)
+                .with_hint(HINT))
         }
     }
 }

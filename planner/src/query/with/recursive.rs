@@ -5,8 +5,13 @@
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::query::from::cte_scope;
+use crate::query::order::input::as_source;
 use crate::query::order::recursion_order::{self, OrderDemand};
-use crate::query::{Cte, CteRows, Env, PlannedQuery, QueryPlanner};
+use crate::query::set_operation::{align, set_operation};
+use crate::query::{
+    self, Cte, CteRows, Env, PlannedQuery, QueryContext, concrete_outputs, plan_query, query_body,
+    set_expr,
+};
 use crate::scope::Scope;
 use repr::{SqlError, SqlState, SqlType};
 use std::cell::RefCell;
@@ -145,304 +150,303 @@ pub(crate) fn mentions(query: &Query, name: &str) -> bool {
     !is_simple || text.split(|c| !is_inside(c)).any(|word| word == name)
 }
 
-impl QueryPlanner<'_> {
-    pub(crate) fn fresh_cte(&self) -> u64 {
-        let id = self.next_cte.get();
-        self.next_cte.set(id + 1);
-        id
-    }
+pub(crate) fn fresh_cte(qcx: &QueryContext<'_>) -> u64 {
+    let id = qcx.next_cte.get();
+    qcx.next_cte.set(id + 1);
+    id
+}
 
-    /// A WITH query to be read by others, with its binding if it has one.
-    pub(crate) fn bound(
-        &self,
-        value: Hir,
-        scope: Scope,
-        env: Env<'_>,
-    ) -> (Planned, Option<(u64, Hir)>) {
-        if value.is_correlated() {
-            let depth = depth(env);
-            let hir = Rows::Copied { hir: value, depth };
-            return (Planned { hir, scope }, None);
-        }
-        let id = self.fresh_cte();
-        let hir = Rows::Bound(id);
-        (Planned { hir, scope }, Some((id, value)))
+/// A WITH query to be read by others, with its binding if it has one.
+pub(crate) fn bound(
+    qcx: &QueryContext<'_>,
+    value: Hir,
+    scope: Scope,
+    env: Env<'_>,
+) -> (Planned, Option<(u64, Hir)>) {
+    if value.is_correlated() {
+        let depth = depth(env);
+        let hir = Rows::Copied { hir: value, depth };
+        return (Planned { hir, scope }, None);
     }
+    let id = fresh_cte(qcx);
+    let hir = Rows::Bound(id);
+    (Planned { hir, scope }, Some((id, value)))
+}
 
-    /// Whether a name means a WITH query.
-    pub(crate) fn is_with_query(&self, name: &str, env: Env<'_>) -> bool {
-        let mut ctes = std::iter::successors(env.ctes, |cte| cte.next);
-        let is_inside = ctes.any(|cte| match &cte.rows {
-            CteRows::Planned(_) => cte.name == name,
-            CteRows::Group(group) => group.items.iter().any(|(n, _)| n == name),
-        });
-        is_inside || self.statement.is_some_and(|ctes| ctes.has(name))
-    }
+/// Whether a name means a WITH query.
+pub(crate) fn is_with_query(qcx: &QueryContext<'_>, name: &str, env: Env<'_>) -> bool {
+    let mut ctes = std::iter::successors(env.ctes, |cte| cte.next);
+    let is_inside = ctes.any(|cte| match &cte.rows {
+        CteRows::Planned(_) => cte.name == name,
+        CteRows::Group(group) => group.items.iter().any(|(n, _)| n == name),
+    });
+    is_inside || qcx.statement.is_some_and(|ctes| ctes.has(name))
+}
 
-    /// The WITH query of this name, if there is one in scope.
-    pub(crate) fn with_query(
-        &self,
-        name: &str,
-        at: usize,
-        env: Env<'_>,
-    ) -> Result<Option<(Hir, Scope)>, SqlError> {
-        let mut next = env.ctes;
-        while let Some(cte) = next {
-            match &cte.rows {
-                CteRows::Planned(planned) if cte.name == name => {
-                    return Ok(Some(planned.read(env)));
-                }
-                CteRows::Planned(_) => {}
-                CteRows::Group(group) => {
-                    if let Some(i) = group.items.iter().position(|(n, _)| n == name) {
-                        return self.member(cte, group, i, at, env).map(Some);
-                    }
+/// The WITH query of this name, if there is one in scope.
+pub(crate) fn with_query(
+    qcx: &QueryContext<'_>,
+    name: &str,
+    at: usize,
+    env: Env<'_>,
+) -> Result<Option<(Hir, Scope)>, SqlError> {
+    let mut next = env.ctes;
+    while let Some(cte) = next {
+        match &cte.rows {
+            CteRows::Planned(planned) if cte.name == name => {
+                return Ok(Some(planned.read(env)));
+            }
+            CteRows::Planned(_) => {}
+            CteRows::Group(group) => {
+                if let Some(i) = group.items.iter().position(|(n, _)| n == name) {
+                    return member(qcx, cte, group, i, at, env).map(Some);
                 }
             }
-            next = cte.next;
         }
-        Ok(None)
+        next = cte.next;
     }
+    Ok(None)
+}
 
-    pub(crate) fn with_recursive(
-        &self,
-        ctes: &[sql::Cte],
-        query: &Query,
-        env: Env<'_>,
-        in_order: bool,
-    ) -> Result<PlannedQuery, SqlError> {
-        let walked: Vec<sql::Cte>;
-        let mut ctes = ctes;
-        if ctes.iter().any(|cte| cte.from.is_some()) {
-            let with_columns = ctes.iter().map(super::search_cycle::with_columns);
-            walked = with_columns.collect::<Result<_, _>>()?;
-            ctes = &walked;
-        }
-        let mut names = BTreeSet::new();
-        for cte in ctes {
-            let name = fold(&cte.alias.name);
-            if !names.insert(name.clone()) {
-                let message = format!("WITH query name \"{name}\" specified more than once");
-                let at = position(cte.alias.name.span);
-                return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, message).at(at));
-            }
-        }
-        let group = Group {
-            env,
-            items: ctes.iter().map(|c| (fold(&c.alias.name), c)).collect(),
-            states: RefCell::new(ctes.iter().map(|_| State::Waiting).collect()),
-            planning: RefCell::default(),
-            bound: RefCell::default(),
-            demand: OrderDemand::of(query, in_order),
-        };
-        let cte = Cte {
-            name: String::new(),
-            rows: CteRows::Group(Box::new(group)),
-            next: env.ctes,
-        };
-        let inner = Env {
-            ctes: Some(&cte),
-            ..env
-        };
-        let CteRows::Group(group) = &cte.rows else {
-            return Err(SqlError::too_complex());
-        };
-        for i in 0..ctes.len() {
-            if matches!(group.states.borrow()[i], State::Waiting) {
-                self.plan_member(&cte, group, i)?;
-            }
-        }
-        let planned = self.query_body(query, inner, in_order)?;
-        Ok(with_bindings(planned, group.bound.take()))
+pub(crate) fn with_recursive(
+    qcx: &QueryContext<'_>,
+    ctes: &[sql::Cte],
+    query: &Query,
+    env: Env<'_>,
+    in_order: bool,
+) -> Result<PlannedQuery, SqlError> {
+    let walked: Vec<sql::Cte>;
+    let mut ctes = ctes;
+    if ctes.iter().any(|cte| cte.from.is_some()) {
+        let with_columns = ctes.iter().map(super::search_cycle::with_columns);
+        walked = with_columns.collect::<Result<_, _>>()?;
+        ctes = &walked;
     }
-
-    /// What the name of a query of the group means.
-    fn member<'e>(
-        &self,
-        cte: &'e Cte<'e>,
-        group: &Group<'e>,
-        i: usize,
-        at: usize,
-        env: Env<'_>,
-    ) -> Result<(Hir, Scope), SqlError> {
+    let mut names = BTreeSet::new();
+    for cte in ctes {
+        let name = fold(&cte.alias.name);
+        if !names.insert(name.clone()) {
+            let message = format!("WITH query name \"{name}\" specified more than once");
+            let at = position(cte.alias.name.span);
+            return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, message).at(at));
+        }
+    }
+    let group = Group {
+        env,
+        items: ctes.iter().map(|c| (fold(&c.alias.name), c)).collect(),
+        states: RefCell::new(ctes.iter().map(|_| State::Waiting).collect()),
+        planning: RefCell::default(),
+        bound: RefCell::default(),
+        demand: OrderDemand::of(query, in_order),
+    };
+    let cte = Cte {
+        name: String::new(),
+        rows: CteRows::Group(Box::new(group)),
+        next: env.ctes,
+    };
+    let inner = Env {
+        ctes: Some(&cte),
+        ..env
+    };
+    let CteRows::Group(group) = &cte.rows else {
+        return Err(SqlError::too_complex());
+    };
+    for i in 0..ctes.len() {
         if matches!(group.states.borrow()[i], State::Waiting) {
-            self.plan_member(cte, group, i)?;
-        }
-        let name = &group.items[i].0;
-        // One that it names names it: the two need each other.
-        let planning = group.planning.borrow();
-        if planning.contains(&i) && planning.last() != Some(&i) {
-            let message = "mutual recursion between WITH items is not implemented";
-            let at = position(group.items[i].1.alias.name.span);
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-        }
-        match &mut group.states.borrow_mut()[i] {
-            State::Waiting => Err(SqlError::too_complex()),
-            State::Planned(planned) => Ok(planned.read(env)),
-            State::Planning(Part::Refused(error)) => Err(error.clone().at(at)),
-            State::Planning(Part::Step { id, scope, named }) => {
-                if named.replace(at).is_some() {
-                    return Err(refused(name, "must not appear more than once").at(at));
-                }
-                if is_in_expression(env, group.env) {
-                    return Err(refused(name, "must not appear within a subquery").at(at));
-                }
-                let hir = Hir::Working {
-                    id: *id,
-                    types: scope.types(),
-                    params: vec![],
-                };
-                Ok((hir, scope.clone()))
-            }
+            plan_member(qcx, &cte, group, i)?;
         }
     }
+    let planned = query_body(qcx, query, inner, in_order)?;
+    Ok(with_bindings(planned, group.bound.take()))
+}
 
-    fn plan_member<'e>(
-        &self,
-        cte: &'e Cte<'e>,
-        group: &Group<'e>,
-        i: usize,
-    ) -> Result<(), SqlError> {
-        let (name, item) = &group.items[i];
-        let env = Env {
-            ctes: Some(cte),
-            ..group.env
-        };
-        group.planning.borrow_mut().push(i);
-        let set = |state| group.states.borrow_mut()[i] = state;
-        let relation = match terms(name, &item.query) {
-            Ok((left, right, distinct)) if mentions(&item.query, name) => {
-                let why = "must not appear within its non-recursive term";
-                set(State::Planning(Part::Refused(refused(name, why))));
-                let base = self.set_expr(left, env)?;
-                let (hir, scope) = self.concrete_relation(base)?;
-                let base = (hir, cte_scope(scope, &item.alias)?);
-                let id = self.fresh_cte();
-                let mut scope = base.1.clone();
-                for column in &mut scope.columns {
-                    (column.scale, column.origin) = (None, None);
-                    column.ty.nullable = true;
-                }
-                scope.determined.clear();
-                scope.is_working = true;
-                set(State::Planning(Part::Step {
-                    id,
-                    scope,
-                    named: None,
-                }));
-                let step = self.set_expr(right, env)?;
-                let named = match &group.states.borrow()[i] {
-                    State::Planning(Part::Step { named, .. }) => *named,
-                    State::Planning(Part::Refused(_)) | State::Waiting | State::Planned(_) => None,
-                };
-                let places = (left, right);
-                match named {
-                    Some(at) => {
-                        check_outer_joins(name, &step.0, id).map_err(|e| e.at(at))?;
-                        let found = self.recursion(name, id, base, step, places, distinct)?;
-                        recursion_order::in_order(found, group.demand)
-                    }
-                    None => {
-                        self.set_operation((SetOperator::Union, !distinct), base, step, places)?
-                    }
-                }
-            }
-            terms => {
-                let error = terms.err().unwrap_or_else(SqlError::too_complex);
-                let error = error.at(position(item.alias.name.span));
-                set(State::Planning(Part::Refused(error)));
-                let planned = self.query(&item.query, env, false)?;
-                let planned = self.concrete_outputs(planned)?;
-                let (hir, scope) = self.as_source(planned)?;
-                (hir, cte_scope(scope, &item.alias)?)
-            }
-        };
-        let (hir, scope) = relation;
-        let (planned, bound) = self.bound(hir, scope, group.env);
-        group.bound.borrow_mut().extend(bound);
-        set(State::Planned(planned));
-        group.planning.borrow_mut().pop();
-        Ok(())
+/// What the name of a query of the group means.
+fn member<'e>(
+    qcx: &QueryContext<'_>,
+    cte: &'e Cte<'e>,
+    group: &Group<'e>,
+    i: usize,
+    at: usize,
+    env: Env<'_>,
+) -> Result<(Hir, Scope), SqlError> {
+    if matches!(group.states.borrow()[i], State::Waiting) {
+        plan_member(qcx, cte, group, i)?;
     }
-
-    /// Columns of unknown type become text.
-    fn concrete_relation(&self, (hir, mut scope): (Hir, Scope)) -> Result<(Hir, Scope), SqlError> {
-        let columns = scope.columns.iter().enumerate();
-        let unknown = columns.filter(|(_, c)| c.ty.ty == SqlType::Unknown);
-        let unknown: Vec<usize> = unknown.map(|(i, _)| i).collect();
-        if unknown.is_empty() {
-            return Ok((hir, scope));
-        }
-        for column in &unknown {
-            scope.columns[*column].ty.ty = SqlType::Text;
-        }
-        Ok((self.retype(hir, &unknown, &SqlType::Text)?, scope))
+    let name = &group.items[i].0;
+    // One that it names names it: the two need each other.
+    let planning = group.planning.borrow();
+    if planning.contains(&i) && planning.last() != Some(&i) {
+        let message = "mutual recursion between WITH items is not implemented";
+        let at = position(group.items[i].1.alias.name.span);
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
     }
+    match &mut group.states.borrow_mut()[i] {
+        State::Waiting => Err(SqlError::too_complex()),
+        State::Planned(planned) => Ok(planned.read(env)),
+        State::Planning(Part::Refused(error)) => Err(error.clone().at(at)),
+        State::Planning(Part::Step { id, scope, named }) => {
+            if named.replace(at).is_some() {
+                return Err(refused(name, "must not appear more than once").at(at));
+            }
+            if is_in_expression(env, group.env) {
+                return Err(refused(name, "must not appear within a subquery").at(at));
+            }
+            let hir = Hir::Working {
+                id: *id,
+                types: scope.types(),
+                params: vec![],
+            };
+            Ok((hir, scope.clone()))
+        }
+    }
+}
 
-    /// The query of a base and a step that reads the rows found last as `id`.
-    fn recursion(
-        &self,
-        name: &str,
-        id: u64,
-        base: (Hir, Scope),
-        step: (Hir, Scope),
-        places: (&SetExpr, &SetExpr),
-        distinct: bool,
-    ) -> Result<(Hir, Scope), SqlError> {
-        let before: Vec<SqlType> = base.1.columns.iter().map(|c| c.ty.ty.clone()).collect();
-        let ((base, mut scope), (mut step, _)) = self.align(base, step, "UNION", places)?;
-        for (i, (ty, column)) in before.iter().zip(&scope.columns).enumerate() {
-            if *ty != column.ty.ty {
-                let message = format!(
-                    "recursive query \"{name}\" column {} has type {} in non-recursive term but type {} overall",
-                    i + 1,
-                    ty.pg_name(),
-                    column.ty.ty.pg_name()
-                );
-                let at = crate::query::set_operation::item_position(places.0, i);
-                let hint = "Cast the output of the non-recursive term to the correct type.";
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                    .at(at)
-                    .with_hint(hint));
+fn plan_member<'e>(
+    qcx: &QueryContext<'_>,
+    cte: &'e Cte<'e>,
+    group: &Group<'e>,
+    i: usize,
+) -> Result<(), SqlError> {
+    let (name, item) = &group.items[i];
+    let env = Env {
+        ctes: Some(cte),
+        ..group.env
+    };
+    group.planning.borrow_mut().push(i);
+    let set = |state| group.states.borrow_mut()[i] = state;
+    let relation = match terms(name, &item.query) {
+        Ok((left, right, distinct)) if mentions(&item.query, name) => {
+            let why = "must not appear within its non-recursive term";
+            set(State::Planning(Part::Refused(refused(name, why))));
+            let base = set_expr(qcx, left, env)?;
+            let (hir, scope) = concrete_relation(qcx, base)?;
+            let base = (hir, cte_scope(scope, &item.alias)?);
+            let id = fresh_cte(qcx);
+            let mut scope = base.1.clone();
+            for column in &mut scope.columns {
+                (column.scale, column.origin) = (None, None);
+                column.ty.nullable = true;
+            }
+            scope.determined.clear();
+            scope.is_working = true;
+            set(State::Planning(Part::Step {
+                id,
+                scope,
+                named: None,
+            }));
+            let step = set_expr(qcx, right, env)?;
+            let named = match &group.states.borrow()[i] {
+                State::Planning(Part::Step { named, .. }) => *named,
+                State::Planning(Part::Refused(_)) | State::Waiting | State::Planned(_) => None,
+            };
+            let places = (left, right);
+            match named {
+                Some(at) => {
+                    check_outer_joins(name, &step.0, id).map_err(|e| e.at(at))?;
+                    let found = recursion(qcx, name, id, base, step, places, distinct)?;
+                    recursion_order::in_order(found, group.demand)
+                }
+                None => set_operation(qcx, (SetOperator::Union, !distinct), base, step, places)?,
             }
         }
-        if distinct {
-            crate::query::set_operation::check_rows(&before, places.0)?;
+        terms => {
+            let error = terms.err().unwrap_or_else(SqlError::too_complex);
+            let error = error.at(position(item.alias.name.span));
+            set(State::Planning(Part::Refused(error)));
+            let planned = plan_query(qcx, &item.query, env, false)?;
+            let planned = concrete_outputs(qcx, planned)?;
+            let (hir, scope) = as_source(planned)?;
+            (hir, cte_scope(scope, &item.alias)?)
         }
-        for column in &mut scope.columns {
-            (column.scale, column.origin) = (None, None);
-            column.ty.nullable = true;
+    };
+    let (hir, scope) = relation;
+    let (planned, bound) = bound(qcx, hir, scope, group.env);
+    group.bound.borrow_mut().extend(bound);
+    set(State::Planned(planned));
+    group.planning.borrow_mut().pop();
+    Ok(())
+}
+
+/// Columns of unknown type become text.
+fn concrete_relation(
+    qcx: &QueryContext<'_>,
+    (hir, mut scope): (Hir, Scope),
+) -> Result<(Hir, Scope), SqlError> {
+    let columns = scope.columns.iter().enumerate();
+    let unknown = columns.filter(|(_, c)| c.ty.ty == SqlType::Unknown);
+    let unknown: Vec<usize> = unknown.map(|(i, _)| i).collect();
+    if unknown.is_empty() {
+        return Ok((hir, scope));
+    }
+    for column in &unknown {
+        scope.columns[*column].ty.ty = SqlType::Text;
+    }
+    Ok((query::retype(qcx, hir, &unknown, &SqlType::Text)?, scope))
+}
+
+/// The query of a base and a step that reads the rows found last as `id`.
+fn recursion(
+    qcx: &QueryContext<'_>,
+    name: &str,
+    id: u64,
+    base: (Hir, Scope),
+    step: (Hir, Scope),
+    places: (&SetExpr, &SetExpr),
+    distinct: bool,
+) -> Result<(Hir, Scope), SqlError> {
+    let before: Vec<SqlType> = base.1.columns.iter().map(|c| c.ty.ty.clone()).collect();
+    let ((base, mut scope), (mut step, _)) = align(qcx, base, step, "UNION", places)?;
+    for (i, (ty, column)) in before.iter().zip(&scope.columns).enumerate() {
+        if *ty != column.ty.ty {
+            let message = format!(
+                "recursive query \"{name}\" column {} has type {} in non-recursive term but type {} overall",
+                i + 1,
+                ty.pg_name(),
+                column.ty.ty.pg_name()
+            );
+            let at = crate::query::set_operation::item_position(places.0, i);
+            let hint = "Cast the output of the non-recursive term to the correct type.";
+            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                .at(at)
+                .with_hint(hint));
         }
-        scope.determined.clear();
-        // Its own rows are read for the same enclosing rows as everything else in it.
-        let mut params = base.outer_columns();
-        params.extend(step.outer_columns());
-        let read_from = |depth: usize| {
-            let deeper = params.iter().map(|c| ColumnRef {
-                level: c.level + depth,
-                index: c.index,
-            });
-            deeper.map(HirScalar::Column).collect::<Vec<_>>()
-        };
-        step.visit_mut(0, &mut |hir, depth| {
-            if let Hir::Working {
-                id: read, params, ..
-            } = hir
-                && *read == id
-            {
-                *params = read_from(depth);
-            }
+    }
+    if distinct {
+        crate::query::set_operation::check_rows(&before, places.0)?;
+    }
+    for column in &mut scope.columns {
+        (column.scale, column.origin) = (None, None);
+        column.ty.nullable = true;
+    }
+    scope.determined.clear();
+    // Its own rows are read for the same enclosing rows as everything else in it.
+    let mut params = base.outer_columns();
+    params.extend(step.outer_columns());
+    let read_from = |depth: usize| {
+        let deeper = params.iter().map(|c| ColumnRef {
+            level: c.level + depth,
+            index: c.index,
         });
-        let hir = Hir::Recursive {
-            id,
-            base: Box::new(base),
-            step: Box::new(step),
-            distinct,
-            types: scope.types(),
-            params: read_from(0),
-        };
-        Ok((hir, scope))
-    }
+        deeper.map(HirScalar::Column).collect::<Vec<_>>()
+    };
+    step.visit_mut(0, &mut |hir, depth| {
+        if let Hir::Working {
+            id: read, params, ..
+        } = hir
+            && *read == id
+        {
+            *params = read_from(depth);
+        }
+    });
+    let hir = Hir::Recursive {
+        id,
+        base: Box::new(base),
+        step: Box::new(step),
+        distinct,
+        types: scope.types(),
+        params: read_from(0),
+    };
+    Ok((hir, scope))
 }
 
 impl Planned {

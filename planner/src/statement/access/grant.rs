@@ -2,7 +2,11 @@
 
 use super::role::RolePlan;
 use crate::names::Relation;
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::access::owned::{drop_owned, reassign_owned};
+use crate::statement::ddl::alter::owner::{owner_named, role_named};
+use crate::statement::ddl::comment;
+use crate::statement::ddl::types::named_type;
 use crate::statement::rights::name_of;
 use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges, add, usual_for_new};
 use catalog::{Item, Subject};
@@ -34,239 +38,246 @@ impl Object {
 /// Who has a privilege from whom.
 type Parties = (Option<RoleId>, RoleId);
 
-impl StatementPlanner<'_> {
-    pub(super) fn grant_statement(&self, statement: &GrantStatement) -> Result<RolePlan, SqlError> {
-        match statement {
-            GrantStatement::Objects { terms, on } => self.grant_on_objects(terms, on),
-            GrantStatement::Defaults {
-                terms,
-                creators,
-                schemas,
-                kind,
-            } => self.default_privileges(terms, creators, schemas, *kind),
-            GrantStatement::Reassign { from, to } => self.reassign_owned(from, to),
-            GrantStatement::DropOwned { by, cascade } => self.drop_owned(by, *cascade),
-        }
+pub(super) fn grant_statement(
+    session: &SessionView<'_>,
+    statement: &GrantStatement,
+) -> Result<RolePlan, SqlError> {
+    match statement {
+        GrantStatement::Objects { terms, on } => grant_on_objects(session, terms, on),
+        GrantStatement::Defaults {
+            terms,
+            creators,
+            schemas,
+            kind,
+        } => default_privileges(session, terms, creators, schemas, *kind),
+        GrantStatement::Reassign { from, to } => reassign_owned(session, from, to),
+        GrantStatement::DropOwned { by, cascade } => drop_owned(session, by, *cascade),
     }
+}
 
-    fn receivers(&self, terms: &GrantTerms) -> Result<Vec<Option<RoleId>>, SqlError> {
-        let roles = terms.roles.iter().map(|role| match role {
-            Some(role) => self.role_named(role).map(Some),
-            None => Ok(None),
-        });
-        let roles: Vec<Option<RoleId>> = roles.collect::<Result<_, _>>()?;
-        match terms.with_option && roles.contains(&None) {
-            true => Err(SqlError::new(
-                SqlState::INVALID_GRANT_OPERATION,
-                "grant options can only be granted to roles",
-            )),
-            false => Ok(roles),
-        }
+fn receivers(
+    session: &SessionView<'_>,
+    terms: &GrantTerms,
+) -> Result<Vec<Option<RoleId>>, SqlError> {
+    let roles = terms.roles.iter().map(|role| match role {
+        Some(role) => role_named(session, role).map(Some),
+        None => Ok(None),
+    });
+    let roles: Vec<Option<RoleId>> = roles.collect::<Result<_, _>>()?;
+    match terms.with_option && roles.contains(&None) {
+        true => Err(SqlError::new(
+            SqlState::INVALID_GRANT_OPERATION,
+            "grant options can only be granted to roles",
+        )),
+        false => Ok(roles),
     }
+}
 
-    fn grant_on_objects(&self, terms: &GrantTerms, on: &GrantedOn) -> Result<RolePlan, SqlError> {
-        let catalog = self.session.catalog;
-        let mut plan = RolePlan::of_members(if terms.revokes { "REVOKE" } else { "GRANT" });
-        let roles = self.receivers(terms)?;
-        for on in self.granted_objects(on)? {
-            let what = Object::of(name_of(catalog, &on));
-            let all = catalog.privileges_on(&on);
-            let wanted = wanted(terms, all, &what.kind)?;
-            let mut grants = catalog.grants_on(&on);
-            let (by, may) = self.grantor(on, &grants, all)?;
-            let given = wanted.both(may);
-            let Object { full, name, .. } = &what;
-            let rights = catalog.rights_of(self.session.role()?.id);
-            if given.is_empty() && !catalog.permits_any(&rights, &on, all) {
-                let message = format!("permission denied for {full}");
-                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-            }
-            if given.is_empty() || given != wanted && !terms.privileges.is_empty() {
-                let (code, done) = match terms.revokes {
-                    true => (SqlState::PRIVILEGE_NOT_REVOKED, "revoked"),
-                    false => (SqlState::PRIVILEGE_NOT_GRANTED, "granted"),
-                };
-                let some = if given.is_empty() { "no" } else { "not all" };
-                let message = format!("{some} privileges were {done} for \"{name}\"");
-                plan.notices.push(Notice::warning(code, message));
-            }
-            if given.is_empty() {
-                continue;
-            }
-            change(&mut grants, terms, &roles, by, given);
-            if terms.revokes {
-                settle(&mut grants, catalog.owner_of(&on), terms.cascade)?;
-            }
-            plan.grants.push((on, grants));
+fn grant_on_objects(
+    session: &SessionView<'_>,
+    terms: &GrantTerms,
+    on: &GrantedOn,
+) -> Result<RolePlan, SqlError> {
+    let catalog = session.catalog;
+    let mut plan = RolePlan::of_members(if terms.revokes { "REVOKE" } else { "GRANT" });
+    let roles = receivers(session, terms)?;
+    for on in granted_objects(session, on)? {
+        let what = Object::of(name_of(catalog, &on));
+        let all = catalog.privileges_on(&on);
+        let wanted = wanted(terms, all, &what.kind)?;
+        let mut grants = catalog.grants_on(&on);
+        let (by, may) = grantor(session, on, &grants, all)?;
+        let given = wanted.both(may);
+        let Object { full, name, .. } = &what;
+        let rights = catalog.rights_of(session.role()?.id);
+        if given.is_empty() && !catalog.permits_any(&rights, &on, all) {
+            let message = format!("permission denied for {full}");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
-        Ok(plan)
-    }
-
-    /// Who gives the privileges, and which of them it can give. The owner's roles act for the owner.
-    fn grantor(
-        &self,
-        on: Subject,
-        grants: &[Grant],
-        all: Privileges,
-    ) -> Result<(RoleId, Privileges), SqlError> {
-        let (catalog, own) = (self.session.catalog, self.session.role()?);
-        let rights = catalog.rights_of(own.id);
-        let owner = catalog.owner_of(&on).unwrap_or(own.id);
-        if catalog.owns(&rights, &on) {
-            return Ok((owner, all));
-        }
-        let mut roles = rights
-            .roles
-            .iter()
-            .map(|role| (*role, can_give(grants, *role)));
-        let found = roles.find(|(_, may)| !may.is_empty());
-        Ok(found.unwrap_or((own.id, Privileges::NONE)))
-    }
-
-    fn granted_objects(&self, on: &GrantedOn) -> Result<Vec<Subject>, SqlError> {
-        let catalog = self.session.catalog;
-        let in_schemas = |schemas: &[Ident], sequences: bool| {
-            let mut found = vec![];
-            for schema in schemas {
-                let schema = self.session.schema(&fold(schema))?.id;
-                let items = catalog.items.values().filter(|i| i.schema == schema);
-                let items = items.filter(|i| i.columns().is_some() || i.sequence().is_some());
-                let items = items.filter(|i| i.sequence().is_some() == sequences);
-                found.extend(items.map(|item| Subject::Item(item.id)));
-            }
-            Ok(found)
-        };
-        let named = |kind: ObjectKind, names: &[Ident]| {
-            let object = |name: &Ident| {
-                let name = Name::new(&ObjectName::from(vec![name.clone()]))?;
-                self.object(kind, &name)
+        if given.is_empty() || given != wanted && !terms.privileges.is_empty() {
+            let (code, done) = match terms.revokes {
+                true => (SqlState::PRIVILEGE_NOT_REVOKED, "revoked"),
+                false => (SqlState::PRIVILEGE_NOT_GRANTED, "granted"),
             };
-            names.iter().map(object).collect()
+            let some = if given.is_empty() { "no" } else { "not all" };
+            let message = format!("{some} privileges were {done} for \"{name}\"");
+            plan.notices.push(Notice::warning(code, message));
+        }
+        if given.is_empty() {
+            continue;
+        }
+        change(&mut grants, terms, &roles, by, given);
+        if terms.revokes {
+            settle(&mut grants, catalog.owner_of(&on), terms.cascade)?;
+        }
+        plan.grants.push((on, grants));
+    }
+    Ok(plan)
+}
+
+/// Who gives the privileges, and which of them it can give. The owner's roles act for the owner.
+fn grantor(
+    session: &SessionView<'_>,
+    on: Subject,
+    grants: &[Grant],
+    all: Privileges,
+) -> Result<(RoleId, Privileges), SqlError> {
+    let (catalog, own) = (session.catalog, session.role()?);
+    let rights = catalog.rights_of(own.id);
+    let owner = catalog.owner_of(&on).unwrap_or(own.id);
+    if catalog.owns(&rights, &on) {
+        return Ok((owner, all));
+    }
+    let mut roles = rights
+        .roles
+        .iter()
+        .map(|role| (*role, can_give(grants, *role)));
+    let found = roles.find(|(_, may)| !may.is_empty());
+    Ok(found.unwrap_or((own.id, Privileges::NONE)))
+}
+
+fn granted_objects(session: &SessionView<'_>, on: &GrantedOn) -> Result<Vec<Subject>, SqlError> {
+    let catalog = session.catalog;
+    let in_schemas = |schemas: &[Ident], sequences: bool| {
+        let mut found = vec![];
+        for schema in schemas {
+            let schema = session.schema(&fold(schema))?.id;
+            let items = catalog.items.values().filter(|i| i.schema == schema);
+            let items = items.filter(|i| i.columns().is_some() || i.sequence().is_some());
+            let items = items.filter(|i| i.sequence().is_some() == sequences);
+            found.extend(items.map(|item| Subject::Item(item.id)));
+        }
+        Ok(found)
+    };
+    let named = |kind: ObjectKind, names: &[Ident]| {
+        let object = |name: &Ident| {
+            let name = Name::new(&ObjectName::from(vec![name.clone()]))?;
+            comment::object(session, kind, &name)
         };
-        match on {
-            GrantedOn::Relations(names) => {
-                let relation = |name| self.granted(name).map(|item| Subject::Item(item.id));
-                names.iter().map(relation).collect()
-            }
-            GrantedOn::Sequences(names) => {
-                let sequence = |name| {
-                    let item = self.granted(name)?;
-                    match item.sequence() {
-                        Some(_) => Ok(Subject::Item(item.id)),
-                        None => {
-                            let message = format!("\"{}\" is not a sequence", item.name);
-                            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
-                        }
+        names.iter().map(object).collect()
+    };
+    match on {
+        GrantedOn::Relations(names) => {
+            let relation = |name| granted(session, name).map(|item| Subject::Item(item.id));
+            names.iter().map(relation).collect()
+        }
+        GrantedOn::Sequences(names) => {
+            let sequence = |name| {
+                let item = granted(session, name)?;
+                match item.sequence() {
+                    Some(_) => Ok(Subject::Item(item.id)),
+                    None => {
+                        let message = format!("\"{}\" is not a sequence", item.name);
+                        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
                     }
-                };
-                names.iter().map(sequence).collect()
-            }
-            GrantedOn::AllRelationsIn(schemas) => in_schemas(schemas, false),
-            GrantedOn::AllSequencesIn(schemas) => in_schemas(schemas, true),
-            GrantedOn::AllFunctionsIn(schemas) => {
-                let mut schemas = schemas.iter();
-                schemas.try_for_each(|schema| self.session.schema(&fold(schema)).map(drop))?;
-                Ok(vec![])
-            }
-            GrantedOn::Schemas(names) => named(ObjectKind::Schema, names),
-            GrantedOn::Databases(names) => named(ObjectKind::Database, names),
-            GrantedOn::Clusters(names) => named(ObjectKind::Cluster, names),
-            GrantedOn::Types(names) => {
-                let ty = |name| {
-                    let ty = self.named_type(TypeKeyword::Type, &Name::new(name)?)?;
-                    Ok(Subject::Type(ty.id))
-                };
-                names.iter().map(ty).collect()
-            }
-            GrantedOn::Secrets(names) => {
-                let secret = |name| self.object(ObjectKind::Secret, &Name::new(name)?);
-                names.iter().map(secret).collect()
-            }
-            GrantedOn::Connections(names) => {
-                let connection = |name| self.object(ObjectKind::Connection, &Name::new(name)?);
-                names.iter().map(connection).collect()
-            }
-            GrantedOn::System => Ok(vec![Subject::System]),
+                }
+            };
+            names.iter().map(sequence).collect()
         }
+        GrantedOn::AllRelationsIn(schemas) => in_schemas(schemas, false),
+        GrantedOn::AllSequencesIn(schemas) => in_schemas(schemas, true),
+        GrantedOn::AllFunctionsIn(schemas) => {
+            let mut schemas = schemas.iter();
+            schemas.try_for_each(|schema| session.schema(&fold(schema)).map(drop))?;
+            Ok(vec![])
+        }
+        GrantedOn::Schemas(names) => named(ObjectKind::Schema, names),
+        GrantedOn::Databases(names) => named(ObjectKind::Database, names),
+        GrantedOn::Clusters(names) => named(ObjectKind::Cluster, names),
+        GrantedOn::Types(names) => {
+            let ty = |name| {
+                let ty = named_type(session, TypeKeyword::Type, &Name::new(name)?)?;
+                Ok(Subject::Type(ty.id))
+            };
+            names.iter().map(ty).collect()
+        }
+        GrantedOn::Secrets(names) => {
+            let secret = |name| comment::object(session, ObjectKind::Secret, &Name::new(name)?);
+            names.iter().map(secret).collect()
+        }
+        GrantedOn::Connections(names) => {
+            let connection =
+                |name| comment::object(session, ObjectKind::Connection, &Name::new(name)?);
+            names.iter().map(connection).collect()
+        }
+        GrantedOn::System => Ok(vec![Subject::System]),
     }
+}
 
-    fn granted(&self, name: &ObjectName) -> Result<&Item, SqlError> {
-        let name = Name::new(name)?;
-        match self.session.resolve(&name)? {
-            Relation::Item(item) if item.columns().is_some() || item.sequence().is_some() => {
-                Ok(item)
-            }
-            Relation::Item(item) => {
-                let message = format!("\"{}\" is an index", item.name);
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position))
-            }
-            Relation::Builtin(builtin) => {
-                let what = format!("GRANT on {}", builtin.name);
-                let hint = "Everybody may read system relations, except those with passwords.";
-                Err(unsupported_feature(what).at(name.position).with_hint(hint))
-            }
+fn granted<'s>(session: &'s SessionView<'_>, name: &ObjectName) -> Result<&'s Item, SqlError> {
+    let name = Name::new(name)?;
+    match session.resolve(&name)? {
+        Relation::Item(item) if item.columns().is_some() || item.sequence().is_some() => Ok(item),
+        Relation::Item(item) => {
+            let message = format!("\"{}\" is an index", item.name);
+            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position))
+        }
+        Relation::Builtin(builtin) => {
+            let what = format!("GRANT on {}", builtin.name);
+            let hint = "Everybody may read system relations, except those with passwords.";
+            Err(unsupported_feature(what).at(name.position).with_hint(hint))
         }
     }
+}
 
-    /// What the objects have that the roles make from now on.
-    fn default_privileges(
-        &self,
-        terms: &GrantTerms,
-        creators: &[Ident],
-        schemas: &[Ident],
-        kind: DefaultsFor,
-    ) -> Result<RolePlan, SqlError> {
-        let catalog = self.session.catalog;
-        let own = self.session.role()?.id;
-        let database = self.session.database()?.id;
-        let creators = match creators {
-            [] => vec![own],
-            names => {
-                let ids = names.iter().map(|name| self.owner_named(name));
-                ids.collect::<Result<_, _>>()?
-            }
-        };
-        if kind == DefaultsFor::Schemas && !schemas.is_empty() {
-            let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
-            return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
+/// What the objects have that the roles make from now on.
+fn default_privileges(
+    session: &SessionView<'_>,
+    terms: &GrantTerms,
+    creators: &[Ident],
+    schemas: &[Ident],
+    kind: DefaultsFor,
+) -> Result<RolePlan, SqlError> {
+    let catalog = session.catalog;
+    let own = session.role()?.id;
+    let database = session.database()?.id;
+    let creators = match creators {
+        [] => vec![own],
+        names => {
+            let ids = names.iter().map(|name| owner_named(session, name));
+            ids.collect::<Result<_, _>>()?
         }
-        let mut places = vec![];
-        for name in schemas {
-            let schema = self.session.schema(&fold(name));
-            places.push(Some(schema.map_err(|e| e.at(position(name.span)))?.id));
-        }
-        if places.is_empty() {
-            places.push(None);
-        }
-        let roles = self.receivers(terms)?;
-        let mut plan = RolePlan::of_members("ALTER DEFAULT PRIVILEGES");
-        for creator in creators {
-            self.session.guard()?.check_member(creator)?;
-            let usual = usual_for_new(kind, creator);
-            let all = usual.first().map_or(Privileges::NONE, |own| own.privileges);
-            let wanted = wanted(terms, all, kind.name())?;
-            for schema in &places {
-                let of = DefaultsOf {
-                    creator,
-                    database,
-                    schema: *schema,
-                    kind,
-                };
-                // Those of a schema are added to the others.
-                let before = match schema {
-                    None => usual.clone(),
-                    Some(_) => vec![],
-                };
-                let known = catalog.grants.defaults_of(&of);
-                let mut grants = known.map_or_else(|| before.clone(), <[Grant]>::to_vec);
-                change(&mut grants, terms, &roles, creator, wanted);
-                grants.retain(|grant| !grant.privileges.is_empty());
-                plan.defaults
-                    .push((of, (grants != before).then_some(grants)));
-            }
-        }
-        Ok(plan)
+    };
+    if kind == DefaultsFor::Schemas && !schemas.is_empty() {
+        let message = "cannot use IN SCHEMA clause when using GRANT/REVOKE ON SCHEMAS";
+        return Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message));
     }
+    let mut places = vec![];
+    for name in schemas {
+        let schema = session.schema(&fold(name));
+        places.push(Some(schema.map_err(|e| e.at(position(name.span)))?.id));
+    }
+    if places.is_empty() {
+        places.push(None);
+    }
+    let roles = receivers(session, terms)?;
+    let mut plan = RolePlan::of_members("ALTER DEFAULT PRIVILEGES");
+    for creator in creators {
+        session.guard()?.check_member(creator)?;
+        let usual = usual_for_new(kind, creator);
+        let all = usual.first().map_or(Privileges::NONE, |own| own.privileges);
+        let wanted = wanted(terms, all, kind.name())?;
+        for schema in &places {
+            let of = DefaultsOf {
+                creator,
+                database,
+                schema: *schema,
+                kind,
+            };
+            // Those of a schema are added to the others.
+            let before = match schema {
+                None => usual.clone(),
+                Some(_) => vec![],
+            };
+            let known = catalog.grants.defaults_of(&of);
+            let mut grants = known.map_or_else(|| before.clone(), <[Grant]>::to_vec);
+            change(&mut grants, terms, &roles, creator, wanted);
+            grants.retain(|grant| !grant.privileges.is_empty());
+            plan.defaults
+                .push((of, (grants != before).then_some(grants)));
+        }
+    }
+    Ok(plan)
 }
 
 /// The privileges that are named, out of all that there are on such an object.

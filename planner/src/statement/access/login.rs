@@ -1,6 +1,11 @@
 //! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN, and whether a database accepts sessions.
 
-use crate::statement::{RolePlan, StatementPlanner};
+use crate::session::SessionView;
+use crate::statement::RolePlan;
+use crate::statement::access::role::{altered_role, database_named};
+use crate::statement::ddl::alter::owner::role_named;
+use crate::statement::ddl::cluster::check_superuser;
+use crate::statement::ddl::create::duration_us;
 use catalog::Subject;
 use catalog::logins::{ClientOrigin, LoginRule, Method, TokenHash};
 use repr::{DatabaseId, Notice, RoleId, SqlError, SqlState};
@@ -28,156 +33,170 @@ pub enum LoginChange {
     AllowConnections(DatabaseId, bool),
 }
 
-impl StatementPlanner<'_> {
-    pub(super) fn login_statement(&self, statement: &LoginStatement) -> Result<RolePlan, SqlError> {
-        match statement {
-            LoginStatement::CreateRule {
-                number,
-                role,
-                database,
-                from,
-                encrypted,
-                method,
-            } => {
-                self.check_superuser("create an authentication rule")?;
-                let database = database.as_ref().map(|name| self.database_named(name));
-                let rule = LoginRule {
-                    role: role
-                        .as_ref()
-                        .map(|name| self.role_named(name))
-                        .transpose()?,
-                    database: database.transpose()?,
-                    from: *from,
-                    encrypted: *encrypted,
-                    method: *method,
-                };
-                self.create_login_rule(*number, rule)
-            }
-            LoginStatement::DropRule { number, if_exists } => {
-                self.check_superuser("drop an authentication rule")?;
-                let exists = self.session.catalog.logins.rules.contains_key(number);
-                let change = exists.then_some(LoginChange::Rule(*number, None));
-                let what = format!("authentication rule {number}");
-                dropping("DROP AUTHENTICATION RULE", change, &what, *if_exists)
-            }
-            LoginStatement::CreateToken {
-                name,
-                role,
-                valid_for,
-            } => self.create_access_token(name, role.as_ref(), valid_for.as_ref()),
-            LoginStatement::AllowConnections { database, allowed } => {
-                let id = self.database_named(database)?;
-                self.session.guard()?.check_owner(Subject::Database(id))?;
-                // So one database stays open.
-                if !allowed && self.session.database()?.id == id {
-                    return Err(SqlError::new(
-                        SqlState::INVALID_PARAMETER_VALUE,
-                        "cannot disallow connections for current database",
-                    ));
-                }
-                Ok(changing(
-                    "ALTER DATABASE",
-                    LoginChange::AllowConnections(id, *allowed),
-                ))
-            }
-            LoginStatement::DropToken {
-                name,
-                role,
-                if_exists,
-            } => {
-                let (role, name) = (self.token_holder(role.as_ref())?, fold(name));
-                let mut tokens = self.session.catalog.logins.tokens_of(role);
-                let found = tokens.find(|(_, token)| token.name == name);
-                let change = found.map(|(hash, _)| LoginChange::DropToken(*hash));
-                let what = format!("access token \"{name}\"");
-                dropping("DROP ACCESS TOKEN", change, &what, *if_exists)
-            }
-        }
-    }
-
-    fn create_login_rule(&self, number: u32, rule: LoginRule) -> Result<RolePlan, SqlError> {
-        let rules = &self.session.catalog.logins.rules;
-        if rules.contains_key(&number) {
-            let message = format!("authentication rule {number} already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
-        }
-        if rules.len() >= RULES_MAX {
-            let message = format!("there can be at most {RULES_MAX} authentication rules");
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
-        }
-        let is_local = rule.from == Some(ClientOrigin::Local);
-        let contradiction = match rule.method {
-            Method::Peer if !is_local => Some("METHOD PEER needs FROM LOCAL"),
-            Method::Certificate if is_local || rule.encrypted == Some(false) => {
-                Some("METHOD CERTIFICATE needs a connection with TLS")
-            }
-            _ if is_local && rule.encrypted == Some(true) => Some("the Unix socket has no TLS"),
-            Method::Trust
-            | Method::Password
-            | Method::Certificate
-            | Method::Peer
-            | Method::Reject => None,
-        };
-        if let Some(message) = contradiction {
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-        }
-        let change = LoginChange::Rule(number, Some(rule));
-        Ok(changing("CREATE AUTHENTICATION RULE", change))
-    }
-
-    fn create_access_token(
-        &self,
-        ident: &Ident,
-        role: Option<&Ident>,
-        valid_for: Option<&ValidFor>,
-    ) -> Result<RolePlan, SqlError> {
-        let (role, name) = (self.token_holder(role)?, fold(ident));
-        let tokens = || self.session.catalog.logins.tokens_of(role);
-        if tokens().any(|(_, token)| token.name == name) {
-            let message = format!("access token \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).at(position(ident.span)));
-        }
-        if tokens().count() >= TOKENS_OF_ROLE_MAX {
-            let message = format!("a role can have at most {TOKENS_OF_ROLE_MAX} access tokens");
-            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
-                .with_hint("Expired tokens count until they are dropped."));
-        }
-        let duration = |(text, at): &ValidFor| {
-            let us = self.duration_us("VALID FOR", text);
-            us.map_err(|error| error.at(*at))
-        };
-        let change = LoginChange::NewToken {
+pub(super) fn login_statement(
+    session: &SessionView<'_>,
+    statement: &LoginStatement,
+) -> Result<RolePlan, SqlError> {
+    match statement {
+        LoginStatement::CreateRule {
+            number,
             role,
+            database,
+            from,
+            encrypted,
+            method,
+        } => {
+            check_superuser(session, "create an authentication rule")?;
+            let database = database.as_ref().map(|name| database_named(session, name));
+            let rule = LoginRule {
+                role: role
+                    .as_ref()
+                    .map(|name| role_named(session, name))
+                    .transpose()?,
+                database: database.transpose()?,
+                from: *from,
+                encrypted: *encrypted,
+                method: *method,
+            };
+            create_login_rule(session, *number, rule)
+        }
+        LoginStatement::DropRule { number, if_exists } => {
+            check_superuser(session, "drop an authentication rule")?;
+            let exists = session.catalog.logins.rules.contains_key(number);
+            let change = exists.then_some(LoginChange::Rule(*number, None));
+            let what = format!("authentication rule {number}");
+            dropping("DROP AUTHENTICATION RULE", change, &what, *if_exists)
+        }
+        LoginStatement::CreateToken {
             name,
-            valid_for_us: valid_for.map(duration).transpose()?,
-        };
-        Ok(changing("CREATE ACCESS TOKEN", change))
-    }
-
-    /// Only superusers decide who is matched by a rule. Otherwise whoever manages a role that a rule
-    /// trusts could make a superuser its member, and log in as that.
-    pub(crate) fn check_rules_of_members(&self, role: RoleId) -> Result<(), SqlError> {
-        let roles = self.session.catalog.access.roles_of(role);
-        self.check_rules_stay(|rule| rule.role.is_some_and(|id| roles.contains(&id)))
-    }
-
-    /// The rules that name a database are dropped with it.
-    pub(crate) fn check_rules_of_database(&self, database: DatabaseId) -> Result<(), SqlError> {
-        self.check_rules_stay(|rule| rule.database == Some(database))
-    }
-
-    fn check_rules_stay(&self, is_affected: impl Fn(&LoginRule) -> bool) -> Result<(), SqlError> {
-        match self.session.catalog.logins.rules.values().any(is_affected) {
-            true => self.check_superuser("change whom an authentication rule matches"),
-            false => Ok(()),
+            role,
+            valid_for,
+        } => create_access_token(session, name, role.as_ref(), valid_for.as_ref()),
+        LoginStatement::AllowConnections { database, allowed } => {
+            let id = database_named(session, database)?;
+            session.guard()?.check_owner(Subject::Database(id))?;
+            // So one database stays open.
+            if !allowed && session.database()?.id == id {
+                return Err(SqlError::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    "cannot disallow connections for current database",
+                ));
+            }
+            Ok(changing(
+                "ALTER DATABASE",
+                LoginChange::AllowConnections(id, *allowed),
+            ))
+        }
+        LoginStatement::DropToken {
+            name,
+            role,
+            if_exists,
+        } => {
+            let (role, name) = (token_holder(session, role.as_ref())?, fold(name));
+            let mut tokens = session.catalog.logins.tokens_of(role);
+            let found = tokens.find(|(_, token)| token.name == name);
+            let change = found.map(|(hash, _)| LoginChange::DropToken(*hash));
+            let what = format!("access token \"{name}\"");
+            dropping("DROP ACCESS TOKEN", change, &what, *if_exists)
         }
     }
+}
 
-    /// Who may change a role's password may change its tokens.
-    fn token_holder(&self, named: Option<&Ident>) -> Result<RoleId, SqlError> {
-        let own = Ident::with_quote('"', self.session.current_user);
-        Ok(self.altered_role(named.unwrap_or(&own), true)?.role.id)
+fn create_login_rule(
+    session: &SessionView<'_>,
+    number: u32,
+    rule: LoginRule,
+) -> Result<RolePlan, SqlError> {
+    let rules = &session.catalog.logins.rules;
+    if rules.contains_key(&number) {
+        let message = format!("authentication rule {number} already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
     }
+    if rules.len() >= RULES_MAX {
+        let message = format!("there can be at most {RULES_MAX} authentication rules");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    let is_local = rule.from == Some(ClientOrigin::Local);
+    let contradiction = match rule.method {
+        Method::Peer if !is_local => Some("METHOD PEER needs FROM LOCAL"),
+        Method::Certificate if is_local || rule.encrypted == Some(false) => {
+            Some("METHOD CERTIFICATE needs a connection with TLS")
+        }
+        _ if is_local && rule.encrypted == Some(true) => Some("the Unix socket has no TLS"),
+        Method::Trust | Method::Password | Method::Certificate | Method::Peer | Method::Reject => {
+            None
+        }
+    };
+    if let Some(message) = contradiction {
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    let change = LoginChange::Rule(number, Some(rule));
+    Ok(changing("CREATE AUTHENTICATION RULE", change))
+}
+
+fn create_access_token(
+    session: &SessionView<'_>,
+    ident: &Ident,
+    role: Option<&Ident>,
+    valid_for: Option<&ValidFor>,
+) -> Result<RolePlan, SqlError> {
+    let (role, name) = (token_holder(session, role)?, fold(ident));
+    let tokens = || session.catalog.logins.tokens_of(role);
+    if tokens().any(|(_, token)| token.name == name) {
+        let message = format!("access token \"{name}\" already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).at(position(ident.span)));
+    }
+    if tokens().count() >= TOKENS_OF_ROLE_MAX {
+        let message = format!("a role can have at most {TOKENS_OF_ROLE_MAX} access tokens");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message)
+            .with_hint("Expired tokens count until they are dropped."));
+    }
+    let duration = |(text, at): &ValidFor| {
+        let us = duration_us(session, "VALID FOR", text);
+        us.map_err(|error| error.at(*at))
+    };
+    let change = LoginChange::NewToken {
+        role,
+        name,
+        valid_for_us: valid_for.map(duration).transpose()?,
+    };
+    Ok(changing("CREATE ACCESS TOKEN", change))
+}
+
+/// Only superusers decide who is matched by a rule. Otherwise whoever manages a role that a rule
+/// trusts could make a superuser its member, and log in as that.
+pub(crate) fn check_rules_of_members(
+    session: &SessionView<'_>,
+    role: RoleId,
+) -> Result<(), SqlError> {
+    let roles = session.catalog.access.roles_of(role);
+    check_rules_stay(session, |rule| {
+        rule.role.is_some_and(|id| roles.contains(&id))
+    })
+}
+
+/// The rules that name a database are dropped with it.
+pub(crate) fn check_rules_of_database(
+    session: &SessionView<'_>,
+    database: DatabaseId,
+) -> Result<(), SqlError> {
+    check_rules_stay(session, |rule| rule.database == Some(database))
+}
+
+fn check_rules_stay(
+    session: &SessionView<'_>,
+    is_affected: impl Fn(&LoginRule) -> bool,
+) -> Result<(), SqlError> {
+    match session.catalog.logins.rules.values().any(is_affected) {
+        true => check_superuser(session, "change whom an authentication rule matches"),
+        false => Ok(()),
+    }
+}
+
+/// Who may change a role's password may change its tokens.
+fn token_holder(session: &SessionView<'_>, named: Option<&Ident>) -> Result<RoleId, SqlError> {
+    let own = Ident::with_quote('"', session.current_user);
+    Ok(altered_role(session, named.unwrap_or(&own), true)?.role.id)
 }
 
 fn changing(tag: &'static str, change: LoginChange) -> RolePlan {

@@ -1,7 +1,13 @@
 //! CREATE, ALTER and DROP ROLE, and memberships.
 
 use crate::plans::{DdlPlan, DropPlan, Plan, text_column};
-use crate::statement::{LoginChange, StatementPlanner};
+use crate::session::SessionView;
+use crate::statement::LoginChange;
+use crate::statement::access::grant::grant_statement;
+use crate::statement::access::login::{check_rules_of_members, login_statement};
+use crate::statement::ddl::alter::owner::role_named;
+use crate::statement::ddl::cluster::check_superuser;
+use crate::statement::ddl::comment;
 use catalog::access::{DATABASE_OWNER, Membership, RoleDetails};
 use catalog::grants::{DefaultsOf, Grant, Privileges};
 use catalog::logins::AccessToken;
@@ -47,422 +53,439 @@ pub struct RoleChange {
     pub setting: Option<RoleSetting>,
 }
 
-impl StatementPlanner<'_> {
-    pub(crate) fn role_statement(&self, statement: &RoleStatement) -> Result<Plan, SqlError> {
-        let plan = match statement {
-            RoleStatement::Create { name, tag, options } => self.create_role(name, tag, options),
-            RoleStatement::Alter { name, options } => {
-                let is_password = |option: &RoleOption| matches!(option, RoleOption::Password(_));
-                let only_password = !options.is_empty() && options.iter().all(is_password);
-                let mut change = self.altered_role(name, only_password)?;
-                self.apply_options(&mut change, options)?;
-                let id = change.role.id;
-                let mut plan = RolePlan::of("ALTER ROLE", change);
-                // ROLE names members here, as ALTER GROUP does.
-                plan.memberships = self.memberships_of(id, options)?;
-                Ok(plan)
-            }
-            RoleStatement::Setting {
-                role: Some(role),
-                database: None,
-                change,
-            } => Ok(RolePlan::of(
-                "ALTER ROLE",
-                RoleChange {
-                    setting: Some(change.clone()),
-                    ..self.altered_role(role, true)?
-                },
-            )),
-            RoleStatement::Setting {
-                role,
-                database,
-                change,
-            } => self.session_setting(role.as_ref(), database.as_ref(), change),
-            RoleStatement::Grant {
-                roles,
-                members,
-                admin,
-            } => self.grant_roles(roles, members, *admin),
-            RoleStatement::Revoke {
-                roles,
-                members,
-                admin_only,
-            } => self.revoke_roles(roles, members, *admin_only),
-            RoleStatement::Privileges(grant) => self.grant_statement(grant),
-            RoleStatement::Login(statement) => self.login_statement(statement),
-        };
-        let plan = plan?;
-        for (_, of, _) in &plan.memberships {
-            self.check_rules_of_members(*of)?;
+pub(crate) fn role_statement(
+    session: &SessionView<'_>,
+    statement: &RoleStatement,
+) -> Result<Plan, SqlError> {
+    let plan = match statement {
+        RoleStatement::Create { name, tag, options } => create_role(session, name, tag, options),
+        RoleStatement::Alter { name, options } => {
+            let is_password = |option: &RoleOption| matches!(option, RoleOption::Password(_));
+            let only_password = !options.is_empty() && options.iter().all(is_password);
+            let mut change = altered_role(session, name, only_password)?;
+            apply_options(session, &mut change, options)?;
+            let id = change.role.id;
+            let mut plan = RolePlan::of("ALTER ROLE", change);
+            // ROLE names members here, as ALTER GROUP does.
+            plan.memberships = memberships_of(session, id, options)?;
+            Ok(plan)
         }
-        Ok(Plan::Ddl(DdlPlan::Role(Box::new(plan))))
-    }
-
-    /// ALTER DATABASE ... SET, and ALTER ROLE with ALL or IN DATABASE.
-    fn session_setting(
-        &self,
-        role: Option<&Ident>,
-        database: Option<&Ident>,
-        change: &RoleSetting,
-    ) -> Result<RolePlan, SqlError> {
-        let guard = self.session.guard()?;
-        let database = database.map(|name| self.database_named(name)).transpose()?;
-        let role = match role {
-            Some(role) => Some(self.altered_role(role, true)?.role.id),
-            None => match database {
-                Some(id) => {
-                    guard.check_owner(Subject::Database(id))?;
-                    None
-                }
-                None => {
-                    self.check_superuser("alter settings of all roles")?;
-                    None
-                }
-            },
-        };
-        let mut plan = RolePlan::of_members(match role {
-            None if database.is_some() => "ALTER DATABASE",
-            _ => "ALTER ROLE",
-        });
-        plan.setting = Some((SettingsOf { database, role }, change.clone()));
-        Ok(plan)
-    }
-
-    fn create_role(
-        &self,
-        ident: &Ident,
-        tag: &'static str,
-        options: &[RoleOption],
-    ) -> Result<RolePlan, SqlError> {
-        if !self.session.guard()?.may(Privileges::CREATE_ROLE) {
-            return Err(SqlError::new(
-                SqlState::INSUFFICIENT_PRIVILEGE,
-                "permission denied to create role",
-            ));
-        }
-        let name = self.new_role_name(ident)?;
-        let mut change = RoleChange {
-            role: Role {
-                id: RoleId(self.session.catalog.next_id),
-                name,
-                superuser: false,
-            },
-            is_new: true,
-            details: RoleDetails {
-                can_login: tag == "USER",
-                ..RoleDetails::default()
-            },
-            password: None,
-            setting: None,
-        };
-        self.apply_options(&mut change, options)?;
-        let memberships = self.memberships_of(change.role.id, options)?;
-        Ok(RolePlan {
-            memberships,
-            ..RolePlan::of("CREATE ROLE", change)
-        })
-    }
-
-    pub(super) fn database_named(&self, ident: &Ident) -> Result<DatabaseId, SqlError> {
-        let name = Name::new(&ObjectName::from(vec![ident.clone()]))?;
-        match self.object(ObjectKind::Database, &name)? {
-            Subject::Database(id) => Ok(id),
-            other => Err(SqlError::new(
-                SqlState::INTERNAL_ERROR,
-                format!("{other:?} is no database"),
-            )),
-        }
-    }
-
-    /// A name that a role may get.
-    fn new_role_name(&self, ident: &Ident) -> Result<String, SqlError> {
-        let (name, at) = (fold(ident), position(ident.span));
-        if matches!(name.as_str(), "public" | "none") || name.starts_with("pg_") {
-            let message = format!("role name \"{name}\" is reserved");
-            return Err(SqlError::new(SqlState::RESERVED_NAME, message).at(at));
-        }
-        if self.session.catalog.role_by_name(&name).is_some() {
-            let message = format!("role \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).at(at));
-        }
-        Ok(name)
-    }
-
-    pub(crate) fn rename_role(&self, from: &Ident, to: &Ident) -> Result<Plan, SqlError> {
-        let mut change = self.altered_role(from, false)?;
-        if change.role.name == self.session.session_user {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "session user cannot be renamed",
-            ));
-        }
-        change.role.name = self.new_role_name(to)?;
-        Ok(Plan::Ddl(DdlPlan::Role(Box::new(RolePlan::of(
-            "ALTER ROLE",
+        RoleStatement::Setting {
+            role: Some(role),
+            database: None,
             change,
-        )))))
+        } => Ok(RolePlan::of(
+            "ALTER ROLE",
+            RoleChange {
+                setting: Some(change.clone()),
+                ..altered_role(session, role, true)?
+            },
+        )),
+        RoleStatement::Setting {
+            role,
+            database,
+            change,
+        } => session_setting(session, role.as_ref(), database.as_ref(), change),
+        RoleStatement::Grant {
+            roles,
+            members,
+            admin,
+        } => grant_roles(session, roles, members, *admin),
+        RoleStatement::Revoke {
+            roles,
+            members,
+            admin_only,
+        } => revoke_roles(session, roles, members, *admin_only),
+        RoleStatement::Privileges(grant) => grant_statement(session, grant),
+        RoleStatement::Login(statement) => login_statement(session, statement),
+    };
+    let plan = plan?;
+    for (_, of, _) in &plan.memberships {
+        check_rules_of_members(session, *of)?;
     }
+    Ok(Plan::Ddl(DdlPlan::Role(Box::new(plan))))
+}
 
-    /// `own`: a role may change this of itself.
-    pub(super) fn altered_role(&self, ident: &Ident, own: bool) -> Result<RoleChange, SqlError> {
-        let id = self.role_named(ident)?;
-        let catalog = self.session.catalog;
-        let Some(role) = catalog.roles.get(&id) else {
-            let message = format!("role name \"{}\" is reserved", fold(ident));
-            return Err(SqlError::new(SqlState::RESERVED_NAME, message).at(position(ident.span)));
-        };
-        if !(own && id == self.session.role()?.id) {
-            self.check_manages(role, "alter")?;
-        }
-        Ok(RoleChange {
-            role: Role::clone(role),
-            is_new: false,
-            details: RoleDetails::clone(&catalog.access.of(id)),
-            password: None,
-            setting: None,
-        })
-    }
-
-    /// 42501 unless the session's role may change or drop another one.
-    pub(crate) fn check_manages(&self, role: &Role, deed: &str) -> Result<(), SqlError> {
-        let guard = self.session.guard()?;
-        let refused =
-            |message: String| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-        match guard.may(Privileges::CREATE_ROLE) {
-            _ if guard.is_superuser() => Ok(()),
-            true if role.superuser => refused(format!("must be superuser to {deed} superusers")),
-            true => Ok(()),
-            false => refused(format!("permission denied to {deed} role")),
-        }
-    }
-
-    /// 42501 unless the session's role may let others into this one.
-    fn check_lets_in(&self, of: RoleId) -> Result<(), SqlError> {
-        let (catalog, guard) = (self.session.catalog, self.session.guard()?);
-        let own = self.session.role()?.id;
-        let Some(role) = catalog.role(of) else {
-            return Ok(());
-        };
-        let is_admin = |member: &RoleId| {
-            let terms = catalog.access.membership(*member, of);
-            terms.is_some_and(|terms| terms.admin)
-        };
-        if role.superuser && !guard.is_superuser() {
-            return Err(SqlError::new(
-                SqlState::INSUFFICIENT_PRIVILEGE,
-                "must be superuser to alter superusers",
-            ));
-        }
-        let is_ordinary = catalog.roles.contains_key(&of);
-        let may = guard.is_superuser()
-            || is_ordinary && guard.may(Privileges::CREATE_ROLE)
-            || catalog.access.roles_of(own).iter().any(is_admin);
-        match may {
-            true => Ok(()),
-            false => {
-                let message = format!("must have admin option on role \"{}\"", role.name);
-                Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+/// ALTER DATABASE ... SET, and ALTER ROLE with ALL or IN DATABASE.
+fn session_setting(
+    session: &SessionView<'_>,
+    role: Option<&Ident>,
+    database: Option<&Ident>,
+    change: &RoleSetting,
+) -> Result<RolePlan, SqlError> {
+    let guard = session.guard()?;
+    let database = database
+        .map(|name| database_named(session, name))
+        .transpose()?;
+    let role = match role {
+        Some(role) => Some(altered_role(session, role, true)?.role.id),
+        None => match database {
+            Some(id) => {
+                guard.check_owner(Subject::Database(id))?;
+                None
             }
-        }
-    }
-
-    fn apply_options(
-        &self,
-        change: &mut RoleChange,
-        options: &[RoleOption],
-    ) -> Result<(), SqlError> {
-        let is_superuser = self.session.guard()?.is_superuser();
-        let details = &mut change.details;
-        for option in options {
-            let attribute = match option {
-                RoleOption::Superuser(true) => Some("create superusers"),
-                RoleOption::Superuser(false) if change.role.superuser => Some("alter superusers"),
-                RoleOption::Replication(true) => Some("create replication users"),
-                RoleOption::BypassRowSecurity(true) => Some("create bypassrls users"),
-                _ => None,
-            };
-            if let Some(deed) = attribute.filter(|_| !is_superuser) {
-                let message = format!("must be superuser to {deed}");
-                return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+            None => {
+                check_superuser(session, "alter settings of all roles")?;
+                None
             }
-            match option {
-                RoleOption::Superuser(is) => change.role.superuser = *is,
-                RoleOption::CreateDatabase(is) => details.creates_databases = *is,
-                RoleOption::CreateRole(is) => details.creates_roles = *is,
-                RoleOption::Inherit(is) => details.inherits = *is,
-                RoleOption::Login(is) => details.can_login = *is,
-                RoleOption::Replication(is) => details.replicates = *is,
-                RoleOption::BypassRowSecurity(is) => details.bypasses_row_security = *is,
-                RoleOption::ConnectionLimit(-1) => details.sessions_max = None,
-                RoleOption::ConnectionLimit(limit) => {
-                    let limit = u32::try_from(*limit).map_err(|_| {
-                        SqlError::new(
-                            SqlState::INVALID_PARAMETER_VALUE,
-                            format!("invalid connection limit: {limit}"),
-                        )
-                    })?;
-                    details.sessions_max = Some(limit);
-                }
-                RoleOption::Password(password) => {
-                    details.password = None;
-                    change.password.clone_from(password);
-                }
-                RoleOption::ValidUntil(text) => {
-                    details.password_until_us = self.valid_until(text)?;
-                }
-                RoleOption::In(_) | RoleOption::Members(_) | RoleOption::Admins(_) => {}
-            }
-        }
-        self.check_access_stays(change)
-    }
+        },
+    };
+    let mut plan = RolePlan::of_members(match role {
+        None if database.is_some() => "ALTER DATABASE",
+        _ => "ALTER ROLE",
+    });
+    plan.setting = Some((SettingsOf { database, role }, change.clone()));
+    Ok(plan)
+}
 
-    /// The first superuser can always enter through the Unix socket: otherwise a statement could lock
-    /// everybody out.
-    fn check_access_stays(&self, change: &RoleChange) -> Result<(), SqlError> {
-        let (catalog, details) = (self.session.catalog, &change.details);
-        let first = catalog
-            .roles
-            .get(&DEFAULT_ROLE)
-            .map_or("", |role| &role.name);
-        let refused = |reason: &str| {
-            SqlError::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                format!("role \"{first}\" {reason}"),
-            )
-        };
-        if change.role.id != DEFAULT_ROLE {
-            return Ok(());
-        }
-        let is_limited = details.sessions_max.is_some() || details.password_until_us.is_some();
-        if !change.role.superuser || !details.can_login || is_limited {
-            let reason = "must stay a superuser with LOGIN and without limits";
-            return Err(refused(reason));
-        }
-        Ok(())
+fn create_role(
+    session: &SessionView<'_>,
+    ident: &Ident,
+    tag: &'static str,
+    options: &[RoleOption],
+) -> Result<RolePlan, SqlError> {
+    if !session.guard()?.may(Privileges::CREATE_ROLE) {
+        return Err(SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            "permission denied to create role",
+        ));
     }
+    let name = new_role_name(session, ident)?;
+    let mut change = RoleChange {
+        role: Role {
+            id: RoleId(session.catalog.next_id),
+            name,
+            superuser: false,
+        },
+        is_new: true,
+        details: RoleDetails {
+            can_login: tag == "USER",
+            ..RoleDetails::default()
+        },
+        password: None,
+        setting: None,
+    };
+    apply_options(session, &mut change, options)?;
+    let memberships = memberships_of(session, change.role.id, options)?;
+    Ok(RolePlan {
+        memberships,
+        ..RolePlan::of("CREATE ROLE", change)
+    })
+}
 
-    /// `None`: for ever.
-    fn valid_until(&self, text: &str) -> Result<Option<i64>, SqlError> {
-        let (ty, arena) = (SqlType::TimestampTz(None), RowArena::new());
-        let datum = parse_datum(&ty, text, &self.session.eval.format, &arena)?;
-        Ok(match datum {
-            Datum::TimestampTz(until) if until.is_finite() || until.0 < 0 => Some(until.0),
+pub(super) fn database_named(
+    session: &SessionView<'_>,
+    ident: &Ident,
+) -> Result<DatabaseId, SqlError> {
+    let name = Name::new(&ObjectName::from(vec![ident.clone()]))?;
+    match comment::object(session, ObjectKind::Database, &name)? {
+        Subject::Database(id) => Ok(id),
+        other => Err(SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            format!("{other:?} is no database"),
+        )),
+    }
+}
+
+/// A name that a role may get.
+fn new_role_name(session: &SessionView<'_>, ident: &Ident) -> Result<String, SqlError> {
+    let (name, at) = (fold(ident), position(ident.span));
+    if matches!(name.as_str(), "public" | "none") || name.starts_with("pg_") {
+        let message = format!("role name \"{name}\" is reserved");
+        return Err(SqlError::new(SqlState::RESERVED_NAME, message).at(at));
+    }
+    if session.catalog.role_by_name(&name).is_some() {
+        let message = format!("role \"{name}\" already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message).at(at));
+    }
+    Ok(name)
+}
+
+pub(crate) fn rename_role(
+    session: &SessionView<'_>,
+    from: &Ident,
+    to: &Ident,
+) -> Result<Plan, SqlError> {
+    let mut change = altered_role(session, from, false)?;
+    if change.role.name == session.session_user {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "session user cannot be renamed",
+        ));
+    }
+    change.role.name = new_role_name(session, to)?;
+    Ok(Plan::Ddl(DdlPlan::Role(Box::new(RolePlan::of(
+        "ALTER ROLE",
+        change,
+    )))))
+}
+
+/// `own`: a role may change this of itself.
+pub(super) fn altered_role(
+    session: &SessionView<'_>,
+    ident: &Ident,
+    own: bool,
+) -> Result<RoleChange, SqlError> {
+    let id = role_named(session, ident)?;
+    let catalog = session.catalog;
+    let Some(role) = catalog.roles.get(&id) else {
+        let message = format!("role name \"{}\" is reserved", fold(ident));
+        return Err(SqlError::new(SqlState::RESERVED_NAME, message).at(position(ident.span)));
+    };
+    if !(own && id == session.role()?.id) {
+        check_manages(session, role, "alter")?;
+    }
+    Ok(RoleChange {
+        role: Role::clone(role),
+        is_new: false,
+        details: RoleDetails::clone(&catalog.access.of(id)),
+        password: None,
+        setting: None,
+    })
+}
+
+/// 42501 unless the session's role may change or drop another one.
+pub(crate) fn check_manages(
+    session: &SessionView<'_>,
+    role: &Role,
+    deed: &str,
+) -> Result<(), SqlError> {
+    let guard = session.guard()?;
+    let refused = |message: String| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+    match guard.may(Privileges::CREATE_ROLE) {
+        _ if guard.is_superuser() => Ok(()),
+        true if role.superuser => refused(format!("must be superuser to {deed} superusers")),
+        true => Ok(()),
+        false => refused(format!("permission denied to {deed} role")),
+    }
+}
+
+/// 42501 unless the session's role may let others into this one.
+fn check_lets_in(session: &SessionView<'_>, of: RoleId) -> Result<(), SqlError> {
+    let (catalog, guard) = (session.catalog, session.guard()?);
+    let own = session.role()?.id;
+    let Some(role) = catalog.role(of) else {
+        return Ok(());
+    };
+    let is_admin = |member: &RoleId| {
+        let terms = catalog.access.membership(*member, of);
+        terms.is_some_and(|terms| terms.admin)
+    };
+    if role.superuser && !guard.is_superuser() {
+        return Err(SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            "must be superuser to alter superusers",
+        ));
+    }
+    let is_ordinary = catalog.roles.contains_key(&of);
+    let may = guard.is_superuser()
+        || is_ordinary && guard.may(Privileges::CREATE_ROLE)
+        || catalog.access.roles_of(own).iter().any(is_admin);
+    match may {
+        true => Ok(()),
+        false => {
+            let message = format!("must have admin option on role \"{}\"", role.name);
+            Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+        }
+    }
+}
+
+fn apply_options(
+    session: &SessionView<'_>,
+    change: &mut RoleChange,
+    options: &[RoleOption],
+) -> Result<(), SqlError> {
+    let is_superuser = session.guard()?.is_superuser();
+    let details = &mut change.details;
+    for option in options {
+        let attribute = match option {
+            RoleOption::Superuser(true) => Some("create superusers"),
+            RoleOption::Superuser(false) if change.role.superuser => Some("alter superusers"),
+            RoleOption::Replication(true) => Some("create replication users"),
+            RoleOption::BypassRowSecurity(true) => Some("create bypassrls users"),
             _ => None,
-        })
-    }
-
-    /// What IN ROLE, ROLE and ADMIN say.
-    fn memberships_of(
-        &self,
-        role: RoleId,
-        options: &[RoleOption],
-    ) -> Result<Vec<(RoleId, RoleId, Option<Membership>)>, SqlError> {
-        let grantor = self.session.role()?.id;
-        let mut found = vec![];
-        for option in options {
-            let (names, joins, admin) = match option {
-                RoleOption::In(names) => (names, true, false),
-                RoleOption::Members(names) => (names, false, false),
-                RoleOption::Admins(names) => (names, false, true),
-                _ => continue,
-            };
-            for name in names {
-                let other = self.role_named(name)?;
-                let (member, of) = if joins { (role, other) } else { (other, role) };
-                if joins {
-                    self.check_lets_in(of)?;
-                }
-                self.check_can_join(member, of)?;
-                found.push((member, of, Some(Membership { admin, grantor })));
+        };
+        if let Some(deed) = attribute.filter(|_| !is_superuser) {
+            let message = format!("must be superuser to {deed}");
+            return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
+        }
+        match option {
+            RoleOption::Superuser(is) => change.role.superuser = *is,
+            RoleOption::CreateDatabase(is) => details.creates_databases = *is,
+            RoleOption::CreateRole(is) => details.creates_roles = *is,
+            RoleOption::Inherit(is) => details.inherits = *is,
+            RoleOption::Login(is) => details.can_login = *is,
+            RoleOption::Replication(is) => details.replicates = *is,
+            RoleOption::BypassRowSecurity(is) => details.bypasses_row_security = *is,
+            RoleOption::ConnectionLimit(-1) => details.sessions_max = None,
+            RoleOption::ConnectionLimit(limit) => {
+                let limit = u32::try_from(*limit).map_err(|_| {
+                    SqlError::new(
+                        SqlState::INVALID_PARAMETER_VALUE,
+                        format!("invalid connection limit: {limit}"),
+                    )
+                })?;
+                details.sessions_max = Some(limit);
             }
-        }
-        Ok(found)
-    }
-
-    fn grant_roles(
-        &self,
-        roles: &[Ident],
-        members: &[Ident],
-        admin: bool,
-    ) -> Result<RolePlan, SqlError> {
-        let grantor = self.session.role()?.id;
-        let mut plan = RolePlan::of_members("GRANT ROLE");
-        for (name, member) in pairs(roles, members) {
-            let (of, member_id) = (self.role_named(name)?, self.role_named(member)?);
-            self.check_lets_in(of)?;
-            self.check_can_join(member_id, of)?;
-            let before = self.session.catalog.access.membership(member_id, of);
-            if before.is_some_and(|before| before.admin || !admin) {
-                let message = format!(
-                    "role \"{}\" is already a member of role \"{}\"",
-                    fold(member),
-                    fold(name)
-                );
-                plan.notices.push(Notice::plain(message));
-                continue;
+            RoleOption::Password(password) => {
+                details.password = None;
+                change.password.clone_from(password);
             }
-            let terms = Membership { admin, grantor };
-            plan.memberships.push((member_id, of, Some(terms)));
+            RoleOption::ValidUntil(text) => {
+                details.password_until_us = valid_until(session, text)?;
+            }
+            RoleOption::In(_) | RoleOption::Members(_) | RoleOption::Admins(_) => {}
         }
-        Ok(plan)
     }
+    check_access_stays(session, change)
+}
 
-    fn revoke_roles(
-        &self,
-        roles: &[Ident],
-        members: &[Ident],
-        admin_only: bool,
-    ) -> Result<RolePlan, SqlError> {
-        let mut plan = RolePlan::of_members("REVOKE ROLE");
-        for (name, member) in pairs(roles, members) {
-            let (of, member_id) = (self.role_named(name)?, self.role_named(member)?);
-            self.check_lets_in(of)?;
-            let Some(before) = self.session.catalog.access.membership(member_id, of) else {
-                let message = format!(
-                    "role \"{}\" is not a member of role \"{}\"",
-                    fold(member),
-                    fold(name)
-                );
-                plan.notices
-                    .push(Notice::warning(SqlState::WARNING, message));
-                continue;
-            };
-            let terms = admin_only.then_some(Membership {
-                admin: false,
-                ..*before
-            });
-            plan.memberships.push((member_id, of, terms));
+/// The first superuser can always enter through the Unix socket: otherwise a statement could lock
+/// everybody out.
+fn check_access_stays(session: &SessionView<'_>, change: &RoleChange) -> Result<(), SqlError> {
+    let (catalog, details) = (session.catalog, &change.details);
+    let first = catalog
+        .roles
+        .get(&DEFAULT_ROLE)
+        .map_or("", |role| &role.name);
+    let refused = |reason: &str| {
+        SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            format!("role \"{first}\" {reason}"),
+        )
+    };
+    if change.role.id != DEFAULT_ROLE {
+        return Ok(());
+    }
+    let is_limited = details.sessions_max.is_some() || details.password_until_us.is_some();
+    if !change.role.superuser || !details.can_login || is_limited {
+        let reason = "must stay a superuser with LOGIN and without limits";
+        return Err(refused(reason));
+    }
+    Ok(())
+}
+
+/// `None`: for ever.
+fn valid_until(session: &SessionView<'_>, text: &str) -> Result<Option<i64>, SqlError> {
+    let (ty, arena) = (SqlType::TimestampTz(None), RowArena::new());
+    let datum = parse_datum(&ty, text, &session.eval.format, &arena)?;
+    Ok(match datum {
+        Datum::TimestampTz(until) if until.is_finite() || until.0 < 0 => Some(until.0),
+        _ => None,
+    })
+}
+
+/// What IN ROLE, ROLE and ADMIN say.
+fn memberships_of(
+    session: &SessionView<'_>,
+    role: RoleId,
+    options: &[RoleOption],
+) -> Result<Vec<(RoleId, RoleId, Option<Membership>)>, SqlError> {
+    let grantor = session.role()?.id;
+    let mut found = vec![];
+    for option in options {
+        let (names, joins, admin) = match option {
+            RoleOption::In(names) => (names, true, false),
+            RoleOption::Members(names) => (names, false, false),
+            RoleOption::Admins(names) => (names, false, true),
+            _ => continue,
+        };
+        for name in names {
+            let other = role_named(session, name)?;
+            let (member, of) = if joins { (role, other) } else { (other, role) };
+            if joins {
+                check_lets_in(session, of)?;
+            }
+            check_can_join(session, member, of)?;
+            found.push((member, of, Some(Membership { admin, grantor })));
         }
-        Ok(plan)
     }
+    Ok(found)
+}
 
-    fn check_can_join(&self, member: RoleId, of: RoleId) -> Result<(), SqlError> {
-        let catalog = self.session.catalog;
-        if of == DATABASE_OWNER || member == DATABASE_OWNER {
-            let message = match of == DATABASE_OWNER {
-                true => "role \"pg_database_owner\" cannot have explicit members",
-                false => "role \"pg_database_owner\" cannot be a member of any role",
-            };
-            return Err(
-                SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
-                    "It stands for the owner of each database: see ALTER DATABASE ... OWNER TO.",
-                ),
+fn grant_roles(
+    session: &SessionView<'_>,
+    roles: &[Ident],
+    members: &[Ident],
+    admin: bool,
+) -> Result<RolePlan, SqlError> {
+    let grantor = session.role()?.id;
+    let mut plan = RolePlan::of_members("GRANT ROLE");
+    for (name, member) in pairs(roles, members) {
+        let (of, member_id) = (role_named(session, name)?, role_named(session, member)?);
+        check_lets_in(session, of)?;
+        check_can_join(session, member_id, of)?;
+        let before = session.catalog.access.membership(member_id, of);
+        if before.is_some_and(|before| before.admin || !admin) {
+            let message = format!(
+                "role \"{}\" is already a member of role \"{}\"",
+                fold(member),
+                fold(name)
             );
+            plan.notices.push(Notice::plain(message));
+            continue;
         }
-        if catalog.role(member).is_some() && !catalog.can_own(member) {
-            return Err(predefined_too_early("belong to other roles"));
-        }
-        if !catalog.access.roles_of(of).contains(&member) {
-            return Ok(());
-        }
-        let name = |id| catalog.role(id).map_or("", |role| &role.name);
-        let message = format!(
-            "role \"{}\" is a member of role \"{}\"",
-            name(of),
-            name(member)
-        );
-        Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
+        let terms = Membership { admin, grantor };
+        plan.memberships.push((member_id, of, Some(terms)));
     }
+    Ok(plan)
+}
+
+fn revoke_roles(
+    session: &SessionView<'_>,
+    roles: &[Ident],
+    members: &[Ident],
+    admin_only: bool,
+) -> Result<RolePlan, SqlError> {
+    let mut plan = RolePlan::of_members("REVOKE ROLE");
+    for (name, member) in pairs(roles, members) {
+        let (of, member_id) = (role_named(session, name)?, role_named(session, member)?);
+        check_lets_in(session, of)?;
+        let Some(before) = session.catalog.access.membership(member_id, of) else {
+            let message = format!(
+                "role \"{}\" is not a member of role \"{}\"",
+                fold(member),
+                fold(name)
+            );
+            plan.notices
+                .push(Notice::warning(SqlState::WARNING, message));
+            continue;
+        };
+        let terms = admin_only.then_some(Membership {
+            admin: false,
+            ..*before
+        });
+        plan.memberships.push((member_id, of, terms));
+    }
+    Ok(plan)
+}
+
+fn check_can_join(session: &SessionView<'_>, member: RoleId, of: RoleId) -> Result<(), SqlError> {
+    let catalog = session.catalog;
+    if of == DATABASE_OWNER || member == DATABASE_OWNER {
+        let message = match of == DATABASE_OWNER {
+            true => "role \"pg_database_owner\" cannot have explicit members",
+            false => "role \"pg_database_owner\" cannot be a member of any role",
+        };
+        return Err(
+            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
+                "It stands for the owner of each database: see ALTER DATABASE ... OWNER TO.",
+            ),
+        );
+    }
+    if catalog.role(member).is_some() && !catalog.can_own(member) {
+        return Err(predefined_too_early("belong to other roles"));
+    }
+    if !catalog.access.roles_of(of).contains(&member) {
+        return Ok(());
+    }
+    let name = |id| catalog.role(id).map_or("", |role| &role.name);
+    let message = format!(
+        "role \"{}\" is a member of role \"{}\"",
+        name(of),
+        name(member)
+    );
+    Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, message))
 }
 
 impl RolePlan {

@@ -14,7 +14,8 @@ pub use webhook::plan_webhook_check;
 
 use crate::names::Relation;
 use crate::plans::{DdlPlan, Plan};
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::ddl::table::check_free;
 use crate::statement::ddl::temporary::check_lasting;
 use catalog::source::TableOrigin;
 use catalog::{Catalog, Item, ItemKind, Origin, Source};
@@ -69,296 +70,292 @@ pub(super) struct Connector {
     pub cluster: ClusterId,
 }
 
-impl<'a> StatementPlanner<'a> {
-    pub(crate) fn ingest_statement(&self, statement: &IngestStatement) -> Result<Plan, SqlError> {
-        match statement {
-            IngestStatement::Source {
-                head,
-                from,
-                columns,
-                tables,
-            } => self.new_connector(head, "CREATE SOURCE", |new| {
-                self.source_of_tables(new, from, columns, tables)
-            }),
-            IngestStatement::Webhook(head, clauses) => {
-                self.new_connector(head, "CREATE SOURCE", |new| self.webhook(new, clauses))
-            }
-            IngestStatement::Table(table) => self.table_from_source(table),
-            IngestStatement::Refresh {
-                source,
-                if_exists,
-                tables,
-            } => self.refresh_source(source, *if_exists, tables),
-        }
-    }
-
-    /// Calls `plan` if the name is free.
-    pub(super) fn new_connector(
-        &self,
-        head: &NewConnector,
-        tag: &str,
-        plan: impl FnOnce(Connector) -> Result<Plan, SqlError>,
-    ) -> Result<Plan, SqlError> {
-        if self.session.catalog.level < Level(1) {
-            let message = "this source or sink cannot be used until all nodes run this release";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_hint("SHOW NODES lists the version that each node runs."));
-        }
-        let name = Name::new(&head.name)?;
-        let schema = self.session.schema_for(&name)?;
-        check_lasting(schema)?;
-        if let Some(plan) = self.check_free(schema.id, &name, head.if_not_exists, tag)? {
-            return Ok(plan);
-        }
-        let cluster = head.cluster.as_ref().map(fold);
-        plan(Connector {
-            id: GlobalId(self.session.catalog.next_id),
-            schema: schema.id,
-            name: name.name,
-            cluster: self.session.cluster(cluster.as_deref())?.id,
-        })
-    }
-
-    pub(super) fn connector_item(
-        &self,
-        new: Connector,
-        kind: ItemKind,
-        depends_on: BTreeSet<GlobalId>,
-    ) -> Result<Item, SqlError> {
-        let mut item = Item {
-            id: new.id,
-            schema: new.schema,
-            name: new.name,
-            owner: self.session.role()?.id,
-            create_sql: String::new(),
-            depends_on,
-            version: 1,
-            kind,
-        };
-        item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
-        Ok(item)
-    }
-
-    fn source_of_tables(
-        &self,
-        mut new: Connector,
-        from: &SourceFrom,
-        columns: &ColumnWishes,
-        tables: &UpstreamTables,
-    ) -> Result<Plan, SqlError> {
-        let (origin, connection) = self.origin(from)?;
-        let tables = match from {
-            // As in Materialize, the name is that of the rows, and the position is in name_progress.
-            SourceFrom::Kafka {
-                messages: Some(messages),
-                ..
-            } => {
-                let is_taken = |name: &str| {
-                    self.session
-                        .catalog
-                        .item_by_name(new.schema, name)
-                        .is_some()
-                };
-                let progress =
-                    crate::statement::ddl::taken::free_name(&new.name, None, "progress", is_taken);
-                let table = std::mem::replace(&mut new.name, progress);
-                self.wanted_topic((new.schema, table), messages)?
-            }
-            _ => self.wanted_tables(tables, new.schema, &origin)?,
-        };
-        let source = Source {
-            shard: ShardId(new.id.0),
-            columns: catalog::progress::columns().to_vec(),
-            cluster: new.cluster,
-            origin,
-        };
-        Ok(Plan::Ddl(DdlPlan::Ingest(Box::new(IngestPlan {
-            tag: "CREATE SOURCE",
-            source: self.connector_item(
-                new,
-                ItemKind::Source(source),
-                connection.into_iter().collect(),
-            )?,
-            is_new: true,
+pub(crate) fn ingest_statement(
+    session: &SessionView<'_>,
+    statement: &IngestStatement,
+) -> Result<Plan, SqlError> {
+    match statement {
+        IngestStatement::Source {
+            head,
+            from,
+            columns,
             tables,
-            text: columns_named(&columns.text, None)?,
-            excluded: columns_named(&columns.excluded, None)?,
-        }))))
+        } => new_connector(session, head, "CREATE SOURCE", |new| {
+            source_of_tables(session, new, from, columns, tables)
+        }),
+        IngestStatement::Webhook(head, clauses) => {
+            new_connector(session, head, "CREATE SOURCE", |new| {
+                webhook::webhook(session, new, clauses)
+            })
+        }
+        IngestStatement::Table(table) => table_from_source(session, table),
+        IngestStatement::Refresh {
+            source,
+            if_exists,
+            tables,
+        } => refresh_source(session, source, *if_exists, tables),
     }
+}
 
-    fn source_with_tables(&self, name: &Name) -> Result<Item, SqlError> {
-        match self.session.resolve(name)? {
-            Relation::Item(item) if item.origin().is_some_and(Origin::has_tables) => {
-                Ok(Item::clone(item))
-            }
+/// Calls `plan` if the name is free.
+pub(super) fn new_connector(
+    session: &SessionView<'_>,
+    head: &NewConnector,
+    tag: &str,
+    plan: impl FnOnce(Connector) -> Result<Plan, SqlError>,
+) -> Result<Plan, SqlError> {
+    if session.catalog.level < Level(1) {
+        let message = "this source or sink cannot be used until all nodes run this release";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("SHOW NODES lists the version that each node runs."));
+    }
+    let name = Name::new(&head.name)?;
+    let schema = session.schema_for(&name)?;
+    check_lasting(schema)?;
+    if let Some(plan) = check_free(session, schema.id, &name, head.if_not_exists, tag)? {
+        return Ok(plan);
+    }
+    let cluster = head.cluster.as_ref().map(fold);
+    plan(Connector {
+        id: GlobalId(session.catalog.next_id),
+        schema: schema.id,
+        name: name.name,
+        cluster: session.cluster(cluster.as_deref())?.id,
+    })
+}
+
+pub(super) fn connector_item(
+    session: &SessionView<'_>,
+    new: Connector,
+    kind: ItemKind,
+    depends_on: BTreeSet<GlobalId>,
+) -> Result<Item, SqlError> {
+    let mut item = Item {
+        id: new.id,
+        schema: new.schema,
+        name: new.name,
+        owner: session.role()?.id,
+        create_sql: String::new(),
+        depends_on,
+        version: 1,
+        kind,
+    };
+    item.create_sql = crate::statement::create_sql(session.catalog, &item);
+    Ok(item)
+}
+
+fn source_of_tables(
+    session: &SessionView<'_>,
+    mut new: Connector,
+    from: &SourceFrom,
+    columns: &ColumnWishes,
+    tables: &UpstreamTables,
+) -> Result<Plan, SqlError> {
+    let (origin, connection) = origin::origin(session, from)?;
+    let tables = match from {
+        // As in Materialize, the name is that of the rows, and the position is in name_progress.
+        SourceFrom::Kafka {
+            messages: Some(messages),
+            ..
+        } => {
+            let is_taken = |name: &str| session.catalog.item_by_name(new.schema, name).is_some();
+            let progress =
+                crate::statement::ddl::taken::free_name(&new.name, None, "progress", is_taken);
+            let table = std::mem::replace(&mut new.name, progress);
+            topic::wanted_topic(session, (new.schema, table), messages)?
+        }
+        _ => wanted_tables(session, tables, new.schema, &origin)?,
+    };
+    let source = Source {
+        shard: ShardId(new.id.0),
+        columns: catalog::progress::columns().to_vec(),
+        cluster: new.cluster,
+        origin,
+    };
+    Ok(Plan::Ddl(DdlPlan::Ingest(Box::new(IngestPlan {
+        tag: "CREATE SOURCE",
+        source: connector_item(
+            session,
+            new,
+            ItemKind::Source(source),
+            connection.into_iter().collect(),
+        )?,
+        is_new: true,
+        tables,
+        text: columns_named(&columns.text, None)?,
+        excluded: columns_named(&columns.excluded, None)?,
+    }))))
+}
+
+fn source_with_tables(session: &SessionView<'_>, name: &Name) -> Result<Item, SqlError> {
+    match session.resolve(name)? {
+        Relation::Item(item) if item.origin().is_some_and(Origin::has_tables) => {
+            Ok(Item::clone(item))
+        }
+        Relation::Item(_) | Relation::Builtin(_) => {
+            let message = format!("\"{}\" is not a source that has tables", name.name);
+            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position))
+        }
+    }
+}
+
+fn refresh_source(
+    session: &SessionView<'_>,
+    source: &ObjectName,
+    if_exists: bool,
+    tables: &[ObjectName],
+) -> Result<Plan, SqlError> {
+    const TAG: &str = "ALTER SOURCE";
+    let catalog = session.catalog;
+    let name = Name::new(source)?;
+    let source = match source_with_tables(session, &name) {
+        Err(error) if if_exists && error.is_missing_object() => {
+            return Ok(Plan::NoOp {
+                tag: TAG.to_owned(),
+                notices: vec![crate::statement::ddl::drop::skipping(
+                    ObjectKind::Source,
+                    &name.name,
+                )],
+            });
+        }
+        source => source?,
+    };
+    let is_its = |id: &GlobalId| {
+        catalog
+            .rules
+            .upstream_of(*id)
+            .is_some_and(|t| t.source == source.id && t.origin != TableOrigin::Errors)
+    };
+    let mut ids = BTreeSet::new();
+    for table in tables {
+        let table = Name::new(table)?;
+        match session.resolve(&table)? {
+            Relation::Item(item) if is_its(&item.id) => ids.insert(item.id),
             Relation::Item(_) | Relation::Builtin(_) => {
-                let message = format!("\"{}\" is not a source that has tables", name.name);
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position))
+                let message = format!(
+                    "\"{}\" is not a table of source {}",
+                    table.name, source.name
+                );
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(table.position));
             }
-        }
+        };
     }
-
-    fn refresh_source(
-        &self,
-        source: &ObjectName,
-        if_exists: bool,
-        tables: &[ObjectName],
-    ) -> Result<Plan, SqlError> {
-        const TAG: &str = "ALTER SOURCE";
-        let catalog = self.session.catalog;
-        let name = Name::new(source)?;
-        let source = match self.source_with_tables(&name) {
-            Err(error) if if_exists && error.is_missing_object() => {
-                return Ok(Plan::NoOp {
-                    tag: TAG.to_owned(),
-                    notices: vec![crate::statement::ddl::drop::skipping(
-                        ObjectKind::Source,
-                        &name.name,
-                    )],
-                });
-            }
-            source => source?,
-        };
-        let is_its = |id: &GlobalId| {
+    if tables.is_empty() {
+        ids.extend(
             catalog
-                .rules
-                .upstream_of(*id)
-                .is_some_and(|t| t.source == source.id && t.origin != TableOrigin::Errors)
-        };
-        let mut ids = BTreeSet::new();
-        for table in tables {
-            let table = Name::new(table)?;
-            match self.session.resolve(&table)? {
-                Relation::Item(item) if is_its(&item.id) => ids.insert(item.id),
-                Relation::Item(_) | Relation::Builtin(_) => {
-                    let message = format!(
-                        "\"{}\" is not a table of source {}",
-                        table.name, source.name
-                    );
-                    return Err(
-                        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(table.position)
-                    );
-                }
-            };
-        }
-        if tables.is_empty() {
-            ids.extend(
-                catalog
-                    .dependents_of(source.id)
-                    .map(|item| item.id)
-                    .filter(is_its),
+                .dependents_of(source.id)
+                .map(|item| item.id)
+                .filter(is_its),
+        );
+    }
+    Ok(Plan::Ddl(DdlPlan::Ingest(Box::new(IngestPlan {
+        tag: TAG,
+        source,
+        is_new: false,
+        tables: WantedTables::Again(ids.into_iter().collect()),
+        text: vec![],
+        excluded: vec![],
+    }))))
+}
+
+fn table_from_source(session: &SessionView<'_>, table: &TableFromSource) -> Result<Plan, SqlError> {
+    const TAG: &str = "CREATE TABLE";
+    let TableFromSource {
+        name,
+        if_not_exists,
+        source,
+        reference,
+        columns,
+        messages,
+    } = table;
+    let name = Name::new(name)?;
+    let schema = session.schema_for(&name)?;
+    check_lasting(schema)?;
+    if let Some(plan) = check_free(session, schema.id, &name, *if_not_exists, TAG)? {
+        return Ok(plan);
+    }
+    let source = source_with_tables(session, &Name::new(source)?)?;
+    let into = (schema.id, name.name);
+    let wrong = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    let has_wishes = *columns != ColumnWishes::default();
+    let (tables, upstream) = match (source.origin(), reference, messages) {
+        (Some(Origin::Kafka(_) | Origin::Generator(_)), ..) if has_wishes => {
+            return wrong(
+                "only tables of PostgreSQL and MySQL have TEXT COLUMNS and EXCLUDE COLUMNS",
             );
         }
-        Ok(Plan::Ddl(DdlPlan::Ingest(Box::new(IngestPlan {
-            tag: TAG,
-            source,
-            is_new: false,
-            tables: WantedTables::Again(ids.into_iter().collect()),
-            text: vec![],
-            excluded: vec![],
-        }))))
-    }
-
-    fn table_from_source(&self, table: &TableFromSource) -> Result<Plan, SqlError> {
-        const TAG: &str = "CREATE TABLE";
-        let TableFromSource {
-            name,
-            if_not_exists,
-            source,
-            reference,
-            columns,
-            messages,
-        } = table;
-        let name = Name::new(name)?;
-        let schema = self.session.schema_for(&name)?;
-        check_lasting(schema)?;
-        if let Some(plan) = self.check_free(schema.id, &name, *if_not_exists, TAG)? {
-            return Ok(plan);
+        (Some(Origin::Kafka(kafka)), _, Some(messages)) => {
+            let topic = reference.as_ref().map(parts_of).transpose()?;
+            if topic.is_some_and(|topic| topic.join(".") != kafka.topic) {
+                let message = format!("source {} reads the topic \"{}\"", source.name, kafka.topic);
+                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+                    .with_hint("Leave out REFERENCE."));
+            }
+            (topic::wanted_topic(session, into, messages)?, None)
         }
-        let source = self.source_with_tables(&Name::new(source)?)?;
-        let into = (schema.id, name.name);
-        let wrong = |message: &str| Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-        let has_wishes = *columns != ColumnWishes::default();
-        let (tables, upstream) = match (source.origin(), reference, messages) {
-            (Some(Origin::Kafka(_) | Origin::Generator(_)), ..) if has_wishes => {
-                return wrong(
-                    "only tables of PostgreSQL and MySQL have TEXT COLUMNS and EXCLUDE COLUMNS",
-                );
-            }
-            (Some(Origin::Kafka(kafka)), _, Some(messages)) => {
-                let topic = reference.as_ref().map(parts_of).transpose()?;
-                if topic.is_some_and(|topic| topic.join(".") != kafka.topic) {
-                    let message =
-                        format!("source {} reads the topic \"{}\"", source.name, kafka.topic);
-                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-                        .with_hint("Leave out REFERENCE."));
-                }
-                (self.wanted_topic(into, messages)?, None)
-            }
-            (Some(Origin::Kafka(_)), _, None) => {
-                return wrong("a table of a Kafka source needs a FORMAT");
-            }
-            (_, _, Some(_)) => return wrong("only the tables of Kafka sources have a FORMAT"),
-            (Some(origin), Some(reference), None) => {
-                let [schema, name] = upstream_name(reference, origin)?;
-                let upstream = [schema.clone(), name.clone()];
-                (
-                    WantedTables::Named(vec![WantedTable { schema, name, into }]),
-                    Some(upstream),
-                )
-            }
-            (_, _, None) => return wrong("the table needs a REFERENCE to an upstream one"),
-        };
-        Ok(Plan::Ddl(DdlPlan::Ingest(Box::new(IngestPlan {
-            tag: TAG,
-            source,
-            is_new: false,
-            tables,
-            text: columns_named(&columns.text, upstream.as_ref())?,
-            excluded: columns_named(&columns.excluded, upstream.as_ref())?,
-        }))))
-    }
+        (Some(Origin::Kafka(_)), _, None) => {
+            return wrong("a table of a Kafka source needs a FORMAT");
+        }
+        (_, _, Some(_)) => return wrong("only the tables of Kafka sources have a FORMAT"),
+        (Some(origin), Some(reference), None) => {
+            let [schema, name] = upstream_name(reference, origin)?;
+            let upstream = [schema.clone(), name.clone()];
+            (
+                WantedTables::Named(vec![WantedTable { schema, name, into }]),
+                Some(upstream),
+            )
+        }
+        (_, _, None) => return wrong("the table needs a REFERENCE to an upstream one"),
+    };
+    Ok(Plan::Ddl(DdlPlan::Ingest(Box::new(IngestPlan {
+        tag: TAG,
+        source,
+        is_new: false,
+        tables,
+        text: columns_named(&columns.text, upstream.as_ref())?,
+        excluded: columns_named(&columns.excluded, upstream.as_ref())?,
+    }))))
+}
 
-    fn wanted_tables(
-        &self,
-        tables: &UpstreamTables,
-        schema: SchemaId,
-        origin: &Origin,
-    ) -> Result<WantedTables, SqlError> {
-        Ok(match tables {
-            UpstreamTables::None => WantedTables::Named(vec![]),
-            UpstreamTables::All => WantedTables::All(schema),
-            UpstreamTables::Schemas(schemas) => {
-                WantedTables::Schemas(schemas.iter().map(fold).collect(), schema)
-            }
-            UpstreamTables::Named(tables) => {
-                let mut wanted = vec![];
-                for (reference, name) in tables {
-                    let [upstream_schema, upstream_name] = upstream_name(reference, origin)?;
-                    let into = match name {
-                        None => (schema, upstream_name.clone()),
-                        Some(name) => {
-                            let name = Name::new(name)?;
-                            match &name.schema {
-                                Some(_) => {
-                                    let schema = self.session.schema_for(&name)?;
-                                    check_lasting(schema)?;
-                                    (schema.id, name.name)
-                                }
-                                None => (schema, name.name),
+fn wanted_tables(
+    session: &SessionView<'_>,
+    tables: &UpstreamTables,
+    schema: SchemaId,
+    origin: &Origin,
+) -> Result<WantedTables, SqlError> {
+    Ok(match tables {
+        UpstreamTables::None => WantedTables::Named(vec![]),
+        UpstreamTables::All => WantedTables::All(schema),
+        UpstreamTables::Schemas(schemas) => {
+            WantedTables::Schemas(schemas.iter().map(fold).collect(), schema)
+        }
+        UpstreamTables::Named(tables) => {
+            let mut wanted = vec![];
+            for (reference, name) in tables {
+                let [upstream_schema, upstream_name] = upstream_name(reference, origin)?;
+                let into = match name {
+                    None => (schema, upstream_name.clone()),
+                    Some(name) => {
+                        let name = Name::new(name)?;
+                        match &name.schema {
+                            Some(_) => {
+                                let schema = session.schema_for(&name)?;
+                                check_lasting(schema)?;
+                                (schema.id, name.name)
                             }
+                            None => (schema, name.name),
                         }
-                    };
-                    wanted.push(WantedTable {
-                        schema: upstream_schema,
-                        name: upstream_name,
-                        into,
-                    });
-                }
-                WantedTables::Named(wanted)
+                    }
+                };
+                wanted.push(WantedTable {
+                    schema: upstream_schema,
+                    name: upstream_name,
+                    into,
+                });
             }
-        })
-    }
+            WantedTables::Named(wanted)
+        }
+    })
 }
 
 /// 42809 if only a source writes the table.

@@ -5,7 +5,9 @@ use super::ingest::Connector;
 use super::ingest::origin::{number, text, topic_name, unknown_option};
 use crate::names::{Relation, item_desc};
 use crate::plans::{DdlPlan, Plan};
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::connector::external::connection_to;
+use crate::statement::connector::ingest::{connector_item, new_connector};
 use catalog::external::System;
 use catalog::sink::Topic;
 use catalog::topic::{Encoding, Envelope, SinkFormat};
@@ -17,67 +19,68 @@ use syntax::parse::fold;
 
 const COMPRESSIONS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
-impl<'a> StatementPlanner<'a> {
-    pub(crate) fn create_sink(&self, create: &CreateSink) -> Result<Plan, SqlError> {
-        self.new_connector(&create.head, "CREATE SINK", |new| self.sink(new, create))
-    }
+pub(crate) fn create_sink(
+    session: &SessionView<'_>,
+    create: &CreateSink,
+) -> Result<Plan, SqlError> {
+    new_connector(session, &create.head, "CREATE SINK", |new| {
+        sink(session, new, create)
+    })
+}
 
-    fn sink(&self, new: Connector, create: &CreateSink) -> Result<Plan, SqlError> {
-        let from = self.sinkable(&Name::new(&create.from)?)?;
-        let columns = from.columns().unwrap_or_default().iter();
-        let sent: Vec<Column> = columns
-            .filter(|column| !column.is_dropped())
-            .cloned()
-            .collect();
-        let connection = self.connection_to(System::Kafka, &create.connection)?.id;
-        let registry = create.registry.as_ref();
-        let registry = registry.map(|name| self.connection_to(System::SchemaRegistry, name));
-        let registry = registry.transpose()?.map(|registry| registry.id);
-        let encoding = Encoding {
-            key: key_of(create, from, &sent)?,
-            format: match registry {
-                Some(_) => SinkFormat::Avro,
-                None => SinkFormat::Json,
-            },
-            envelope: create.envelope,
-        };
-        let sink = Sink {
-            shard: ShardId(new.id.0),
-            cluster: new.cluster,
-            from: from.id,
-            sent,
-            connection,
-            registry,
-            topic: topic(&create.options)?,
-            encoding,
-            has_snapshot: has_snapshot(&create.with)?,
-            as_of: 0,
-        };
-        let depends_on = [from.id, connection].into_iter().chain(registry).collect();
-        let item = self.connector_item(new, ItemKind::Sink(Box::new(sink)), depends_on)?;
-        Ok(Plan::Ddl(DdlPlan::CreateSink(Box::new(item))))
-    }
+fn sink(session: &SessionView<'_>, new: Connector, create: &CreateSink) -> Result<Plan, SqlError> {
+    let from = sinkable(session, &Name::new(&create.from)?)?;
+    let columns = from.columns().unwrap_or_default().iter();
+    let sent: Vec<Column> = columns
+        .filter(|column| !column.is_dropped())
+        .cloned()
+        .collect();
+    let connection = connection_to(session, System::Kafka, &create.connection)?.id;
+    let registry = create.registry.as_ref();
+    let registry = registry.map(|name| connection_to(session, System::SchemaRegistry, name));
+    let registry = registry.transpose()?.map(|registry| registry.id);
+    let encoding = Encoding {
+        key: key_of(create, from, &sent)?,
+        format: match registry {
+            Some(_) => SinkFormat::Avro,
+            None => SinkFormat::Json,
+        },
+        envelope: create.envelope,
+    };
+    let sink = Sink {
+        shard: ShardId(new.id.0),
+        cluster: new.cluster,
+        from: from.id,
+        sent,
+        connection,
+        registry,
+        topic: topic(&create.options)?,
+        encoding,
+        has_snapshot: has_snapshot(&create.with)?,
+        as_of: 0,
+    };
+    let depends_on = [from.id, connection].into_iter().chain(registry).collect();
+    let item = connector_item(session, new, ItemKind::Sink(Box::new(sink)), depends_on)?;
+    Ok(Plan::Ddl(DdlPlan::CreateSink(Box::new(item))))
+}
 
-    /// A relation whose history can be kept.
-    fn sinkable(&self, name: &Name) -> Result<&'a Item, SqlError> {
-        let fits = |item: &Item| {
-            let is_stored = matches!(
-                item.kind,
-                ItemKind::Table(_) | ItemKind::MaterializedView(_) | ItemKind::Source(_)
-            );
-            is_stored && self.session.catalog.temporary_schema_of(item).is_none()
-        };
-        match self.session.resolve(name)? {
-            Relation::Item(item) if fits(item) => Ok(item),
-            Relation::Item(_) | Relation::Builtin(_) => Err(SqlError::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                format!("a sink cannot read \"{}\"", name.name),
-            )
-            .at(name.position)
-            .with_hint(
-                "Sinks read materialized views, sources, and tables that are not temporary.",
-            )),
-        }
+/// A relation whose history can be kept.
+fn sinkable<'a>(session: &'a SessionView<'_>, name: &Name) -> Result<&'a Item, SqlError> {
+    let fits = |item: &Item| {
+        let is_stored = matches!(
+            item.kind,
+            ItemKind::Table(_) | ItemKind::MaterializedView(_) | ItemKind::Source(_)
+        );
+        is_stored && session.catalog.temporary_schema_of(item).is_none()
+    };
+    match session.resolve(name)? {
+        Relation::Item(item) if fits(item) => Ok(item),
+        Relation::Item(_) | Relation::Builtin(_) => Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("a sink cannot read \"{}\"", name.name),
+        )
+        .at(name.position)
+        .with_hint("Sinks read materialized views, sources, and tables that are not temporary.")),
     }
 }
 

@@ -2,8 +2,11 @@
 
 use super::options::{invalid, refused};
 use crate::plans::CopyFormat;
+use crate::session::SessionView;
+use crate::statement::bytes_of;
+use crate::statement::connector::external::connection_to;
+use crate::statement::ddl::cluster::check_superuser;
 use crate::statement::rights::Guard;
-use crate::statement::{StatementPlanner, bytes_of};
 use catalog::Subject;
 use catalog::external::System;
 use catalog::grants::Privileges;
@@ -34,68 +37,66 @@ pub struct CopyPlace {
     pub file_bytes_max: u64,
 }
 
-impl StatementPlanner<'_> {
-    pub(super) fn copy_place(
-        &self,
-        copy: &Copy,
-        format: CopyFormat,
-    ) -> Result<Option<Box<CopyPlace>>, SqlError> {
-        let (address, from) = match &copy.direction {
-            CopyDirection::From(address) => (address, true),
-            CopyDirection::To(address) => (address, false),
-            CopyDirection::FromStdin | CopyDirection::ToStdout | CopyDirection::Program => {
-                return check_streamed(copy, format).map(|()| None);
-            }
-        };
-        if matches!(copy.source, CopySource::Subscribe(_)) {
-            let error = unsupported_feature("COPY of SUBSCRIBE to a file or to S3");
-            return Err(error.with_hint("Use COPY TO STDOUT, or a sink."));
+pub(super) fn copy_place(
+    session: &SessionView<'_>,
+    copy: &Copy,
+    format: CopyFormat,
+) -> Result<Option<Box<CopyPlace>>, SqlError> {
+    let (address, from) = match &copy.direction {
+        CopyDirection::From(address) => (address, true),
+        CopyDirection::To(address) => (address, false),
+        CopyDirection::FromStdin | CopyDirection::ToStdout | CopyDirection::Program => {
+            return check_streamed(copy, format).map(|()| None);
         }
-        let is_s3 = address.starts_with("s3://");
-        if let Some((scheme, _)) = address.split_once("://").filter(|_| !is_s3) {
-            let error = unsupported_feature(format!("COPY with an address in {scheme}://"));
-            return Err(error.with_hint("Give a path or s3://bucket/key."));
-        }
-        let find = |name: &str, is_allowed: bool, with: &str| match copy
-            .options
-            .iter()
-            .find(|option| option.name == name)
-        {
-            Some(_) if !is_allowed => Err(only_with(name, with)),
-            found => Ok(found),
-        };
-        let connection = find("aws connection", is_s3, "S3")?;
-        let files = find("files", from, "COPY FROM")?;
-        let pattern = find("pattern", from, "COPY FROM")?;
-        let size = find("max file size", is_s3 && !from, "COPY TO S3")?;
-        if files.is_some() && pattern.is_some() {
-            return Err(invalid("COPY takes either FILES or PATTERN"));
-        }
-        let connection = match connection.and_then(|option| option.value.as_ref()) {
-            Some(OptionValue::Name(name)) => Some(self.connection_to(System::Aws, name)?.id),
-            _ if is_s3 => {
-                return Err(invalid("COPY with S3 needs the option AWS CONNECTION")
-                    .with_hint("Make one with CREATE CONNECTION name TO AWS (...)."));
-            }
-            _ => {
-                let deed = if from {
-                    "COPY from a file"
-                } else {
-                    "COPY to a file"
-                };
-                let hint = "Anyone can COPY to stdout or from stdin, and use psql's \\copy.";
-                self.check_superuser(deed).map_err(|e| e.with_hint(hint))?;
-                None
-            }
-        };
-        Ok(Some(Box::new(CopyPlace {
-            address: address.clone(),
-            connection,
-            files: files.map_or(Ok(vec![]), file_names)?,
-            pattern: pattern.map(|o| CopyPattern::new(text(o))).transpose()?,
-            file_bytes_max: size.map_or(Ok(FILE_BYTES_DEFAULT), file_bytes)?,
-        })))
+    };
+    if matches!(copy.source, CopySource::Subscribe(_)) {
+        let error = unsupported_feature("COPY of SUBSCRIBE to a file or to S3");
+        return Err(error.with_hint("Use COPY TO STDOUT, or a sink."));
     }
+    let is_s3 = address.starts_with("s3://");
+    if let Some((scheme, _)) = address.split_once("://").filter(|_| !is_s3) {
+        let error = unsupported_feature(format!("COPY with an address in {scheme}://"));
+        return Err(error.with_hint("Give a path or s3://bucket/key."));
+    }
+    let find = |name: &str, is_allowed: bool, with: &str| match copy
+        .options
+        .iter()
+        .find(|option| option.name == name)
+    {
+        Some(_) if !is_allowed => Err(only_with(name, with)),
+        found => Ok(found),
+    };
+    let connection = find("aws connection", is_s3, "S3")?;
+    let files = find("files", from, "COPY FROM")?;
+    let pattern = find("pattern", from, "COPY FROM")?;
+    let size = find("max file size", is_s3 && !from, "COPY TO S3")?;
+    if files.is_some() && pattern.is_some() {
+        return Err(invalid("COPY takes either FILES or PATTERN"));
+    }
+    let connection = match connection.and_then(|option| option.value.as_ref()) {
+        Some(OptionValue::Name(name)) => Some(connection_to(session, System::Aws, name)?.id),
+        _ if is_s3 => {
+            return Err(invalid("COPY with S3 needs the option AWS CONNECTION")
+                .with_hint("Make one with CREATE CONNECTION name TO AWS (...)."));
+        }
+        _ => {
+            let deed = if from {
+                "COPY from a file"
+            } else {
+                "COPY to a file"
+            };
+            let hint = "Anyone can COPY to stdout or from stdin, and use psql's \\copy.";
+            check_superuser(session, deed).map_err(|e| e.with_hint(hint))?;
+            None
+        }
+    };
+    Ok(Some(Box::new(CopyPlace {
+        address: address.clone(),
+        connection,
+        files: files.map_or(Ok(vec![]), file_names)?,
+        pattern: pattern.map(|o| CopyPattern::new(text(o))).transpose()?,
+        file_bytes_max: size.map_or(Ok(FILE_BYTES_DEFAULT), file_bytes)?,
+    })))
 }
 
 impl Guard<'_> {

@@ -9,18 +9,22 @@ mod column;
 pub mod constraint;
 mod default;
 mod identity;
-mod index;
+pub(super) mod index;
 pub(super) mod names;
-mod owner;
-mod rename;
+pub(crate) mod owner;
+pub(crate) mod rename;
 mod retype;
 
 use self::names::with_new_texts;
 use crate::names::Relation;
 use crate::plans::{AddedColumn, AlterPlan, DdlPlan, DropPlan, Plan, SequenceChanges};
+use crate::session::SessionView;
+use crate::statement::ddl::drop::drop_cascade;
+use crate::statement::ddl::rules::{check_rules_known, dependents};
+use crate::statement::ddl::temporary::check_defaults_last;
 use crate::statement::definition::declared::change_parameters;
-use crate::statement::query::item_kind;
-use crate::statement::{RowRules, StatementPlanner};
+use crate::statement::query::{item_kind, item_of_kind};
+use crate::statement::{RowRules, StatementContext};
 use catalog::rules::{ForeignKey, Rule};
 use catalog::{Catalog, Item, ItemKind, Table};
 use plan::ScalarExpr;
@@ -127,368 +131,377 @@ fn pass(action: &AlterAction) -> u8 {
     }
 }
 
-impl<'a> StatementPlanner<'a> {
-    pub(crate) fn alter(&self, alter: &Alter) -> Result<Plan, SqlError> {
-        let name = Name::new(&alter.name)?;
-        match (alter.kind, &alter.change) {
-            (ObjectKind::Schema, Change::Actions(actions)) => self.give_schema(&name, actions),
-            (ObjectKind::Database | ObjectKind::Cluster, Change::Actions(actions)) => {
-                self.give_shared(alter.kind, &name, actions)
-            }
-            (_, _) => {
-                let Some(item) = self.altered(&name, alter.kind, alter.if_exists)? else {
-                    return Ok(skipped(alter.kind, &name));
-                };
-                match &alter.change {
-                    Change::RenameColumn { from, to } => {
-                        self.rename_column(item, alter.kind, from, to)
-                    }
-                    Change::RenameConstraint { from, to } => {
-                        self.rename_constraint(item, alter.kind, from, to)
-                    }
-                    Change::SetSchema(schema) => self.set_schema(item, alter.kind, schema),
-                    Change::Actions(actions) => {
-                        self.alter_actions(item, alter.kind, actions, &alter.notes)
-                    }
+pub(crate) fn alter(scx: &StatementContext<'_>, alter: &Alter) -> Result<Plan, SqlError> {
+    let name = Name::new(&alter.name)?;
+    match (alter.kind, &alter.change) {
+        (ObjectKind::Schema, Change::Actions(actions)) => {
+            owner::give_schema(scx.session, &name, actions)
+        }
+        (ObjectKind::Database | ObjectKind::Cluster, Change::Actions(actions)) => {
+            owner::give_shared(scx.session, alter.kind, &name, actions)
+        }
+        (_, _) => {
+            let Some(item) = altered(scx.session, &name, alter.kind, alter.if_exists)? else {
+                return Ok(skipped(alter.kind, &name));
+            };
+            match &alter.change {
+                Change::RenameColumn { from, to } => {
+                    rename::rename_column(scx.session, item, alter.kind, from, to)
+                }
+                Change::RenameConstraint { from, to } => {
+                    rename::rename_constraint(scx.session, item, alter.kind, from, to)
+                }
+                Change::SetSchema(schema) => {
+                    owner::set_schema(scx.session, item, alter.kind, schema)
+                }
+                Change::Actions(actions) => {
+                    alter_actions(scx, item, alter.kind, actions, &alter.notes)
                 }
             }
         }
     }
+}
 
-    /// The relation that a name means. ALTER TABLE takes any kind, as in PostgreSQL. `None`: there
-    /// is none, and that is no error.
-    pub(super) fn altered(
-        &self,
-        name: &Name,
-        kind: ObjectKind,
-        if_exists: bool,
-    ) -> Result<Option<&'a Arc<Item>>, SqlError> {
-        let found = match self.session.find(name) {
-            Err(error) if if_exists && error.sqlstate == SqlState::INVALID_SCHEMA_NAME => None,
-            found => found?,
-        };
-        match found {
-            None if if_exists => Ok(None),
-            None => Err(SqlError::relation_not_found(&name.to_string()).at(name.position)),
-            Some(Relation::Item(item)) if kind == ObjectKind::Table || item_kind(item) == kind => {
-                // Also if it turns out that there is nothing to do.
-                (self.session.guard()?).check_owner(catalog::Subject::Item(item.id))?;
-                Ok(Some(item))
+/// The relation that a name means. ALTER TABLE takes any kind, as in PostgreSQL. `None`: there
+/// is none, and that is no error.
+pub(super) fn altered<'a>(
+    session: &'a SessionView<'_>,
+    name: &Name,
+    kind: ObjectKind,
+    if_exists: bool,
+) -> Result<Option<&'a Arc<Item>>, SqlError> {
+    let found = match session.find(name) {
+        Err(error) if if_exists && error.sqlstate == SqlState::INVALID_SCHEMA_NAME => None,
+        found => found?,
+    };
+    match found {
+        None if if_exists => Ok(None),
+        None => Err(SqlError::relation_not_found(&name.to_string()).at(name.position)),
+        Some(Relation::Item(item)) if kind == ObjectKind::Table || item_kind(item) == kind => {
+            // Also if it turns out that there is nothing to do.
+            (session.guard()?).check_owner(catalog::Subject::Item(item.id))?;
+            Ok(Some(item))
+        }
+        Some(_) => {
+            let item = item_of_kind(session, name, kind);
+            // The hint is about DROP.
+            item.map(Some)
+                .map_err(|error| error.with_optional_hint(None))
+        }
+    }
+}
+
+pub(super) fn alter_actions(
+    scx: &StatementContext<'_>,
+    item: &Arc<Item>,
+    kind: ObjectKind,
+    actions: &[AlterAction],
+    notes: &ConstraintNotes,
+) -> Result<Plan, SqlError> {
+    let ItemKind::Table(table) = &item.kind else {
+        return alter_other(scx.session, item, kind, actions);
+    };
+    if !actions.iter().all(|a| matches!(a, AlterAction::Owner(_))) {
+        crate::statement::connector::ingest::check_not_upstream(scx.session.catalog, item)?;
+    }
+    let mut draft = draft(scx.session, item, table);
+    let mut ordered: Vec<&AlterAction> = actions.iter().collect();
+    ordered.sort_by_key(|action| pass(action));
+    for action in ordered {
+        alter_action(scx, &mut draft, action, notes)?;
+    }
+    finish_draft(scx.session, draft, kind, None)
+}
+
+fn draft(session: &SessionView<'_>, item: &Item, table: &Table) -> Draft {
+    Draft {
+        item: item.clone(),
+        table: table.clone(),
+        next_id: session.catalog.next_id,
+        not_null: BTreeSet::new(),
+        rules: session.catalog.rules.of(item.id).to_vec(),
+        checked: vec![],
+        references: vec![],
+        unlinked: vec![],
+        added: vec![],
+        retyped: vec![],
+        typed: BTreeSet::new(),
+        has_other_columns: false,
+        broken: vec![],
+        sequences: SequenceChanges::default(),
+        notices: vec![],
+    }
+}
+
+fn alter_action(
+    scx: &StatementContext<'_>,
+    draft: &mut Draft,
+    action: &AlterAction,
+    notes: &ConstraintNotes,
+) -> Result<(), SqlError> {
+    match action {
+        AlterAction::AddConstraint {
+            constraint,
+            is_valid,
+        } => constraint::add_constraint(scx.session, draft, constraint, *is_valid, notes),
+        AlterAction::ValidateConstraint(name) => constraint::validate_constraint(draft, name),
+        AlterAction::DropConstraint {
+            name,
+            if_exists,
+            cascade,
+        } => constraint::drop_constraint(scx.session, draft, name, *if_exists, *cascade),
+        AlterAction::SetDefault { column, value } => {
+            default::set_default(scx.session, draft, column, value.as_deref())
+        }
+        AlterAction::SetNotNull { column, not_null } => {
+            default::set_not_null(scx.session, draft, column, *not_null)
+        }
+        AlterAction::Owner(owner) => {
+            draft.item.owner = owner::owner_named(scx.session, owner)?;
+            Ok(())
+        }
+        AlterAction::Storage => Ok(()),
+        AlterAction::Parameters { options, resets } => {
+            check_rules_known(scx.session, "a storage parameter")?;
+            change_parameters(&mut draft.rules, options, *resets)
+        }
+        AlterAction::Triggers { name, disables } => {
+            check_triggers(scx.session, draft, name.as_ref(), *disables)
+        }
+        AlterAction::AddColumn {
+            column,
+            if_not_exists,
+            end,
+        } => {
+            let equal_nulls = notes.equal_nulls.iter();
+            let own = position(column.name.span)..*end;
+            let equal_nulls = equal_nulls.filter(|place| own.contains(place)).count() > 0;
+            column::add_column(
+                scx.session,
+                draft,
+                column,
+                *if_not_exists,
+                equal_nulls,
+                notes,
+            )
+        }
+        AlterAction::DropColumn {
+            name,
+            if_exists,
+            cascade,
+        } => column::drop_column(scx.session, draft, name, *if_exists, *cascade),
+        AlterAction::SetType {
+            column,
+            ty,
+            collation,
+            using,
+        } => {
+            retype::set_type(scx, draft, column, ty, using.as_deref())?;
+            draft.set_collation(column, collation.as_ref())
+        }
+        AlterAction::AddIdentity {
+            column,
+            identity,
+            options,
+        } => identity::add_identity(scx.session, draft, column, *identity, options),
+        AlterAction::SetIdentity {
+            column,
+            identity,
+            options,
+        } => identity::set_identity(scx.session, draft, column, *identity, options),
+        AlterAction::DropIdentity { column, if_exists } => {
+            identity::drop_identity(scx.session, draft, column, *if_exists)
+        }
+        AlterAction::DropExpression { column, if_exists } => {
+            default::drop_expression(draft, column, *if_exists)
+        }
+        AlterAction::Unsupported(what) => Err(unsupported_feature(what)),
+    }
+}
+
+/// The only triggers are those by which PostgreSQL checks foreign keys.
+fn check_triggers(
+    session: &SessionView<'_>,
+    draft: &Draft,
+    name: Option<&Ident>,
+    disables: bool,
+) -> Result<(), SqlError> {
+    let table = &draft.item.name;
+    if let Some(name) = name {
+        let message = format!(
+            "trigger \"{}\" for table \"{table}\" does not exist",
+            fold(name)
+        );
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span)));
+    }
+    let rules = &session.catalog.rules;
+    let mut referrers = rules.references_to(draft.item.id);
+    let is_linked = draft
+        .rules
+        .iter()
+        .any(|rule| rule.as_foreign_key().is_some())
+        || referrers.next().is_some();
+    match disables && is_linked {
+        true => Err(
+            unsupported_feature("DISABLE TRIGGER ALL for a table with foreign keys")
+                .with_hint("Drop the foreign keys, and add them again when the data is there."),
+        ),
+        false => Ok(()),
+    }
+}
+
+fn finish_draft(
+    session: &SessionView<'_>,
+    mut draft: Draft,
+    kind: ObjectKind,
+    tag: Option<&'static str>,
+) -> Result<Plan, SqlError> {
+    let before = session.catalog;
+    let mut after = draft.catalog(before);
+    draft.recheck(&after)?;
+    if let Some(item) = after.item(draft.item.id) {
+        check_defaults_last(session, item)?;
+    }
+    let passes = match after.item(draft.item.id) {
+        Some(item) => RowRules::planned(&after, item, &draft.checked, |_| false)?,
+        None => RowRules::default(),
+    };
+    let Draft {
+        item,
+        table: _,
+        next_id: _,
+        not_null,
+        added,
+        retyped,
+        typed: _,
+        has_other_columns,
+        rules,
+        checked: _,
+        references,
+        unlinked,
+        broken,
+        sequences,
+        mut notices,
+    } = draft;
+    let drop = drop_broken(session, item.id, broken, unlinked)?;
+    notices.extend(drop.iter().flat_map(|drop| drop.notices.clone()));
+    for id in drop.iter().flat_map(|drop| &drop.ids) {
+        after.items.remove(id);
+    }
+    // The texts of other items name the table's columns, and its own those that it refers to.
+    if !has_other_columns && added.is_empty() {
+        let referenced = before.rules.foreign_keys(item.id);
+        let referenced = referenced.map(|key| key.references);
+        after.items = after.items.only(referenced.chain([item.id]));
+    }
+    let mut updates = with_new_texts(before, &after, &BTreeSet::from([item.id]))?;
+    // What belongs to the table gets its owner.
+    if before
+        .item(item.id)
+        .is_some_and(|old| old.owner != item.owner)
+    {
+        let sequences = before.sequences_of(item.id).map(|(sequence, ..)| sequence);
+        let indexes = before.indexes_on(item.id).map(|(index, _)| index);
+        for own in sequences.chain(indexes) {
+            match updates.iter_mut().find(|update| update.id == own.id) {
+                Some(update) => update.owner = item.owner,
+                None => updates.push(Item {
+                    owner: item.owner,
+                    ..Item::clone(own)
+                }),
             }
-            Some(_) => {
-                let item = self.item_of_kind(name, kind);
-                // The hint is about DROP.
-                item.map(Some)
-                    .map_err(|error| error.with_optional_hint(None))
-            }
         }
     }
-
-    pub(super) fn alter_actions(
-        &self,
-        item: &Arc<Item>,
-        kind: ObjectKind,
-        actions: &[AlterAction],
-        notes: &ConstraintNotes,
-    ) -> Result<Plan, SqlError> {
-        let ItemKind::Table(table) = &item.kind else {
-            return self.alter_other(item, kind, actions);
-        };
-        if !actions.iter().all(|a| matches!(a, AlterAction::Owner(_))) {
-            crate::statement::connector::ingest::check_not_upstream(self.session.catalog, item)?;
-        }
-        let mut draft = self.draft(item, table);
-        let mut ordered: Vec<&AlterAction> = actions.iter().collect();
-        ordered.sort_by_key(|action| pass(action));
-        for action in ordered {
-            self.alter_action(&mut draft, action, notes)?;
-        }
-        self.finish_draft(draft, kind, None)
+    // Its rows may change even if its definition does not.
+    if !retyped.is_empty() && updates.iter().all(|update| update.id != item.id) {
+        updates.extend(before.item(item.id).map(|item| Item::clone(item)));
     }
+    Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
+        tag,
+        passes,
+        references,
+        not_null: not_null.into_iter().collect(),
+        rules: (rules != before.rules.of(item.id)).then_some(rules),
+        added,
+        retyped,
+        drop,
+        sequences,
+        notices,
+        ..AlterPlan::of_items(kind, item.id, updates)
+    })))
+}
 
-    fn draft(&self, item: &Item, table: &Table) -> Draft {
-        Draft {
-            item: item.clone(),
-            table: table.clone(),
-            next_id: self.session.catalog.next_id,
-            not_null: BTreeSet::new(),
-            rules: self.session.catalog.rules.of(item.id).to_vec(),
-            checked: vec![],
-            references: vec![],
-            unlinked: vec![],
-            added: vec![],
-            retyped: vec![],
-            typed: BTreeSet::new(),
-            has_other_columns: false,
-            broken: vec![],
-            sequences: SequenceChanges::default(),
-            notices: vec![],
-        }
+/// CASCADE: drops what cannot exist any more, and what depends on that.
+fn drop_broken(
+    session: &SessionView<'_>,
+    table: GlobalId,
+    broken: Vec<(GlobalId, String)>,
+    unlinked: Vec<(GlobalId, String)>,
+) -> Result<Option<DropPlan>, SqlError> {
+    if broken.is_empty() && unlinked.is_empty() {
+        return Ok(None);
     }
+    let mut ids: Vec<GlobalId> = broken.iter().map(|(id, _)| *id).collect();
+    ids.sort_unstable();
+    ids.dedup();
+    let items = ids.iter().filter_map(|id| session.catalog.item(*id));
+    let items = items.filter(|item| !matches!(item.kind, ItemKind::Index(_)));
+    let names = items.map(|item| format!("{} {}", item_kind(item).name(), item.name));
+    let (foreign, constraints): (Vec<GlobalId>, Vec<String>) = unlinked.into_iter().unzip();
+    let names = names.chain(constraints).collect();
+    let mut plan = drop_cascade(session, &ids, names)?;
+    plan.losses = dependents::losses(session, &[], &foreign);
+    // The draft has the rules of the table itself.
+    plan.losses.retain(|loss| loss.table != table);
+    Ok(Some(plan))
+}
 
-    fn alter_action(
-        &self,
-        draft: &mut Draft,
-        action: &AlterAction,
-        notes: &ConstraintNotes,
-    ) -> Result<(), SqlError> {
+/// Changes that every kind of relation knows.
+fn alter_other(
+    session: &SessionView<'_>,
+    item: &Arc<Item>,
+    kind: ObjectKind,
+    actions: &[AlterAction],
+) -> Result<Plan, SqlError> {
+    let mut changed = Item::clone(item);
+    for action in actions {
         match action {
-            AlterAction::AddConstraint {
-                constraint,
-                is_valid,
-            } => self.add_constraint(draft, constraint, *is_valid, notes),
-            AlterAction::ValidateConstraint(name) => self.validate_constraint(draft, name),
-            AlterAction::DropConstraint {
-                name,
-                if_exists,
-                cascade,
-            } => self.drop_constraint(draft, name, *if_exists, *cascade),
-            AlterAction::SetDefault { column, value } => {
-                self.set_default(draft, column, value.as_deref())
+            AlterAction::Owner(owner) => changed.owner = owner::owner_named(session, owner)?,
+            AlterAction::Storage => {}
+            AlterAction::Parameters { .. } => {
+                let kind = kind.name().to_uppercase();
+                let what = format!("a storage parameter in ALTER {kind}");
+                return Err(unsupported_feature(what)
+                    .with_hint("Make the object again with the parameter."));
             }
-            AlterAction::SetNotNull { column, not_null } => {
-                self.set_not_null(draft, column, *not_null)
+            AlterAction::SetDefault { .. } if kind == ObjectKind::View => {
+                return Err(unsupported_feature("a default of a view's column")
+                    .with_hint("Give the column of the table a default."));
             }
-            AlterAction::Owner(owner) => {
-                draft.item.owner = self.owner_named(owner)?;
-                Ok(())
+            AlterAction::AddConstraint { .. }
+            | AlterAction::ValidateConstraint(_)
+            | AlterAction::DropConstraint { .. }
+            | AlterAction::AddColumn { .. }
+            | AlterAction::DropColumn { .. }
+            | AlterAction::SetType { .. }
+            | AlterAction::SetDefault { .. }
+            | AlterAction::SetNotNull { .. }
+            | AlterAction::AddIdentity { .. }
+            | AlterAction::SetIdentity { .. }
+            | AlterAction::DropIdentity { .. }
+            | AlterAction::DropExpression { .. }
+            | AlterAction::Triggers { .. }
+            | AlterAction::Unsupported(_) => {
+                let message = format!("\"{}\" is not a table", item.name);
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
-            AlterAction::Storage => Ok(()),
-            AlterAction::Parameters { options, resets } => {
-                self.check_rules_known("a storage parameter")?;
-                change_parameters(&mut draft.rules, options, *resets)
-            }
-            AlterAction::Triggers { name, disables } => {
-                self.check_triggers(draft, name.as_ref(), *disables)
-            }
-            AlterAction::AddColumn {
-                column,
-                if_not_exists,
-                end,
-            } => {
-                let equal_nulls = notes.equal_nulls.iter();
-                let own = position(column.name.span)..*end;
-                let equal_nulls = equal_nulls.filter(|place| own.contains(place)).count() > 0;
-                self.add_column(draft, column, *if_not_exists, equal_nulls, notes)
-            }
-            AlterAction::DropColumn {
-                name,
-                if_exists,
-                cascade,
-            } => self.drop_column(draft, name, *if_exists, *cascade),
-            AlterAction::SetType {
-                column,
-                ty,
-                collation,
-                using,
-            } => {
-                self.set_type(draft, column, ty, using.as_deref())?;
-                draft.set_collation(column, collation.as_ref())
-            }
-            AlterAction::AddIdentity {
-                column,
-                identity,
-                options,
-            } => self.add_identity(draft, column, *identity, options),
-            AlterAction::SetIdentity {
-                column,
-                identity,
-                options,
-            } => self.set_identity(draft, column, *identity, options),
-            AlterAction::DropIdentity { column, if_exists } => {
-                self.drop_identity(draft, column, *if_exists)
-            }
-            AlterAction::DropExpression { column, if_exists } => {
-                self.drop_expression(draft, column, *if_exists)
-            }
-            AlterAction::Unsupported(what) => Err(unsupported_feature(what)),
         }
     }
-
-    /// The only triggers are those by which PostgreSQL checks foreign keys.
-    fn check_triggers(
-        &self,
-        draft: &Draft,
-        name: Option<&Ident>,
-        disables: bool,
-    ) -> Result<(), SqlError> {
-        let table = &draft.item.name;
-        if let Some(name) = name {
-            let message = format!(
-                "trigger \"{}\" for table \"{table}\" does not exist",
-                fold(name)
-            );
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span)));
-        }
-        let rules = &self.session.catalog.rules;
-        let mut referrers = rules.references_to(draft.item.id);
-        let is_linked = draft
-            .rules
-            .iter()
-            .any(|rule| rule.as_foreign_key().is_some())
-            || referrers.next().is_some();
-        match disables && is_linked {
-            true => Err(
-                unsupported_feature("DISABLE TRIGGER ALL for a table with foreign keys")
-                    .with_hint("Drop the foreign keys, and add them again when the data is there."),
-            ),
-            false => Ok(()),
-        }
-    }
-
-    fn finish_draft(
-        &self,
-        mut draft: Draft,
-        kind: ObjectKind,
-        tag: Option<&'static str>,
-    ) -> Result<Plan, SqlError> {
-        let before = self.session.catalog;
-        let mut after = draft.catalog(before);
-        draft.recheck(&after)?;
-        if let Some(item) = after.item(draft.item.id) {
-            self.check_defaults_last(item)?;
-        }
-        let passes = match after.item(draft.item.id) {
-            Some(item) => RowRules::planned(&after, item, &draft.checked, |_| false)?,
-            None => RowRules::default(),
-        };
-        let Draft {
-            item,
-            table: _,
-            next_id: _,
-            not_null,
-            added,
-            retyped,
-            typed: _,
-            has_other_columns,
-            rules,
-            checked: _,
-            references,
-            unlinked,
-            broken,
-            sequences,
-            mut notices,
-        } = draft;
-        let drop = self.drop_broken(item.id, broken, unlinked)?;
-        notices.extend(drop.iter().flat_map(|drop| drop.notices.clone()));
-        for id in drop.iter().flat_map(|drop| &drop.ids) {
-            after.items.remove(id);
-        }
-        // The texts of other items name the table's columns, and its own those that it refers to.
-        if !has_other_columns && added.is_empty() {
-            let referenced = before.rules.foreign_keys(item.id);
-            let referenced = referenced.map(|key| key.references);
-            after.items = after.items.only(referenced.chain([item.id]));
-        }
-        let mut updates = with_new_texts(before, &after, &BTreeSet::from([item.id]))?;
-        // What belongs to the table gets its owner.
-        if before
-            .item(item.id)
-            .is_some_and(|old| old.owner != item.owner)
-        {
-            let sequences = before.sequences_of(item.id).map(|(sequence, ..)| sequence);
-            let indexes = before.indexes_on(item.id).map(|(index, _)| index);
-            for own in sequences.chain(indexes) {
-                match updates.iter_mut().find(|update| update.id == own.id) {
-                    Some(update) => update.owner = item.owner,
-                    None => updates.push(Item {
-                        owner: item.owner,
-                        ..Item::clone(own)
-                    }),
-                }
-            }
-        }
-        // Its rows may change even if its definition does not.
-        if !retyped.is_empty() && updates.iter().all(|update| update.id != item.id) {
-            updates.extend(before.item(item.id).map(|item| Item::clone(item)));
-        }
-        Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
-            tag,
-            passes,
-            references,
-            not_null: not_null.into_iter().collect(),
-            rules: (rules != before.rules.of(item.id)).then_some(rules),
-            added,
-            retyped,
-            drop,
-            sequences,
-            notices,
-            ..AlterPlan::of_items(kind, item.id, updates)
-        })))
-    }
-
-    /// CASCADE: drops what cannot exist any more, and what depends on that.
-    fn drop_broken(
-        &self,
-        table: GlobalId,
-        broken: Vec<(GlobalId, String)>,
-        unlinked: Vec<(GlobalId, String)>,
-    ) -> Result<Option<DropPlan>, SqlError> {
-        if broken.is_empty() && unlinked.is_empty() {
-            return Ok(None);
-        }
-        let mut ids: Vec<GlobalId> = broken.iter().map(|(id, _)| *id).collect();
-        ids.sort_unstable();
-        ids.dedup();
-        let items = ids.iter().filter_map(|id| self.session.catalog.item(*id));
-        let items = items.filter(|item| !matches!(item.kind, ItemKind::Index(_)));
-        let names = items.map(|item| format!("{} {}", item_kind(item).name(), item.name));
-        let (foreign, constraints): (Vec<GlobalId>, Vec<String>) = unlinked.into_iter().unzip();
-        let names = names.chain(constraints).collect();
-        let mut plan = self.drop_cascade(&ids, names)?;
-        plan.losses = self.losses(&[], &foreign);
-        // The draft has the rules of the table itself.
-        plan.losses.retain(|loss| loss.table != table);
-        Ok(Some(plan))
-    }
-
-    /// Changes that every kind of relation knows.
-    fn alter_other(
-        &self,
-        item: &Arc<Item>,
-        kind: ObjectKind,
-        actions: &[AlterAction],
-    ) -> Result<Plan, SqlError> {
-        let mut changed = Item::clone(item);
-        for action in actions {
-            match action {
-                AlterAction::Owner(owner) => changed.owner = self.owner_named(owner)?,
-                AlterAction::Storage => {}
-                AlterAction::Parameters { .. } => {
-                    let kind = kind.name().to_uppercase();
-                    let what = format!("a storage parameter in ALTER {kind}");
-                    return Err(unsupported_feature(what)
-                        .with_hint("Make the object again with the parameter."));
-                }
-                AlterAction::SetDefault { .. } if kind == ObjectKind::View => {
-                    return Err(unsupported_feature("a default of a view's column")
-                        .with_hint("Give the column of the table a default."));
-                }
-                AlterAction::AddConstraint { .. }
-                | AlterAction::ValidateConstraint(_)
-                | AlterAction::DropConstraint { .. }
-                | AlterAction::AddColumn { .. }
-                | AlterAction::DropColumn { .. }
-                | AlterAction::SetType { .. }
-                | AlterAction::SetDefault { .. }
-                | AlterAction::SetNotNull { .. }
-                | AlterAction::AddIdentity { .. }
-                | AlterAction::SetIdentity { .. }
-                | AlterAction::DropIdentity { .. }
-                | AlterAction::DropExpression { .. }
-                | AlterAction::Triggers { .. }
-                | AlterAction::Unsupported(_) => {
-                    let message = format!("\"{}\" is not a table", item.name);
-                    return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-                }
-            }
-        }
-        Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan::of_items(
-            kind,
-            item.id,
-            vec![changed],
-        ))))
-    }
+    Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan::of_items(
+        kind,
+        item.id,
+        vec![changed],
+    ))))
 }
 
 impl AlterPlan {

@@ -3,7 +3,7 @@
 use super::create::{count, taken};
 use super::drop::skipping;
 use crate::plans::{AlterClusterPlan, CreateClusterPlan, DdlPlan, Plan};
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
 use catalog::{Cluster, Item};
 use repr::{NodeId, SqlError, SqlState};
 use std::collections::BTreeSet;
@@ -33,121 +33,126 @@ struct Options {
     placement: Option<BTreeSet<NodeId>>,
 }
 
-impl StatementPlanner<'_> {
-    pub(crate) fn create_cluster(&self, create: &CreateCluster) -> Result<Plan, SqlError> {
-        let name = fold(&create.name);
-        if self.session.catalog.cluster_by_name(&name).is_some() {
-            let skip = create.if_not_exists;
-            return taken(
-                "cluster",
-                &name,
-                SqlState::DUPLICATE_OBJECT,
-                skip,
-                "CREATE CLUSTER",
-            );
-        }
-        let Options {
-            workers,
-            memory_limit_bytes,
-            replication_factor,
-            placement,
-        } = options(&create.name, &create.options)?;
-        Ok(Plan::Ddl(DdlPlan::CreateCluster(CreateClusterPlan {
-            name,
-            workers,
-            memory_limit_bytes,
-            replication_factor,
-            placement: placement.unwrap_or_default(),
-        })))
+pub(crate) fn create_cluster(
+    session: &SessionView<'_>,
+    create: &CreateCluster,
+) -> Result<Plan, SqlError> {
+    let name = fold(&create.name);
+    if session.catalog.cluster_by_name(&name).is_some() {
+        let skip = create.if_not_exists;
+        return taken(
+            "cluster",
+            &name,
+            SqlState::DUPLICATE_OBJECT,
+            skip,
+            "CREATE CLUSTER",
+        );
     }
+    let Options {
+        workers,
+        memory_limit_bytes,
+        replication_factor,
+        placement,
+    } = options(&create.name, &create.options)?;
+    Ok(Plan::Ddl(DdlPlan::CreateCluster(CreateClusterPlan {
+        name,
+        workers,
+        memory_limit_bytes,
+        replication_factor,
+        placement: placement.unwrap_or_default(),
+    })))
+}
 
-    /// The number of replicas and what each may hold change in place; with other WORKERS all replicas are made anew, with another PLACEMENT those that it does not allow.
-    pub(crate) fn alter_cluster(
-        &self,
-        name: &Ident,
-        if_exists: bool,
-        change: &ClusterChange,
-    ) -> Result<Plan, SqlError> {
-        let folded = fold(name);
-        if if_exists && self.session.catalog.cluster_by_name(&folded).is_none() {
-            return Ok(Plan::NoOp {
-                tag: "ALTER CLUSTER".to_owned(),
-                notices: vec![skipping(ObjectKind::Cluster, &folded)],
-            });
-        }
-        let id = self.session.cluster(Some(&folded))?.id;
-        let plan = match change {
-            ClusterChange::Set(given) => {
-                let Options {
-                    workers,
-                    memory_limit_bytes,
-                    replication_factor,
-                    placement,
-                } = options(name, given)?;
-                AlterClusterPlan {
-                    id,
-                    workers,
-                    memory_limit_bytes: memory_limit_bytes.map(Some),
-                    replication_factor,
-                    placement,
-                }
+/// The number of replicas and what each may hold change in place; with other WORKERS all replicas are made anew, with another PLACEMENT those that it does not allow.
+pub(crate) fn alter_cluster(
+    session: &SessionView<'_>,
+    name: &Ident,
+    if_exists: bool,
+    change: &ClusterChange,
+) -> Result<Plan, SqlError> {
+    let folded = fold(name);
+    if if_exists && session.catalog.cluster_by_name(&folded).is_none() {
+        return Ok(Plan::NoOp {
+            tag: "ALTER CLUSTER".to_owned(),
+            notices: vec![skipping(ObjectKind::Cluster, &folded)],
+        });
+    }
+    let id = session.cluster(Some(&folded))?.id;
+    let plan = match change {
+        ClusterChange::Set(given) => {
+            let Options {
+                workers,
+                memory_limit_bytes,
+                replication_factor,
+                placement,
+            } = options(name, given)?;
+            AlterClusterPlan {
+                id,
+                workers,
+                memory_limit_bytes: memory_limit_bytes.map(Some),
+                replication_factor,
+                placement,
             }
-            ClusterChange::Reset(given) => {
-                check_reset(name, given)?;
-                let has = |name| given.iter().any(|option| option.name == name);
-                AlterClusterPlan {
-                    id,
-                    workers: None,
-                    memory_limit_bytes: has("memory limit").then_some(None),
-                    replication_factor: None,
-                    placement: has("placement").then(BTreeSet::new),
-                }
+        }
+        ClusterChange::Reset(given) => {
+            check_reset(name, given)?;
+            let has = |name| given.iter().any(|option| option.name == name);
+            AlterClusterPlan {
+                id,
+                workers: None,
+                memory_limit_bytes: has("memory limit").then_some(None),
+                replication_factor: None,
+                placement: has("placement").then(BTreeSet::new),
             }
-        };
-        Ok(Plan::Ddl(DdlPlan::AlterCluster(plan)))
-    }
+        }
+    };
+    Ok(Plan::Ddl(DdlPlan::AlterCluster(plan)))
+}
 
-    pub(super) fn rename_cluster(&self, name: &Name, to: String) -> Result<Plan, SqlError> {
-        if name.schema.is_some() {
-            let message = "a cluster name cannot be qualified";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(name.position));
-        }
-        let cluster = self.session.cluster(Some(&name.name))?;
-        if self.session.catalog.cluster_by_name(&to).is_some() {
-            return Err(SqlError::new(
-                SqlState::DUPLICATE_OBJECT,
-                format!("cluster \"{to}\" already exists"),
-            ));
-        }
-        let mut catalog = self.session.catalog.clone();
-        let renamed = Cluster {
-            name: to.clone(),
-            ..Cluster::clone(cluster)
-        };
-        catalog.clusters.insert(cluster.id, Arc::new(renamed));
-        let items = catalog.items.values();
-        let updates = items
-            .filter(|item| item.cluster() == Some(cluster.id))
-            .map(|item| Item {
-                create_sql: crate::statement::create_sql(&catalog, item),
-                ..Item::clone(item)
-            });
-        Ok(Plan::Ddl(DdlPlan::RenameCluster {
-            id: cluster.id,
-            name: to,
-            updates: updates.collect(),
-        }))
+pub(super) fn rename_cluster(
+    session: &SessionView<'_>,
+    name: &Name,
+    to: String,
+) -> Result<Plan, SqlError> {
+    if name.schema.is_some() {
+        let message = "a cluster name cannot be qualified";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(name.position));
     }
+    let cluster = session.cluster(Some(&name.name))?;
+    if session.catalog.cluster_by_name(&to).is_some() {
+        return Err(SqlError::new(
+            SqlState::DUPLICATE_OBJECT,
+            format!("cluster \"{to}\" already exists"),
+        ));
+    }
+    let mut catalog = session.catalog.clone();
+    let renamed = Cluster {
+        name: to.clone(),
+        ..Cluster::clone(cluster)
+    };
+    catalog.clusters.insert(cluster.id, Arc::new(renamed));
+    let items = catalog.items.values();
+    let updates = items
+        .filter(|item| item.cluster() == Some(cluster.id))
+        .map(|item| Item {
+            create_sql: crate::statement::create_sql(&catalog, item),
+            ..Item::clone(item)
+        });
+    Ok(Plan::Ddl(DdlPlan::RenameCluster {
+        id: cluster.id,
+        name: to,
+        updates: updates.collect(),
+    }))
+}
 
-    /// 42501 unless the session's role may do what concerns all users: `deed`.
-    pub(crate) fn check_superuser(&self, deed: &str) -> Result<(), SqlError> {
-        if self.session.role()?.superuser {
-            return Ok(());
-        }
-        let message = format!("permission denied to {deed}");
-        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
-            .with_detail("Only superusers may do that."))
+/// 42501 unless the session's role may do what concerns all users: `deed`.
+pub(crate) fn check_superuser(session: &SessionView<'_>, deed: &str) -> Result<(), SqlError> {
+    if session.role()?.superuser {
+        return Ok(());
     }
+    let message = format!("permission denied to {deed}");
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+        .with_detail("Only superusers may do that."))
 }
 
 /// Only a MEMORY LIMIT and a PLACEMENT have something to go back to: none.

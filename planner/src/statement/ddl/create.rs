@@ -5,8 +5,10 @@ use crate::hir::HirScalar;
 use crate::names::is_system_schema;
 use crate::params::ParamTypes;
 use crate::plans::{CreateItemPlan, DdlPlan, Plan};
-use crate::query::QueryPlanner;
-use crate::statement::StatementPlanner;
+use crate::query::QueryContext;
+use crate::session::SessionView;
+use crate::statement::ddl::alter::owner::owner_named;
+use crate::statement::ddl::table::check_free;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::grants::Privileges;
@@ -19,165 +21,180 @@ use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
 
-impl StatementPlanner<'_> {
-    pub(crate) fn create_schema(&self, create: &CreateSchema) -> Result<Plan, SqlError> {
-        let owner = match &create.owner {
-            Some(owner) => self.owner_named(owner)?,
-            None => self.session.role()?.id,
-        };
-        let name = match &create.name {
-            Some(name) => Name::new(name)?,
-            None => {
-                let owner = self.session.catalog.role(owner);
-                let owner = owner.map_or("", |owner| owner.name.as_str());
-                Name::new(&ObjectName::from(vec![Ident::with_quote('"', owner)]))?
+pub(crate) fn create_schema(
+    session: &SessionView<'_>,
+    create: &CreateSchema,
+) -> Result<Plan, SqlError> {
+    let owner = match &create.owner {
+        Some(owner) => owner_named(session, owner)?,
+        None => session.role()?.id,
+    };
+    let name = match &create.name {
+        Some(name) => Name::new(name)?,
+        None => {
+            let owner = session.catalog.role(owner);
+            let owner = owner.map_or("", |owner| owner.name.as_str());
+            Name::new(&ObjectName::from(vec![Ident::with_quote('"', owner)]))?
+        }
+    };
+    if let Some(database) = &name.schema
+        && database != session.database
+    {
+        return Err(unsupported_feature("a schema in another database").at(name.position));
+    }
+    if is_system_schema(&name.name) || name.name.starts_with("pg_") {
+        let message = format!("unacceptable schema name \"{}\"", name.name);
+        return Err(SqlError::new(SqlState::RESERVED_NAME, message)
+            .at(name.position)
+            .with_detail("The prefix \"pg_\" is reserved for system schemas."));
+    }
+    let database = session.database()?;
+    let guard = session.guard()?;
+    guard.check(Subject::Database(database.id), Privileges::CREATE)?;
+    if session
+        .catalog
+        .schema_by_name(database.id, &name.name)
+        .is_some()
+    {
+        return taken(
+            "schema",
+            &name.name,
+            SqlState::DUPLICATE_SCHEMA,
+            create.if_not_exists,
+            "CREATE SCHEMA",
+        );
+    }
+    Ok(Plan::Ddl(DdlPlan::CreateSchema {
+        name: name.name,
+        owner,
+        notices: vec![],
+    }))
+}
+
+pub(crate) fn create_database(
+    session: &SessionView<'_>,
+    name: &Ident,
+    owner: Option<&Ident>,
+    if_not_exists: bool,
+) -> Result<Plan, SqlError> {
+    let name = fold(name);
+    if session.catalog.database_by_name(&name).is_some() {
+        return taken(
+            "database",
+            &name,
+            SqlState::DUPLICATE_DATABASE,
+            if_not_exists,
+            "CREATE DATABASE",
+        );
+    }
+    let owner = match owner {
+        Some(owner) => {
+            let owner = owner_named(session, owner)?;
+            session.guard()?.check_member(owner)?;
+            owner
+        }
+        None => session.role()?.id,
+    };
+    Ok(Plan::Ddl(DdlPlan::CreateDatabase { name, owner }))
+}
+
+pub(crate) fn create_source(
+    session: &SessionView<'_>,
+    create: &CreateSource,
+) -> Result<Plan, SqlError> {
+    let name = Name::new(&create.name)?;
+    let schema = session.schema_for(&name)?;
+    if let Some(plan) = check_free(
+        session,
+        schema.id,
+        &name,
+        create.if_not_exists,
+        "CREATE SOURCE",
+    )? {
+        return Ok(plan);
+    }
+    let mut tick_interval_us = 1_000_000;
+    let mut max_cardinality = None;
+    for option in &create.options {
+        match option.name.as_str() {
+            "tick interval" => tick_interval_us = interval_us(session, option)?,
+            "max cardinality" => max_cardinality = Some(u64::from(count(option)?)),
+            other => {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    format!("unrecognized COUNTER option \"{other}\""),
+                ));
             }
-        };
-        if let Some(database) = &name.schema
-            && database != self.session.database
-        {
-            return Err(unsupported_feature("a schema in another database").at(name.position));
         }
-        if is_system_schema(&name.name) || name.name.starts_with("pg_") {
-            let message = format!("unacceptable schema name \"{}\"", name.name);
-            return Err(SqlError::new(SqlState::RESERVED_NAME, message)
-                .at(name.position)
-                .with_detail("The prefix \"pg_\" is reserved for system schemas."));
-        }
-        let database = self.session.database()?;
-        let guard = self.session.guard()?;
-        guard.check(Subject::Database(database.id), Privileges::CREATE)?;
-        if self
-            .session
-            .catalog
-            .schema_by_name(database.id, &name.name)
-            .is_some()
-        {
-            return taken(
-                "schema",
-                &name.name,
-                SqlState::DUPLICATE_SCHEMA,
-                create.if_not_exists,
-                "CREATE SCHEMA",
-            );
-        }
-        Ok(Plan::Ddl(DdlPlan::CreateSchema {
-            name: name.name,
-            owner,
-            notices: vec![],
-        }))
     }
+    let cluster = create.cluster.as_ref().map(fold);
+    let id = session.catalog.next_id;
+    let mut item = Item {
+        id: GlobalId(id),
+        schema: schema.id,
+        name: name.name,
+        owner: session.role()?.id,
+        create_sql: String::new(),
+        depends_on: BTreeSet::new(),
+        version: 1,
+        kind: ItemKind::Source(Source {
+            shard: ShardId(id),
+            columns: vec![Column {
+                name: "counter".to_owned(),
+                ty: SqlType::Int64,
+                nullable: false,
+            }],
+            cluster: session.cluster(cluster.as_deref())?.id,
+            origin: Origin::Counter {
+                tick_interval_us,
+                max_cardinality,
+            },
+        }),
+    };
+    item.create_sql = crate::statement::create_sql(session.catalog, &item);
+    Ok(Plan::Ddl(DdlPlan::CreateSource(CreateItemPlan {
+        item,
+        rules: vec![],
+        replaces: None,
+        notices: vec![],
+        with: vec![],
+        temporary: TemporaryPlan::default(),
+    })))
+}
 
-    pub(crate) fn create_database(
-        &self,
-        name: &Ident,
-        owner: Option<&Ident>,
-        if_not_exists: bool,
-    ) -> Result<Plan, SqlError> {
-        let name = fold(name);
-        if self.session.catalog.database_by_name(&name).is_some() {
-            return taken(
-                "database",
-                &name,
-                SqlState::DUPLICATE_DATABASE,
-                if_not_exists,
-                "CREATE DATABASE",
-            );
-        }
-        let owner = match owner {
-            Some(owner) => {
-                let owner = self.owner_named(owner)?;
-                self.session.guard()?.check_member(owner)?;
-                owner
-            }
-            None => self.session.role()?.id,
-        };
-        Ok(Plan::Ddl(DdlPlan::CreateDatabase { name, owner }))
-    }
+/// An interval of at least a millisecond, in microseconds.
+pub(crate) fn interval_us(session: &SessionView<'_>, option: &WithOption) -> Result<u64, SqlError> {
+    let text = option.value.as_ref().and_then(OptionValue::as_str);
+    duration_us(
+        session,
+        &option.name.to_uppercase(),
+        text.unwrap_or_default(),
+    )
+}
 
-    pub(crate) fn create_source(&self, create: &CreateSource) -> Result<Plan, SqlError> {
-        let name = Name::new(&create.name)?;
-        let schema = self.session.schema_for(&name)?;
-        if let Some(plan) =
-            self.check_free(schema.id, &name, create.if_not_exists, "CREATE SOURCE")?
-        {
-            return Ok(plan);
-        }
-        let mut tick_interval_us = 1_000_000;
-        let mut max_cardinality = None;
-        for option in &create.options {
-            match option.name.as_str() {
-                "tick interval" => tick_interval_us = self.interval_us(option)?,
-                "max cardinality" => max_cardinality = Some(u64::from(count(option)?)),
-                other => {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        format!("unrecognized COUNTER option \"{other}\""),
-                    ));
-                }
-            }
-        }
-        let cluster = create.cluster.as_ref().map(fold);
-        let id = self.session.catalog.next_id;
-        let mut item = Item {
-            id: GlobalId(id),
-            schema: schema.id,
-            name: name.name,
-            owner: self.session.role()?.id,
-            create_sql: String::new(),
-            depends_on: BTreeSet::new(),
-            version: 1,
-            kind: ItemKind::Source(Source {
-                shard: ShardId(id),
-                columns: vec![Column {
-                    name: "counter".to_owned(),
-                    ty: SqlType::Int64,
-                    nullable: false,
-                }],
-                cluster: self.session.cluster(cluster.as_deref())?.id,
-                origin: Origin::Counter {
-                    tick_interval_us,
-                    max_cardinality,
-                },
-            }),
-        };
-        item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
-        Ok(Plan::Ddl(DdlPlan::CreateSource(CreateItemPlan {
-            item,
-            rules: vec![],
-            replaces: None,
-            notices: vec![],
-            with: vec![],
-            temporary: TemporaryPlan::default(),
-        })))
-    }
-
-    /// An interval of at least a millisecond, in microseconds.
-    pub(crate) fn interval_us(&self, option: &WithOption) -> Result<u64, SqlError> {
-        let text = option.value.as_ref().and_then(OptionValue::as_str);
-        self.duration_us(&option.name.to_uppercase(), text.unwrap_or_default())
-    }
-
-    /// An interval of at least a millisecond, in microseconds. `what` is to be given so.
-    pub(crate) fn duration_us(&self, what: &str, text: &str) -> Result<u64, SqlError> {
-        let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
-        let literal = HirScalar::literal(Datum::String(text), SqlType::Unknown);
-        let interval = planner.coercer().coerce(
-            Typed::new(literal, SqlType::Unknown),
-            &SqlType::Interval,
-            CastContext::Explicit,
-        )?;
-        let us = match interval.as_literal() {
-            Some(Datum::Interval(interval)) => interval.justified_usecs(),
-            _ => 0,
-        };
-        match u64::try_from(us) {
-            Ok(us) if us >= 1000 => Ok(us),
-            _ => Err(SqlError::new(
-                SqlState::INVALID_PARAMETER_VALUE,
-                format!("{what} must be an interval of at least 1 millisecond"),
-            )),
-        }
+/// An interval of at least a millisecond, in microseconds. `what` is to be given so.
+pub(crate) fn duration_us(
+    session: &SessionView<'_>,
+    what: &str,
+    text: &str,
+) -> Result<u64, SqlError> {
+    let planner = QueryContext::new(session, ParamTypes::forbidden());
+    let literal = HirScalar::literal(Datum::String(text), SqlType::Unknown);
+    let interval = planner.coercer().coerce(
+        Typed::new(literal, SqlType::Unknown),
+        &SqlType::Interval,
+        CastContext::Explicit,
+    )?;
+    let us = match interval.as_literal() {
+        Some(Datum::Interval(interval)) => interval.justified_usecs(),
+        _ => 0,
+    };
+    match u64::try_from(us) {
+        Ok(us) if us >= 1000 => Ok(us),
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("{what} must be an interval of at least 1 millisecond"),
+        )),
     }
 }
 

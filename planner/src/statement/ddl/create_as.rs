@@ -3,7 +3,11 @@
 use super::temporary::{TemporaryPlan, on_commit};
 use crate::params::ParamTypes;
 use crate::plans::{CreateItemPlan, CreateTableAsPlan, DdlPlan, Plan};
-use crate::statement::StatementPlanner;
+use crate::query::root_relation;
+use crate::query::with::lower_with_ctes;
+use crate::statement::ddl::table::check_free;
+use crate::statement::ddl::temporary::schema_of_new;
+use crate::statement::{StatementContext, query};
 use catalog::{Column, Item, ItemKind, Table};
 use repr::{GlobalId, RelationDesc, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
@@ -12,74 +16,76 @@ use syntax::ast::{CreateTableAs, TableSource, position};
 use syntax::name::Name;
 use syntax::parse::fold;
 
-impl StatementPlanner<'_> {
-    pub(crate) fn create_table_as(
-        &self,
-        create: &CreateTableAs,
-        temporary: bool,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        let query = match &create.source {
-            TableSource::Query(query) => query,
-            TableSource::Prepared { name, args } => {
-                return Ok(Plan::Ddl(DdlPlan::CreateTableFromPrepared {
-                    create: Box::new(create.clone()),
-                    name: fold(name),
-                    args: self.arguments(args, params)?,
-                }));
-            }
-        };
-        let (rows, desc) = self.with_queries(params, |planner| {
-            let (hir, desc) = planner.root_relation(query)?;
-            if !create.with_data {
-                // Nothing is read.
-                planner.take_needs();
-            }
-            Ok((planner.lower(hir)?, desc))
-        })?;
-        let name = Name::new(&create.name)?;
-        let schema = self.schema_of_new(&name, temporary)?;
-        if let Some(plan) =
-            self.check_free(schema.id, &name, create.if_not_exists, "CREATE TABLE AS")?
-        {
-            return Ok(plan);
+pub(crate) fn create_table_as(
+    scx: &StatementContext<'_>,
+    create: &CreateTableAs,
+    temporary: bool,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    let query = match &create.source {
+        TableSource::Query(query) => query,
+        TableSource::Prepared { name, args } => {
+            return Ok(Plan::Ddl(DdlPlan::CreateTableFromPrepared {
+                create: Box::new(create.clone()),
+                name: fold(name),
+                args: query::arguments(scx, args, params)?,
+            }));
         }
-        let on_commit = on_commit(create.on_commit.as_ref(), temporary)?;
-        let id = self.session.catalog.next_id;
-        let mut item = Item {
-            id: GlobalId(id),
-            schema: schema.id,
-            name: name.name,
-            owner: self.session.role()?.id,
-            create_sql: String::new(),
-            depends_on: BTreeSet::new(),
-            version: 1,
-            kind: ItemKind::Table(Table {
-                shard: ShardId(id),
-                columns: columns(&desc, &create.columns)?,
-                defaults: vec![],
-                keys: vec![],
-            }),
-        };
-        item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
-        Ok(Plan::Ddl(DdlPlan::CreateTableAs(CreateTableAsPlan {
-            create: CreateItemPlan {
-                item,
-                replaces: None,
-                notices: vec![],
-                with: vec![],
-                rules: vec![],
-                temporary: TemporaryPlan {
-                    schema: None,
-                    on_commit,
-                },
-            },
-            rows,
-            desc,
-            with_data: create.with_data,
-            tag: create.tag,
-        })))
+    };
+    let (rows, desc) = scx.with_queries(params, |planner| {
+        let (hir, desc) = root_relation(planner, query)?;
+        if !create.with_data {
+            // Nothing is read.
+            planner.take_needs();
+        }
+        Ok((lower_with_ctes(planner, hir)?, desc))
+    })?;
+    let name = Name::new(&create.name)?;
+    let schema = schema_of_new(scx.session, &name, temporary)?;
+    if let Some(plan) = check_free(
+        scx.session,
+        schema.id,
+        &name,
+        create.if_not_exists,
+        "CREATE TABLE AS",
+    )? {
+        return Ok(plan);
     }
+    let on_commit = on_commit(create.on_commit.as_ref(), temporary)?;
+    let id = scx.session.catalog.next_id;
+    let mut item = Item {
+        id: GlobalId(id),
+        schema: schema.id,
+        name: name.name,
+        owner: scx.session.role()?.id,
+        create_sql: String::new(),
+        depends_on: BTreeSet::new(),
+        version: 1,
+        kind: ItemKind::Table(Table {
+            shard: ShardId(id),
+            columns: columns(&desc, &create.columns)?,
+            defaults: vec![],
+            keys: vec![],
+        }),
+    };
+    item.create_sql = crate::statement::create_sql(scx.session.catalog, &item);
+    Ok(Plan::Ddl(DdlPlan::CreateTableAs(CreateTableAsPlan {
+        create: CreateItemPlan {
+            item,
+            replaces: None,
+            notices: vec![],
+            with: vec![],
+            rules: vec![],
+            temporary: TemporaryPlan {
+                schema: None,
+                on_commit,
+            },
+        },
+        rows,
+        desc,
+        with_data: create.with_data,
+        tag: create.tag,
+    })))
 }
 
 /// The columns of a query as those of a table, the first ones with other names.

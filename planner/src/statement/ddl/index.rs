@@ -8,9 +8,13 @@ use crate::names::{Relation, item_desc, visible_columns};
 use crate::params::ParamTypes;
 use crate::plans::{CreateIndexPlan, DdlPlan, Plan};
 use crate::query::select::output_name;
-use crate::query::{QueryPlanner, desc_scope};
-use crate::statement::StatementPlanner;
-use crate::statement::definition::declared::unique_rule;
+use crate::query::{self, QueryContext, desc_scope};
+use crate::session::SessionView;
+use crate::statement::ddl::alter::index::create_unique_index;
+use crate::statement::ddl::rules::{check_rules_known, index_predicate};
+use crate::statement::ddl::taken::taken_names;
+use crate::statement::ddl::view::check_materializable;
+use crate::statement::definition::declared::{index_attributes, unique_rule};
 use crate::statement::definition::method::is_method;
 use crate::statement::definition::stored::independent_expr;
 use crate::types::equality::check_index;
@@ -25,217 +29,227 @@ use syntax::error::unsupported_feature;
 use syntax::name::{Name, quote};
 use syntax::parse::fold;
 
-impl StatementPlanner<'_> {
-    pub(crate) fn create_index(&self, create: &CreateIndex) -> Result<Plan, SqlError> {
-        if let Some(method) = &create.method {
-            let name = fold(method);
-            if !is_method(&name) {
-                let message = format!("access method \"{name}\" does not exist");
-                return Err(
-                    SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(method.span))
-                );
-            }
+pub(crate) fn create_index(
+    session: &SessionView<'_>,
+    create: &CreateIndex,
+) -> Result<Plan, SqlError> {
+    if let Some(method) = &create.method {
+        let name = fold(method);
+        if !is_method(&name) {
+            let message = format!("access method \"{name}\" does not exist");
+            return Err(
+                SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(method.span))
+            );
         }
-        let on_name = Name::new(&create.on)?;
-        let on = match self.session.resolve(&on_name)? {
-            Relation::Item(item) => item,
-            Relation::Builtin(builtin) => {
-                let message = format!(
-                    "permission denied: \"{}\" is a system catalog",
-                    builtin.name
-                );
-                return Err(
-                    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(on_name.position)
-                );
-            }
-        };
-        self.session.guard()?.check_indexes(on)?;
-        let desc = item_desc(on).filter(|_| on.sequence().is_none());
-        let Some(desc) = desc else {
-            let message = format!("cannot create index on relation \"{}\"", on.name);
-            let kind = match on.sequence() {
-                Some(_) => "sequences",
-                None => "indexes",
-            };
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-                .at(on_name.position)
-                .with_detail(format!("This operation is not supported for {kind}.")));
-        };
-        let (keys, exprs) = self.index_keys(create, on, &desc)?;
-        for column in &create.included {
-            if desc.position(&fold(column)).is_none() {
-                let message = format!("column \"{}\" does not exist", fold(column));
-                return Err(
-                    SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(column.span))
-                );
-            }
+    }
+    let on_name = Name::new(&create.on)?;
+    let on = match session.resolve(&on_name)? {
+        Relation::Item(item) => item,
+        Relation::Builtin(builtin) => {
+            let message = format!(
+                "permission denied: \"{}\" is a system catalog",
+                builtin.name
+            );
+            return Err(
+                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(on_name.position)
+            );
         }
-        let name = match &create.name {
-            None => self.index_name(create, on, &keys, &desc),
-            Some(name) => {
-                let name = fold(name);
-                if self.taken_names(on.schema).contains(&name) {
-                    let message = format!("relation \"{name}\" already exists");
-                    if !create.if_not_exists {
-                        return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-                    }
-                    return Ok(Plan::NoOp {
-                        tag: "CREATE INDEX".to_owned(),
-                        notices: vec![Notice::info(
-                            SqlState::DUPLICATE_TABLE,
-                            format!("{message}, skipping"),
-                        )],
-                    });
+    };
+    session.guard()?.check_indexes(on)?;
+    let desc = item_desc(on).filter(|_| on.sequence().is_none());
+    let Some(desc) = desc else {
+        let message = format!("cannot create index on relation \"{}\"", on.name);
+        let kind = match on.sequence() {
+            Some(_) => "sequences",
+            None => "indexes",
+        };
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+            .at(on_name.position)
+            .with_detail(format!("This operation is not supported for {kind}.")));
+    };
+    let (keys, exprs) = index_keys(session, create, on, &desc)?;
+    for column in &create.included {
+        if desc.position(&fold(column)).is_none() {
+            let message = format!("column \"{}\" does not exist", fold(column));
+            return Err(
+                SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(column.span))
+            );
+        }
+    }
+    let name = match &create.name {
+        None => index_name(session, create, on, &keys, &desc),
+        Some(name) => {
+            let name = fold(name);
+            if taken_names(session, on.schema).contains(&name) {
+                let message = format!("relation \"{name}\" already exists");
+                if !create.if_not_exists {
+                    return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
                 }
-                name
+                return Ok(Plan::NoOp {
+                    tag: "CREATE INDEX".to_owned(),
+                    notices: vec![Notice::info(
+                        SqlState::DUPLICATE_TABLE,
+                        format!("{message}, skipping"),
+                    )],
+                });
             }
-        };
-        if create.unique {
-            if !matches!(on.kind, ItemKind::MaterializedView(_)) {
-                return self.create_unique_index(create, on, name, &keys, &exprs);
-            }
-            check_unique_in_view(&keys, &desc)?;
+            name
         }
-        let cluster = create.cluster.as_ref().map(fold);
-        let cluster = match (&cluster, &on.kind) {
-            // The index of a materialized view lives where the view does, unless told otherwise.
-            (None, ItemKind::MaterializedView(view)) => view.plan.cluster,
-            (name, _) => self.session.cluster(name.as_deref())?.id,
-        };
-        let mut item = Item {
-            id: GlobalId(self.session.catalog.next_id),
-            schema: on.schema,
-            name,
-            owner: self.session.role()?.id,
-            create_sql: String::new(),
-            depends_on: BTreeSet::from([on.id]),
-            version: 1,
-            kind: ItemKind::Index(Index {
-                on: on.id,
-                keys,
-                plan: empty_plan(cluster),
-            }),
-        };
-        item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
-        let mut added = vec![];
-        if let Some(predicate) = &create.predicate {
-            let sql = self.index_predicate(on, predicate)?;
-            item.create_sql.push_str(&format!(" WHERE ({sql})"));
-            let index = item.id;
-            added.push(Rule::IndexPredicate { index, sql });
+    };
+    if create.unique {
+        if !matches!(on.kind, ItemKind::MaterializedView(_)) {
+            return create_unique_index(session, create, on, name, &keys, &exprs);
         }
-        added.extend(self.index_order(create, item.id));
-        let ItemKind::Index(index) = &item.kind else {
-            return Err(SqlError::new(
-                SqlState::INTERNAL_ERROR,
-                "an index is something else",
-            ));
-        };
-        added.extend(self.index_attributes(create, item.id, &index.keys, &desc)?);
-        if create.unique {
-            self.check_rules_known("a UNIQUE index of a view")?;
-            added.push(unique_rule(item.id));
-        }
-        let rules = (!added.is_empty()).then(|| {
-            let known = self.session.catalog.rules.of(on.id).iter();
-            known.cloned().chain(added).collect()
-        });
-        if let ItemKind::View(view) = &on.kind {
-            let mir =
-                crate::statement::plan_stored_query(self.session.catalog, on.id, &view.query_sql)?;
-            self.check_materializable(&mir)?;
-        }
-        Ok(Plan::Ddl(DdlPlan::CreateIndex(CreateIndexPlan {
-            item,
+        check_unique_in_view(&keys, &desc)?;
+    }
+    let cluster = create.cluster.as_ref().map(fold);
+    let cluster = match (&cluster, &on.kind) {
+        // The index of a materialized view lives where the view does, unless told otherwise.
+        (None, ItemKind::MaterializedView(view)) => view.plan.cluster,
+        (name, _) => session.cluster(name.as_deref())?.id,
+    };
+    let mut item = Item {
+        id: GlobalId(session.catalog.next_id),
+        schema: on.schema,
+        name,
+        owner: session.role()?.id,
+        create_sql: String::new(),
+        depends_on: BTreeSet::from([on.id]),
+        version: 1,
+        kind: ItemKind::Index(Index {
             on: on.id,
-            keys: exprs,
-            rules,
-            notices: vec![],
-        })))
+            keys,
+            plan: empty_plan(cluster),
+        }),
+    };
+    item.create_sql = crate::statement::create_sql(session.catalog, &item);
+    let mut added = vec![];
+    if let Some(predicate) = &create.predicate {
+        let sql = index_predicate(session, on, predicate)?;
+        item.create_sql.push_str(&format!(" WHERE ({sql})"));
+        let index = item.id;
+        added.push(Rule::IndexPredicate { index, sql });
     }
-
-    /// The order of the keys, unless it is the usual one, or a node runs a release that does not know it.
-    pub(super) fn index_order(&self, create: &CreateIndex, index: GlobalId) -> Option<Rule> {
-        let options = create.options.clone();
-        let is_usual = options.iter().all(|option| *option == 0);
-        let is_known = self.check_rules_known("DESC").is_ok();
-        (!is_usual && is_known).then_some(Rule::IndexOrder { index, options })
+    added.extend(index_order(session, create, item.id));
+    let ItemKind::Index(index) = &item.kind else {
+        return Err(SqlError::new(
+            SqlState::INTERNAL_ERROR,
+            "an index is something else",
+        ));
+    };
+    added.extend(index_attributes(
+        session,
+        create,
+        item.id,
+        &index.keys,
+        &desc,
+    )?);
+    if create.unique {
+        check_rules_known(session, "a UNIQUE index of a view")?;
+        added.push(unique_rule(item.id));
     }
+    let rules = (!added.is_empty()).then(|| {
+        let known = session.catalog.rules.of(on.id).iter();
+        known.cloned().chain(added).collect()
+    });
+    if let ItemKind::View(view) = &on.kind {
+        let mir = crate::statement::plan_stored_query(session.catalog, on.id, &view.query_sql)?;
+        check_materializable(session, &mir)?;
+    }
+    Ok(Plan::Ddl(DdlPlan::CreateIndex(CreateIndexPlan {
+        item,
+        on: on.id,
+        keys: exprs,
+        rules,
+        notices: vec![],
+    })))
+}
 
-    fn index_keys(
-        &self,
-        create: &CreateIndex,
-        on: &Item,
-        desc: &RelationDesc,
-    ) -> Result<(Vec<IndexKey>, Vec<ScalarExpr>), SqlError> {
-        let column_key = |c: usize| IndexKey {
-            sql: quote(&desc.names[c]),
-            column: Some(c),
-        };
-        let Some(syntax) = &create.keys else {
-            let columns = desc
-                .keys
-                .first()
-                .cloned()
-                .unwrap_or_else(|| visible_columns(desc));
-            let exprs = columns.iter().map(|c| ScalarExpr::Column(*c)).collect();
-            return Ok((columns.into_iter().map(column_key).collect(), exprs));
-        };
-        let scope = desc_scope(desc, None, &on.name);
-        let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
-        let (mut keys, mut exprs) = (vec![], vec![]);
-        for expr in syntax {
-            let typed = planner.scalar(expr, &scope, "index expressions")?;
-            let typed = planner.coercer().concrete(typed)?;
-            let at = position(expr.span());
-            check_index(&typed.ty)?;
-            if typed.expr.has_subquery() {
-                return Err(SqlError::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    "cannot use subquery in index expression",
-                )
-                .at(at));
-            }
-            let lowered = lower_scalar(typed.expr, &desc.types)?;
-            if !is_immutable(&lowered, &desc.types) {
-                let message = "functions in index expression must be marked IMMUTABLE";
-                return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).at(at));
-            }
-            keys.push(match &lowered {
-                ScalarExpr::Column(c) => column_key(*c),
-                _ => IndexKey {
-                    sql: independent_expr(self.session, canonical(expr), |planner, expr| {
-                        let typed = planner.scalar(expr, &scope, "index expressions")?;
-                        planner.coercer().concrete(typed).map(|_| ())
-                    })?,
-                    column: None,
-                },
-            });
-            exprs.push(lowered);
+/// The order of the keys, unless it is the usual one, or a node runs a release that does not know it.
+pub(super) fn index_order(
+    session: &SessionView<'_>,
+    create: &CreateIndex,
+    index: GlobalId,
+) -> Option<Rule> {
+    let options = create.options.clone();
+    let is_usual = options.iter().all(|option| *option == 0);
+    let is_known = check_rules_known(session, "DESC").is_ok();
+    (!is_usual && is_known).then_some(Rule::IndexOrder { index, options })
+}
+
+fn index_keys(
+    session: &SessionView<'_>,
+    create: &CreateIndex,
+    on: &Item,
+    desc: &RelationDesc,
+) -> Result<(Vec<IndexKey>, Vec<ScalarExpr>), SqlError> {
+    let column_key = |c: usize| IndexKey {
+        sql: quote(&desc.names[c]),
+        column: Some(c),
+    };
+    let Some(syntax) = &create.keys else {
+        let columns = desc
+            .keys
+            .first()
+            .cloned()
+            .unwrap_or_else(|| visible_columns(desc));
+        let exprs = columns.iter().map(|c| ScalarExpr::Column(*c)).collect();
+        return Ok((columns.into_iter().map(column_key).collect(), exprs));
+    };
+    let scope = desc_scope(desc, None, &on.name);
+    let planner = QueryContext::new(session, ParamTypes::forbidden());
+    let (mut keys, mut exprs) = (vec![], vec![]);
+    for expr in syntax {
+        let typed = query::scalar(&planner, expr, &scope, "index expressions")?;
+        let typed = planner.coercer().concrete(typed)?;
+        let at = position(expr.span());
+        check_index(&typed.ty)?;
+        if typed.expr.has_subquery() {
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use subquery in index expression",
+            )
+            .at(at));
         }
-        Ok((keys, exprs))
-    }
-
-    fn index_name(
-        &self,
-        create: &CreateIndex,
-        on: &Item,
-        keys: &[IndexKey],
-        desc: &RelationDesc,
-    ) -> String {
-        let column = |column: usize| desc.names[column].as_str();
-        let keys = keys.iter().map(|key| match key.column {
-            Some(place) => Ok(column(place)),
-            None => Err(key.sql.as_str()),
+        let lowered = lower_scalar(typed.expr, &desc.types)?;
+        if !is_immutable(&lowered, &desc.types) {
+            let message = "functions in index expression must be marked IMMUTABLE";
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).at(at));
+        }
+        keys.push(match &lowered {
+            ScalarExpr::Column(c) => column_key(*c),
+            _ => IndexKey {
+                sql: independent_expr(session, canonical(expr), |planner, expr| {
+                    let typed = query::scalar(planner, expr, &scope, "index expressions")?;
+                    planner.coercer().concrete(typed).map(|_| ())
+                })?,
+                column: None,
+            },
         });
-        let included: Vec<String> = create.included.iter().map(fold).collect();
-        let included = included.iter().map(|name| Ok(name.as_str()));
-        let parts = index_column_names(keys.chain(included));
-        let taken = self.taken_names(on.schema);
-        free_name(&on.name, Some(&parts.join("_")), "idx", |name| {
-            taken.contains(name)
-        })
+        exprs.push(lowered);
     }
+    Ok((keys, exprs))
+}
+
+fn index_name(
+    session: &SessionView<'_>,
+    create: &CreateIndex,
+    on: &Item,
+    keys: &[IndexKey],
+    desc: &RelationDesc,
+) -> String {
+    let column = |column: usize| desc.names[column].as_str();
+    let keys = keys.iter().map(|key| match key.column {
+        Some(place) => Ok(column(place)),
+        None => Err(key.sql.as_str()),
+    });
+    let included: Vec<String> = create.included.iter().map(fold).collect();
+    let included = included.iter().map(|name| Ok(name.as_str()));
+    let parts = index_column_names(keys.chain(included));
+    let taken = taken_names(session, on.schema);
+    free_name(&on.name, Some(&parts.join("_")), "idx", |name| {
+        taken.contains(name)
+    })
 }
 
 /// A view cannot refuse a duplicate. So its keys have to follow from its query.

@@ -4,7 +4,11 @@ use super::alter::skipped;
 use super::rules::predicate_of;
 use crate::params::ParamTypes;
 use crate::plans::{DdlPlan, Plan};
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::ddl::alter;
+use crate::statement::ddl::create::duration_us;
+use crate::statement::ddl::rules::check_rules_known;
+use crate::statement::{self, StatementContext};
 use catalog::{Catalog, Item, ItemKind, RETAINED_US_MAX};
 use repr::{SqlError, SqlState};
 use std::sync::Arc;
@@ -16,93 +20,99 @@ const DAY_US: u64 = 86_400_000_000;
 const KINDS_HINT: &str =
     "Tables, materialized views, indexes and sources with rows of their own can retain history.";
 
-impl StatementPlanner<'_> {
-    pub(crate) fn retain(
-        &self,
-        retain: &Retain,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        self.check_rules_known("RETAIN HISTORY")?;
-        match retain {
-            Retain::Create { create, interval } => {
-                let for_us = self.retained_us(interval)?;
-                self.create_retaining(create, for_us, params)
-            }
-            Retain::Alter {
-                kind,
-                name,
-                if_exists,
-                interval,
-            } => {
-                let for_us = interval.as_deref().map(|text| self.retained_us(text));
-                self.alter_retain(*kind, &Name::new(name)?, *if_exists, for_us.transpose()?)
-            }
+pub(crate) fn retain(
+    scx: &StatementContext<'_>,
+    retain: &Retain,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    check_rules_known(scx.session, "RETAIN HISTORY")?;
+    match retain {
+        Retain::Create { create, interval } => {
+            let for_us = retained_us(scx.session, interval)?;
+            create_retaining(scx, create, for_us, params)
         }
-    }
-
-    fn create_retaining(
-        &self,
-        create: &Statement,
-        for_us: u64,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        match self.plan(create, params)? {
-            // IF NOT EXISTS
-            exists @ Plan::NoOp { .. } => Ok(exists),
-            Plan::Ddl(
-                create @ (DdlPlan::CreateTable(_)
-                | DdlPlan::CreateTableAs(_)
-                | DdlPlan::CreateTableLike { .. }
-                | DdlPlan::CreateTableFromPrepared { .. }
-                | DdlPlan::CreateMaterializedView(_)
-                | DdlPlan::CreateIndex(_)
-                | DdlPlan::CreateSource(_)
-                | DdlPlan::Ingest(_)),
-            ) => Ok(Plan::Ddl(DdlPlan::CreateRetaining {
-                create: Arc::new(create),
-                for_us,
-            })),
-            Plan::Ddl(DdlPlan::Alter(_)) => {
-                Err(unsupported_feature("RETAIN HISTORY of a UNIQUE index")
-                    .with_hint("It is a part of its table: set RETAIN HISTORY there."))
-            }
-            _ => Err(SqlError::new(
-                SqlState::WRONG_OBJECT_TYPE,
-                "this kind of object has no history",
+        Retain::Alter {
+            kind,
+            name,
+            if_exists,
+            interval,
+        } => {
+            let for_us = interval
+                .as_deref()
+                .map(|text| retained_us(scx.session, text));
+            alter_retain(
+                scx.session,
+                *kind,
+                &Name::new(name)?,
+                *if_exists,
+                for_us.transpose()?,
             )
-            .with_hint(KINDS_HINT)),
         }
     }
+}
 
-    fn alter_retain(
-        &self,
-        kind: ObjectKind,
-        name: &Name,
-        if_exists: bool,
-        for_us: Option<u64>,
-    ) -> Result<Plan, SqlError> {
-        let Some(item) = self.altered(name, kind, if_exists)? else {
-            return Ok(skipped(kind, name));
-        };
-        if !can_retain(item) {
-            let message = format!("\"{}\" has no history of its own", item.name);
-            let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position);
-            return Err(error.with_hint(KINDS_HINT));
+fn create_retaining(
+    scx: &StatementContext<'_>,
+    create: &Statement,
+    for_us: u64,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    match statement::plan(scx, create, params)? {
+        // IF NOT EXISTS
+        exists @ Plan::NoOp { .. } => Ok(exists),
+        Plan::Ddl(
+            create @ (DdlPlan::CreateTable(_)
+            | DdlPlan::CreateTableAs(_)
+            | DdlPlan::CreateTableLike { .. }
+            | DdlPlan::CreateTableFromPrepared { .. }
+            | DdlPlan::CreateMaterializedView(_)
+            | DdlPlan::CreateIndex(_)
+            | DdlPlan::CreateSource(_)
+            | DdlPlan::Ingest(_)),
+        ) => Ok(Plan::Ddl(DdlPlan::CreateRetaining {
+            create: Arc::new(create),
+            for_us,
+        })),
+        Plan::Ddl(DdlPlan::Alter(_)) => {
+            Err(unsupported_feature("RETAIN HISTORY of a UNIQUE index")
+                .with_hint("It is a part of its table: set RETAIN HISTORY there."))
         }
-        let id = item.id;
-        Ok(Plan::Ddl(DdlPlan::Retain { id, kind, for_us }))
+        _ => Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            "this kind of object has no history",
+        )
+        .with_hint(KINDS_HINT)),
     }
+}
 
-    fn retained_us(&self, interval: &str) -> Result<u64, SqlError> {
-        let for_us = self.duration_us("RETAIN HISTORY", interval)?;
-        if for_us > RETAINED_US_MAX {
-            let days = RETAINED_US_MAX / DAY_US;
-            let message = format!("RETAIN HISTORY can be at most {days} days");
-            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
-                .with_hint("History is kept in memory. Keep older versions as rows of a table."));
-        }
-        Ok(for_us)
+fn alter_retain(
+    session: &SessionView<'_>,
+    kind: ObjectKind,
+    name: &Name,
+    if_exists: bool,
+    for_us: Option<u64>,
+) -> Result<Plan, SqlError> {
+    let Some(item) = alter::altered(session, name, kind, if_exists)? else {
+        return Ok(skipped(kind, name));
+    };
+    if !can_retain(item) {
+        let message = format!("\"{}\" has no history of its own", item.name);
+        let error = SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position);
+        return Err(error.with_hint(KINDS_HINT));
     }
+    let id = item.id;
+    Ok(Plan::Ddl(DdlPlan::Retain { id, kind, for_us }))
+}
+
+fn retained_us(session: &SessionView<'_>, interval: &str) -> Result<u64, SqlError> {
+    let for_us = duration_us(session, "RETAIN HISTORY", interval)?;
+    if for_us > RETAINED_US_MAX {
+        let days = RETAINED_US_MAX / DAY_US;
+        let message = format!("RETAIN HISTORY can be at most {days} days");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
+            .with_hint("History is kept in memory. Keep older versions as rows of a table."));
+    }
+    Ok(for_us)
 }
 
 /// Whether RETAIN HISTORY applies to the item. The rows of sinks and some sources are their progress.

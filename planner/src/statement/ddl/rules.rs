@@ -4,7 +4,7 @@
 //! [`RowRules`], planned once, which every new row passes.
 
 pub(super) mod constraint;
-mod dependents;
+pub(crate) mod dependents;
 pub mod foreign_key;
 pub(super) mod key;
 mod row;
@@ -14,9 +14,9 @@ pub use row::{Broken, RowRules, default_value, generated_columns};
 
 use crate::lower::lower_scalar;
 use crate::names::item_desc;
-use crate::query::{QueryPlanner, desc_scope};
+use crate::query::{self, QueryContext, desc_scope};
 use crate::scope::Scope;
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
 use crate::statement::definition::stored::independent_expr;
 use crate::types::cast::{CastContext, is_string};
 use crate::types::coerce::{CoerceError, Typed};
@@ -145,208 +145,212 @@ impl Subject {
     }
 }
 
-impl StatementPlanner<'_> {
-    /// The rules of a new table. Their constraints get ids from `next_id` on.
-    pub(super) fn new_rules(
-        &self,
-        drafts: &RuleDrafts<'_>,
-        item: &Item,
-        next_id: u64,
-    ) -> Result<Vec<Rule>, SqlError> {
-        self.more_rules(self.session.catalog, drafts, item, next_id)
-    }
+/// The rules of a new table. Their constraints get ids from `next_id` on.
+pub(super) fn new_rules(
+    session: &SessionView<'_>,
+    drafts: &RuleDrafts<'_>,
+    item: &Item,
+    next_id: u64,
+) -> Result<Vec<Rule>, SqlError> {
+    more_rules(session, session.catalog, drafts, item, next_id)
+}
 
-    /// Further rules of a table; `catalog` has those that there are.
-    pub(super) fn more_rules(
-        &self,
-        catalog: &Catalog,
-        drafts: &RuleDrafts<'_>,
-        item: &Item,
-        mut next_id: u64,
-    ) -> Result<Vec<Rule>, SqlError> {
-        if drafts.is_empty() {
-            return Ok(vec![]);
-        }
-        let mut generated = generated_columns(catalog, item);
-        generated.extend(drafts.generated.iter().map(|(column, _)| *column));
-        let subject = Subject::new(item, generated);
-        let mut names = Names::new(catalog, item);
-        let mut rules = vec![];
-        for (at, (column, expr)) in drafts.generated.iter().enumerate() {
-            if drafts.generated[..at].iter().any(|(c, _)| c == column) {
-                let message = format!(
-                    "multiple generation clauses specified for column \"{}\" of table \"{}\"",
-                    subject.desc.names[*column], item.name
-                );
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
-            if has_default(item, *column) {
-                let message = format!(
-                    "both default and generation expression specified for column \"{}\" of table \"{}\"",
-                    subject.desc.names[*column], item.name
-                );
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-            }
-            rules.push(Rule::Generated(self.generated(&subject, *column, expr)?));
-        }
-        for draft in &drafts.checks {
-            let check = self.check(&subject, draft, &mut names, GlobalId(next_id))?;
-            next_id += 1;
-            rules.push(Rule::Check(check));
-        }
-        for draft in &drafts.foreign_keys {
-            let id = GlobalId(next_id);
-            let key = self.foreign_key(&subject, item, draft, &mut names, id)?;
-            next_id += 1;
-            rules.push(Rule::ForeignKey(key));
-        }
-        Ok(rules)
+/// Further rules of a table; `catalog` has those that there are.
+pub(super) fn more_rules(
+    session: &SessionView<'_>,
+    catalog: &Catalog,
+    drafts: &RuleDrafts<'_>,
+    item: &Item,
+    mut next_id: u64,
+) -> Result<Vec<Rule>, SqlError> {
+    if drafts.is_empty() {
+        return Ok(vec![]);
     }
-
-    /// Rules are stored from feature level 1 on.
-    pub(crate) fn check_rules_known(&self, what: &str) -> Result<(), SqlError> {
-        if self.session.catalog.level >= Level(1) {
-            return Ok(());
-        }
-        let message = format!("{what} cannot be used until all nodes run this release");
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .with_hint("SHOW NODES lists the version that each node runs."))
-    }
-
-    pub(crate) fn check(
-        &self,
-        subject: &Subject,
-        draft: &CheckDraft<'_>,
-        names: &mut Names,
-        id: GlobalId,
-    ) -> Result<CheckRule, SqlError> {
-        self.check_rules_known("a CHECK constraint")?;
-        let planner = QueryPlanner::new(self.session, crate::params::ParamTypes::forbidden());
-        let condition = boolean(&planner, draft.condition, &subject.scope)?;
-        let at = position(draft.condition.span());
-        let text = without_parentheses(draft.condition).to_string();
-        if has_subquery(&text)? {
-            let message = "cannot use subquery in check constraint";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-        }
-        if planner.is_random() {
-            let message = "cannot use random() in a check constraint";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-        }
-        let condition = lower_scalar(condition, &subject.desc.types)?;
-        if condition.contains_mz_now() {
-            let message = "cannot use mz_now() in a check constraint";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-        }
-        let columns = columns_in_order(&condition);
-        let about = match columns.as_slice() {
-            [only] => Some(subject.desc.names[*only].as_str()),
-            _ => None,
-        };
-        Ok(CheckRule {
-            id,
-            name: names.of_check(draft.name.map(fold), about)?,
-            sql: self.stored_text(&text, subject, |planner, expr| {
-                boolean(planner, expr, &subject.scope).map(drop)
-            })?,
-            columns,
-            no_inherit: draft.no_inherit,
-            is_valid: draft.is_valid,
-        })
-    }
-
-    /// The text of an expression as the catalog stores it: it means the same to every session.
-    fn stored_text(
-        &self,
-        text: &str,
-        subject: &Subject,
-        plan: impl FnOnce(&QueryPlanner<'_>, &Expr) -> Result<(), SqlError>,
-    ) -> Result<String, SqlError> {
-        let text = without_table(text, &subject.name)?;
-        independent_expr(self.session, text, plan)
-    }
-
-    /// The SQL of the WHERE clause of an index.
-    pub(super) fn index_predicate(&self, on: &Item, expr: &Expr) -> Result<String, SqlError> {
-        if !matches!(on.kind, ItemKind::Table(_)) {
-            return Err(unsupported_feature(
-                "a partial index on anything but a table",
-            ));
-        }
-        self.check_rules_known("a partial index")?;
-        let subject = Subject::new(on, vec![]);
-        let planner = QueryPlanner::new(self.session, crate::params::ParamTypes::forbidden());
-        let (text, at) = (expr.to_string(), position(expr.span()));
-        let condition = predicate(&planner, expr, &subject.scope)?;
-        if has_subquery(&text)? {
-            let message = "cannot use subquery in index predicate";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-        }
-        let condition = lower_scalar(condition, &subject.desc.types)?;
-        if !is_immutable(&condition, &subject.desc.types) {
-            let message = "functions in index predicate must be marked IMMUTABLE";
-            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).at(at));
-        }
-        self.stored_text(&text, &subject, |planner, expr| {
-            predicate(planner, expr, &subject.scope).map(drop)
-        })
-    }
-
-    fn generated(
-        &self,
-        subject: &Subject,
-        column: usize,
-        expr: &Expr,
-    ) -> Result<GeneratedColumn, SqlError> {
-        self.check_rules_known("a generated column")?;
-        let (name, at) = (&subject.desc.names[column], position(expr.span()));
-        let ty = &subject.desc.types[column].ty;
-        let planner = QueryPlanner::new(self.session, crate::params::ParamTypes::forbidden());
-        let typed = generation(&planner, expr, &subject.scope)?;
-        let text = expr.to_string();
-        if has_subquery(&text)? {
-            let message = "cannot use subquery in column generation expression";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
-        }
-        let value = planner
-            .coercer()
-            .try_coerce(typed, ty, CastContext::Assignment)
-            .map_err(|e| match e {
-                CoerceError::NoCast { from, .. } => {
-                    let message = format!(
-                        "column \"{name}\" is of type {} but default expression is of type {}",
-                        ty.base_name(),
-                        from.base_name()
-                    );
-                    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                        .at(at)
-                        .with_hint("You will need to rewrite or cast the expression.")
-                }
-                CoerceError::Other(error) => error,
-            })?;
-        let value = lower_scalar(value, &subject.desc.types)?;
-        if !is_immutable(&value, &subject.desc.types) {
-            return Err(SqlError::new(
-                SqlState::INVALID_OBJECT_DEFINITION,
-                "generation expression is not immutable",
-            ));
-        }
-        if let Some(other) = (value.support().iter()).find(|c| subject.generated.contains(c)) {
+    let mut generated = generated_columns(catalog, item);
+    generated.extend(drafts.generated.iter().map(|(column, _)| *column));
+    let subject = Subject::new(item, generated);
+    let mut names = Names::new(catalog, item);
+    let mut rules = vec![];
+    for (at, (column, expr)) in drafts.generated.iter().enumerate() {
+        if drafts.generated[..at].iter().any(|(c, _)| c == column) {
             let message = format!(
-                "cannot use generated column \"{}\" in column generation expression",
-                subject.desc.names[*other]
+                "multiple generation clauses specified for column \"{}\" of table \"{}\"",
+                subject.desc.names[*column], item.name
             );
-            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
-                .at(at)
-                .with_detail("A generated column cannot reference another generated column."));
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
-        let sql = self.stored_text(&text, subject, |planner, expr| {
-            let typed = generation(planner, expr, &subject.scope)?;
-            let context = CastContext::Assignment;
-            planner.coercer().coerce(typed, ty, context).map(drop)
-        })?;
-        Ok(GeneratedColumn { column, sql })
+        if has_default(item, *column) {
+            let message = format!(
+                "both default and generation expression specified for column \"{}\" of table \"{}\"",
+                subject.desc.names[*column], item.name
+            );
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        rules.push(Rule::Generated(plan_generated(
+            session, &subject, *column, expr,
+        )?));
     }
+    for draft in &drafts.checks {
+        let check = check(session, &subject, draft, &mut names, GlobalId(next_id))?;
+        next_id += 1;
+        rules.push(Rule::Check(check));
+    }
+    for draft in &drafts.foreign_keys {
+        let id = GlobalId(next_id);
+        let key = foreign_key::foreign_key(session, &subject, item, draft, &mut names, id)?;
+        next_id += 1;
+        rules.push(Rule::ForeignKey(key));
+    }
+    Ok(rules)
+}
+
+/// Rules are stored from feature level 1 on.
+pub(crate) fn check_rules_known(session: &SessionView<'_>, what: &str) -> Result<(), SqlError> {
+    if session.catalog.level >= Level(1) {
+        return Ok(());
+    }
+    let message = format!("{what} cannot be used until all nodes run this release");
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_hint("SHOW NODES lists the version that each node runs."))
+}
+
+pub(crate) fn check(
+    session: &SessionView<'_>,
+    subject: &Subject,
+    draft: &CheckDraft<'_>,
+    names: &mut Names,
+    id: GlobalId,
+) -> Result<CheckRule, SqlError> {
+    check_rules_known(session, "a CHECK constraint")?;
+    let planner = QueryContext::new(session, crate::params::ParamTypes::forbidden());
+    let condition = boolean(&planner, draft.condition, &subject.scope)?;
+    let at = position(draft.condition.span());
+    let text = without_parentheses(draft.condition).to_string();
+    if has_subquery(&text)? {
+        let message = "cannot use subquery in check constraint";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    }
+    if planner.is_random() {
+        let message = "cannot use random() in a check constraint";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    }
+    let condition = lower_scalar(condition, &subject.desc.types)?;
+    if condition.contains_mz_now() {
+        let message = "cannot use mz_now() in a check constraint";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    }
+    let columns = columns_in_order(&condition);
+    let about = match columns.as_slice() {
+        [only] => Some(subject.desc.names[*only].as_str()),
+        _ => None,
+    };
+    Ok(CheckRule {
+        id,
+        name: names.of_check(draft.name.map(fold), about)?,
+        sql: stored_text(session, &text, subject, |planner, expr| {
+            boolean(planner, expr, &subject.scope).map(drop)
+        })?,
+        columns,
+        no_inherit: draft.no_inherit,
+        is_valid: draft.is_valid,
+    })
+}
+
+/// The text of an expression as the catalog stores it: it means the same to every session.
+fn stored_text(
+    session: &SessionView<'_>,
+    text: &str,
+    subject: &Subject,
+    plan: impl FnOnce(&QueryContext<'_>, &Expr) -> Result<(), SqlError>,
+) -> Result<String, SqlError> {
+    let text = without_table(text, &subject.name)?;
+    independent_expr(session, text, plan)
+}
+
+/// The SQL of the WHERE clause of an index.
+pub(super) fn index_predicate(
+    session: &SessionView<'_>,
+    on: &Item,
+    expr: &Expr,
+) -> Result<String, SqlError> {
+    if !matches!(on.kind, ItemKind::Table(_)) {
+        return Err(unsupported_feature(
+            "a partial index on anything but a table",
+        ));
+    }
+    check_rules_known(session, "a partial index")?;
+    let subject = Subject::new(on, vec![]);
+    let planner = QueryContext::new(session, crate::params::ParamTypes::forbidden());
+    let (text, at) = (expr.to_string(), position(expr.span()));
+    let condition = predicate(&planner, expr, &subject.scope)?;
+    if has_subquery(&text)? {
+        let message = "cannot use subquery in index predicate";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    }
+    let condition = lower_scalar(condition, &subject.desc.types)?;
+    if !is_immutable(&condition, &subject.desc.types) {
+        let message = "functions in index predicate must be marked IMMUTABLE";
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message).at(at));
+    }
+    stored_text(session, &text, &subject, |planner, expr| {
+        predicate(planner, expr, &subject.scope).map(drop)
+    })
+}
+
+fn plan_generated(
+    session: &SessionView<'_>,
+    subject: &Subject,
+    column: usize,
+    expr: &Expr,
+) -> Result<GeneratedColumn, SqlError> {
+    check_rules_known(session, "a generated column")?;
+    let (name, at) = (&subject.desc.names[column], position(expr.span()));
+    let ty = &subject.desc.types[column].ty;
+    let planner = QueryContext::new(session, crate::params::ParamTypes::forbidden());
+    let typed = generation(&planner, expr, &subject.scope)?;
+    let text = expr.to_string();
+    if has_subquery(&text)? {
+        let message = "cannot use subquery in column generation expression";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    }
+    let value = planner
+        .coercer()
+        .try_coerce(typed, ty, CastContext::Assignment)
+        .map_err(|e| match e {
+            CoerceError::NoCast { from, .. } => {
+                let message = format!(
+                    "column \"{name}\" is of type {} but default expression is of type {}",
+                    ty.base_name(),
+                    from.base_name()
+                );
+                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                    .at(at)
+                    .with_hint("You will need to rewrite or cast the expression.")
+            }
+            CoerceError::Other(error) => error,
+        })?;
+    let value = lower_scalar(value, &subject.desc.types)?;
+    if !is_immutable(&value, &subject.desc.types) {
+        return Err(SqlError::new(
+            SqlState::INVALID_OBJECT_DEFINITION,
+            "generation expression is not immutable",
+        ));
+    }
+    if let Some(other) = (value.support().iter()).find(|c| subject.generated.contains(c)) {
+        let message = format!(
+            "cannot use generated column \"{}\" in column generation expression",
+            subject.desc.names[*other]
+        );
+        return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
+            .at(at)
+            .with_detail("A generated column cannot reference another generated column."));
+    }
+    let sql = stored_text(session, &text, subject, |planner, expr| {
+        let typed = generation(planner, expr, &subject.scope)?;
+        let context = CastContext::Assignment;
+        planner.coercer().coerce(typed, ty, context).map(drop)
+    })?;
+    Ok(GeneratedColumn { column, sql })
 }
 
 /// The constraint as `pg_get_constraintdef` shows it. PostgreSQL's `pretty` form leaves parentheses out.
@@ -440,26 +444,26 @@ fn has_default(item: &Item, column: usize) -> bool {
 
 /// The condition of a CHECK constraint.
 fn boolean(
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
     expr: &Expr,
     scope: &Scope,
 ) -> Result<crate::hir::HirScalar, SqlError> {
-    let typed = planner.scalar(expr, scope, "check constraints")?;
+    let typed = query::scalar(planner, expr, scope, "check constraints")?;
     planner.coercer().boolean(typed, "CHECK")
 }
 
 /// The expression of a generated column, before it is cast to the column's type.
-fn generation(planner: &QueryPlanner<'_>, expr: &Expr, scope: &Scope) -> Result<Typed, SqlError> {
-    planner.scalar(expr, scope, "column generation expressions")
+fn generation(planner: &QueryContext<'_>, expr: &Expr, scope: &Scope) -> Result<Typed, SqlError> {
+    query::scalar(planner, expr, scope, "column generation expressions")
 }
 
 /// The condition in the WHERE clause of an index.
 fn predicate(
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
     expr: &Expr,
     scope: &Scope,
 ) -> Result<crate::hir::HirScalar, SqlError> {
-    let typed = planner.scalar(expr, scope, "index predicates")?;
+    let typed = query::scalar(planner, expr, scope, "index predicates")?;
     planner.coercer().boolean(typed, "WHERE")
 }
 

@@ -10,9 +10,13 @@ use super::types::domain::null_default;
 use super::types::type_exists;
 use crate::params::ParamTypes;
 use crate::plans::{CreateItemPlan, DdlPlan, Plan};
-use crate::query::QueryPlanner;
+use crate::query::{QueryContext, scalar_for};
 use crate::scope::Scope;
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::ddl::rules::{check_rules_known, new_rules};
+use crate::statement::ddl::sequence::column::{column_sequence, sequence_items};
+use crate::statement::ddl::taken::taken_names;
+use crate::statement::ddl::temporary::{check_defaults_last, schema_of_new};
 use crate::statement::definition::declared::{collation_of, column_collation, table_parameters};
 use crate::statement::definition::stored::independent_expr;
 use crate::types::Declared;
@@ -59,186 +63,190 @@ impl KeyDraft {
 /// Columns of one table, as in PostgreSQL.
 pub(super) const COLUMNS_MAX: usize = 1600;
 
-impl StatementPlanner<'_> {
-    pub(crate) fn create_table(
-        &self,
-        create: &CreateTable,
-        notes: &ConstraintNotes,
-        temporary: bool,
-    ) -> Result<Plan, SqlError> {
-        refuse_extensions(create)?;
-        let on_commit = on_commit(create.on_commit.as_ref(), temporary)?;
-        let name = Name::new(&create.name)?;
-        let schema = self.schema_of_new(&name, temporary)?;
-        if let Some(plan) =
-            self.check_free(schema.id, &name, create.if_not_exists, "CREATE TABLE")?
-        {
-            return Ok(plan);
-        }
-        if create.columns.len() > COLUMNS_MAX {
-            return Err(SqlError::new(
-                SqlState::TOO_MANY_COLUMNS,
-                format!("tables can have at most {COLUMNS_MAX} columns"),
-            ));
-        }
-        let mut columns: Vec<Column> = vec![];
-        let mut defaults = vec![];
-        let mut drafts = vec![];
-        let mut sequences = vec![];
-        let mut rules = RuleDrafts::default();
-        let mut domains = vec![];
-        for (def, next) in create.columns.iter().zip(next_columns(create)) {
-            let column_name = fold(&def.name);
-            if columns.iter().any(|c| c.name == column_name) {
-                let message = format!("column \"{column_name}\" specified more than once");
-                return Err(
-                    SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(def.name.span))
-                );
-            }
-            let Declared { ty, domain } = match serial_type(&def.data_type) {
-                Some(ty) => ty.into(),
-                None => {
-                    let declared = self.session.declared_type(&def.data_type);
-                    declared.map_err(|e| e.at(position(def.name.span)))?
-                }
-            };
-            crate::mir::level::check_type(&ty, self.session.catalog.level)
-                .map_err(|e| e.at(position(def.name.span)))?;
-            let index = columns.len();
-            domains.extend(domain.map(|domain| Rule::Domain {
-                column: index,
-                domain,
-            }));
-            domains.extend(self.column_collations(def, index, &ty)?);
-            columns.push(Column {
-                name: column_name,
-                ty,
-                nullable: true,
-            });
-            let options = def.options.iter();
-            for option in options.filter(|option| identity_option(&option.option).is_none()) {
-                if rules.take_option(&option.option, option.name.as_ref(), index) {
-                    continue;
-                }
-                let constraint = option.name.as_ref().map(fold);
-                let own = position(def.name.span)..next;
-                if matches!(option.option, ColumnOption::Unique(_))
-                    && notes.equal_nulls.iter().any(|place| own.contains(place))
-                {
-                    drafts.push(KeyDraft {
-                        name: constraint,
-                        kind: KeyConstraintKind::UniqueNulls.checked(match &option.option {
-                            ColumnOption::Unique(key) => deferral(key.characteristics)?,
-                            _ => Deferral::NotDeferrable,
-                        }),
-                        columns: vec![index],
-                    });
-                    continue;
-                }
-                self.column_option(
-                    &option.option,
-                    constraint,
-                    (index, domain),
-                    &mut columns,
-                    &mut defaults,
-                    &mut drafts,
-                )?;
-            }
-            let has_default = defaults.iter().any(|d: &ColumnDefault| d.column == index);
-            let column = &mut columns[index];
-            if let Some(sequence) =
-                self.column_sequence(def, &name.name, index, column, has_default)?
-            {
-                let id = GlobalId(self.session.catalog.next_id + sequences.len() as u64);
-                sequences.push(sequence);
-                defaults.push(ColumnDefault {
-                    column: index,
-                    sql: default_of(id),
-                });
-            }
-        }
-        for constraint in &create.constraints {
-            if !rules.take_constraint(constraint) {
-                drafts.push(table_constraint(constraint, &columns)?);
-            }
-        }
-        rules.take_notes(notes);
-        if drafts.iter().filter(|d| d.kind.is_primary()).count() > 1 {
-            let message = format!(
-                "multiple primary keys for table \"{}\" are not allowed",
-                name.name
-            );
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
-        for column in drafts.iter().flat_map(|d| &d.columns) {
-            check_index(&columns[*column].ty)?;
-        }
-        if drafts.iter().any(|d| d.kind.nulls_are_equal()) {
-            self.check_rules_known("NULLS NOT DISTINCT")?;
-        }
-        if drafts.iter().any(|d| d.kind.is_deferrable()) {
-            self.check_rules_known("DEFERRABLE")?;
-        }
-        for draft in drafts.iter().filter(|d| d.kind.is_primary()) {
-            for column in &draft.columns {
-                columns[*column].nullable = false;
-            }
-        }
-        // The sequences of columns have the ids before the table's.
-        let first = self.session.catalog.next_id;
-        let id = first + sequences.len() as u64;
-        let keys = self.name_keys(drafts, schema.id, &name.name, &columns, id + 1)?;
-        let mut taken = self.taken_names(schema.id);
-        taken.extend(keys.iter().map(|key| key.name.clone()));
-        let next_id = id + 1 + keys.len() as u64;
-        let table = Table {
-            shard: ShardId(id),
-            columns,
-            defaults,
-            keys,
-        };
-        let mut item = Item {
-            id: GlobalId(id),
-            schema: schema.id,
-            name: name.name,
-            owner: self.session.role()?.id,
-            create_sql: String::new(),
-            depends_on: BTreeSet::new(),
-            version: 1,
-            kind: ItemKind::Table(table),
-        };
-        item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
-        self.check_defaults_last(&item)?;
-        let mut rules = self.new_rules(&rules, &item, next_id)?;
-        rules.extend(domains);
-        if let CreateTableOptions::With(options) = &create.table_options {
-            let parameters = table_parameters(options)?;
-            rules.extend(parameters.filter(|_| self.check_rules_known("WITH").is_ok()));
-        }
-        Ok(Plan::Ddl(DdlPlan::CreateTable(CreateItemPlan {
-            rules,
-            with: self.sequence_items(sequences, first, &item, taken),
-            item,
-            replaces: None,
-            notices: vec![],
-            temporary: TemporaryPlan {
-                schema: None,
-                on_commit,
-            },
-        })))
+pub(crate) fn create_table(
+    session: &SessionView<'_>,
+    create: &CreateTable,
+    notes: &ConstraintNotes,
+    temporary: bool,
+) -> Result<Plan, SqlError> {
+    refuse_extensions(create)?;
+    let on_commit = on_commit(create.on_commit.as_ref(), temporary)?;
+    let name = Name::new(&create.name)?;
+    let schema = schema_of_new(session, &name, temporary)?;
+    if let Some(plan) = check_free(
+        session,
+        schema.id,
+        &name,
+        create.if_not_exists,
+        "CREATE TABLE",
+    )? {
+        return Ok(plan);
     }
+    if create.columns.len() > COLUMNS_MAX {
+        return Err(SqlError::new(
+            SqlState::TOO_MANY_COLUMNS,
+            format!("tables can have at most {COLUMNS_MAX} columns"),
+        ));
+    }
+    let mut columns: Vec<Column> = vec![];
+    let mut defaults = vec![];
+    let mut drafts = vec![];
+    let mut sequences = vec![];
+    let mut rules = RuleDrafts::default();
+    let mut domains = vec![];
+    for (def, next) in create.columns.iter().zip(next_columns(create)) {
+        let column_name = fold(&def.name);
+        if columns.iter().any(|c| c.name == column_name) {
+            let message = format!("column \"{column_name}\" specified more than once");
+            return Err(
+                SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(def.name.span))
+            );
+        }
+        let Declared { ty, domain } = match serial_type(&def.data_type) {
+            Some(ty) => ty.into(),
+            None => {
+                let declared = session.declared_type(&def.data_type);
+                declared.map_err(|e| e.at(position(def.name.span)))?
+            }
+        };
+        crate::mir::level::check_type(&ty, session.catalog.level)
+            .map_err(|e| e.at(position(def.name.span)))?;
+        let index = columns.len();
+        domains.extend(domain.map(|domain| Rule::Domain {
+            column: index,
+            domain,
+        }));
+        domains.extend(column_collations(session, def, index, &ty)?);
+        columns.push(Column {
+            name: column_name,
+            ty,
+            nullable: true,
+        });
+        let options = def.options.iter();
+        for option in options.filter(|option| identity_option(&option.option).is_none()) {
+            if rules.take_option(&option.option, option.name.as_ref(), index) {
+                continue;
+            }
+            let constraint = option.name.as_ref().map(fold);
+            let own = position(def.name.span)..next;
+            if matches!(option.option, ColumnOption::Unique(_))
+                && notes.equal_nulls.iter().any(|place| own.contains(place))
+            {
+                drafts.push(KeyDraft {
+                    name: constraint,
+                    kind: KeyConstraintKind::UniqueNulls.checked(match &option.option {
+                        ColumnOption::Unique(key) => deferral(key.characteristics)?,
+                        _ => Deferral::NotDeferrable,
+                    }),
+                    columns: vec![index],
+                });
+                continue;
+            }
+            column_option(
+                session,
+                &option.option,
+                constraint,
+                (index, domain),
+                &mut columns,
+                &mut defaults,
+                &mut drafts,
+            )?;
+        }
+        let has_default = defaults.iter().any(|d: &ColumnDefault| d.column == index);
+        let column = &mut columns[index];
+        if let Some(sequence) =
+            column_sequence(session, def, &name.name, index, column, has_default)?
+        {
+            let id = GlobalId(session.catalog.next_id + sequences.len() as u64);
+            sequences.push(sequence);
+            defaults.push(ColumnDefault {
+                column: index,
+                sql: default_of(id),
+            });
+        }
+    }
+    for constraint in &create.constraints {
+        if !rules.take_constraint(constraint) {
+            drafts.push(table_constraint(constraint, &columns)?);
+        }
+    }
+    rules.take_notes(notes);
+    if drafts.iter().filter(|d| d.kind.is_primary()).count() > 1 {
+        let message = format!(
+            "multiple primary keys for table \"{}\" are not allowed",
+            name.name
+        );
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    for column in drafts.iter().flat_map(|d| &d.columns) {
+        check_index(&columns[*column].ty)?;
+    }
+    if drafts.iter().any(|d| d.kind.nulls_are_equal()) {
+        check_rules_known(session, "NULLS NOT DISTINCT")?;
+    }
+    if drafts.iter().any(|d| d.kind.is_deferrable()) {
+        check_rules_known(session, "DEFERRABLE")?;
+    }
+    for draft in drafts.iter().filter(|d| d.kind.is_primary()) {
+        for column in &draft.columns {
+            columns[*column].nullable = false;
+        }
+    }
+    // The sequences of columns have the ids before the table's.
+    let first = session.catalog.next_id;
+    let id = first + sequences.len() as u64;
+    let keys = name_keys(session, drafts, schema.id, &name.name, &columns, id + 1)?;
+    let mut taken = taken_names(session, schema.id);
+    taken.extend(keys.iter().map(|key| key.name.clone()));
+    let next_id = id + 1 + keys.len() as u64;
+    let table = Table {
+        shard: ShardId(id),
+        columns,
+        defaults,
+        keys,
+    };
+    let mut item = Item {
+        id: GlobalId(id),
+        schema: schema.id,
+        name: name.name,
+        owner: session.role()?.id,
+        create_sql: String::new(),
+        depends_on: BTreeSet::new(),
+        version: 1,
+        kind: ItemKind::Table(table),
+    };
+    item.create_sql = crate::statement::create_sql(session.catalog, &item);
+    check_defaults_last(session, &item)?;
+    let mut rules = new_rules(session, &rules, &item, next_id)?;
+    rules.extend(domains);
+    if let CreateTableOptions::With(options) = &create.table_options {
+        let parameters = table_parameters(options)?;
+        rules.extend(parameters.filter(|_| check_rules_known(session, "WITH").is_ok()));
+    }
+    Ok(Plan::Ddl(DdlPlan::CreateTable(CreateItemPlan {
+        rules,
+        with: sequence_items(sequences, first, &item, taken),
+        item,
+        replaces: None,
+        notices: vec![],
+        temporary: TemporaryPlan {
+            schema: None,
+            on_commit,
+        },
+    })))
+}
 
-    /// An error if the name is taken, or the plan to do nothing if that is wanted.
-    pub(crate) fn check_free(
-        &self,
-        schema: SchemaId,
-        name: &Name,
-        if_not_exists: bool,
-        tag: &str,
-    ) -> Result<Option<Plan>, SqlError> {
-        let catalog = self.session.catalog;
-        if catalog.item_by_name(schema, &name.name).is_none() {
-            match catalog.types.by_name(schema, &name.name) {
+/// An error if the name is taken, or the plan to do nothing if that is wanted.
+pub(crate) fn check_free(
+    session: &SessionView<'_>,
+    schema: SchemaId,
+    name: &Name,
+    if_not_exists: bool,
+    tag: &str,
+) -> Result<Option<Plan>, SqlError> {
+    let catalog = session.catalog;
+    if catalog.item_by_name(schema, &name.name).is_none() {
+        match catalog.types.by_name(schema, &name.name) {
                 None => return Ok(None),
                 // It is also in pg_class.
                 Some(ty) if ty.as_composite().is_some() => {}
@@ -246,194 +254,202 @@ impl StatementPlanner<'_> {
                     "A relation has an associated type of the same name, so you must use a name that doesn't conflict with any existing type.",
                 )),
             };
-        }
-        self.session.guard()?.check_creates_in(schema)?;
-        let message = format!("relation \"{}\" already exists", name.name);
-        match if_not_exists {
-            true => Ok(Some(Plan::NoOp {
-                tag: tag.to_owned(),
-                notices: vec![Notice::info(
-                    SqlState::DUPLICATE_TABLE,
-                    format!("{message}, skipping"),
-                )],
-            })),
-            false => Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)),
-        }
     }
-
-    /// The collation that the definition of a column gives.
-    pub(super) fn column_collations(
-        &self,
-        def: &ColumnDef,
-        column: usize,
-        ty: &SqlType,
-    ) -> Result<Option<Rule>, SqlError> {
-        let mut options = def.options.iter();
-        let given = options.find_map(|option| match &option.option {
-            ColumnOption::Collation(name) => Some(name),
-            _ => None,
-        });
-        let declared = given.map(|name| column_collation(column, ty, name));
-        let declared = declared.transpose()?.flatten();
-        Ok(declared.filter(|_| self.check_rules_known("COLLATE").is_ok()))
+    session.guard()?.check_creates_in(schema)?;
+    let message = format!("relation \"{}\" already exists", name.name);
+    match if_not_exists {
+        true => Ok(Some(Plan::NoOp {
+            tag: tag.to_owned(),
+            notices: vec![Notice::info(
+                SqlState::DUPLICATE_TABLE,
+                format!("{message}, skipping"),
+            )],
+        })),
+        false => Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)),
     }
+}
 
-    pub(super) fn column_option(
-        &self,
-        option: &ColumnOption,
-        constraint: Option<String>,
-        (index, domain): (usize, Option<GlobalId>),
-        columns: &mut [Column],
-        defaults: &mut Vec<ColumnDefault>,
-        drafts: &mut Vec<KeyDraft>,
-    ) -> Result<(), SqlError> {
-        match option {
-            ColumnOption::Null | ColumnOption::Collation(_) => {}
-            ColumnOption::NotNull => columns[index].nullable = false,
-            ColumnOption::Default(expr) => {
-                if defaults.iter().any(|d| d.column == index) {
-                    let message = format!(
-                        "multiple default values specified for column \"{}\"",
-                        columns[index].name
-                    );
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-                }
-                if let Some(sql) = self.check_default(expr, &columns[index], domain)? {
-                    defaults.push(ColumnDefault { column: index, sql });
-                }
-            }
-            ColumnOption::PrimaryKey(key) => {
-                drafts.push(KeyDraft {
-                    name: constraint,
-                    kind: KeyConstraintKind::Primary.checked(deferral(key.characteristics)?),
-                    columns: vec![index],
-                });
-            }
-            ColumnOption::Unique(key) => {
-                drafts.push(KeyDraft {
-                    name: constraint,
-                    kind: KeyConstraintKind::Unique.checked(deferral(key.characteristics)?),
-                    columns: vec![index],
-                });
-            }
-            ColumnOption::Generated { .. } => {
-                return Err(unsupported_feature("an identity column"));
-            }
-            _ => return Err(unsupported_feature("this column option")),
-        }
-        Ok(())
-    }
+/// The collation that the definition of a column gives.
+pub(super) fn column_collations(
+    session: &SessionView<'_>,
+    def: &ColumnDef,
+    column: usize,
+    ty: &SqlType,
+) -> Result<Option<Rule>, SqlError> {
+    let mut options = def.options.iter();
+    let given = options.find_map(|option| match &option.option {
+        ColumnOption::Collation(name) => Some(name),
+        _ => None,
+    });
+    let declared = given.map(|name| column_collation(column, ty, name));
+    let declared = declared.transpose()?.flatten();
+    Ok(declared.filter(|_| check_rules_known(session, "COLLATE").is_ok()))
+}
 
-    /// Checks that the default gives a value of the column's type. `None` for NULL, which is no default unless it takes the place of
-    /// a domain's.
-    pub(super) fn check_default(
-        &self,
-        expr: &Expr,
-        column: &Column,
-        domain: Option<GlobalId>,
-    ) -> Result<Option<String>, SqlError> {
-        let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
-        let typed = planner
-            .scalar_for(expr, &Scope::default(), "DEFAULT expressions", &column.ty)
-            .map_err(|e| match (e.sqlstate, expr) {
-                // A sequence that does not exist is another matter.
-                (SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE, _)
-                    if !matches!(e.cause, Some(Cause::NoRelation(_))) =>
-                {
-                    SqlError::new(
-                        SqlState::FEATURE_NOT_SUPPORTED,
-                        "cannot use column reference in DEFAULT expression",
-                    )
-                    .at(e.position.unwrap_or(0))
-                }
-                _ => e,
-            })?;
-        // The planned expression does not show a subquery that is constant.
-        if typed.expr.has_subquery() || syntax::parse::stored::has_subquery(&expr.to_string())? {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cannot use subquery in DEFAULT expression",
-            ));
+pub(super) fn column_option(
+    session: &SessionView<'_>,
+    option: &ColumnOption,
+    constraint: Option<String>,
+    (index, domain): (usize, Option<GlobalId>),
+    columns: &mut [Column],
+    defaults: &mut Vec<ColumnDefault>,
+    drafts: &mut Vec<KeyDraft>,
+) -> Result<(), SqlError> {
+    match option {
+        ColumnOption::Null | ColumnOption::Collation(_) => {}
+        ColumnOption::NotNull => columns[index].nullable = false,
+        ColumnOption::Default(expr) => {
+            if defaults.iter().any(|d| d.column == index) {
+                let message = format!(
+                    "multiple default values specified for column \"{}\"",
+                    columns[index].name
+                );
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            }
+            if let Some(sql) = check_default(session, expr, &columns[index], domain)? {
+                defaults.push(ColumnDefault { column: index, sql });
+            }
         }
-        let found = typed.ty.clone();
-        let at = position(expr.span());
-        // The first release gives all rows of a statement the same value.
-        if planner.is_random() && self.session.catalog.level < Level(1) {
-            let message =
-                "cannot use random() in DEFAULT expression until all nodes run this release";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_hint("SHOW NODES lists the version that each node runs.")
-                .at(at));
-        }
-        let value = planner
-            .coercer()
-            .try_coerce(typed, &column.ty, CastContext::Assignment)
-            .map_err(|e| match e {
-                CoerceError::NoCast { .. } => {
-                    let message = format!(
-                        "column \"{}\" is of type {} but default expression is of type {}",
-                        column.name,
-                        column.ty.base_name(),
-                        found.base_name()
-                    );
-                    SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                        .at(at)
-                        .with_hint("You will need to rewrite or cast the expression.")
-                }
-                CoerceError::Other(error) => error,
-            })?;
-        let is_null = matches!(value.as_literal(), Some(repr::Datum::Null));
-        if is_null {
-            return Ok(domain.map(|_| null_default(self.session.catalog, &column.ty)));
-        }
-        let sql = independent_expr(self.session, expr.to_string(), |planner, expr| {
-            let typed =
-                planner.scalar_for(expr, &Scope::default(), "DEFAULT expressions", &column.ty)?;
-            let context = CastContext::Assignment;
-            planner.coercer().coerce(typed, &column.ty, context)?;
-            Ok(())
-        });
-        let mut sql = with_types(&sql?);
-        // PostgreSQL shows the type of a constant, and clients look for it.
-        if column.ty.is_declared() && matches!(expr, Expr::Value(_)) {
-            sql.push_str("::");
-            sql.push_str(&type_sql(self.session.catalog, &column.ty));
-        }
-        Ok(Some(sql))
-    }
-
-    /// Gives constraints names that nothing else in the schema has, and ids from `next_id` on.
-    fn name_keys(
-        &self,
-        drafts: Vec<KeyDraft>,
-        schema: SchemaId,
-        table: &str,
-        columns: &[Column],
-        next_id: u64,
-    ) -> Result<Vec<KeyConstraint>, SqlError> {
-        let mut taken = self.taken_names(schema);
-        taken.insert(table.to_owned());
-        let mut keys = vec![];
-        for (i, draft) in drafts.into_iter().enumerate() {
-            let name = match &draft.name {
-                // The key's index has the name, too.
-                Some(name) if taken.contains(name) => {
-                    let message = format!("relation \"{name}\" already exists");
-                    return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-                }
-                Some(name) => name.clone(),
-                None => draft.default_name(table, columns, &taken),
-            };
-            taken.insert(name.clone());
-            keys.push(KeyConstraint {
-                name,
-                id: GlobalId(next_id + i as u64),
-                kind: draft.kind,
-                columns: draft.columns,
+        ColumnOption::PrimaryKey(key) => {
+            drafts.push(KeyDraft {
+                name: constraint,
+                kind: KeyConstraintKind::Primary.checked(deferral(key.characteristics)?),
+                columns: vec![index],
             });
         }
-        Ok(keys)
+        ColumnOption::Unique(key) => {
+            drafts.push(KeyDraft {
+                name: constraint,
+                kind: KeyConstraintKind::Unique.checked(deferral(key.characteristics)?),
+                columns: vec![index],
+            });
+        }
+        ColumnOption::Generated { .. } => {
+            return Err(unsupported_feature("an identity column"));
+        }
+        _ => return Err(unsupported_feature("this column option")),
     }
+    Ok(())
+}
+
+/// Checks that the default gives a value of the column's type. `None` for NULL, which is no default unless it takes the place of
+/// a domain's.
+pub(super) fn check_default(
+    session: &SessionView<'_>,
+    expr: &Expr,
+    column: &Column,
+    domain: Option<GlobalId>,
+) -> Result<Option<String>, SqlError> {
+    let planner = QueryContext::new(session, ParamTypes::forbidden());
+    let typed = scalar_for(
+        &planner,
+        expr,
+        &Scope::default(),
+        "DEFAULT expressions",
+        &column.ty,
+    )
+    .map_err(|e| match (e.sqlstate, expr) {
+        // A sequence that does not exist is another matter.
+        (SqlState::UNDEFINED_COLUMN | SqlState::UNDEFINED_TABLE, _)
+            if !matches!(e.cause, Some(Cause::NoRelation(_))) =>
+        {
+            SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "cannot use column reference in DEFAULT expression",
+            )
+            .at(e.position.unwrap_or(0))
+        }
+        _ => e,
+    })?;
+    // The planned expression does not show a subquery that is constant.
+    if typed.expr.has_subquery() || syntax::parse::stored::has_subquery(&expr.to_string())? {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot use subquery in DEFAULT expression",
+        ));
+    }
+    let found = typed.ty.clone();
+    let at = position(expr.span());
+    // The first release gives all rows of a statement the same value.
+    if planner.is_random() && session.catalog.level < Level(1) {
+        let message = "cannot use random() in DEFAULT expression until all nodes run this release";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("SHOW NODES lists the version that each node runs.")
+            .at(at));
+    }
+    let value = planner
+        .coercer()
+        .try_coerce(typed, &column.ty, CastContext::Assignment)
+        .map_err(|e| match e {
+            CoerceError::NoCast { .. } => {
+                let message = format!(
+                    "column \"{}\" is of type {} but default expression is of type {}",
+                    column.name,
+                    column.ty.base_name(),
+                    found.base_name()
+                );
+                SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                    .at(at)
+                    .with_hint("You will need to rewrite or cast the expression.")
+            }
+            CoerceError::Other(error) => error,
+        })?;
+    let is_null = matches!(value.as_literal(), Some(repr::Datum::Null));
+    if is_null {
+        return Ok(domain.map(|_| null_default(session.catalog, &column.ty)));
+    }
+    let sql = independent_expr(session, expr.to_string(), |planner, expr| {
+        let typed = scalar_for(
+            planner,
+            expr,
+            &Scope::default(),
+            "DEFAULT expressions",
+            &column.ty,
+        )?;
+        let context = CastContext::Assignment;
+        planner.coercer().coerce(typed, &column.ty, context)?;
+        Ok(())
+    });
+    let mut sql = with_types(&sql?);
+    // PostgreSQL shows the type of a constant, and clients look for it.
+    if column.ty.is_declared() && matches!(expr, Expr::Value(_)) {
+        sql.push_str("::");
+        sql.push_str(&type_sql(session.catalog, &column.ty));
+    }
+    Ok(Some(sql))
+}
+
+/// Gives constraints names that nothing else in the schema has, and ids from `next_id` on.
+fn name_keys(
+    session: &SessionView<'_>,
+    drafts: Vec<KeyDraft>,
+    schema: SchemaId,
+    table: &str,
+    columns: &[Column],
+    next_id: u64,
+) -> Result<Vec<KeyConstraint>, SqlError> {
+    let mut taken = taken_names(session, schema);
+    taken.insert(table.to_owned());
+    let mut keys = vec![];
+    for (i, draft) in drafts.into_iter().enumerate() {
+        let name = match &draft.name {
+            // The key's index has the name, too.
+            Some(name) if taken.contains(name) => {
+                let message = format!("relation \"{name}\" already exists");
+                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+            }
+            Some(name) => name.clone(),
+            None => draft.default_name(table, columns, &taken),
+        };
+        taken.insert(name.clone());
+        keys.push(KeyConstraint {
+            name,
+            id: GlobalId(next_id + i as u64),
+            kind: draft.kind,
+            columns: draft.columns,
+        });
+    }
+    Ok(keys)
 }
 
 /// Where the definition after each column begins.

@@ -1,7 +1,7 @@
 //! The names in a schema that a new object must not have, and the names that objects get without one.
 
 use super::rules::constraint::joined;
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
 use catalog::Catalog;
 use repr::SchemaId;
 use std::collections::BTreeSet;
@@ -37,14 +37,12 @@ impl TakenNames<'_> {
     }
 }
 
-impl<'a> StatementPlanner<'a> {
-    pub(super) fn taken_names(&self, schema: SchemaId) -> TakenNames<'a> {
-        TakenNames {
-            catalog: self.session.catalog,
-            schema,
-            further: BTreeSet::new(),
-            free: BTreeSet::new(),
-        }
+pub(super) fn taken_names<'a>(session: &'a SessionView<'_>, schema: SchemaId) -> TakenNames<'a> {
+    TakenNames {
+        catalog: session.catalog,
+        schema,
+        further: BTreeSet::new(),
+        free: BTreeSet::new(),
     }
 }
 

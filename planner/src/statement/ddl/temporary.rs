@@ -6,7 +6,7 @@
 use crate::params::ParamTypes;
 use crate::plans::{DdlPlan, Plan};
 use crate::session::SessionView;
-use crate::statement::StatementPlanner;
+use crate::statement::StatementContext;
 use crate::statement::ddl::sequence::text::relations_in;
 use catalog::temporary::OnCommit;
 use catalog::{Catalog, Item, ItemKind, Schema};
@@ -25,101 +25,102 @@ pub struct TemporaryPlan {
     pub on_commit: Option<OnCommit>,
 }
 
-impl StatementPlanner<'_> {
-    /// Plans a statement that makes an object of this name. `make` is told whether it is a temporary
-    /// one.
-    pub(crate) fn creating(
-        &self,
-        name: &ObjectName,
-        temporary: bool,
-        params: &mut ParamTypes,
-        make: impl FnOnce(&StatementPlanner<'_>, bool, &mut ParamTypes) -> Result<Plan, SqlError>,
-    ) -> Result<Plan, SqlError> {
-        let temporary = temporary || self.session.creates_temporary(&Name::new(name)?);
-        if !temporary || self.session.temporary.is_some() {
-            return make(self, temporary, params);
-        }
-        if self.session.catalog.level < Level(1) {
-            let message = "temporary objects cannot be used until all nodes run this release";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_hint("SHOW NODES lists the version that each node runs."));
-        }
-        // Planned as if the schema was there.
-        let mut catalog = Catalog::clone(self.session.catalog);
-        let id = SchemaId(catalog.next_id);
-        catalog.next_id += 1;
-        let schema = Arc::new(Schema {
-            id,
-            database: self.session.database()?.id,
-            name: Schema::temporary_name(id),
-            owner: self.session.role()?.id,
-        });
-        catalog.schemas.insert(id, Arc::clone(&schema));
-        let session = SessionView {
-            catalog: &catalog,
-            temporary: Some(&schema),
-            ..*self.session
-        };
-        let planner = StatementPlanner {
-            session: &session,
-            needs: self.needs,
-            overriding: self.overriding,
-            ctes: self.ctes,
-            apart: self.apart,
-        };
-        let mut plan = make(&planner, true, params)?;
-        let create = match &mut plan {
-            Plan::Ddl(
-                DdlPlan::CreateTable(create)
-                | DdlPlan::CreateView(create)
-                | DdlPlan::CreateSequence(create),
-            ) => Some(create),
-            Plan::Ddl(DdlPlan::CreateTableAs(create)) => Some(&mut create.create),
-            Plan::Ddl(DdlPlan::CreateTableLike { table, .. }) => Some(table),
-            _ => None,
-        };
-        if let Some(create) = create {
-            create.temporary.schema = Some(Schema::clone(&schema));
-        }
-        Ok(plan)
+/// Plans a statement that makes an object of this name. `make` is told whether it is a temporary
+/// one.
+pub(crate) fn creating(
+    scx: &StatementContext<'_>,
+    name: &ObjectName,
+    temporary: bool,
+    params: &mut ParamTypes,
+    make: impl FnOnce(&StatementContext<'_>, bool, &mut ParamTypes) -> Result<Plan, SqlError>,
+) -> Result<Plan, SqlError> {
+    let temporary = temporary || scx.session.creates_temporary(&Name::new(name)?);
+    if !temporary || scx.session.temporary.is_some() {
+        return make(scx, temporary, params);
     }
-
-    /// The schema for an object to be created.
-    pub(super) fn schema_of_new(
-        &self,
-        name: &Name,
-        temporary: bool,
-    ) -> Result<&Arc<Schema>, SqlError> {
-        match temporary {
-            true => self.session.temporary_schema_for(name),
-            false => self.session.schema_for(name),
-        }
+    if scx.session.catalog.level < Level(1) {
+        let message = "temporary objects cannot be used until all nodes run this release";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("SHOW NODES lists the version that each node runs."));
     }
-
-    /// Whether one of the items is a temporary one.
-    pub(super) fn are_temporary<'i>(&self, ids: impl IntoIterator<Item = &'i GlobalId>) -> bool {
-        let catalog = self.session.catalog;
-        let items = ids.into_iter().filter_map(|id| catalog.item(*id));
-        let mut schemas = items.map(|item| catalog.temporary_schema_of(item));
-        schemas.any(|schema| schema.is_some())
+    // Planned as if the schema was there.
+    let mut catalog = Catalog::clone(scx.session.catalog);
+    let id = SchemaId(catalog.next_id);
+    catalog.next_id += 1;
+    let schema = Arc::new(Schema {
+        id,
+        database: scx.session.database()?.id,
+        name: Schema::temporary_name(id),
+        owner: scx.session.role()?.id,
+    });
+    catalog.schemas.insert(id, Arc::clone(&schema));
+    let session = SessionView {
+        catalog: &catalog,
+        temporary: Some(&schema),
+        ..*scx.session
+    };
+    let planner = StatementContext {
+        session: &session,
+        needs: scx.needs,
+        overriding: scx.overriding,
+        ctes: scx.ctes,
+        apart: scx.apart,
+    };
+    let mut plan = make(&planner, true, params)?;
+    let create = match &mut plan {
+        Plan::Ddl(
+            DdlPlan::CreateTable(create)
+            | DdlPlan::CreateView(create)
+            | DdlPlan::CreateSequence(create),
+        ) => Some(create),
+        Plan::Ddl(DdlPlan::CreateTableAs(create)) => Some(&mut create.create),
+        Plan::Ddl(DdlPlan::CreateTableLike { table, .. }) => Some(table),
+        _ => None,
+    };
+    if let Some(create) = create {
+        create.temporary.schema = Some(Schema::clone(&schema));
     }
+    Ok(plan)
+}
 
-    /// Refuses a default that would outlive the sequence that it calls.
-    pub(super) fn check_defaults_last(&self, item: &Item) -> Result<(), SqlError> {
-        let ItemKind::Table(table) = &item.kind else {
-            return Ok(());
-        };
-        if self.session.catalog.temporary_schema_of(item).is_some() {
-            return Ok(());
-        }
-        let defaults = table.defaults.iter();
-        let called: Vec<GlobalId> = defaults.flat_map(|d| relations_in(&d.sql)).collect();
-        match self.are_temporary(&called) {
-            false => Ok(()),
-            true => Err(unsupported_feature(
-                "a temporary sequence in the default of a permanent table",
-            )),
-        }
+/// The schema for an object to be created.
+pub(super) fn schema_of_new<'s>(
+    session: &'s SessionView<'_>,
+    name: &Name,
+    temporary: bool,
+) -> Result<&'s Arc<Schema>, SqlError> {
+    match temporary {
+        true => session.temporary_schema_for(name),
+        false => session.schema_for(name),
+    }
+}
+
+/// Whether one of the items is a temporary one.
+pub(super) fn are_temporary<'i>(
+    session: &SessionView<'_>,
+    ids: impl IntoIterator<Item = &'i GlobalId>,
+) -> bool {
+    let catalog = session.catalog;
+    let items = ids.into_iter().filter_map(|id| catalog.item(*id));
+    let mut schemas = items.map(|item| catalog.temporary_schema_of(item));
+    schemas.any(|schema| schema.is_some())
+}
+
+/// Refuses a default that would outlive the sequence that it calls.
+pub(super) fn check_defaults_last(session: &SessionView<'_>, item: &Item) -> Result<(), SqlError> {
+    let ItemKind::Table(table) = &item.kind else {
+        return Ok(());
+    };
+    if session.catalog.temporary_schema_of(item).is_some() {
+        return Ok(());
+    }
+    let defaults = table.defaults.iter();
+    let called: Vec<GlobalId> = defaults.flat_map(|d| relations_in(&d.sql)).collect();
+    match are_temporary(session, &called) {
+        false => Ok(()),
+        true => Err(unsupported_feature(
+            "a temporary sequence in the default of a permanent table",
+        )),
     }
 }
 

@@ -11,7 +11,9 @@ pub(super) mod usage;
 use super::alter::names::after_type_change;
 use crate::names::is_system_schema;
 use crate::plans::{AlterPlan, DdlPlan, Plan};
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::StatementContext;
+use crate::statement::ddl::alter::owner::owner_named;
 use cascade::Cascade;
 use catalog::rules::Rule;
 use catalog::types::{TypeKind, UserType};
@@ -107,215 +109,226 @@ fn drop_tag(kind: TypeKeyword) -> &'static str {
     }
 }
 
-impl<'a> StatementPlanner<'a> {
-    pub(crate) fn type_statement(&self, statement: &TypeStatement) -> Result<Plan, SqlError> {
-        match statement {
-            TypeStatement::CreateEnum { name, labels } => {
-                self.check_types_known()?;
-                self.create_enum(name, labels)
-            }
-            TypeStatement::CreateComposite { name, attributes } => {
-                self.check_types_known()?;
-                self.create_composite(name, attributes)
-            }
-            TypeStatement::CreateDomain {
-                name,
-                base,
-                options,
-            } => {
-                self.check_types_known()?;
-                self.create_domain(name, base, options)
-            }
-            TypeStatement::Alter { kind, name, change } => self.alter_type(*kind, name, change),
-            TypeStatement::Drop {
-                kind,
-                if_exists,
-                names,
-                cascade,
-            } => self.drop_types(*kind, *if_exists, names, *cascade),
+pub(crate) fn type_statement(
+    scx: &StatementContext<'_>,
+    statement: &TypeStatement,
+) -> Result<Plan, SqlError> {
+    match statement {
+        TypeStatement::CreateEnum { name, labels } => {
+            check_types_known(scx.session)?;
+            enumeration::create_enum(scx.session, name, labels)
         }
-    }
-
-    /// Types of users are stored from feature level 1 on.
-    fn check_types_known(&self) -> Result<(), SqlError> {
-        if self.session.catalog.level >= Level(1) {
-            return Ok(());
+        TypeStatement::CreateComposite { name, attributes } => {
+            check_types_known(scx.session)?;
+            composite::create_composite(scx.session, name, attributes)
         }
-        let message = "types cannot be created until all nodes run this release";
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-            .with_hint("SHOW NODES lists the version that each node runs."))
-    }
-
-    /// The schema and the name of a new type.
-    fn new_type(&self, name: &ObjectName) -> Result<(SchemaId, String), SqlError> {
-        let name = Name::new(name)?;
-        let schema = self.session.schema_for(&name)?.id;
-        self.check_type_free(schema, &name.name)?;
-        Ok((schema, name.name))
-    }
-
-    /// Each relation has a type of its name, so their names must differ.
-    fn check_type_free(&self, schema: SchemaId, name: &str) -> Result<(), SqlError> {
-        let catalog = self.session.catalog;
-        let taken = catalog.types.by_name(schema, name).is_some()
-            || catalog.item_by_name(schema, name).is_some();
-        match taken {
-            true => Err(type_exists(name)),
-            false => Ok(()),
+        TypeStatement::CreateDomain {
+            name,
+            base,
+            options,
+        } => {
+            check_types_known(scx.session)?;
+            domain::create_domain(scx.session, name, base, options)
         }
+        TypeStatement::Alter { kind, name, change } => alter_type(scx.session, *kind, name, change),
+        TypeStatement::Drop {
+            kind,
+            if_exists,
+            names,
+            cascade,
+        } => drop_types(scx, *kind, *if_exists, names, *cascade),
     }
+}
 
-    /// The type that a name means; 42809 if it is of the wrong kind.
-    pub(crate) fn named_type(
-        &self,
-        kind: TypeKeyword,
-        name: &Name,
-    ) -> Result<&'a Arc<UserType>, SqlError> {
-        let Some(ty) = self.session.find_type(name)? else {
-            return Err(SqlError::type_not_found(&name.to_string()));
-        };
-        if kind == TypeKeyword::Domain && ty.as_domain().is_none() {
-            let message = format!("\"{}\" is not a domain", ty.name);
-            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+/// Types of users are stored from feature level 1 on.
+fn check_types_known(session: &SessionView<'_>) -> Result<(), SqlError> {
+    if session.catalog.level >= Level(1) {
+        return Ok(());
+    }
+    let message = "types cannot be created until all nodes run this release";
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+        .with_hint("SHOW NODES lists the version that each node runs."))
+}
+
+/// The schema and the name of a new type.
+fn new_type(session: &SessionView<'_>, name: &ObjectName) -> Result<(SchemaId, String), SqlError> {
+    let name = Name::new(name)?;
+    let schema = session.schema_for(&name)?.id;
+    check_type_free(session, schema, &name.name)?;
+    Ok((schema, name.name))
+}
+
+/// Each relation has a type of its name, so their names must differ.
+fn check_type_free(
+    session: &SessionView<'_>,
+    schema: SchemaId,
+    name: &str,
+) -> Result<(), SqlError> {
+    let catalog = session.catalog;
+    let taken = catalog.types.by_name(schema, name).is_some()
+        || catalog.item_by_name(schema, name).is_some();
+    match taken {
+        true => Err(type_exists(name)),
+        false => Ok(()),
+    }
+}
+
+/// The type that a name means; 42809 if it is of the wrong kind.
+pub(crate) fn named_type<'a>(
+    session: &'a SessionView<'_>,
+    kind: TypeKeyword,
+    name: &Name,
+) -> Result<&'a Arc<UserType>, SqlError> {
+    let Some(ty) = session.find_type(name)? else {
+        return Err(SqlError::type_not_found(&name.to_string()));
+    };
+    if kind == TypeKeyword::Domain && ty.as_domain().is_none() {
+        let message = format!("\"{}\" is not a domain", ty.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    Ok(ty)
+}
+
+fn alter_type(
+    session: &SessionView<'_>,
+    kind: TypeKeyword,
+    name: &ObjectName,
+    change: &TypeChange,
+) -> Result<Plan, SqlError> {
+    let ty = named_type(session, kind, &Name::new(name)?)?;
+    // Also if it turns out that there is nothing to do.
+    (session.guard()?).check_owner(catalog::Subject::Type(ty.id))?;
+    let mut changed = UserType::clone(ty);
+    let mut notices = vec![];
+    let alter = match change {
+        TypeChange::Owner(owner) => {
+            changed.owner = owner_named(session, owner)?;
+            AlterTypePlan::of(changed)
         }
-        Ok(ty)
-    }
-
-    fn alter_type(
-        &self,
-        kind: TypeKeyword,
-        name: &ObjectName,
-        change: &TypeChange,
-    ) -> Result<Plan, SqlError> {
-        let ty = self.named_type(kind, &Name::new(name)?)?;
-        // Also if it turns out that there is nothing to do.
-        (self.session.guard()?).check_owner(catalog::Subject::Type(ty.id))?;
-        let mut changed = UserType::clone(ty);
-        let mut notices = vec![];
-        let alter = match change {
-            TypeChange::Owner(owner) => {
-                changed.owner = self.owner_named(owner)?;
-                AlterTypePlan::of(changed)
+        TypeChange::Rename(to) => {
+            changed.name = fold(to);
+            check_type_free(session, changed.schema, &changed.name)?;
+            renamed_type(session, ty, changed)?
+        }
+        TypeChange::SetSchema(to) => {
+            changed.schema = target_schema(session, to)?;
+            if changed.schema != ty.schema {
+                check_type_free(session, changed.schema, &changed.name)?;
             }
-            TypeChange::Rename(to) => {
-                changed.name = fold(to);
-                self.check_type_free(changed.schema, &changed.name)?;
-                self.renamed_type(ty, changed)?
-            }
-            TypeChange::SetSchema(to) => {
-                changed.schema = self.target_schema(to)?;
-                if changed.schema != ty.schema {
-                    self.check_type_free(changed.schema, &changed.name)?;
-                }
-                self.renamed_type(ty, changed)?
-            }
-            other => match &ty.kind {
-                TypeKind::Enum(labels) => {
-                    match self.alter_enum(ty, labels, other, &mut notices)? {
-                        Some(alter) => alter,
-                        None => {
-                            let tag = alter_tag(kind).to_owned();
-                            return Ok(Plan::NoOp { tag, notices });
-                        }
+            renamed_type(session, ty, changed)?
+        }
+        other => match &ty.kind {
+            TypeKind::Enum(labels) => {
+                match enumeration::alter_enum(session, ty, labels, other, &mut notices)? {
+                    Some(alter) => alter,
+                    None => {
+                        let tag = alter_tag(kind).to_owned();
+                        return Ok(Plan::NoOp { tag, notices });
                     }
                 }
-                TypeKind::Domain(domain) => self.alter_domain(ty, domain, other, &mut notices)?,
-                TypeKind::Composite(old) => self.alter_composite(ty, old, other, &mut notices)?,
-            },
-        };
-        Ok(Plan::Ddl(DdlPlan::Type(Box::new(TypePlan {
-            tag: alter_tag(kind),
-            notices,
-            step: TypeStep::Alter(Box::new(alter)),
-        }))))
-    }
+            }
+            TypeKind::Domain(domain) => {
+                domain::alter_domain(session, ty, domain, other, &mut notices)?
+            }
+            TypeKind::Composite(old) => {
+                composite::alter_composite(session, ty, old, other, &mut notices)?
+            }
+        },
+    };
+    Ok(Plan::Ddl(DdlPlan::Type(Box::new(TypePlan {
+        tag: alter_tag(kind),
+        notices,
+        step: TypeStep::Alter(Box::new(alter)),
+    }))))
+}
 
-    fn target_schema(&self, to: &Ident) -> Result<SchemaId, SqlError> {
-        let name = fold(to);
-        if is_system_schema(&name) {
-            let message = format!("permission denied for schema {name}");
-            return Err(
-                SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(position(to.span))
-            );
-        }
-        Ok(self.session.schema(&name)?.id)
+fn target_schema(session: &SessionView<'_>, to: &Ident) -> Result<SchemaId, SqlError> {
+    let name = fold(to);
+    if is_system_schema(&name) {
+        let message = format!("permission denied for schema {name}");
+        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(position(to.span)));
     }
+    Ok(session.schema(&name)?.id)
+}
 
-    /// Gives a type another name, also where texts have it.
-    fn renamed_type(&self, old: &UserType, mut new: UserType) -> Result<AlterTypePlan, SqlError> {
-        let name = new.name.clone();
-        match &mut new.kind {
-            TypeKind::Enum(ty) => Arc::make_mut(ty).name = name,
-            TypeKind::Composite(ty) => Arc::make_mut(ty).name = name,
-            TypeKind::Domain(_) => {}
-        }
-        self.with_texts(new, &old.name, |_| true)
+/// Gives a type another name, also where texts have it.
+fn renamed_type(
+    session: &SessionView<'_>,
+    old: &UserType,
+    mut new: UserType,
+) -> Result<AlterTypePlan, SqlError> {
+    let name = new.name.clone();
+    match &mut new.kind {
+        TypeKind::Enum(ty) => Arc::make_mut(ty).name = name,
+        TypeKind::Composite(ty) => Arc::make_mut(ty).name = name,
+        TypeKind::Domain(_) => {}
     }
+    with_texts(session, new, &old.name, |_| true)
+}
 
-    /// The change of a type with everything whose text has the word and means the type or a label by it.
-    fn with_texts(
-        &self,
-        new: UserType,
-        word: &str,
-        is_meant: impl Fn(&UserType) -> bool,
-    ) -> Result<AlterTypePlan, SqlError> {
-        let before = self.session.catalog;
-        let mut after = Catalog::clone(before);
-        after.change_type(&Arc::new(new.clone()));
-        let (updates, rules) = after_type_change(before, &after, word, is_meant)?;
-        Ok(AlterTypePlan {
-            updates,
-            rules,
-            ..AlterTypePlan::of(new)
-        })
-    }
+/// The change of a type with everything whose text has the word and means the type or a label by it.
+fn with_texts(
+    session: &SessionView<'_>,
+    new: UserType,
+    word: &str,
+    is_meant: impl Fn(&UserType) -> bool,
+) -> Result<AlterTypePlan, SqlError> {
+    let before = session.catalog;
+    let mut after = Catalog::clone(before);
+    after.change_type(&Arc::new(new.clone()));
+    let (updates, rules) = after_type_change(before, &after, word, is_meant)?;
+    Ok(AlterTypePlan {
+        updates,
+        rules,
+        ..AlterTypePlan::of(new)
+    })
+}
 
-    fn drop_types(
-        &self,
-        kind: TypeKeyword,
-        if_exists: bool,
-        names: &[ObjectName],
-        cascade: bool,
-    ) -> Result<Plan, SqlError> {
-        let (mut ids, mut notices) = (vec![], vec![]);
-        for name in names {
-            let name = Name::new(name)?;
-            match self.named_type(kind, &name) {
-                Ok(ty) if ids.contains(&ty.id) => {}
-                Ok(ty) => ids.push(ty.id),
-                Err(error)
-                    if if_exists
-                        && (error.is_missing_object()
-                            || error.sqlstate == SqlState::INVALID_SCHEMA_NAME) =>
-                {
-                    let message = format!("{}, skipping", error.message);
-                    notices.push(Notice::plain(message));
-                }
-                Err(mut error) => {
-                    error.position = None;
-                    return Err(error);
-                }
+fn drop_types(
+    scx: &StatementContext<'_>,
+    kind: TypeKeyword,
+    if_exists: bool,
+    names: &[ObjectName],
+    cascade: bool,
+) -> Result<Plan, SqlError> {
+    let (mut ids, mut notices) = (vec![], vec![]);
+    for name in names {
+        let name = Name::new(name)?;
+        match named_type(scx.session, kind, &name) {
+            Ok(ty) if ids.contains(&ty.id) => {}
+            Ok(ty) => ids.push(ty.id),
+            Err(error)
+                if if_exists
+                    && (error.is_missing_object()
+                        || error.sqlstate == SqlState::INVALID_SCHEMA_NAME) =>
+            {
+                let message = format!("{}, skipping", error.message);
+                notices.push(Notice::plain(message));
+            }
+            Err(mut error) => {
+                error.position = None;
+                return Err(error);
             }
         }
-        let cascaded = match cascade {
-            true => self.cascade(&mut ids, &mut notices)?,
-            false => Cascade::default(),
-        };
-        self.check_types_unused(&ids, &cascaded.freed, cascade)?;
-        let tag = drop_tag(kind);
-        if ids.is_empty() {
-            let tag = tag.to_owned();
-            return Ok(Plan::NoOp { tag, notices });
-        }
-        Ok(Plan::Ddl(DdlPlan::Type(Box::new(TypePlan {
-            tag,
-            notices,
-            step: TypeStep::Drop {
-                types: ids,
-                tables: cascaded.tables,
-            },
-        }))))
     }
+    let cascaded = match cascade {
+        true => cascade::cascade(scx, &mut ids, &mut notices)?,
+        false => Cascade::default(),
+    };
+    usage::check_types_unused(scx.session, &ids, &cascaded.freed, cascade)?;
+    let tag = drop_tag(kind);
+    if ids.is_empty() {
+        let tag = tag.to_owned();
+        return Ok(Plan::NoOp { tag, notices });
+    }
+    Ok(Plan::Ddl(DdlPlan::Type(Box::new(TypePlan {
+        tag,
+        notices,
+        step: TypeStep::Drop {
+            types: ids,
+            tables: cascaded.tables,
+        },
+    }))))
 }
 
 pub(super) fn type_exists(name: &str) -> SqlError {

@@ -4,8 +4,11 @@ use super::temporary::TemporaryPlan;
 use crate::lower::lower;
 use crate::mir::visit_scalars;
 use crate::plans::{CreateDataflowPlan, CreateItemPlan, DdlPlan, Plan};
-use crate::query::{NameUse, NaturalUse, QueryPlanner};
-use crate::statement::StatementPlanner;
+use crate::query::{NameUse, NaturalUse, QueryContext, root_relation};
+use crate::session::SessionView;
+use crate::statement::StatementContext;
+use crate::statement::ddl::table::check_free;
+use crate::statement::ddl::temporary::{are_temporary, schema_of_new};
 use crate::statement::definition::stored::plan_query;
 use crate::types::coerce::Rewritten;
 use catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View};
@@ -19,202 +22,204 @@ use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
 
-impl StatementPlanner<'_> {
-    pub(crate) fn create_view(
-        &self,
-        create: &CreateView,
-        temporary: bool,
-    ) -> Result<Plan, SqlError> {
-        if temporary && create.materialized {
-            return Err(unsupported_feature("a temporary materialized view"));
-        }
-        let name = Name::new(&create.name)?;
-        let schema = self.schema_of_new(&name, temporary)?;
-        let tag = match create.materialized {
-            true => "CREATE MATERIALIZED VIEW",
-            false => "CREATE VIEW",
-        };
-        let existing = self.session.catalog.item_by_name(schema.id, &name.name);
-        let replaced = match (existing, create.or_replace) {
-            (Some(old), true) => {
-                if create.materialized || !matches!(old.kind, ItemKind::View(_)) {
-                    return Err(unsupported_feature(
-                        "OR REPLACE of anything but a plain view",
-                    ));
-                }
-                Some(old)
-            }
-            (_, _) => {
-                if let Some(plan) = self.check_free(schema.id, &name, create.if_not_exists, tag)? {
-                    return Ok(plan);
-                }
-                None
-            }
-        };
-        let planner = QueryPlanner::of_definition(self.session);
-        let (hir, mut desc) = planner.root_relation(&create.query)?;
-        if planner.is_random() {
-            // The view would mean something else each time it is used.
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "cannot use random() in a view",
-            )
-            .with_detail("Its value is drawn once for a statement that is run.")
-            .with_hint("Call it in the queries that read the view."));
-        }
-        let query_sql = independent_text(&create.query_text, create.query_start, &planner)?;
-        let mir = match create.materialized {
-            // What is maintained is what the stored text means: a query may compute the view from that.
-            true => plan_query(self.session.catalog, self.session.database, &query_sql)?,
-            false => lower(hir)?,
-        };
-        name_columns(&mut desc, create)?;
-        for column in &desc.types {
-            crate::mir::level::check_type(&column.ty, self.session.catalog.level)?;
-        }
-        let depends_on: BTreeSet<GlobalId> = mir
-            .depends_on()
-            .into_iter()
-            .filter(|id| id.is_user())
-            .collect();
-        if !schema.is_temporary() && self.are_temporary(&depends_on) {
-            return self.create_view_of_temporary(create, &name);
-        }
-        let id = replaced.map_or(GlobalId(self.session.catalog.next_id), |old| old.id);
-        if depends_on.contains(&id) || self.reaches(&depends_on, id) {
-            return Err(SqlError::new(
-                SqlState::INVALID_OBJECT_DEFINITION,
-                format!(
-                    "infinite recursion detected in rules for relation \"{}\"",
-                    name.name
-                ),
-            ));
-        }
-        let columns: Vec<Column> = desc
-            .columns()
-            .map(|(name, ty)| Column {
-                name: name.to_owned(),
-                ty: ty.ty.clone(),
-                nullable: ty.nullable,
-            })
-            .collect();
-        if let Some(old) = replaced {
-            check_replacement(old, &columns)?;
-            let maintained = |item: &&std::sync::Arc<Item>| item.plan().is_some();
-            let items = self.session.catalog.items.values();
-            if items
-                .filter(maintained)
-                .any(|item| self.reaches(&item.depends_on, id))
-            {
-                self.check_materializable(&mir)?;
-                // Dataflows begin to read the new inputs at once.
-                for input in &depends_on {
-                    self.needs.borrow_mut().read_by(old, *input);
-                }
-            }
-        }
-        let kind = match create.materialized {
-            false => ItemKind::View(View { columns, query_sql }),
-            true => {
-                self.check_materializable(&mir)?;
-                self.needs.borrow_mut().extend(&planner.take_needs());
-                let cluster = create.cluster.as_ref().map(fold);
-                ItemKind::MaterializedView(MaterializedView {
-                    columns,
-                    query_sql,
-                    plan: empty_plan(self.session.cluster(cluster.as_deref())?.id),
-                    arranged_by: vec![],
-                    unique_keys: vec![],
-                })
-            }
-        };
-        let mut item = Item {
-            id,
-            schema: schema.id,
-            name: name.name,
-            owner: replaced.map_or(self.session.role()?.id, |old| old.owner),
-            create_sql: String::new(),
-            depends_on,
-            version: 1,
-            kind,
-        };
-        item.create_sql = crate::statement::create_sql(self.session.catalog, &item);
-        Ok(match create.materialized {
-            true => Plan::Ddl(DdlPlan::CreateMaterializedView(CreateDataflowPlan {
-                item,
-                mir,
-                desc,
-            })),
-            false => Plan::Ddl(DdlPlan::CreateView(CreateItemPlan {
-                item,
-                rules: vec![],
-                replaces: replaced.map(|old| old.id),
-                notices: vec![],
-                with: vec![],
-                temporary: TemporaryPlan::default(),
-            })),
-        })
+pub(crate) fn create_view(
+    scx: &StatementContext<'_>,
+    create: &CreateView,
+    temporary: bool,
+) -> Result<Plan, SqlError> {
+    if temporary && create.materialized {
+        return Err(unsupported_feature("a temporary materialized view"));
     }
+    let name = Name::new(&create.name)?;
+    let schema = schema_of_new(scx.session, &name, temporary)?;
+    let tag = match create.materialized {
+        true => "CREATE MATERIALIZED VIEW",
+        false => "CREATE VIEW",
+    };
+    let existing = scx.session.catalog.item_by_name(schema.id, &name.name);
+    let replaced = match (existing, create.or_replace) {
+        (Some(old), true) => {
+            if create.materialized || !matches!(old.kind, ItemKind::View(_)) {
+                return Err(unsupported_feature(
+                    "OR REPLACE of anything but a plain view",
+                ));
+            }
+            Some(old)
+        }
+        (_, _) => {
+            if let Some(plan) =
+                check_free(scx.session, schema.id, &name, create.if_not_exists, tag)?
+            {
+                return Ok(plan);
+            }
+            None
+        }
+    };
+    let planner = QueryContext::of_definition(scx.session);
+    let (hir, mut desc) = root_relation(&planner, &create.query)?;
+    if planner.is_random() {
+        // The view would mean something else each time it is used.
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cannot use random() in a view",
+        )
+        .with_detail("Its value is drawn once for a statement that is run.")
+        .with_hint("Call it in the queries that read the view."));
+    }
+    let query_sql = independent_text(&create.query_text, create.query_start, &planner)?;
+    let mir = match create.materialized {
+        // What is maintained is what the stored text means: a query may compute the view from that.
+        true => plan_query(scx.session.catalog, scx.session.database, &query_sql)?,
+        false => lower(hir)?,
+    };
+    name_columns(&mut desc, create)?;
+    for column in &desc.types {
+        crate::mir::level::check_type(&column.ty, scx.session.catalog.level)?;
+    }
+    let depends_on: BTreeSet<GlobalId> = mir
+        .depends_on()
+        .into_iter()
+        .filter(|id| id.is_user())
+        .collect();
+    if !schema.is_temporary() && are_temporary(scx.session, &depends_on) {
+        return create_view_of_temporary(scx, create, &name);
+    }
+    let id = replaced.map_or(GlobalId(scx.session.catalog.next_id), |old| old.id);
+    if depends_on.contains(&id) || reaches(scx.session, &depends_on, id) {
+        return Err(SqlError::new(
+            SqlState::INVALID_OBJECT_DEFINITION,
+            format!(
+                "infinite recursion detected in rules for relation \"{}\"",
+                name.name
+            ),
+        ));
+    }
+    let columns: Vec<Column> = desc
+        .columns()
+        .map(|(name, ty)| Column {
+            name: name.to_owned(),
+            ty: ty.ty.clone(),
+            nullable: ty.nullable,
+        })
+        .collect();
+    if let Some(old) = replaced {
+        check_replacement(old, &columns)?;
+        let maintained = |item: &&std::sync::Arc<Item>| item.plan().is_some();
+        let items = scx.session.catalog.items.values();
+        if items
+            .filter(maintained)
+            .any(|item| reaches(scx.session, &item.depends_on, id))
+        {
+            check_materializable(scx.session, &mir)?;
+            // Dataflows begin to read the new inputs at once.
+            for input in &depends_on {
+                scx.needs.borrow_mut().read_by(old, *input);
+            }
+        }
+    }
+    let kind = match create.materialized {
+        false => ItemKind::View(View { columns, query_sql }),
+        true => {
+            check_materializable(scx.session, &mir)?;
+            scx.needs.borrow_mut().extend(&planner.take_needs());
+            let cluster = create.cluster.as_ref().map(fold);
+            ItemKind::MaterializedView(MaterializedView {
+                columns,
+                query_sql,
+                plan: empty_plan(scx.session.cluster(cluster.as_deref())?.id),
+                arranged_by: vec![],
+                unique_keys: vec![],
+            })
+        }
+    };
+    let mut item = Item {
+        id,
+        schema: schema.id,
+        name: name.name,
+        owner: replaced.map_or(scx.session.role()?.id, |old| old.owner),
+        create_sql: String::new(),
+        depends_on,
+        version: 1,
+        kind,
+    };
+    item.create_sql = crate::statement::create_sql(scx.session.catalog, &item);
+    Ok(match create.materialized {
+        true => Plan::Ddl(DdlPlan::CreateMaterializedView(CreateDataflowPlan {
+            item,
+            mir,
+            desc,
+        })),
+        false => Plan::Ddl(DdlPlan::CreateView(CreateItemPlan {
+            item,
+            rules: vec![],
+            replaces: replaced.map(|old| old.id),
+            notices: vec![],
+            with: vec![],
+            temporary: TemporaryPlan::default(),
+        })),
+    })
+}
 
-    /// A view ends with the temporary relations that it reads.
-    fn create_view_of_temporary(&self, create: &CreateView, name: &Name) -> Result<Plan, SqlError> {
-        if create.materialized {
-            let message = "materialized views must not use temporary tables or views";
+/// A view ends with the temporary relations that it reads.
+fn create_view_of_temporary(
+    scx: &StatementContext<'_>,
+    create: &CreateView,
+    name: &Name,
+) -> Result<Plan, SqlError> {
+    if create.materialized {
+        let message = "materialized views must not use temporary tables or views";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    let mut plan = create_view(scx, create, true)?;
+    if let Plan::Ddl(DdlPlan::CreateView(create)) = &mut plan {
+        let message = format!("view \"{}\" will be a temporary view", name.name);
+        create.notices.push(Notice::plain(message));
+    }
+    Ok(plan)
+}
+
+/// Whether one of the items depends on `id`, transitively.
+fn reaches(session: &SessionView<'_>, from: &BTreeSet<GlobalId>, id: GlobalId) -> bool {
+    let mut seen: BTreeSet<GlobalId> = from.clone();
+    let mut queue: Vec<GlobalId> = from.iter().copied().collect();
+    while let Some(next) = queue.pop() {
+        if next == id {
+            return true;
+        }
+        for dependency in session
+            .catalog
+            .item(next)
+            .iter()
+            .flat_map(|i| &i.depends_on)
+        {
+            if seen.insert(*dependency) {
+                queue.push(*dependency);
+            }
+        }
+    }
+    false
+}
+
+/// A maintained dataflow reads durable collections, and nothing of the session that made it.
+pub(super) fn check_materializable(session: &SessionView<'_>, mir: &Mir) -> Result<(), SqlError> {
+    check_scalars(mir)?;
+    for id in mir.depends_on() {
+        if let Some(builtin) = crate::builtin::by_id(id) {
+            let message = format!(
+                "cannot materialize a query over the system relation \"{}.{}\"",
+                builtin.schema, builtin.name
+            );
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        let mut plan = self.create_view(create, true)?;
-        if let Plan::Ddl(DdlPlan::CreateView(create)) = &mut plan {
-            let message = format!("view \"{}\" will be a temporary view", name.name);
-            create.notices.push(Notice::plain(message));
+        let Some(item) = session.catalog.item(id) else {
+            continue;
+        };
+        if let ItemKind::View(view) = &item.kind {
+            let inner = crate::statement::plan_stored_query(session.catalog, id, &view.query_sql)?;
+            check_materializable(session, &inner)?;
         }
-        Ok(plan)
     }
-
-    /// Whether one of the items depends on `id`, transitively.
-    fn reaches(&self, from: &BTreeSet<GlobalId>, id: GlobalId) -> bool {
-        let mut seen: BTreeSet<GlobalId> = from.clone();
-        let mut queue: Vec<GlobalId> = from.iter().copied().collect();
-        while let Some(next) = queue.pop() {
-            if next == id {
-                return true;
-            }
-            for dependency in self
-                .session
-                .catalog
-                .item(next)
-                .iter()
-                .flat_map(|i| &i.depends_on)
-            {
-                if seen.insert(*dependency) {
-                    queue.push(*dependency);
-                }
-            }
-        }
-        false
-    }
-
-    /// A maintained dataflow reads durable collections, and nothing of the session that made it.
-    pub(super) fn check_materializable(&self, mir: &Mir) -> Result<(), SqlError> {
-        check_scalars(mir)?;
-        for id in mir.depends_on() {
-            if let Some(builtin) = crate::builtin::by_id(id) {
-                let message = format!(
-                    "cannot materialize a query over the system relation \"{}.{}\"",
-                    builtin.schema, builtin.name
-                );
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-            let Some(item) = self.session.catalog.item(id) else {
-                continue;
-            };
-            if let ItemKind::View(view) = &item.kind {
-                let inner =
-                    crate::statement::plan_stored_query(self.session.catalog, id, &view.query_sql)?;
-                self.check_materializable(&inner)?;
-            }
-        }
-        Ok(())
-    }
+    Ok(())
 }
 
 /// Refuses values that change from statement to statement; `mz_now()` may become a temporal filter.
@@ -299,7 +304,7 @@ pub(super) fn empty_plan(cluster: repr::ClusterId) -> StoredPlan {
 pub(crate) fn independent_text(
     text: &str,
     start: usize,
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
 ) -> Result<String, SqlError> {
     let mut uses = planner.take_uses();
     let rewritten = planner.take_rewritten();

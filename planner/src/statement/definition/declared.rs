@@ -2,7 +2,8 @@
 //! that an index includes. The catalog keeps it for dumps, and for those who ask.
 
 use super::method::{self, BTREE};
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::ddl::rules::check_rules_known;
 use crate::types::cast::is_string;
 use catalog::IndexKey;
 use catalog::rules::{Attribute, Declared, Part, Rule};
@@ -244,56 +245,54 @@ pub(crate) fn known_collation(name: &ObjectName) -> Result<&'static str, SqlErro
     })
 }
 
-impl StatementPlanner<'_> {
-    /// What an index is declared with. `keys` are those of the index over the columns `desc`.
-    pub(crate) fn index_attributes(
-        &self,
-        create: &CreateIndex,
-        index: GlobalId,
-        keys: &[IndexKey],
-        desc: &RelationDesc,
-    ) -> Result<Vec<Rule>, SqlError> {
-        let method = create.method.as_ref().map(fold);
-        let method = method.filter(|method| !method::is_usual(method));
-        let mut attributes = vec![];
-        if let Some(method) = &method {
-            method::check_options(method, create)?;
-            attributes.push(Attribute::Method(method.clone()));
-        }
-        let mut classes = vec![];
-        for (i, class) in create.classes.iter().enumerate() {
-            let ty = keys
-                .get(i)
-                .and_then(|key| key.column)
-                .map(|c| &desc.types[c].ty);
-            classes.push(operator_class(class.as_deref(), ty, method.as_deref())?);
-        }
-        if classes.iter().any(|class| !class.is_empty()) {
-            attributes.push(Attribute::Classes(classes));
-        }
-        let included = create
-            .included
-            .iter()
-            .filter_map(|c| desc.position(&fold(c)));
-        let included: Vec<usize> = included.collect();
-        if !included.is_empty() {
-            attributes.push(Attribute::Included(included));
-        }
-        let method = method.as_deref().unwrap_or(BTREE);
-        let known = OF_INDEXES
-            .iter()
-            .filter(|(name, _)| method::has_parameter(method, name));
-        let given = parameters(&known.copied().collect::<Vec<_>>(), &create.parameters)?;
-        if !given.is_empty() {
-            attributes.push(Attribute::Parameters(given));
-        }
-        // Older releases do not know them, and lose nothing else.
-        if self.check_rules_known("an attribute of an index").is_err() {
-            return Ok(vec![]);
-        }
-        let rules = attributes.into_iter();
-        Ok(rules.map(|with| rule(Part::Index(index), with)).collect())
+/// What an index is declared with. `keys` are those of the index over the columns `desc`.
+pub(crate) fn index_attributes(
+    session: &SessionView<'_>,
+    create: &CreateIndex,
+    index: GlobalId,
+    keys: &[IndexKey],
+    desc: &RelationDesc,
+) -> Result<Vec<Rule>, SqlError> {
+    let method = create.method.as_ref().map(fold);
+    let method = method.filter(|method| !method::is_usual(method));
+    let mut attributes = vec![];
+    if let Some(method) = &method {
+        method::check_options(method, create)?;
+        attributes.push(Attribute::Method(method.clone()));
     }
+    let mut classes = vec![];
+    for (i, class) in create.classes.iter().enumerate() {
+        let ty = keys
+            .get(i)
+            .and_then(|key| key.column)
+            .map(|c| &desc.types[c].ty);
+        classes.push(operator_class(class.as_deref(), ty, method.as_deref())?);
+    }
+    if classes.iter().any(|class| !class.is_empty()) {
+        attributes.push(Attribute::Classes(classes));
+    }
+    let included = create
+        .included
+        .iter()
+        .filter_map(|c| desc.position(&fold(c)));
+    let included: Vec<usize> = included.collect();
+    if !included.is_empty() {
+        attributes.push(Attribute::Included(included));
+    }
+    let method = method.as_deref().unwrap_or(BTREE);
+    let known = OF_INDEXES
+        .iter()
+        .filter(|(name, _)| method::has_parameter(method, name));
+    let given = parameters(&known.copied().collect::<Vec<_>>(), &create.parameters)?;
+    if !given.is_empty() {
+        attributes.push(Attribute::Parameters(given));
+    }
+    // Older releases do not know them, and lose nothing else.
+    if check_rules_known(session, "an attribute of an index").is_err() {
+        return Ok(vec![]);
+    }
+    let rules = attributes.into_iter();
+    Ok(rules.map(|with| rule(Part::Index(index), with)).collect())
 }
 
 /// The class as the catalog keeps it: empty if it is that of the type.

@@ -5,7 +5,7 @@
 use super::stored::stored_session;
 use crate::func;
 use crate::names::Relation;
-use crate::query::{QueryPlanner, desc_scope, relation_hir};
+use crate::query::{self, QueryContext, desc_scope, relation_hir};
 use crate::scope::Scope;
 use crate::types::declared::type_sql;
 use catalog::Catalog;
@@ -43,7 +43,7 @@ pub fn shown_constant(catalog: &Catalog, sql: &str) -> Option<String> {
 fn shown(catalog: &Catalog, scope: &Scope, sql: &str, of_domain: bool) -> Option<String> {
     let expr = syntax::parse::parse_expr(sql).ok()?;
     let text = stored_session(catalog, "", |session| {
-        let planner = QueryPlanner::of_stored(session);
+        let planner = QueryContext::of_stored(session);
         let shown = Shown {
             catalog,
             planner: &planner,
@@ -57,7 +57,7 @@ fn shown(catalog: &Catalog, scope: &Scope, sql: &str, of_domain: bool) -> Option
 
 struct Shown<'p> {
     catalog: &'p Catalog,
-    planner: &'p QueryPlanner<'p>,
+    planner: &'p QueryContext<'p>,
     scope: &'p Scope,
     /// Its only column is VALUE.
     of_domain: bool,
@@ -145,7 +145,7 @@ impl Shown<'_> {
     }
 
     fn type_of(&self, expr: &Expr) -> Option<SqlType> {
-        let typed = self.planner.scalar(expr, self.scope, "index expressions");
+        let typed = query::scalar(self.planner, expr, self.scope, "index expressions");
         typed.ok().map(|typed| typed.ty)
     }
 

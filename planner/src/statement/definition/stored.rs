@@ -3,8 +3,11 @@
 use crate::hir::{Hir, HirScalar};
 use crate::lower::{lower, lower_scalar};
 use crate::names::{Relation, item_desc};
-use crate::query::mentions::Mentions;
-use crate::query::{QueryPlanner, desc_scope, relation_hir};
+use crate::query::from::any_time::read_at_any_time;
+use crate::query::mentions::{Mentions, mention_scope};
+use crate::query::{
+    self, QueryContext, desc_scope, ordered_relation, relation_hir, root_relation, scalar_for,
+};
 use crate::scope::Scope;
 use crate::session::{NoSettings, SessionView};
 use crate::statement::ddl::sequence::column::next_number;
@@ -104,8 +107,8 @@ struct ViewReadOptions {
 pub fn lasting_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String, SqlError> {
     let query = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
-        let planner = QueryPlanner::of_stored_definition(session);
-        planner.root_relation(&query)?;
+        let planner = QueryContext::of_stored_definition(session);
+        root_relation(&planner, &query)?;
         crate::statement::ddl::view::independent_text(sql, 1, &planner)
     })
 }
@@ -114,8 +117,8 @@ pub fn lasting_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Strin
 pub fn mentions_of_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Mentions, SqlError> {
     let query = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
-        let planner = QueryPlanner::of_stored(session).with_mentions();
-        planner.root_relation(&query)?;
+        let planner = QueryContext::of_stored(session).with_mentions();
+        root_relation(&planner, &query)?;
         Ok(planner.take_mentions())
     })
 }
@@ -128,9 +131,9 @@ pub fn mentions_of_expr(catalog: &Catalog, on: GlobalId, sql: &str) -> Result<Me
     };
     let (_, scope) = relation_hir(&Relation::Item(item), "")?;
     stored_session(catalog, database_of(catalog, on), |session| {
-        let planner = QueryPlanner::of_stored(session).with_mentions();
-        planner.mention_scope(&scope, 0..0, false);
-        planner.scalar(&expr, &scope, "index expressions")?;
+        let planner = QueryContext::of_stored(session).with_mentions();
+        mention_scope(&planner, &scope, 0..0, false);
+        query::scalar(&planner, &expr, &scope, "index expressions")?;
         Ok(planner.take_mentions())
     })
 }
@@ -155,11 +158,11 @@ fn plan_as(
 ) -> Result<Mir, SqlError> {
     let query = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database, |session| {
-        let planner = QueryPlanner::of_stored(session);
+        let planner = QueryContext::of_stored(session);
         if reading.any_time {
-            planner.read_at_any_time();
+            read_at_any_time(&planner);
         }
-        let (mut hir, scope) = planner.ordered_relation(&query)?;
+        let (mut hir, scope) = ordered_relation(&planner, &query)?;
         let desc = scope.named_columns();
         let width = scope.columns.len();
         let columns = match stored.arity() > 0 && desc.arity() > stored.arity() {
@@ -185,7 +188,7 @@ fn stored_columns(desc: &RelationDesc, stored: &RelationDesc) -> Vec<usize> {
 
 /// Casts the columns of a relation that have another type than wanted. Modifiers do not count.
 fn cast_columns(
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
     hir: Hir,
     types: &[ColumnType],
     wanted: &[ColumnType],
@@ -213,13 +216,13 @@ fn cast_columns(
 pub(crate) fn schema_planner<T>(
     catalog: &Catalog,
     schema: SchemaId,
-    f: impl FnOnce(&QueryPlanner<'_>) -> Result<T, SqlError>,
+    f: impl FnOnce(&QueryContext<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     let schema = catalog.schemas.get(&schema);
     let database = schema.and_then(|schema| catalog.databases.get(&schema.database));
     let database = database.map_or("", |database| database.name.as_str());
     stored_session(catalog, database, |session| {
-        f(&QueryPlanner::of_stored(session))
+        f(&QueryContext::of_stored(session))
     })
 }
 
@@ -232,8 +235,14 @@ pub(crate) fn mentions_of_default(
 ) -> Result<Mentions, SqlError> {
     let expr = syntax::parse::parse_expr(sql)?;
     stored_session(catalog, database_of(catalog, table), |session| {
-        let planner = QueryPlanner::of_stored(session).with_mentions();
-        let typed = planner.scalar_for(&expr, &Scope::default(), "DEFAULT expressions", ty)?;
+        let planner = QueryContext::of_stored(session).with_mentions();
+        let typed = scalar_for(
+            &planner,
+            &expr,
+            &Scope::default(),
+            "DEFAULT expressions",
+            ty,
+        )?;
         let coercer = planner.coercer();
         coercer.coerce(typed, ty, CastContext::Assignment)?;
         Ok(planner.take_mentions())
@@ -244,10 +253,10 @@ pub(crate) fn mentions_of_default(
 pub(crate) fn stored_planner<T>(
     catalog: &Catalog,
     table: GlobalId,
-    f: impl FnOnce(&QueryPlanner<'_>) -> Result<T, SqlError>,
+    f: impl FnOnce(&QueryContext<'_>) -> Result<T, SqlError>,
 ) -> Result<T, SqlError> {
     stored_session(catalog, database_of(catalog, table), |session| {
-        f(&QueryPlanner::of_stored(session))
+        f(&QueryContext::of_stored(session))
     })
 }
 
@@ -264,8 +273,8 @@ pub fn plan_stored_expr(
     let desc = item_desc(item).unwrap_or_default();
     let scope = desc_scope(&desc, None, Relation::Item(item).name());
     stored_session(catalog, database_of(catalog, on), |session| {
-        let planner = QueryPlanner::of_stored(session);
-        let typed = planner.scalar(&expr, &scope, "index expressions")?;
+        let planner = QueryContext::of_stored(session);
+        let typed = query::scalar(&planner, &expr, &scope, "index expressions")?;
         let typed = planner.coercer().concrete(typed)?;
         lower_scalar(typed.expr, &desc.types)
     })
@@ -275,9 +284,9 @@ pub fn plan_stored_expr(
 pub(crate) fn independent_expr<'a>(
     session: &'a SessionView<'a>,
     sql: String,
-    plan: impl FnOnce(&QueryPlanner<'a>, &syntax::ast::sql::Expr) -> Result<(), SqlError>,
+    plan: impl FnOnce(&QueryContext<'a>, &syntax::ast::sql::Expr) -> Result<(), SqlError>,
 ) -> Result<String, SqlError> {
-    let planner = QueryPlanner::of_definition(session);
+    let planner = QueryContext::of_definition(session);
     // Places are those in this text, not in the statement.
     plan(&planner, &syntax::parse::parse_expr(&sql)?)?;
     crate::statement::ddl::view::independent_text(&sql, 1, &planner)
@@ -285,7 +294,7 @@ pub(crate) fn independent_expr<'a>(
 
 /// The default of a column, as a value of the column's type, in a statement that `statement` plans.
 pub(crate) fn plan_default(
-    statement: &QueryPlanner<'_>,
+    statement: &QueryContext<'_>,
     session: &SessionView<'_>,
     sql: &str,
     ty: &repr::SqlType,
@@ -300,9 +309,15 @@ pub(crate) fn plan_default(
         eval: &eval,
         ..*session
     };
-    let planner = QueryPlanner::of_stored(&session);
+    let planner = QueryContext::of_stored(&session);
     planner.count_calls_from(statement);
-    let typed = planner.scalar_for(&expr, &Scope::default(), "DEFAULT expressions", ty)?;
+    let typed = scalar_for(
+        &planner,
+        &expr,
+        &Scope::default(),
+        "DEFAULT expressions",
+        ty,
+    )?;
     statement.count_calls_from(&planner);
     planner
         .coercer()

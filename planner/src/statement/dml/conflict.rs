@@ -9,10 +9,14 @@ use crate::hir::Hir;
 use crate::lower::lower_scalar;
 use crate::plans::{ConflictPlan, ConflictUpdate};
 use crate::query::from::check_duplicates;
-use crate::query::{QueryPlanner, desc_scope};
+use crate::query::needs::note_target_read;
+use crate::query::with::lower_with_ctes;
+use crate::query::{self, QueryContext, desc_scope};
 use crate::scope::Scope;
+use crate::session::SessionView;
 use crate::statement::ddl::rules::{key_parts, predicate_of};
-use crate::statement::{StatementPlanner, plan_stored_expr};
+use crate::statement::dml::{assigned_row, target_scope};
+use crate::statement::plan_stored_expr;
 use catalog::KeyConstraint;
 use plan::ScalarExpr;
 use repr::{SqlError, SqlState, SqlType};
@@ -23,138 +27,134 @@ use syntax::name::Name;
 use syntax::parse::fold;
 use syntax::parse::rewrite::conflict::{Inference, inference};
 
-impl StatementPlanner<'_> {
-    /// `scope` has the table's columns.
-    pub(crate) fn on_conflict(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        scope: &Scope,
-        on: &OnConflict,
-    ) -> Result<ConflictPlan, SqlError> {
-        if on.conflict_target.is_some() {
-            // The statement tells which values of this key are taken.
-            planner.note_target_read();
-        }
-        let arbiters = self.arbiters(planner, target, scope, on.conflict_target.as_ref())?;
-        check_arbiters(target, &arbiters)?;
-        let update = match &on.action {
-            OnConflictAction::DoNothing => None,
-            OnConflictAction::DoUpdate(_) if on.conflict_target.is_none() => {
-                let message =
-                    "ON CONFLICT DO UPDATE requires inference specification or constraint name";
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
-                    .with_hint("For example, ON CONFLICT (column_name)."));
-            }
-            OnConflictAction::DoUpdate(update) => {
-                Some(self.conflict_update(planner, target, scope, update)?)
-            }
-        };
-        Ok(ConflictPlan { arbiters, update })
+/// `scope` has the table's columns.
+pub(crate) fn on_conflict(
+    session: &SessionView<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    scope: &Scope,
+    on: &OnConflict,
+) -> Result<ConflictPlan, SqlError> {
+    if on.conflict_target.is_some() {
+        // The statement tells which values of this key are taken.
+        note_target_read(planner);
     }
-
-    fn conflict_update(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        scope: &Scope,
-        update: &DoUpdate,
-    ) -> Result<ConflictUpdate, SqlError> {
-        let arity = target.desc.arity();
-        let excluded = match target.shown {
-            Some(_) => self.target_scope(target, Some("excluded".to_owned())),
-            None => desc_scope(&target.desc, None, "excluded"),
-        };
-        check_duplicates(scope, &excluded)?;
-        let both = scope.clone().concat(excluded);
-        let number = 2 * arity;
-        let mut types = both.types();
-        types.push(SqlType::Int64.nullable(false));
-        let mut pairs = Hir::Get {
-            id: PAIRS,
-            types,
-            keys: vec![vec![number]],
-        };
-        if let Some(selection) = &update.selection {
-            let predicate = planner.condition(selection, &both, "WHERE")?;
-            pairs = pairs.filter(predicate.into_conjuncts());
+    let arbiters = find_arbiters(session, planner, target, scope, on.conflict_target.as_ref())?;
+    check_arbiters(target, &arbiters)?;
+    let update = match &on.action {
+        OnConflictAction::DoNothing => None,
+        OnConflictAction::DoUpdate(_) if on.conflict_target.is_none() => {
+            let message =
+                "ON CONFLICT DO UPDATE requires inference specification or constraint name";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message)
+                .with_hint("For example, ON CONFLICT (column_name)."));
         }
-        let (new, _) = self.assigned_row(planner, target, &both, &update.assignments)?;
-        let new_columns = number + 1..number + 1 + arity;
-        let rows = pairs
-            .map(new)
-            .project(new_columns.chain([number]).collect());
-        Ok(ConflictUpdate {
-            rows: planner.lower(rows)?,
-        })
-    }
+        OnConflictAction::DoUpdate(update) => {
+            Some(conflict_update(session, planner, target, scope, update)?)
+        }
+    };
+    Ok(ConflictPlan { arbiters, update })
 }
 
-impl StatementPlanner<'_> {
-    fn arbiters(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        scope: &Scope,
-        on: Option<&ConflictTarget>,
-    ) -> Result<Vec<usize>, SqlError> {
-        if let Some(ConflictTarget::OnConstraint(name)) = on
-            && let Some(inference) = inference(name)
-        {
-            return self.inferred(planner, target, scope, &inference);
-        }
-        arbiters(target, on)
+fn conflict_update(
+    session: &SessionView<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    scope: &Scope,
+    update: &DoUpdate,
+) -> Result<ConflictUpdate, SqlError> {
+    let arity = target.desc.arity();
+    let excluded = match target.shown {
+        Some(_) => target_scope(session, target, Some("excluded".to_owned())),
+        None => desc_scope(&target.desc, None, "excluded"),
+    };
+    check_duplicates(scope, &excluded)?;
+    let both = scope.clone().concat(excluded);
+    let number = 2 * arity;
+    let mut types = both.types();
+    types.push(SqlType::Int64.nullable(false));
+    let mut pairs = Hir::Get {
+        id: PAIRS,
+        types,
+        keys: vec![vec![number]],
+    };
+    if let Some(selection) = &update.selection {
+        let predicate = query::condition(planner, selection, &both, "WHERE")?;
+        pairs = pairs.filter(predicate.into_conjuncts());
     }
+    let (new, _) = assigned_row(session, planner, target, &both, &update.assignments)?;
+    let new_columns = number + 1..number + 1 + arity;
+    let rows = pairs
+        .map(new)
+        .project(new_columns.chain([number]).collect());
+    Ok(ConflictUpdate {
+        rows: lower_with_ctes(planner, rows)?,
+    })
+}
 
-    /// The keys with these elements, in any order, whose WHERE clause follows from the given one. Without one, a key contains every row, and
-    /// is enough alone.
-    fn inferred(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        scope: &Scope,
-        inference: &Inference,
-    ) -> Result<Vec<usize>, SqlError> {
-        let types = scope.types();
-        let mut elements = vec![];
-        for element in &inference.elements {
-            let typed = planner.scalar(element, scope, "index expressions")?;
-            let typed = planner.coercer().concrete(typed)?;
-            elements.push(lower_scalar(typed.expr, &types)?);
+fn find_arbiters(
+    session: &SessionView<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    scope: &Scope,
+    on: Option<&ConflictTarget>,
+) -> Result<Vec<usize>, SqlError> {
+    if let Some(ConflictTarget::OnConstraint(name)) = on
+        && let Some(inference) = inference(name)
+    {
+        return inferred(session, planner, target, scope, &inference);
+    }
+    arbiters(target, on)
+}
+
+/// The keys with these elements, in any order, whose WHERE clause follows from the given one. Without one, a key contains every row, and
+/// is enough alone.
+fn inferred(
+    session: &SessionView<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    scope: &Scope,
+    inference: &Inference,
+) -> Result<Vec<usize>, SqlError> {
+    let types = scope.types();
+    let mut elements = vec![];
+    for element in &inference.elements {
+        let typed = query::scalar(planner, element, scope, "index expressions")?;
+        let typed = planner.coercer().concrete(typed)?;
+        elements.push(lower_scalar(typed.expr, &types)?);
+    }
+    let mut given = vec![];
+    if let Some(predicate) = &inference.predicate {
+        let typed = query::scalar(planner, predicate, scope, "index predicates")?;
+        let condition = planner.coercer().boolean(typed, "WHERE")?;
+        given = lower_scalar(condition, &types)?.into_conjuncts();
+    }
+    let catalog = session.catalog;
+    let (rules, id) = (catalog.rules.of(target.item.id), target.item.id);
+    let mut found = vec![];
+    for (number, key) in target.table.keys.iter().enumerate() {
+        let parts = key_parts(rules, target.item, key).into_iter();
+        let parts = parts.map(|part| match part.is_plain {
+            true => Ok(ScalarExpr::Column(part.column)),
+            false => plan_stored_expr(catalog, id, &part.sql),
+        });
+        let parts = parts.collect::<Result<Vec<_>, _>>()?;
+        let same = parts.iter().all(|part| elements.contains(part))
+            && elements.iter().all(|element| parts.contains(element));
+        if !same {
+            continue;
         }
-        let mut given = vec![];
-        if let Some(predicate) = &inference.predicate {
-            let typed = planner.scalar(predicate, scope, "index predicates")?;
-            let condition = planner.coercer().boolean(typed, "WHERE")?;
-            given = lower_scalar(condition, &types)?.into_conjuncts();
+        let Some(predicate) = predicate_of(rules, key.id) else {
+            return Ok(vec![number]);
+        };
+        let needed = plan_stored_expr(catalog, id, predicate)?.into_conjuncts();
+        if needed.iter().all(|condition| given.contains(condition)) {
+            found.push(number);
         }
-        let catalog = self.session.catalog;
-        let (rules, id) = (catalog.rules.of(target.item.id), target.item.id);
-        let mut found = vec![];
-        for (number, key) in target.table.keys.iter().enumerate() {
-            let parts = key_parts(rules, target.item, key).into_iter();
-            let parts = parts.map(|part| match part.is_plain {
-                true => Ok(ScalarExpr::Column(part.column)),
-                false => plan_stored_expr(catalog, id, &part.sql),
-            });
-            let parts = parts.collect::<Result<Vec<_>, _>>()?;
-            let same = parts.iter().all(|part| elements.contains(part))
-                && elements.iter().all(|element| parts.contains(element));
-            if !same {
-                continue;
-            }
-            let Some(predicate) = predicate_of(rules, key.id) else {
-                return Ok(vec![number]);
-            };
-            let needed = plan_stored_expr(catalog, id, predicate)?.into_conjuncts();
-            if needed.iter().all(|condition| given.contains(condition)) {
-                found.push(number);
-            }
-        }
-        match found.is_empty() {
-            true => Err(no_arbiter()),
-            false => Ok(found),
-        }
+    }
+    match found.is_empty() {
+        true => Err(no_arbiter()),
+        false => Ok(found),
     }
 }
 

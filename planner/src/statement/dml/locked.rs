@@ -4,7 +4,7 @@ use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::params::ParamTypes;
 use crate::plans::{DeclareSource, Effect, Plan, QueryPlan, SelectPlan, WritePlan};
 use crate::scope::Scope;
-use crate::statement::{StatementPlanner, is_given};
+use crate::statement::{StatementContext, is_given};
 use catalog::lock_mode::LockMode;
 use catalog::{Item, Table};
 use plan::mir::Id;
@@ -120,62 +120,60 @@ impl SelectPlan {
     }
 }
 
-impl StatementPlanner<'_> {
-    /// Whether a statement finds the rows that it changes by keys of rows that a WITH query has locked. Then others cannot change what it reads of the table.
-    ///
-    /// `rows` is the lowered statement, `conditions` are over the columns of `scope`, of which the first are those of the table.
-    pub(super) fn finds_locked(
-        &self,
-        item: &Item,
-        table: &Table,
-        scope: &Scope,
-        conditions: &[HirScalar],
-        rows: &Mir,
-    ) -> bool {
-        let Some(ctes) = self.ctes else { return false };
-        let mut others = rows.depends_on();
-        others.remove(&item.id);
-        let locks = |id: &GlobalId| is_given(*id) && ctes.locks(*id);
-        if others.is_empty() || !others.iter().all(locks) || reads_of(rows, item.id) != 1 {
-            return false;
-        }
-        let origin = |column: usize| {
-            let number = i16::try_from(column + 1).ok()?;
-            Some(ColumnOrigin {
-                relation: item.id,
-                number,
-            })
-        };
-        let is_locked = |column: &usize| {
-            let same = origin(*column);
-            let given = |hir: &Hir, output| same.is_some() && ctes.origin_of(hir, output) == same;
-            let is_value = |value: &HirScalar| match value {
-                HirScalar::Column(ColumnRef { level: 0, index }) => {
-                    *index != *column && same.is_some() && scope.columns[*index].origin == same
-                }
-                HirScalar::Subquery(hir, _) => given(hir, 0),
-                _ => false,
-            };
-            conditions.iter().any(|condition| match condition {
-                HirScalar::Exists(hir) => match &**hir {
-                    Hir::Filter { input, predicates } => predicates.iter().any(|predicate| {
-                        let outer = |c: &ColumnRef| c.level == 1 && c.index == *column;
-                        equal_columns(predicate).is_some_and(|(a, b)| {
-                            outer(&a) && b.level == 0 && given(input, b.index)
-                                || outer(&b) && a.level == 0 && given(input, a.index)
-                        })
-                    }),
-                    _ => false,
-                },
-                condition => equal(condition).is_some_and(|(a, b)| {
-                    let is_key = |e: &HirScalar| *e == HirScalar::column(*column);
-                    is_key(a) && is_value(b) || is_key(b) && is_value(a)
-                }),
-            })
-        };
-        let mut keys = table.keys.iter();
-        keys.any(|key| key.columns.iter().all(is_locked))
+/// Whether a statement finds the rows that it changes by keys of rows that a WITH query has locked. Then others cannot change what it reads of the table.
+///
+/// `rows` is the lowered statement, `conditions` are over the columns of `scope`, of which the first are those of the table.
+pub(super) fn finds_locked(
+    scx: &StatementContext<'_>,
+    item: &Item,
+    table: &Table,
+    scope: &Scope,
+    conditions: &[HirScalar],
+    rows: &Mir,
+) -> bool {
+    let Some(ctes) = scx.ctes else { return false };
+    let mut others = rows.depends_on();
+    others.remove(&item.id);
+    let locks = |id: &GlobalId| is_given(*id) && ctes.locks(*id);
+    if others.is_empty() || !others.iter().all(locks) || reads_of(rows, item.id) != 1 {
+        return false;
     }
+    let origin = |column: usize| {
+        let number = i16::try_from(column + 1).ok()?;
+        Some(ColumnOrigin {
+            relation: item.id,
+            number,
+        })
+    };
+    let is_locked = |column: &usize| {
+        let same = origin(*column);
+        let given = |hir: &Hir, output| same.is_some() && ctes.origin_of(hir, output) == same;
+        let is_value = |value: &HirScalar| match value {
+            HirScalar::Column(ColumnRef { level: 0, index }) => {
+                *index != *column && same.is_some() && scope.columns[*index].origin == same
+            }
+            HirScalar::Subquery(hir, _) => given(hir, 0),
+            _ => false,
+        };
+        conditions.iter().any(|condition| match condition {
+            HirScalar::Exists(hir) => match &**hir {
+                Hir::Filter { input, predicates } => predicates.iter().any(|predicate| {
+                    let outer = |c: &ColumnRef| c.level == 1 && c.index == *column;
+                    equal_columns(predicate).is_some_and(|(a, b)| {
+                        outer(&a) && b.level == 0 && given(input, b.index)
+                            || outer(&b) && a.level == 0 && given(input, a.index)
+                    })
+                }),
+                _ => false,
+            },
+            condition => equal(condition).is_some_and(|(a, b)| {
+                let is_key = |e: &HirScalar| *e == HirScalar::column(*column);
+                is_key(a) && is_value(b) || is_key(b) && is_value(a)
+            }),
+        })
+    };
+    let mut keys = table.keys.iter();
+    keys.any(|key| key.columns.iter().all(is_locked))
 }
 
 fn equal(condition: &HirScalar) -> Option<(&HirScalar, &HirScalar)> {

@@ -8,10 +8,13 @@ use crate::hir::{Hir, HirScalar, JoinKind};
 use crate::names::Relation;
 use crate::params::ParamTypes;
 use crate::plans::{MergeClausePlan, MergeKind, MergePlan, Plan, WritePlan};
-use crate::query::QueryPlanner;
+use crate::query::needs::watch_target;
+use crate::query::{self, QueryContext, from_clause, scalar_for};
 use crate::scope::{Scope, ScopeColumn};
+use crate::session::SessionView;
 use crate::statement::ddl::sequence::calls::lower_rows;
-use crate::statement::{DrawnDefault, StatementPlanner};
+use crate::statement::dml::{self, assigned_row, row_rules, table_hir, target_scope};
+use crate::statement::{DrawnDefault, StatementContext};
 use catalog::ItemKind;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
@@ -29,178 +32,182 @@ struct Scopes {
     unmatched: Scope,
 }
 
-impl<'a> StatementPlanner<'a> {
-    pub(crate) fn merge(&self, merge: &Merge, params: &mut ParamTypes) -> Result<Plan, SqlError> {
-        let target = self.merge_target(&merge.target)?;
-        check_reachable(&merge.clauses)?;
-        let own = self.target_scope(&target, merge.alias.as_ref().map(fold));
-        let arity = target.desc.arity();
-        self.with_queries(params, |planner| {
-            planner.watch_target(&own, target.item.id, vec![]);
-            let (source, source_scope) = planner
-                .from_clause(from_ref(&merge.source), &own)
-                .map_err(|error| named_twice(error, merge))?;
-            let scopes = scopes(own.clone(), source_scope);
-            let on = planner.condition(&merge.on, &scopes.matched, "JOIN/ON")?;
-            let joined = Hir::Join {
-                left: Box::new(self.table_hir(&target)?.map(vec![HirScalar::bool(true)])),
-                right: Box::new(source),
-                on: on.into_conjuncts(),
-                kind: JoinKind::Right,
-                lateral: false,
-            };
-            let clause = scopes.matched.columns.len();
-            let chosen = self.chosen_clause(planner, merge, &scopes, arity)?;
-            let applies = HirScalar::call(
-                "is_not_null",
-                vec![HirScalar::column(clause)],
-                SqlType::Bool,
-            );
-            let pairs = joined.map(vec![chosen]).filter(vec![applies]);
-            let (mut clauses, mut rows) = (vec![], vec![]);
-            for of in &merge.clauses {
-                let (plan, row) = self.merged_row(planner, &target, &scopes, of)?;
-                clauses.push(plan);
-                rows.push(row);
-            }
-            let columns = (0..arity).map(|column| {
-                let values = rows
-                    .iter()
-                    .map(|row| row.as_ref().map(|row| row[column].clone()));
-                let ty = &target.desc.types[column].ty;
-                by_clause(values.collect(), HirScalar::null(ty.clone()), clause)
-            });
-            let new = clause + 1..clause + 1 + arity;
-            let outputs = std::iter::once(clause).chain(0..arity).chain(new);
-            let rows = pairs.map(columns.collect()).project(outputs.collect());
-            let (rows, sequences) = lower_rows(planner, rows, 1 + 2 * arity)?;
-            Ok(Plan::Write(WritePlan::Merge(MergePlan {
-                table: target.item.id,
-                rows,
-                sequences,
-                clauses,
-                rules: self.row_rules(&target, |_| true)?,
-            })))
-        })
-    }
-
-    fn merge_target(&self, name: &ObjectName) -> Result<Target<'a>, SqlError> {
-        if let Relation::Item(item) = self.session.resolve(&Name::new(name)?)?
-            && !matches!(item.kind, ItemKind::Table(_))
-        {
-            let message = format!("cannot execute MERGE on relation \"{}\"", item.name);
-            let kind = crate::statement::query::item_kind(item).name();
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_detail(format!("This operation is not supported for {kind}s.")));
-        }
-        self.target(name, "merge into")
-    }
-
-    /// The number of the clause that applies to a pair; NULL if none does.
-    fn chosen_clause(
-        &self,
-        planner: &QueryPlanner<'_>,
-        merge: &Merge,
-        scopes: &Scopes,
-        marker: usize,
-    ) -> Result<HirScalar, SqlError> {
-        let none = || HirScalar::null(SqlType::Int32);
-        let (mut matched, mut unmatched) = (none(), none());
-        for (number, clause) in merge.clauses.iter().enumerate().rev() {
-            let (scope, chosen) = match clause.matched {
-                true => (&scopes.matched, &mut matched),
-                false => (&scopes.unmatched, &mut unmatched),
-            };
-            let then = match clause.action {
-                MergeAction::DoNothing => none(),
-                _ => number_of(number),
-            };
-            *chosen = match &clause.condition {
-                None => then,
-                Some(condition) => HirScalar::If {
-                    cond: Box::new(planner.condition(condition, scope, "WHEN")?),
-                    then: Box::new(then),
-                    els: Box::new(std::mem::replace(chosen, none())),
-                },
-            };
-        }
-        let is_matched = vec![HirScalar::column(marker)];
-        Ok(HirScalar::If {
-            cond: Box::new(HirScalar::call("is_not_null", is_matched, SqlType::Bool)),
-            then: Box::new(matched),
-            els: Box::new(unmatched),
-        })
-    }
-
-    /// The row that a clause makes; `None` if it makes none.
-    #[allow(clippy::type_complexity)]
-    fn merged_row(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        scopes: &Scopes,
-        clause: &MergeClause,
-    ) -> Result<(MergeClausePlan, Option<Vec<HirScalar>>), SqlError> {
-        let plan = |kind| MergeClausePlan {
-            kind,
-            drawn: vec![],
+pub(crate) fn merge(
+    scx: &StatementContext<'_>,
+    merge: &Merge,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    let target = merge_target(scx.session, &merge.target)?;
+    check_reachable(&merge.clauses)?;
+    let own = target_scope(scx.session, &target, merge.alias.as_ref().map(fold));
+    let arity = target.desc.arity();
+    scx.with_queries(params, |planner| {
+        watch_target(planner, &own, target.item.id, vec![]);
+        let (source, source_scope) = from_clause(planner, from_ref(&merge.source), &own)
+            .map_err(|error| named_twice(error, merge))?;
+        let scopes = scopes(own.clone(), source_scope);
+        let on = query::condition(planner, &merge.on, &scopes.matched, "JOIN/ON")?;
+        let joined = Hir::Join {
+            left: Box::new(table_hir(scx, &target)?.map(vec![HirScalar::bool(true)])),
+            right: Box::new(source),
+            on: on.into_conjuncts(),
+            kind: JoinKind::Right,
+            lateral: false,
         };
-        match &clause.action {
-            MergeAction::DoNothing => Ok((plan(MergeKind::Nothing), None)),
-            MergeAction::Delete => Ok((plan(MergeKind::Delete), None)),
-            MergeAction::Update(assignments) => {
-                let (row, _) = self.assigned_row(planner, target, &scopes.matched, assignments)?;
-                Ok((plan(MergeKind::Update), Some(row)))
-            }
-            MergeAction::Insert { columns, values } => {
-                let values = values.as_deref();
-                let scope = &scopes.unmatched;
-                let (row, drawn) = self.proposed_row(planner, target, scope, columns, values)?;
-                let kind = MergeKind::Insert;
-                Ok((MergeClausePlan { kind, drawn }, Some(row)))
-            }
+        let clause = scopes.matched.columns.len();
+        let chosen = chosen_clause(planner, merge, &scopes, arity)?;
+        let applies = HirScalar::call(
+            "is_not_null",
+            vec![HirScalar::column(clause)],
+            SqlType::Bool,
+        );
+        let pairs = joined.map(vec![chosen]).filter(vec![applies]);
+        let (mut clauses, mut rows) = (vec![], vec![]);
+        for of in &merge.clauses {
+            let (plan, row) = merged_row(scx, planner, &target, &scopes, of)?;
+            clauses.push(plan);
+            rows.push(row);
         }
-    }
+        let columns = (0..arity).map(|column| {
+            let values = rows
+                .iter()
+                .map(|row| row.as_ref().map(|row| row[column].clone()));
+            let ty = &target.desc.types[column].ty;
+            by_clause(values.collect(), HirScalar::null(ty.clone()), clause)
+        });
+        let new = clause + 1..clause + 1 + arity;
+        let outputs = std::iter::once(clause).chain(0..arity).chain(new);
+        let rows = pairs.map(columns.collect()).project(outputs.collect());
+        let (rows, sequences) = lower_rows(planner, rows, 1 + 2 * arity)?;
+        Ok(Plan::Write(WritePlan::Merge(MergePlan {
+            table: target.item.id,
+            rows,
+            sequences,
+            clauses,
+            rules: row_rules(scx.session, &target, |_| true)?,
+        })))
+    })
+}
 
-    /// The row of INSERT, and the defaults that are not in it yet.
-    fn proposed_row(
-        &self,
-        planner: &QueryPlanner<'_>,
-        target: &Target<'_>,
-        scope: &Scope,
-        named: &[Ident],
-        values: Option<&[Expr]>,
-    ) -> Result<(Vec<HirScalar>, Vec<DrawnDefault>), SqlError> {
-        let columns = target.columns(named)?;
-        let values = values.unwrap_or_default();
-        if !values.is_empty() {
-            let extra = values.get(columns.len()).map_or(0, |e| position(e.span()));
-            check_count(values.len(), columns.len(), named, extra)?;
-        }
-        let mut given: Vec<Option<HirScalar>> = vec![None; target.desc.arity()];
-        for (column, expr) in columns.iter().zip(values) {
-            if !is_default(expr) && !self.ignores(target, *column)? {
-                target.check_given(*column, INSERTED)?;
-                let ty = &target.desc.types[*column].ty;
-                let typed = planner.scalar_for(expr, scope, "VALUES", ty)?;
-                given[*column] = Some(self.assign(planner, target, *column, typed)?);
-            }
-        }
-        let (mut row, mut drawn) = (vec![], vec![]);
-        for (column, value) in given.into_iter().enumerate() {
-            row.push(match value {
-                Some(value) => value,
-                None => match self.default(planner, target, column)? {
-                    default if default.is_drawn() => {
-                        drawn.push(DrawnDefault::new(column, default)?);
-                        HirScalar::null(target.desc.types[column].ty.clone())
-                    }
-                    default => default,
-                },
-            });
-        }
-        Ok((row, drawn))
+fn merge_target<'a>(
+    session: &'a SessionView<'_>,
+    name: &ObjectName,
+) -> Result<Target<'a>, SqlError> {
+    if let Relation::Item(item) = session.resolve(&Name::new(name)?)?
+        && !matches!(item.kind, ItemKind::Table(_))
+    {
+        let message = format!("cannot execute MERGE on relation \"{}\"", item.name);
+        let kind = crate::statement::query::item_kind(item).name();
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail(format!("This operation is not supported for {kind}s.")));
     }
+    dml::target(session, name, "merge into")
+}
+
+/// The number of the clause that applies to a pair; NULL if none does.
+fn chosen_clause(
+    planner: &QueryContext<'_>,
+    merge: &Merge,
+    scopes: &Scopes,
+    marker: usize,
+) -> Result<HirScalar, SqlError> {
+    let none = || HirScalar::null(SqlType::Int32);
+    let (mut matched, mut unmatched) = (none(), none());
+    for (number, clause) in merge.clauses.iter().enumerate().rev() {
+        let (scope, chosen) = match clause.matched {
+            true => (&scopes.matched, &mut matched),
+            false => (&scopes.unmatched, &mut unmatched),
+        };
+        let then = match clause.action {
+            MergeAction::DoNothing => none(),
+            _ => number_of(number),
+        };
+        *chosen = match &clause.condition {
+            None => then,
+            Some(condition) => HirScalar::If {
+                cond: Box::new(query::condition(planner, condition, scope, "WHEN")?),
+                then: Box::new(then),
+                els: Box::new(std::mem::replace(chosen, none())),
+            },
+        };
+    }
+    let is_matched = vec![HirScalar::column(marker)];
+    Ok(HirScalar::If {
+        cond: Box::new(HirScalar::call("is_not_null", is_matched, SqlType::Bool)),
+        then: Box::new(matched),
+        els: Box::new(unmatched),
+    })
+}
+
+/// The row that a clause makes; `None` if it makes none.
+#[allow(clippy::type_complexity)]
+fn merged_row(
+    scx: &StatementContext<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    scopes: &Scopes,
+    clause: &MergeClause,
+) -> Result<(MergeClausePlan, Option<Vec<HirScalar>>), SqlError> {
+    let plan = |kind| MergeClausePlan {
+        kind,
+        drawn: vec![],
+    };
+    match &clause.action {
+        MergeAction::DoNothing => Ok((plan(MergeKind::Nothing), None)),
+        MergeAction::Delete => Ok((plan(MergeKind::Delete), None)),
+        MergeAction::Update(assignments) => {
+            let (row, _) =
+                assigned_row(scx.session, planner, target, &scopes.matched, assignments)?;
+            Ok((plan(MergeKind::Update), Some(row)))
+        }
+        MergeAction::Insert { columns, values } => {
+            let values = values.as_deref();
+            let scope = &scopes.unmatched;
+            let (row, drawn) = proposed_row(scx, planner, target, scope, columns, values)?;
+            let kind = MergeKind::Insert;
+            Ok((MergeClausePlan { kind, drawn }, Some(row)))
+        }
+    }
+}
+
+/// The row of INSERT, and the defaults that are not in it yet.
+fn proposed_row(
+    scx: &StatementContext<'_>,
+    planner: &QueryContext<'_>,
+    target: &Target<'_>,
+    scope: &Scope,
+    named: &[Ident],
+    values: Option<&[Expr]>,
+) -> Result<(Vec<HirScalar>, Vec<DrawnDefault>), SqlError> {
+    let columns = target.columns(named)?;
+    let values = values.unwrap_or_default();
+    if !values.is_empty() {
+        let extra = values.get(columns.len()).map_or(0, |e| position(e.span()));
+        check_count(values.len(), columns.len(), named, extra)?;
+    }
+    let mut given: Vec<Option<HirScalar>> = vec![None; target.desc.arity()];
+    for (column, expr) in columns.iter().zip(values) {
+        if !is_default(expr) && !dml::ignores(scx, target, *column)? {
+            target.check_given(*column, INSERTED)?;
+            let ty = &target.desc.types[*column].ty;
+            let typed = scalar_for(planner, expr, scope, "VALUES", ty)?;
+            given[*column] = Some(dml::assign(planner, target, *column, typed)?);
+        }
+    }
+    let (mut row, mut drawn) = (vec![], vec![]);
+    for (column, value) in given.into_iter().enumerate() {
+        row.push(match value {
+            Some(value) => value,
+            None => match dml::default(scx.session, planner, target, column)? {
+                default if default.is_drawn() => {
+                    drawn.push(DrawnDefault::new(column, default)?);
+                    HirScalar::null(target.desc.types[column].ty.clone())
+                }
+                default => default,
+            },
+        });
+    }
+    Ok((row, drawn))
 }
 
 fn scopes(mut own: Scope, source: Scope) -> Scopes {

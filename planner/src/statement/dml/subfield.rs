@@ -2,9 +2,8 @@
 
 use super::{Target, is_default};
 use crate::hir::HirScalar;
-use crate::query::{QueryPlanner, numbered_field};
+use crate::query::{QueryContext, numbered_field, scalar_for};
 use crate::scope::Scope;
-use crate::statement::StatementPlanner;
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::{CoerceError, Typed};
 use repr::{CompositeType, SqlError, SqlState, SqlType};
@@ -72,7 +71,7 @@ fn no_default(value: &Expr) -> Result<(), SqlError> {
 
 /// A value with another one in one of its fields.
 pub(super) fn with_field(
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
     before: Typed,
     column: &str,
     fields: &[&Ident],
@@ -91,7 +90,7 @@ pub(super) fn with_field(
             (true, false) => with_field(planner, own, &fold(field), inner, new, scope)?,
             (true, true) => {
                 no_default(new)?;
-                let typed = planner.scalar_for(new, scope, "UPDATE", &own.ty)?;
+                let typed = scalar_for(planner, new, scope, "UPDATE", &own.ty)?;
                 let coercer = planner.coercer();
                 let value = coercer.try_coerce(typed, &own.ty, CastContext::Assignment);
                 value.map_err(|e| wrong_type(e, &fold(field), &own.ty))?
@@ -153,74 +152,71 @@ impl Given {
     }
 }
 
-impl StatementPlanner<'_> {
-    /// The same INSERT with whole columns, if it names fields of some.
-    pub(super) fn with_whole_columns(
-        &self,
-        target: &Target<'_>,
-        insert: &Insert,
-    ) -> Result<Option<Insert>, SqlError> {
-        let named: Vec<_> = insert
-            .columns
+/// The same INSERT with whole columns, if it names fields of some.
+pub(super) fn with_whole_columns(
+    target: &Target<'_>,
+    insert: &Insert,
+) -> Result<Option<Insert>, SqlError> {
+    let named: Vec<_> = insert
+        .columns
+        .iter()
+        .map(|name| field_target(target, name))
+        .collect();
+    let Some(first) = named.iter().position(Option::is_some) else {
+        return Ok(None);
+    };
+    let rows = insert.source.as_deref().map(|query| query.body.as_ref());
+    let Some(SetExpr::Values(values)) = rows else {
+        let what = "INSERT of a query into fields of a column";
+        return Err(unsupported_feature(what)
+            .with_hint("Give the whole column a value, as in SELECT ROW(...)::type."));
+    };
+    // Each column stands where its first field is named.
+    let mut columns: Vec<(ObjectName, Option<usize>)> = vec![];
+    let mut places = vec![];
+    for (name, field) in insert.columns.iter().zip(&named) {
+        let column = field.as_ref().map(|(column, _)| *column);
+        let known = columns
             .iter()
-            .map(|name| field_target(target, name))
-            .collect();
-        let Some(first) = named.iter().position(Option::is_some) else {
-            return Ok(None);
-        };
-        let rows = insert.source.as_deref().map(|query| query.body.as_ref());
-        let Some(SetExpr::Values(values)) = rows else {
-            let what = "INSERT of a query into fields of a column";
-            return Err(unsupported_feature(what)
-                .with_hint("Give the whole column a value, as in SELECT ROW(...)::type."));
-        };
-        // Each column stands where its first field is named.
-        let mut columns: Vec<(ObjectName, Option<usize>)> = vec![];
-        let mut places = vec![];
-        for (name, field) in insert.columns.iter().zip(&named) {
-            let column = field.as_ref().map(|(column, _)| *column);
-            let known = columns
+            .position(|(_, c)| column.is_some() && *c == column);
+        places.push(known.unwrap_or(columns.len()));
+        if known.is_none() {
+            let own = name
+                .0
                 .iter()
-                .position(|(_, c)| column.is_some() && *c == column);
-            places.push(known.unwrap_or(columns.len()));
-            if known.is_none() {
-                let own = name
-                    .0
-                    .iter()
-                    .take(if field.is_some() { 1 } else { name.0.len() });
-                columns.push((ObjectName(own.cloned().collect()), column));
-            }
+                .take(if field.is_some() { 1 } else { name.0.len() });
+            columns.push((ObjectName(own.cloned().collect()), column));
         }
-        let mut whole = insert.clone();
-        let mut rows = values.clone();
-        for row in &mut rows.rows {
-            let given = &row.content;
-            if given.len() != named.len() {
-                let message = match given.len() > named.len() {
-                    true => "INSERT has more expressions than target columns",
-                    false => "INSERT has more target columns than expressions",
-                };
-                let at = position(insert.columns[first].span());
-                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
-            }
-            let mut slots: Vec<Option<Given>> = columns.iter().map(|_| None).collect();
-            for ((value, field), place) in given.iter().zip(&named).zip(&places) {
-                match field {
-                    None => slots[*place] = Some(Given::Value(Box::new(value.clone()))),
-                    Some((column, fields)) => {
-                        no_default(value)?;
-                        let (name, ty) = (&target.desc.names[*column], &target.desc.types[*column]);
-                        Given::put(&mut slots[*place], &ty.ty, name, fields, value)?;
-                    }
+    }
+    let mut whole = insert.clone();
+    let mut rows = values.clone();
+    for row in &mut rows.rows {
+        let given = &row.content;
+        if given.len() != named.len() {
+            let message = match given.len() > named.len() {
+                true => "INSERT has more expressions than target columns",
+                false => "INSERT has more target columns than expressions",
+            };
+            let at = position(insert.columns[first].span());
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
+        }
+        let mut slots: Vec<Option<Given>> = columns.iter().map(|_| None).collect();
+        for ((value, field), place) in given.iter().zip(&named).zip(&places) {
+            match field {
+                None => slots[*place] = Some(Given::Value(Box::new(value.clone()))),
+                Some((column, fields)) => {
+                    no_default(value)?;
+                    let (name, ty) = (&target.desc.names[*column], &target.desc.types[*column]);
+                    Given::put(&mut slots[*place], &ty.ty, name, fields, value)?;
                 }
             }
-            let content = slots.into_iter().map(Given::into_expr).collect();
-            row.content = content;
         }
-        whole.columns = columns.into_iter().map(|(name, _)| name).collect();
-        if let Some(source) = &mut whole.source {
-            *source.body = SetExpr::Values(rows);
-        }
-        Ok(Some(whole))
+        let content = slots.into_iter().map(Given::into_expr).collect();
+        row.content = content;
     }
+    whole.columns = columns.into_iter().map(|(name, _)| name).collect();
+    if let Some(source) = &mut whole.source {
+        *source.body = SetExpr::Values(rows);
+    }
+    Ok(Some(whole))
 }

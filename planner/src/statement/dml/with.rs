@@ -3,9 +3,11 @@
 use super::given::{is_given, returned_by};
 use crate::params::ParamTypes;
 use crate::plans::{Plan, QueryPlan, RecursionPlan, WithPlan, WritePlan, WrittenPlan};
+use crate::query::with::add_statement_cte;
 use crate::query::with::recursive::{mentions, terms as recursive_terms};
 use crate::query::{GivenRows, StatementCtes, check_names};
-use crate::statement::StatementPlanner;
+use crate::statement::query::locking_select;
+use crate::statement::{self, StatementContext, dml};
 use plan::Mir;
 use plan::mir::Id;
 use repr::error::Cause;
@@ -18,200 +20,205 @@ use syntax::error::unsupported_feature;
 use syntax::parse::rewrite::hoist::{Apart, TAKEN, apart, is_apart, query_of};
 use syntax::parse::{fold, parse_query};
 
-impl StatementPlanner<'_> {
-    /// Plans a statement whose subqueries lock something, so that each of them runs once, before it.
-    pub(crate) fn in_parts(
-        &self,
-        statement: &Statement,
-        params: &mut ParamTypes,
-        mut refused: SqlError,
-    ) -> Result<Plan, SqlError> {
-        let planner = StatementPlanner {
-            apart: true,
-            ..*self
+/// Plans a statement whose subqueries lock something, so that each of them runs once, before it.
+pub(crate) fn in_parts(
+    scx: &StatementContext<'_>,
+    statement: &Statement,
+    params: &mut ParamTypes,
+    mut refused: SqlError,
+) -> Result<Plan, SqlError> {
+    let planner = StatementContext {
+        apart: true,
+        ..*scx
+    };
+    for which in [Apart::Calling, Apart::All] {
+        let Some(with) = apart(statement, which)? else {
+            continue;
         };
-        for which in [Apart::Calling, Apart::All] {
-            let Some(with) = apart(statement, which)? else {
-                continue;
-            };
-            match planner.with(&with, params) {
-                Ok(plan) => return Ok(plan),
-                Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => refused = error,
-                // It reads rows of what is around it.
-                Err(_) => {}
-            }
+        match plan_with(&planner, &with, params) {
+            Ok(plan) => return Ok(plan),
+            Err(error) if error.sqlstate == SqlState::FEATURE_NOT_SUPPORTED => refused = error,
+            // It reads rows of what is around it.
+            Err(_) => {}
         }
-        Err(refused)
     }
+    Err(refused)
+}
 
-    pub(crate) fn with(&self, with: &With, params: &mut ParamTypes) -> Result<Plan, SqlError> {
-        if self.ctes.is_some() {
-            return Err(unsupported_feature(
-                "WITH inside a data-modifying WITH query",
-            ));
+pub(crate) fn plan_with(
+    scx: &StatementContext<'_>,
+    with: &With,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    if scx.ctes.is_some() {
+        return Err(unsupported_feature(
+            "WITH inside a data-modifying WITH query",
+        ));
+    }
+    if with.clause.recursive && matches!(with.statement, Statement::Merge(_)) {
+        let message = "WITH RECURSIVE is not supported for MERGE statement";
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    }
+    check_names(&with.clause.cte_tables)?;
+    let ctes = StatementCtes::default();
+    let planner = StatementContext {
+        ctes: Some(&ctes),
+        ..*scx
+    };
+    let mut written: Vec<WrittenPlan> = vec![];
+    for (n, cte) in with.clause.cte_tables.iter().enumerate() {
+        let returned = returned_by(written.len())?;
+        if with.clause.recursive && scx.apart && mentions(&cte.query, &fold(&cte.alias.name)) {
+            written.push(recursion(&planner, cte, returned, &ctes, params)?);
+            continue;
         }
-        if with.clause.recursive && matches!(with.statement, Statement::Merge(_)) {
-            let message = "WITH RECURSIVE is not supported for MERGE statement";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-        }
-        check_names(&with.clause.cte_tables)?;
-        let ctes = StatementCtes::default();
-        let planner = StatementPlanner {
-            ctes: Some(&ctes),
-            ..*self
+        let is_later = |error: &SqlError| {
+            let mut later = with.clause.cte_tables[n + 1..].iter();
+            later.any(|cte| error.cause == Some(Cause::NoRelation(fold(&cte.alias.name))))
         };
-        let mut written: Vec<WrittenPlan> = vec![];
-        for (n, cte) in with.clause.cte_tables.iter().enumerate() {
-            let returned = returned_by(written.len())?;
-            if with.clause.recursive && self.apart && mentions(&cte.query, &fold(&cte.alias.name)) {
-                written.push(planner.recursion(cte, returned, &ctes, params)?);
-                continue;
+        let planned = match data_modifying(&planner, &cte.query, params) {
+            Err(error) if with.clause.recursive && is_later(&error) => {
+                let what = "a data-modifying WITH query that reads a later one";
+                Err(unsupported_feature(what).with_hint("Put the later query first."))
             }
-            let is_later = |error: &SqlError| {
-                let mut later = with.clause.cte_tables[n + 1..].iter();
-                later.any(|cte| error.cause == Some(Cause::NoRelation(fold(&cte.alias.name))))
-            };
-            let planned = match planner.data_modifying(&cte.query, params) {
-                Err(error) if with.clause.recursive && is_later(&error) => {
-                    let what = "a data-modifying WITH query that reads a later one";
-                    Err(unsupported_feature(what).with_hint("Put the later query first."))
-                }
-                planned => planned,
-            };
-            match planned.map_err(|error| of_taken(cte, error))? {
-                None => {
-                    let alone = match with.clause.recursive {
-                        true => Cow::Owned(recursive(&with.clause, n)?),
-                        false => Cow::Borrowed(cte),
-                    };
-                    planner.with_queries(params, |queries| queries.add_statement_cte(&alone))?;
-                }
-                Some(plan) => {
-                    let kind = match plan {
-                        Plan::Query(QueryPlan::Select(_)) => GivenRows::Locked,
-                        _ => GivenRows::Returned,
-                    };
-                    ctes.add_written(&cte.alias, returned, plan.desc().as_ref(), kind)?;
-                    written.push(WrittenPlan {
-                        name: fold(&cte.alias.name),
-                        returned,
-                        plan,
-                        recursion: None,
-                    });
-                }
-            }
-        }
-        let main = planner.plan(&with.statement, params)?;
-        for query in &mut written {
-            if let Some(recursion) = &mut query.recursion {
-                recursion.is_cut = takes_first(&main, query.returned);
-            }
-        }
-        if written.is_empty() {
-            return Ok(main);
-        }
-        if let Statement::Query(query) = &with.statement
-            && query.as_of.is_some()
-        {
-            let message = "AS OF is not allowed in a statement that changes rows";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-        }
-        // What the main query reads runs before it, the rest after it, as in PostgreSQL. That decides who changes a row that several want to change.
-        let mut read = given_to(&main);
-        for query in written.iter().rev() {
-            if read.contains(&query.returned) {
-                read.extend(given_to(&query.plan));
-            }
-        }
-        let is_read = |query: &WrittenPlan| read.contains(&query.returned);
-        let (before, mut after): (Vec<_>, Vec<_>) = written.into_iter().partition(is_read);
-        // A query that nobody reads does not run.
-        after.retain(|query| !matches!(query.plan, Plan::Query(QueryPlan::Select(_))));
-        Ok(Plan::Write(WritePlan::With(WithPlan {
-            before,
-            main: Box::new(main),
-            after,
-        })))
-    }
-
-    /// A query that runs before the others.
-    fn part(&self, query: Query, params: &mut ParamTypes) -> Result<Plan, SqlError> {
-        let query = QueryStatement {
-            query: Box::new(query),
-            as_of: None,
+            planned => planned,
         };
-        self.locking_select(&query, params)
-            .map(|select| Plan::Query(QueryPlan::Select(select)))
+        match planned.map_err(|error| of_taken(cte, error))? {
+            None => {
+                let alone = match with.clause.recursive {
+                    true => Cow::Owned(recursive(&with.clause, n)?),
+                    false => Cow::Borrowed(cte),
+                };
+                planner.with_queries(params, |queries| add_statement_cte(queries, &alone))?;
+            }
+            Some(plan) => {
+                let kind = match plan {
+                    Plan::Query(QueryPlan::Select(_)) => GivenRows::Locked,
+                    _ => GivenRows::Returned,
+                };
+                ctes.add_written(&cte.alias, returned, plan.desc().as_ref(), kind)?;
+                written.push(WrittenPlan {
+                    name: fold(&cte.alias.name),
+                    returned,
+                    plan,
+                    recursion: None,
+                });
+            }
+        }
     }
-
-    /// A WITH query that names itself, and calls functions of locks.
-    fn recursion(
-        &self,
-        cte: &Cte,
-        returned: GlobalId,
-        ctes: &StatementCtes,
-        params: &mut ParamTypes,
-    ) -> Result<WrittenPlan, SqlError> {
-        let name = fold(&cte.alias.name);
-        let (base, step, distinct) = recursive_terms(&name, &cte.query)?;
-        if distinct {
-            let what = "a recursive query with UNION that calls functions of locks";
-            return Err(unsupported_feature(what).with_hint("Use UNION ALL."));
+    let main = statement::plan(&planner, &with.statement, params)?;
+    for query in &mut written {
+        if let Some(recursion) = &mut query.recursion {
+            recursion.is_cut = takes_first(&main, query.returned);
         }
-        let plan = self.part(query_of(base)?, params)?;
-        let mut desc = plan.desc().unwrap_or_else(RelationDesc::empty);
-        desc.types.iter_mut().for_each(|ty| ty.nullable = true);
-        desc.origins.clear();
-        ctes.add_written(&cte.alias, returned, Some(&desc), GivenRows::Recursive)?;
-        let step = self.part(query_of(step)?, params)?;
-        let types = |plan: &Plan| {
-            let desc = plan.desc().unwrap_or_else(RelationDesc::empty);
-            let types = desc.types.into_iter();
-            types.map(|ty| ty.ty.without_typmod()).collect::<Vec<_>>()
-        };
-        if types(&plan) != types(&step) {
-            let what =
-                "a recursive query that calls functions of locks, with terms of different types,";
-            return Err(unsupported_feature(what).with_hint("Cast the columns to the same types."));
-        }
-        Ok(WrittenPlan {
-            name,
-            returned,
-            plan,
-            recursion: Some(RecursionPlan {
-                step,
-                is_cut: false,
-            }),
-        })
     }
+    if written.is_empty() {
+        return Ok(main);
+    }
+    if let Statement::Query(query) = &with.statement
+        && query.as_of.is_some()
+    {
+        let message = "AS OF is not allowed in a statement that changes rows";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+    }
+    // What the main query reads runs before it, the rest after it, as in PostgreSQL. That decides who changes a row that several want to change.
+    let mut read = given_to(&main);
+    for query in written.iter().rev() {
+        if read.contains(&query.returned) {
+            read.extend(given_to(&query.plan));
+        }
+    }
+    let is_read = |query: &WrittenPlan| read.contains(&query.returned);
+    let (before, mut after): (Vec<_>, Vec<_>) = written.into_iter().partition(is_read);
+    // A query that nobody reads does not run.
+    after.retain(|query| !matches!(query.plan, Plan::Query(QueryPlan::Select(_))));
+    Ok(Plan::Write(WritePlan::With(WithPlan {
+        before,
+        main: Box::new(main),
+        after,
+    })))
+}
 
-    /// The plan of a WITH query that changes or locks rows; `None` if it only reads.
-    fn data_modifying(
-        &self,
-        query: &Query,
-        params: &mut ParamTypes,
-    ) -> Result<Option<Plan>, SqlError> {
-        let changes_rows = matches!(
-            *query.body,
-            SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_)
-        );
-        if let Some(with) = query.with.as_ref().filter(|_| changes_rows) {
-            let refused = unsupported_feature("WITH inside a data-modifying WITH query");
-            return Err(refused.at(position(with.with_token.0.span)));
-        }
-        if !query.locks.is_empty() || self.apart && !changes_rows && is_apart(query) {
-            return self.part(query.clone(), params).map(Some);
-        }
-        match query.body.as_ref() {
-            SetExpr::Insert(SqlStatement::Insert(insert)) => self.insert(insert, params).map(Some),
-            SetExpr::Update(SqlStatement::Update(update)) => self.update(update, params).map(Some),
-            SetExpr::Delete(SqlStatement::Delete(delete)) => self.delete(delete, params).map(Some),
-            SetExpr::Merge(_) => Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "MERGE not supported in WITH query",
-            )),
-            _ => Ok(None),
-        }
+/// A query that runs before the others.
+fn part(
+    scx: &StatementContext<'_>,
+    query: Query,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    let query = QueryStatement {
+        query: Box::new(query),
+        as_of: None,
+    };
+    locking_select(scx, &query, params).map(|select| Plan::Query(QueryPlan::Select(select)))
+}
+
+/// A WITH query that names itself, and calls functions of locks.
+fn recursion(
+    scx: &StatementContext<'_>,
+    cte: &Cte,
+    returned: GlobalId,
+    ctes: &StatementCtes,
+    params: &mut ParamTypes,
+) -> Result<WrittenPlan, SqlError> {
+    let name = fold(&cte.alias.name);
+    let (base, step, distinct) = recursive_terms(&name, &cte.query)?;
+    if distinct {
+        let what = "a recursive query with UNION that calls functions of locks";
+        return Err(unsupported_feature(what).with_hint("Use UNION ALL."));
+    }
+    let plan = part(scx, query_of(base)?, params)?;
+    let mut desc = plan.desc().unwrap_or_else(RelationDesc::empty);
+    desc.types.iter_mut().for_each(|ty| ty.nullable = true);
+    desc.origins.clear();
+    ctes.add_written(&cte.alias, returned, Some(&desc), GivenRows::Recursive)?;
+    let step = part(scx, query_of(step)?, params)?;
+    let types = |plan: &Plan| {
+        let desc = plan.desc().unwrap_or_else(RelationDesc::empty);
+        let types = desc.types.into_iter();
+        types.map(|ty| ty.ty.without_typmod()).collect::<Vec<_>>()
+    };
+    if types(&plan) != types(&step) {
+        let what =
+            "a recursive query that calls functions of locks, with terms of different types,";
+        return Err(unsupported_feature(what).with_hint("Cast the columns to the same types."));
+    }
+    Ok(WrittenPlan {
+        name,
+        returned,
+        plan,
+        recursion: Some(RecursionPlan {
+            step,
+            is_cut: false,
+        }),
+    })
+}
+
+/// The plan of a WITH query that changes or locks rows; `None` if it only reads.
+fn data_modifying(
+    scx: &StatementContext<'_>,
+    query: &Query,
+    params: &mut ParamTypes,
+) -> Result<Option<Plan>, SqlError> {
+    let changes_rows = matches!(
+        *query.body,
+        SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_)
+    );
+    if let Some(with) = query.with.as_ref().filter(|_| changes_rows) {
+        let refused = unsupported_feature("WITH inside a data-modifying WITH query");
+        return Err(refused.at(position(with.with_token.0.span)));
+    }
+    if !query.locks.is_empty() || scx.apart && !changes_rows && is_apart(query) {
+        return part(scx, query.clone(), params).map(Some);
+    }
+    match query.body.as_ref() {
+        SetExpr::Insert(SqlStatement::Insert(insert)) => dml::insert(scx, insert, params).map(Some),
+        SetExpr::Update(SqlStatement::Update(update)) => dml::update(scx, update, params).map(Some),
+        SetExpr::Delete(SqlStatement::Delete(delete)) => dml::delete(scx, delete, params).map(Some),
+        SetExpr::Merge(_) => Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "MERGE not supported in WITH query",
+        )),
+        _ => Ok(None),
     }
 }
 

@@ -6,10 +6,11 @@
 use super::Target;
 use crate::func::is_aggregate;
 use crate::hir::{ColumnRef, HirScalar};
-use crate::query::QueryPlanner;
 use crate::query::function::table_function::is_table_function;
+use crate::query::{self, QueryContext};
 use crate::scope::{RelationName, Scope};
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::dml::{target_of, target_scope};
 use crate::statement::rights::Needs;
 use catalog::{Catalog, Item, ItemKind, View};
 use repr::{GlobalId, SqlError, SqlState};
@@ -130,92 +131,93 @@ fn shown_relation<'c>(catalog: &'c Catalog, item: &Item) -> Option<&'c Item> {
     }
 }
 
-impl<'a> StatementPlanner<'a> {
-    /// The table behind a view.
-    pub(super) fn shown_table(
-        &self,
-        item: &Arc<Item>,
-        view: &View,
-        verb: &str,
-    ) -> Result<Target<'a>, SqlError> {
-        let refused = |why: &str| {
-            let message = format!("cannot {verb} view \"{}\"", item.name);
-            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_detail(format!("{why} are not automatically updatable."))
-        };
-        let unsupported = |what: &str| {
-            let message = format!("cannot {verb} view \"{}\"", item.name);
-            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_detail(format!("Views {what} cannot be written."))
-                .with_hint("Change the table itself.")
-        };
-        let query = parse_query(&view.query_sql)?;
-        let (select, table) = plain(&query).map_err(refused)?;
-        let TableFactor::Table { name, alias, .. } = table else {
-            return Err(refused(
-                "Views that do not select from a single table or view",
-            ));
-        };
-        let name = Name::new(name)?;
-        let below = self.session.for_stored_text().resolve(&name)?;
-        let mut target = self.target_of(below, &name, verb)?;
-        let scope = self.target_scope(&target, alias.as_ref().map(|alias| fold(&alias.name)));
-        let planner = QueryPlanner::of_stored(self.session);
-        let mut shown = Shown {
-            name: item.name.clone(),
-            schema: match self.session.catalog.schemas.get(&item.schema) {
-                Some(schema) => schema.name.clone(),
-                None => String::new(),
-            },
-            columns: vec![],
-            conditions: vec![],
-            needs: Needs::default(),
-            views: vec![item.id],
-        };
-        if let Some(below) = target.shown.take() {
-            shown.views.extend(below.views);
-            shown.conditions.extend(below.conditions);
-            shown.needs = below.needs;
-        }
-        if let Some(selection) = &select.selection {
-            let condition = planner.condition(selection, &scope, "WHERE")?;
-            shown.conditions.extend(condition.into_conjuncts());
-            shown.needs.extend(&planner.take_needs().of_view(item));
-        }
-        if select.projection.len() != view.columns.len() {
-            return Err(unsupported("with a row in their select list"));
-        }
-        for (column, item) in view.columns.iter().zip(&select.projection) {
-            let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item
-            else {
-                return Err(unsupported("with a row in their select list"));
-            };
-            if let Expr::Function(function) = expr {
-                let name = function.name.to_string().to_lowercase();
-                match function.over {
-                    Some(_) => return Err(refused("Views that return window functions")),
-                    None if is_aggregate(&name) => {
-                        return Err(refused("Views that return aggregate functions"));
-                    }
-                    None if is_table_function(&name) => {
-                        return Err(refused("Views that return set-returning functions"));
-                    }
-                    None => {}
-                }
-            }
-            let HirScalar::Column(ColumnRef { level: 0, index }) =
-                planner.scalar(expr, &scope, "SELECT")?.expr
-            else {
-                return Err(unsupported("with computed columns"));
-            };
-            if shown.columns.iter().any(|(_, other)| *other == index) {
-                return Err(unsupported("that show a column twice"));
-            }
-            shown.columns.push((column.name.clone(), index));
-        }
-        target.shown = Some(shown);
-        Ok(target)
+/// The table behind a view.
+pub(super) fn shown_table<'a>(
+    session: &'a SessionView<'_>,
+    item: &Arc<Item>,
+    view: &View,
+    verb: &str,
+) -> Result<Target<'a>, SqlError> {
+    let refused = |why: &str| {
+        let message = format!("cannot {verb} view \"{}\"", item.name);
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_detail(format!("{why} are not automatically updatable."))
+    };
+    let unsupported = |what: &str| {
+        let message = format!("cannot {verb} view \"{}\"", item.name);
+        SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_detail(format!("Views {what} cannot be written."))
+            .with_hint("Change the table itself.")
+    };
+    let query = parse_query(&view.query_sql)?;
+    let (select, table) = plain(&query).map_err(refused)?;
+    let TableFactor::Table { name, alias, .. } = table else {
+        return Err(refused(
+            "Views that do not select from a single table or view",
+        ));
+    };
+    let name = Name::new(name)?;
+    let below = session.for_stored_text().resolve(&name)?;
+    let mut target = target_of(session, below, &name, verb)?;
+    let scope = target_scope(
+        session,
+        &target,
+        alias.as_ref().map(|alias| fold(&alias.name)),
+    );
+    let planner = QueryContext::of_stored(session);
+    let mut shown = Shown {
+        name: item.name.clone(),
+        schema: match session.catalog.schemas.get(&item.schema) {
+            Some(schema) => schema.name.clone(),
+            None => String::new(),
+        },
+        columns: vec![],
+        conditions: vec![],
+        needs: Needs::default(),
+        views: vec![item.id],
+    };
+    if let Some(below) = target.shown.take() {
+        shown.views.extend(below.views);
+        shown.conditions.extend(below.conditions);
+        shown.needs = below.needs;
     }
+    if let Some(selection) = &select.selection {
+        let condition = query::condition(&planner, selection, &scope, "WHERE")?;
+        shown.conditions.extend(condition.into_conjuncts());
+        shown.needs.extend(&planner.take_needs().of_view(item));
+    }
+    if select.projection.len() != view.columns.len() {
+        return Err(unsupported("with a row in their select list"));
+    }
+    for (column, item) in view.columns.iter().zip(&select.projection) {
+        let (SelectItem::UnnamedExpr(expr) | SelectItem::ExprWithAlias { expr, .. }) = item else {
+            return Err(unsupported("with a row in their select list"));
+        };
+        if let Expr::Function(function) = expr {
+            let name = function.name.to_string().to_lowercase();
+            match function.over {
+                Some(_) => return Err(refused("Views that return window functions")),
+                None if is_aggregate(&name) => {
+                    return Err(refused("Views that return aggregate functions"));
+                }
+                None if is_table_function(&name) => {
+                    return Err(refused("Views that return set-returning functions"));
+                }
+                None => {}
+            }
+        }
+        let HirScalar::Column(ColumnRef { level: 0, index }) =
+            query::scalar(&planner, expr, &scope, "SELECT")?.expr
+        else {
+            return Err(unsupported("with computed columns"));
+        };
+        if shown.columns.iter().any(|(_, other)| *other == index) {
+            return Err(unsupported("that show a column twice"));
+        }
+        shown.columns.push((column.name.clone(), index));
+    }
+    target.shown = Some(shown);
+    Ok(target)
 }
 
 /// The parts of a view's query if it shows the rows of one relation as they are; otherwise the reason, in PostgreSQL's words.

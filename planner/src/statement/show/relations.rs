@@ -1,8 +1,9 @@
 //! SHOW lists that are queries of system relations, because the catalog does not know what they show.
 
-use super::super::StatementPlanner;
+use super::super::StatementContext;
 use crate::params::ParamTypes;
 use crate::plans::{Plan, QueryPlan};
+use crate::statement::query;
 use repr::SqlError;
 use syntax::ast::sql::SetExpr;
 use syntax::ast::{QueryStatement, ShowFilter, ShowKind};
@@ -49,30 +50,30 @@ pub(super) fn listing_of(kind: ShowKind) -> Option<Listing> {
     }
 }
 
-impl StatementPlanner<'_> {
-    pub(super) fn query_list(
-        &self,
-        listing: &Listing,
-        filter: Option<&ShowFilter>,
-        params: &mut ParamTypes,
-    ) -> Result<Plan, SqlError> {
-        let Listing { query, like } = listing;
-        let rows = match filter {
-            Some(ShowFilter::Like(pattern)) => {
-                format!(
-                    "{query} WHERE {like} LIKE '{}'",
-                    pattern.replace('\'', "''")
-                )
-            }
-            Some(ShowFilter::Where(_)) | None => (*query).to_owned(),
-        };
-        let mut query = parse_query(&format!("SELECT * FROM ({rows}) AS list ORDER BY 1, 2"))?;
-        if let (Some(ShowFilter::Where(condition)), SetExpr::Select(select)) =
-            (filter, &mut *query.body)
-        {
-            select.selection = Some(condition.clone());
+pub(super) fn query_list(
+    scx: &StatementContext<'_>,
+    listing: &Listing,
+    filter: Option<&ShowFilter>,
+    params: &mut ParamTypes,
+) -> Result<Plan, SqlError> {
+    let Listing { query, like } = listing;
+    let rows = match filter {
+        Some(ShowFilter::Like(pattern)) => {
+            format!(
+                "{query} WHERE {like} LIKE '{}'",
+                pattern.replace('\'', "''")
+            )
         }
-        let query = QueryStatement { query, as_of: None };
-        Ok(Plan::Query(QueryPlan::Select(self.select(&query, params)?)))
+        Some(ShowFilter::Where(_)) | None => (*query).to_owned(),
+    };
+    let mut query = parse_query(&format!("SELECT * FROM ({rows}) AS list ORDER BY 1, 2"))?;
+    if let (Some(ShowFilter::Where(condition)), SetExpr::Select(select)) =
+        (filter, &mut *query.body)
+    {
+        select.selection = Some(condition.clone());
     }
+    let query = QueryStatement { query, as_of: None };
+    Ok(Plan::Query(QueryPlan::Select(query::select(
+        scx, &query, params,
+    )?)))
 }

@@ -1,5 +1,5 @@
 //! Roles, privileges and logins.
 
-mod grant;
-mod login;
-mod role;
+pub(super) mod grant;
+pub(super) mod login;
+pub(super) mod role;

@@ -1,7 +1,7 @@
 //! Secrets, connections, sources and sinks.
 
-mod external;
+pub(super) mod external;
 pub(super) mod ingest;
 mod messages;
-mod sink;
+pub(super) mod sink;
 mod webhook;

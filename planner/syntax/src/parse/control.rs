@@ -1,8 +1,8 @@
 //! Statements about the session and its transaction.
 
-mod cursor;
-mod lock;
-mod notify;
-mod set;
-mod show;
-mod transaction;
+pub(super) mod cursor;
+pub(super) mod lock;
+pub(super) mod notify;
+pub(super) mod set;
+pub(super) mod show;
+pub(super) mod transaction;

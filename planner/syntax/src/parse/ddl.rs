@@ -1,10 +1,10 @@
 //! Statements that create, change and drop objects.
 
-mod alter;
-mod comment;
-mod create;
-mod create_as;
+pub(super) mod alter;
+pub(super) mod comment;
+pub(super) mod create;
+pub(super) mod create_as;
 mod like;
-mod retain;
+pub(super) mod retain;
 pub mod sequence;
-mod types;
+pub(super) mod types;

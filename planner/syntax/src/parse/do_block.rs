@@ -7,7 +7,7 @@ mod loops;
 mod raise;
 mod scan;
 
-use super::{Front, Parse, Parsed, lex, parse_statements};
+use super::{Parse, Parsed, StatementParser, lex, parse_statements};
 use crate::ast::{Block, BlockStatement, Command, Destination, Handler, Statement, Target};
 use crate::error::unsupported_feature;
 use repr::{SqlError, SqlState};
@@ -16,29 +16,27 @@ use sqlparser::tokenizer::{Token, TokenWithSpan};
 const LANGUAGE: &str = "plpgsql";
 const BLOCK_DEPTH_MAX: usize = 16;
 
-impl Front<'_> {
-    pub(super) fn do_block(&mut self) -> Parse<Statement> {
-        self.expect("DO")?;
-        self.language()?;
-        let text = self.string()?;
-        self.language()?;
-        Ok(Statement::Do(Box::new(block(&text)?)))
-    }
+pub(super) fn do_block(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("DO")?;
+    language(parser)?;
+    let text = parser.string()?;
+    language(parser)?;
+    Ok(Statement::Do(Box::new(block(&text)?)))
+}
 
-    fn language(&mut self) -> Parse<()> {
-        if !self.accept(&["LANGUAGE"]) {
-            return Ok(());
-        }
-        let language = match self.word(0) {
-            Some(_) => super::fold(&self.ident()?),
-            None => self.string()?,
-        };
-        match language.as_str() {
-            LANGUAGE => Ok(()),
-            other => {
-                let message = format!("language \"{other}\" does not exist");
-                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
-            }
+fn language(parser: &mut StatementParser<'_>) -> Parse<()> {
+    if !parser.accept(&["LANGUAGE"]) {
+        return Ok(());
+    }
+    let language = match parser.word(0) {
+        Some(_) => super::fold(&parser.ident()?),
+        None => parser.string()?,
+    };
+    match language.as_str() {
+        LANGUAGE => Ok(()),
+        other => {
+            let message = format!("language \"{other}\" does not exist");
+            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
         }
     }
 }

@@ -1,6 +1,6 @@
 //! ALTER NODE, DROP NODE, CREATE JOIN TOKEN, ALTER SYSTEM ROTATE.
 
-use super::{Front, Parse};
+use super::{Parse, StatementParser};
 use crate::ast::{
     ChangeNode, CreateJoinToken, NodeChange, RenewKeys, Statement, ValidFor, position,
 };
@@ -12,67 +12,65 @@ pub fn node_number(text: &str) -> Option<u64> {
     digits.parse().ok()
 }
 
-impl Front<'_> {
-    pub(super) fn alter_node(&mut self) -> Parse<Statement> {
-        let node = self.node()?;
-        let change = if self.accept(&["DRAIN"]) {
-            NodeChange::Drain
-        } else if self.accept(&["UNDRAIN"]) {
-            NodeChange::Undrain
-        } else {
-            return Err(self.unexpected());
-        };
-        Ok(Statement::ChangeNode(ChangeNode { node, change }))
-    }
+pub(super) fn alter_node(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let node = node(parser)?;
+    let change = if parser.accept(&["DRAIN"]) {
+        NodeChange::Drain
+    } else if parser.accept(&["UNDRAIN"]) {
+        NodeChange::Undrain
+    } else {
+        return Err(parser.unexpected());
+    };
+    Ok(Statement::ChangeNode(ChangeNode { node, change }))
+}
 
-    pub(super) fn rotate(&mut self) -> Parse<Statement> {
-        if self.accept(&["SECRETS", "KEY"]) {
-            return Ok(Statement::RenewKeys(RenewKeys::Secrets));
-        }
-        if self.accept(&["SERVER", "AUTHORITY"]) {
-            return Ok(Statement::RenewKeys(RenewKeys::ServerAuthority));
-        }
-        if self.accept(&["MESH", "AUTHORITY"]) {
-            return Ok(Statement::RenewKeys(RenewKeys::Authority));
-        }
-        Err(self.unexpected())
+pub(super) fn rotate(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    if parser.accept(&["SECRETS", "KEY"]) {
+        return Ok(Statement::RenewKeys(RenewKeys::Secrets));
     }
+    if parser.accept(&["SERVER", "AUTHORITY"]) {
+        return Ok(Statement::RenewKeys(RenewKeys::ServerAuthority));
+    }
+    if parser.accept(&["MESH", "AUTHORITY"]) {
+        return Ok(Statement::RenewKeys(RenewKeys::Authority));
+    }
+    Err(parser.unexpected())
+}
 
-    pub(super) fn drop_node(&mut self) -> Parse<Statement> {
-        let if_exists = self.accept(&["IF", "EXISTS"]);
-        let node = self.node()?;
-        let change = NodeChange::Drop { if_exists };
-        Ok(Statement::ChangeNode(ChangeNode { node, change }))
-    }
+pub(super) fn drop_node(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let if_exists = parser.accept(&["IF", "EXISTS"]);
+    let node = node(parser)?;
+    let change = NodeChange::Drop { if_exists };
+    Ok(Statement::ChangeNode(ChangeNode { node, change }))
+}
 
-    fn node(&mut self) -> Parse<u64> {
-        let number = match &self.parser.peek_token_ref().token {
-            Token::Number(number, _) => node_number(number),
-            Token::Word(word) if word.quote_style.is_none() => node_number(&word.value),
-            _ => None,
-        };
-        let Some(number) = number else {
-            return Err(self.unexpected());
-        };
-        self.parser.advance_token();
-        Ok(number)
-    }
+fn node(parser: &mut StatementParser<'_>) -> Parse<u64> {
+    let number = match &parser.sqlparser.peek_token_ref().token {
+        Token::Number(number, _) => node_number(number),
+        Token::Word(word) if word.quote_style.is_none() => node_number(&word.value),
+        _ => None,
+    };
+    let Some(number) = number else {
+        return Err(parser.unexpected());
+    };
+    parser.sqlparser.advance_token();
+    Ok(number)
+}
 
-    pub(super) fn create_join_token(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("JOIN")?;
-        self.expect("TOKEN")?;
-        let valid_for = self.valid_for()?;
-        Ok(Statement::CreateJoinToken(CreateJoinToken { valid_for }))
-    }
+pub(super) fn create_join_token(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    parser.expect("JOIN")?;
+    parser.expect("TOKEN")?;
+    let valid_for = valid_for(parser)?;
+    Ok(Statement::CreateJoinToken(CreateJoinToken { valid_for }))
+}
 
-    pub(super) fn valid_for(&mut self) -> Parse<Option<ValidFor>> {
-        if !self.accept(&["VALID"]) {
-            return Ok(None);
-        }
-        self.expect("FOR")?;
-        self.accept(&["INTERVAL"]);
-        let at = position(self.parser.peek_token_ref().span);
-        Ok(Some((self.string()?, at)))
+pub(super) fn valid_for(parser: &mut StatementParser<'_>) -> Parse<Option<ValidFor>> {
+    if !parser.accept(&["VALID"]) {
+        return Ok(None);
     }
+    parser.expect("FOR")?;
+    parser.accept(&["INTERVAL"]);
+    let at = position(parser.sqlparser.peek_token_ref().span);
+    Ok(Some((parser.string()?, at)))
 }

@@ -1,6 +1,6 @@
 //! Lists of options: `(FORMAT csv, HEADER)`, `(REPLICATION FACTOR = 2)`.
 
-use super::{Front, Parse};
+use super::{Parse, StatementParser};
 use crate::ast::{OptionValue, WithOption};
 use sqlparser::tokenizer::Token;
 
@@ -38,75 +38,73 @@ const PHRASES: &[&[&str]] = &[
     &["MAX", "FILE", "SIZE"],
 ];
 
-impl Front<'_> {
-    /// `(option, ...)`.
-    pub(super) fn parenthesized_options(&mut self) -> Parse<Vec<WithOption>> {
-        self.expect_token(&Token::LParen)?;
-        if self.accept_token(&Token::RParen) {
-            return Ok(vec![]);
-        }
-        let options = self.options()?;
-        self.expect_token(&Token::RParen)?;
-        Ok(options)
+/// `(option, ...)`.
+pub(super) fn parenthesized_options(parser: &mut StatementParser<'_>) -> Parse<Vec<WithOption>> {
+    parser.expect_token(&Token::LParen)?;
+    if parser.accept_token(&Token::RParen) {
+        return Ok(vec![]);
     }
+    let options = options(parser)?;
+    parser.expect_token(&Token::RParen)?;
+    Ok(options)
+}
 
-    pub(super) fn options(&mut self) -> Parse<Vec<WithOption>> {
-        let mut options = vec![self.option()?];
-        while self.accept_token(&Token::Comma) {
-            options.push(self.option()?);
-        }
-        Ok(options)
+pub(super) fn options(parser: &mut StatementParser<'_>) -> Parse<Vec<WithOption>> {
+    let mut options = vec![option(parser)?];
+    while parser.accept_token(&Token::Comma) {
+        options.push(option(parser)?);
     }
+    Ok(options)
+}
 
-    fn option(&mut self) -> Parse<WithOption> {
-        let phrase = PHRASES.iter().find(|words| self.accept(words));
-        let name = match phrase {
-            Some(words) => words.join(" ").to_lowercase(),
-            None => super::fold(&self.ident()?).to_lowercase(),
-        };
-        let equals = self.accept_token(&Token::Eq);
-        let ends = matches!(
-            self.parser.peek_token_ref().token,
-            Token::Comma | Token::RParen | Token::EOF
-        );
-        let value = match ends && !equals {
-            true => None,
-            false if name == "aws connection" => Some(OptionValue::Name(self.object_name()?)),
-            false => Some(self.option_value()?),
-        };
-        Ok(WithOption { name, value })
-    }
+fn option(parser: &mut StatementParser<'_>) -> Parse<WithOption> {
+    let phrase = PHRASES.iter().find(|words| parser.accept(words));
+    let name = match phrase {
+        Some(words) => words.join(" ").to_lowercase(),
+        None => super::fold(&parser.ident()?).to_lowercase(),
+    };
+    let equals = parser.accept_token(&Token::Eq);
+    let ends = matches!(
+        parser.sqlparser.peek_token_ref().token,
+        Token::Comma | Token::RParen | Token::EOF
+    );
+    let value = match ends && !equals {
+        true => None,
+        false if name == "aws connection" => Some(OptionValue::Name(parser.object_name()?)),
+        false => Some(option_value(parser)?),
+    };
+    Ok(WithOption { name, value })
+}
 
-    pub(super) fn option_value(&mut self) -> Parse<OptionValue> {
-        if self.accept(&["INTERVAL"]) {
-            return Ok(OptionValue::Interval(self.string()?));
-        }
-        let is_word = |token: &Token| matches!(token, Token::Word(_));
-        if self.peek_words(&["SECRET"]) && is_word(&self.parser.peek_nth_token_ref(1).token) {
-            self.parser.advance_token();
-            return Ok(OptionValue::Secret(self.object_name()?));
-        }
-        if self.accept_token(&Token::LParen) {
-            let mut values = vec![self.option_value()?];
-            while self.accept_token(&Token::Comma) {
-                values.push(self.option_value()?);
-            }
-            self.expect_token(&Token::RParen)?;
-            return Ok(OptionValue::List(values));
-        }
-        let negative = self.accept_token(&Token::Minus);
-        let value = match &self.parser.peek_token_ref().token {
-            Token::Number(n, _) if negative => OptionValue::Number(format!("-{n}")),
-            Token::Number(n, _) => OptionValue::Number(n.clone()),
-            Token::Mul => OptionValue::Word("*".to_owned()),
-            Token::Word(w) => OptionValue::Word(super::fold(
-                &w.to_ident(sqlparser::tokenizer::Span::empty()),
-            )),
-            _ => return Ok(OptionValue::String(self.string()?)),
-        };
-        self.parser.advance_token();
-        Ok(value)
+pub(super) fn option_value(parser: &mut StatementParser<'_>) -> Parse<OptionValue> {
+    if parser.accept(&["INTERVAL"]) {
+        return Ok(OptionValue::Interval(parser.string()?));
     }
+    let is_word = |token: &Token| matches!(token, Token::Word(_));
+    if parser.peek_words(&["SECRET"]) && is_word(&parser.sqlparser.peek_nth_token_ref(1).token) {
+        parser.sqlparser.advance_token();
+        return Ok(OptionValue::Secret(parser.object_name()?));
+    }
+    if parser.accept_token(&Token::LParen) {
+        let mut values = vec![option_value(parser)?];
+        while parser.accept_token(&Token::Comma) {
+            values.push(option_value(parser)?);
+        }
+        parser.expect_token(&Token::RParen)?;
+        return Ok(OptionValue::List(values));
+    }
+    let negative = parser.accept_token(&Token::Minus);
+    let value = match &parser.sqlparser.peek_token_ref().token {
+        Token::Number(n, _) if negative => OptionValue::Number(format!("-{n}")),
+        Token::Number(n, _) => OptionValue::Number(n.clone()),
+        Token::Mul => OptionValue::Word("*".to_owned()),
+        Token::Word(w) => OptionValue::Word(super::fold(
+            &w.to_ident(sqlparser::tokenizer::Span::empty()),
+        )),
+        _ => return Ok(OptionValue::String(parser.string()?)),
+    };
+    parser.sqlparser.advance_token();
+    Ok(value)
 }
 
 impl OptionValue {

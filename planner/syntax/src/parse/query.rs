@@ -1,78 +1,78 @@
 //! SELECT with AS OF, and SUBSCRIBE.
 
-mod copy;
-mod explain;
-mod merge;
+pub(super) mod copy;
+pub(super) mod explain;
+pub(super) mod merge;
 pub(super) mod with;
 
-use super::{Front, Parse, is_keyword, new_parser};
+use super::{Parse, StatementParser, is_keyword, new_parser};
 use crate::ast::{AsOf, QueryStatement, Statement, Subscribe, SubscribeRelation};
+use crate::parse::ddl::create_as::select_into;
+use crate::parse::option::parenthesized_options;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-impl Front<'_> {
-    pub(super) fn query_statement(&mut self) -> Parse<Statement> {
-        let query = self.query()?;
-        self.select_into(query)
-    }
+pub(super) fn query_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let query = query(parser)?;
+    select_into(query)
+}
 
-    /// A query and its AS OF. The library would take `AS` for an alias, so the tokens are cut there first.
-    pub(super) fn query(&mut self) -> Parse<QueryStatement> {
-        let start = self.parser.index();
-        let Some(cut) = find_as_of(&self.tokens, start) else {
-            let query = self.sql(|p| p.parse_query())?;
-            return Ok(QueryStatement { query, as_of: None });
-        };
-        let mut head = new_parser(&self.tokens[start..cut]);
-        let query = head.parse_query().map_err(|e| self.translate(e))?;
-        if head.peek_token_ref().token != Token::EOF {
-            return Err(self.source.syntax_error(head.peek_token_ref()));
-        }
-        self.restart_at(cut);
-        let as_of = self.as_of()?;
-        Ok(QueryStatement { query, as_of })
+/// A query and its AS OF. The library would take `AS` for an alias, so the tokens are cut there first.
+pub(super) fn query(parser: &mut StatementParser<'_>) -> Parse<QueryStatement> {
+    let start = parser.sqlparser.index();
+    let Some(cut) = find_as_of(&parser.tokens, start) else {
+        let query = parser.sql(|p| p.parse_query())?;
+        return Ok(QueryStatement { query, as_of: None });
+    };
+    let mut head = new_parser(&parser.tokens[start..cut]);
+    let query = head.parse_query().map_err(|e| parser.translate(e))?;
+    if head.peek_token_ref().token != Token::EOF {
+        return Err(parser.source.syntax_error(head.peek_token_ref()));
     }
+    parser.restart_at(cut);
+    let as_of = as_of_clause(parser)?;
+    Ok(QueryStatement { query, as_of })
+}
 
-    /// `AS OF [AT LEAST] expression`, if it comes next.
-    pub(super) fn as_of(&mut self) -> Parse<Option<AsOf>> {
-        if !self.accept(&["AS", "OF"]) {
-            return Ok(None);
-        }
-        let at_least = self.accept(&["AT", "LEAST"]);
-        let expr = self.expr()?;
-        Ok(Some(AsOf { at_least, expr }))
+/// `AS OF [AT LEAST] expression`, if it comes next.
+pub(super) fn as_of_clause(parser: &mut StatementParser<'_>) -> Parse<Option<AsOf>> {
+    if !parser.accept(&["AS", "OF"]) {
+        return Ok(None);
     }
+    let at_least = parser.accept(&["AT", "LEAST"]);
+    let expr = parser.expr()?;
+    Ok(Some(AsOf { at_least, expr }))
+}
 
-    pub(super) fn subscribe(&mut self) -> Parse<Subscribe> {
-        self.expect("SUBSCRIBE")?;
-        self.accept(&["TO"]);
-        let relation = if self.accept_token(&Token::LParen) {
-            let query = self.sql(|p| p.parse_query())?;
-            self.expect_token(&Token::RParen)?;
-            SubscribeRelation::Query(query)
-        } else if self.peek_words(&["SELECT"]) || self.peek_words(&["VALUES"]) {
-            return Err(self
-                .unexpected()
-                .with_hint("Put the query in parentheses: SUBSCRIBE (SELECT ...)."));
-        } else {
-            SubscribeRelation::Name(self.object_name()?)
-        };
-        let mut options = vec![];
-        if self.accept(&["WITH"]) {
-            options = self.parenthesized_options()?;
-        }
-        let as_of = self.as_of()?;
-        let up_to = match self.accept(&["UP", "TO"]) {
-            true => Some(self.expr()?),
-            false => None,
-        };
-        Ok(Subscribe {
-            relation,
-            options,
-            as_of,
-            up_to,
-        })
+pub(super) fn subscribe(parser: &mut StatementParser<'_>) -> Parse<Subscribe> {
+    parser.expect("SUBSCRIBE")?;
+    parser.accept(&["TO"]);
+    let relation = if parser.accept_token(&Token::LParen) {
+        let query = parser.sql(|p| p.parse_query())?;
+        parser.expect_token(&Token::RParen)?;
+        SubscribeRelation::Query(query)
+    } else if parser.peek_words(&["SELECT"]) || parser.peek_words(&["VALUES"]) {
+        return Err(parser
+            .unexpected()
+            .with_hint("Put the query in parentheses: SUBSCRIBE (SELECT ...)."));
+    } else {
+        SubscribeRelation::Name(parser.object_name()?)
+    };
+    let mut options = vec![];
+    if parser.accept(&["WITH"]) {
+        options = parenthesized_options(parser)?;
     }
+    let as_of = as_of_clause(parser)?;
+    let up_to = match parser.accept(&["UP", "TO"]) {
+        true => Some(parser.expr()?),
+        false => None,
+    };
+    Ok(Subscribe {
+        relation,
+        options,
+        as_of,
+        up_to,
+    })
 }
 
 /// The index of an `AS` that begins an AS OF at this level of parentheses.

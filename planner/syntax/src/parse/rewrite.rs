@@ -1,7 +1,7 @@
 //! Syntax of PostgreSQL that sqlparser does not read, rewritten into tokens that it does.
 
 pub mod conflict;
-mod constraint;
+pub(super) mod constraint;
 pub mod fetch_first;
 pub mod grouping;
 pub mod hoist;

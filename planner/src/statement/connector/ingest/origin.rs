@@ -1,8 +1,9 @@
 //! What comes after FROM in CREATE SOURCE: planned, and as text again.
 
 use super::webhook::webhook_sql;
-use crate::statement::StatementPlanner;
-use crate::statement::connector::external::{external_sql, literal};
+use crate::session::SessionView;
+use crate::statement::connector::external::{connection_to, external_sql, literal};
+use crate::statement::ddl::create::interval_us;
 use catalog::external::System;
 use catalog::source::{Generator, GeneratorKind, KafkaSource, PostgresSource};
 use catalog::topic::Start;
@@ -15,80 +16,85 @@ use syntax::error::unsupported_feature;
 /// Kafka's limit.
 const TOPIC_BYTES_MAX: usize = 249;
 
-impl StatementPlanner<'_> {
-    /// The origin, and the connection that it uses.
-    pub(super) fn origin(&self, from: &SourceFrom) -> Result<(Origin, Option<GlobalId>), SqlError> {
-        Ok(match from {
-            SourceFrom::Postgres {
-                connection,
-                publication,
-            } => {
-                let connection = self.connection_to(System::Postgres, connection)?.id;
-                let publication = publication.clone();
-                (
-                    Origin::Postgres(PostgresSource {
-                        connection,
-                        publication,
-                    }),
-                    Some(connection),
-                )
-            }
-            SourceFrom::MySql(connection) => {
-                let connection = self.connection_to(System::MySql, connection)?.id;
-                (Origin::MySql { connection }, Some(connection))
-            }
-            SourceFrom::Kafka {
-                connection,
-                options,
-                ..
-            } => {
-                let connection = self.connection_to(System::Kafka, connection)?.id;
-                (Origin::Kafka(kafka(connection, options)?), Some(connection))
-            }
-            SourceFrom::Generator { name, options } => {
-                (Origin::Generator(self.generator(name, options)?), None)
-            }
-        })
-    }
+/// The origin, and the connection that it uses.
+pub(super) fn origin(
+    session: &SessionView<'_>,
+    from: &SourceFrom,
+) -> Result<(Origin, Option<GlobalId>), SqlError> {
+    Ok(match from {
+        SourceFrom::Postgres {
+            connection,
+            publication,
+        } => {
+            let connection = connection_to(session, System::Postgres, connection)?.id;
+            let publication = publication.clone();
+            (
+                Origin::Postgres(PostgresSource {
+                    connection,
+                    publication,
+                }),
+                Some(connection),
+            )
+        }
+        SourceFrom::MySql(connection) => {
+            let connection = connection_to(session, System::MySql, connection)?.id;
+            (Origin::MySql { connection }, Some(connection))
+        }
+        SourceFrom::Kafka {
+            connection,
+            options,
+            ..
+        } => {
+            let connection = connection_to(session, System::Kafka, connection)?.id;
+            (Origin::Kafka(kafka(connection, options)?), Some(connection))
+        }
+        SourceFrom::Generator { name, options } => {
+            (Origin::Generator(generator(session, name, options)?), None)
+        }
+    })
+}
 
-    fn generator(&self, name: &str, options: &[WithOption]) -> Result<Generator, SqlError> {
-        let kind = match name {
-            "auction" => GeneratorKind::Auction,
-            "nexmark" => GeneratorKind::Nexmark,
-            "tpch" => GeneratorKind::Tpch { scale_factor: 0.01 },
-            _ => {
-                return Err(
-                    unsupported_feature(format!("LOAD GENERATOR {}", name.to_uppercase()))
-                        .with_hint("The load generators are COUNTER, AUCTION, TPCH and NEXMARK."),
-                );
+fn generator(
+    session: &SessionView<'_>,
+    name: &str,
+    options: &[WithOption],
+) -> Result<Generator, SqlError> {
+    let kind = match name {
+        "auction" => GeneratorKind::Auction,
+        "nexmark" => GeneratorKind::Nexmark,
+        "tpch" => GeneratorKind::Tpch { scale_factor: 0.01 },
+        _ => {
+            return Err(
+                unsupported_feature(format!("LOAD GENERATOR {}", name.to_uppercase()))
+                    .with_hint("The load generators are COUNTER, AUCTION, TPCH and NEXMARK."),
+            );
+        }
+    };
+    let mut generator = Generator {
+        kind,
+        tick_interval_us: None,
+        up_to: None,
+    };
+    for option in options {
+        match (option.name.as_str(), &mut generator.kind) {
+            ("tick interval", _) => {
+                generator.tick_interval_us = Some(interval_us(session, option)?)
             }
-        };
-        let mut generator = Generator {
-            kind,
-            tick_interval_us: None,
-            up_to: None,
-        };
-        for option in options {
-            match (option.name.as_str(), &mut generator.kind) {
-                ("tick interval", _) => {
-                    generator.tick_interval_us = Some(self.interval_us(option)?)
-                }
-                ("up to", _) => generator.up_to = Some(number(option, |_| true, "a whole number")?),
-                ("scale factor", GeneratorKind::Tpch { scale_factor }) => {
-                    let fits = |factor: &f64| factor.is_finite() && *factor > 0.0;
-                    *scale_factor = number(option, fits, "a number above 0")?;
-                }
-                _ => {
-                    return Err(unknown_option(
-                        &name.to_uppercase(),
-                        option,
-                        "TICK INTERVAL, UP TO, and for TPCH SCALE FACTOR",
-                    ));
-                }
+            ("up to", _) => generator.up_to = Some(number(option, |_| true, "a whole number")?),
+            ("scale factor", GeneratorKind::Tpch { scale_factor }) => {
+                let fits = |factor: &f64| factor.is_finite() && *factor > 0.0;
+                *scale_factor = number(option, fits, "a number above 0")?;
+            }
+            _ => {
+                return Err(unknown_option(
+                    &name.to_uppercase(),
+                    option,
+                    "TICK INTERVAL, UP TO, and for TPCH SCALE FACTOR",
+                ));
             }
         }
-        Ok(generator)
     }
+    Ok(generator)
 }
 
 fn kafka(connection: GlobalId, options: &[WithOption]) -> Result<KafkaSource, SqlError> {

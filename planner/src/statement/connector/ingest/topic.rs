@@ -1,7 +1,8 @@
 //! Tables for the messages of a Kafka topic.
 
 use super::WantedTables;
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::connector::external::connection_to;
 use crate::statement::ddl::temporary::check_lasting;
 use catalog::external::System;
 use catalog::topic::{Envelope, Included};
@@ -29,49 +30,45 @@ impl WantedTopic {
     }
 }
 
-impl StatementPlanner<'_> {
-    pub(super) fn wanted_topic(
-        &self,
-        into: (SchemaId, String),
-        clauses: &MessageClauses,
-    ) -> Result<WantedTables, SqlError> {
-        let MessageClauses {
-            key,
-            value,
-            included,
-            envelope,
-            errors_into,
-        } = clauses;
-        let placed = |name: &ObjectName| {
-            let name = Name::new(name)?;
-            let schema = self.session.schema_for(&name)?;
-            check_lasting(schema).map(|()| (schema.id, name.name))
-        };
-        Ok(WantedTables::Topic(Box::new(WantedTopic {
-            into,
-            key: key.as_ref().map(|key| self.format(key)).transpose()?,
-            value: self.format(value)?,
-            included: included.clone(),
-            envelope: *envelope,
-            errors_into: errors_into.as_ref().map(placed).transpose()?,
-        })))
-    }
+pub(super) fn wanted_topic(
+    session: &SessionView<'_>,
+    into: (SchemaId, String),
+    clauses: &MessageClauses,
+) -> Result<WantedTables, SqlError> {
+    let MessageClauses {
+        key,
+        value,
+        included,
+        envelope,
+        errors_into,
+    } = clauses;
+    let placed = |name: &ObjectName| {
+        let name = Name::new(name)?;
+        let schema = session.schema_for(&name)?;
+        check_lasting(schema).map(|()| (schema.id, name.name))
+    };
+    Ok(WantedTables::Topic(Box::new(WantedTopic {
+        into,
+        key: key.as_ref().map(|key| format(session, key)).transpose()?,
+        value: format(session, value)?,
+        included: included.clone(),
+        envelope: *envelope,
+        errors_into: errors_into.as_ref().map(placed).transpose()?,
+    })))
+}
 
-    fn format(
-        &self,
-        format: &FormatClause<ObjectName>,
-    ) -> Result<FormatClause<GlobalId>, SqlError> {
-        let registry = |name| {
-            self.connection_to(System::SchemaRegistry, name)
-                .map(|found| found.id)
-        };
-        Ok(match format {
-            FormatClause::Complete(format) => FormatClause::Complete(format.clone()),
-            FormatClause::AvroSchema(schema) => FormatClause::AvroSchema(schema.clone()),
-            FormatClause::AvroRegistry(name) => FormatClause::AvroRegistry(registry(name)?),
-            FormatClause::ProtobufRegistry(name, message) => {
-                FormatClause::ProtobufRegistry(registry(name)?, message.clone())
-            }
-        })
-    }
+fn format(
+    session: &SessionView<'_>,
+    format: &FormatClause<ObjectName>,
+) -> Result<FormatClause<GlobalId>, SqlError> {
+    let registry =
+        |name| connection_to(session, System::SchemaRegistry, name).map(|found| found.id);
+    Ok(match format {
+        FormatClause::Complete(format) => FormatClause::Complete(format.clone()),
+        FormatClause::AvroSchema(schema) => FormatClause::AvroSchema(schema.clone()),
+        FormatClause::AvroRegistry(name) => FormatClause::AvroRegistry(registry(name)?),
+        FormatClause::ProtobufRegistry(name, message) => {
+            FormatClause::ProtobufRegistry(registry(name)?, message.clone())
+        }
+    })
 }

@@ -3,9 +3,10 @@
 use super::Connector;
 use crate::lower::lower_scalar;
 use crate::plans::{CreateItemPlan, DdlPlan, Plan};
-use crate::query::desc_scope;
-use crate::statement::StatementPlanner;
-use crate::statement::connector::external::{external_sql, literal};
+use crate::query::{self, desc_scope};
+use crate::session::SessionView;
+use crate::statement::connector::external::{external_named, external_sql, literal};
+use crate::statement::connector::ingest::connector_item;
 use crate::statement::ddl::temporary::TemporaryPlan;
 use crate::statement::definition::stored::stored_session;
 use crate::types::cast::CastContext;
@@ -19,83 +20,84 @@ use syntax::ast::{CheckValue, CheckVariable, ObjectKind, WebhookClauses};
 use syntax::name::{Name, quote};
 use syntax::parse::stored::has_subquery;
 
-impl StatementPlanner<'_> {
-    pub(super) fn webhook(
-        &self,
-        new: Connector,
-        clauses: &WebhookClauses,
-    ) -> Result<Plan, SqlError> {
-        check_header_names(clauses)?;
-        let check = clauses.check.as_ref();
-        let check = check
-            .map(|(variables, sql)| self.webhook_check(variables, sql))
-            .transpose()?;
-        let variables = check.iter().flat_map(|check| &check.variables);
-        let secrets = variables.filter_map(|variable| match variable.value {
-            VariableValue::Secret(id) => Some(id),
-            VariableValue::Body | VariableValue::Headers => None,
-        });
-        let secrets = secrets.collect();
-        let open = "the webhook has no CHECK: everybody who can reach the HTTP port can add rows";
-        let notices = check.is_none().then(|| Notice::plain(open.to_owned()));
-        let webhook = Webhook {
-            body: clauses.body,
-            headers: clauses.headers.clone(),
-            header_columns: clauses
-                .header_columns
-                .iter()
-                .map(|(header, ..)| header.clone())
-                .collect(),
-            deduplicate_by: clauses.deduplicate_by.clone(),
-            check,
-        };
-        let source = Source {
-            shard: ShardId(new.id.0),
-            columns: columns(clauses)?,
-            cluster: new.cluster,
-            origin: Origin::Webhook(Box::new(webhook)),
-        };
-        Ok(Plan::Ddl(DdlPlan::CreateSource(CreateItemPlan {
-            item: self.connector_item(new, ItemKind::Source(source), secrets)?,
-            rules: vec![],
-            replaces: None,
-            notices: notices.into_iter().collect(),
-            with: vec![],
-            temporary: TemporaryPlan::default(),
-        })))
-    }
+pub(super) fn webhook(
+    session: &SessionView<'_>,
+    new: Connector,
+    clauses: &WebhookClauses,
+) -> Result<Plan, SqlError> {
+    check_header_names(clauses)?;
+    let check = clauses.check.as_ref();
+    let check = check
+        .map(|(variables, sql)| webhook_check(session, variables, sql))
+        .transpose()?;
+    let variables = check.iter().flat_map(|check| &check.variables);
+    let secrets = variables.filter_map(|variable| match variable.value {
+        VariableValue::Secret(id) => Some(id),
+        VariableValue::Body | VariableValue::Headers => None,
+    });
+    let secrets = secrets.collect();
+    let open = "the webhook has no CHECK: everybody who can reach the HTTP port can add rows";
+    let notices = check.is_none().then(|| Notice::plain(open.to_owned()));
+    let webhook = Webhook {
+        body: clauses.body,
+        headers: clauses.headers.clone(),
+        header_columns: clauses
+            .header_columns
+            .iter()
+            .map(|(header, ..)| header.clone())
+            .collect(),
+        deduplicate_by: clauses.deduplicate_by.clone(),
+        check,
+    };
+    let source = Source {
+        shard: ShardId(new.id.0),
+        columns: columns(clauses)?,
+        cluster: new.cluster,
+        origin: Origin::Webhook(Box::new(webhook)),
+    };
+    Ok(Plan::Ddl(DdlPlan::CreateSource(CreateItemPlan {
+        item: connector_item(session, new, ItemKind::Source(source), secrets)?,
+        rules: vec![],
+        replaces: None,
+        notices: notices.into_iter().collect(),
+        with: vec![],
+        temporary: TemporaryPlan::default(),
+    })))
+}
 
-    fn webhook_check(&self, variables: &[CheckVariable], sql: &str) -> Result<Check, SqlError> {
-        check_distinct(variables.iter().map(|variable| variable.name.as_str()))?;
-        let variable = |CheckVariable {
-                            name,
-                            value,
-                            is_bytes,
-                        }: &CheckVariable| {
-            let value = match value {
-                CheckValue::Body => VariableValue::Body,
-                CheckValue::Headers => VariableValue::Headers,
-                CheckValue::Secret(secret) => VariableValue::Secret(
-                    self.external_named(ObjectKind::Secret, &Name::new(secret)?)?
-                        .id,
-                ),
-            };
-            Ok(Variable {
-                name: name.clone(),
-                value,
-                is_bytes: *is_bytes,
-            })
+fn webhook_check(
+    session: &SessionView<'_>,
+    variables: &[CheckVariable],
+    sql: &str,
+) -> Result<Check, SqlError> {
+    check_distinct(variables.iter().map(|variable| variable.name.as_str()))?;
+    let variable = |CheckVariable {
+                        name,
+                        value,
+                        is_bytes,
+                    }: &CheckVariable| {
+        let value = match value {
+            CheckValue::Body => VariableValue::Body,
+            CheckValue::Headers => VariableValue::Headers,
+            CheckValue::Secret(secret) => VariableValue::Secret(
+                external_named(session, ObjectKind::Secret, &Name::new(secret)?)?.id,
+            ),
         };
-        let check = Check {
-            variables: variables
-                .iter()
-                .map(variable)
-                .collect::<Result<_, SqlError>>()?,
-            sql: sql.to_owned(),
-        };
-        plan_webhook_check(self.session.catalog, &check)?;
-        Ok(check)
-    }
+        Ok(Variable {
+            name: name.clone(),
+            value,
+            is_bytes: *is_bytes,
+        })
+    };
+    let check = Check {
+        variables: variables
+            .iter()
+            .map(variable)
+            .collect::<Result<_, SqlError>>()?,
+        sql: sql.to_owned(),
+    };
+    plan_webhook_check(session.catalog, &check)?;
+    Ok(check)
 }
 
 /// No request could have a header with another name.
@@ -181,8 +183,9 @@ pub fn plan_webhook_check(catalog: &Catalog, check: &Check) -> Result<ScalarExpr
     let expr = syntax::parse::parse_expr(&check.sql)?;
     // Without a database it can name nothing that could be dropped.
     let mut condition = stored_session(catalog, "", |session| {
-        let planner = crate::query::QueryPlanner::of_stored(session);
-        let typed = planner.scalar(
+        let planner = crate::query::QueryContext::of_stored(session);
+        let typed = query::scalar(
+            &planner,
             &expr,
             &desc_scope(&desc, None, "request"),
             "check constraints",

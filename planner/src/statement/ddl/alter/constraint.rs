@@ -1,12 +1,15 @@
 //! ADD, VALIDATE and DROP CONSTRAINT.
 
 use super::Draft;
-use crate::statement::ddl::rules::RuleDrafts;
+use crate::session::SessionView;
+use crate::statement::ddl::alter::default::forbid_null;
 use crate::statement::ddl::rules::foreign_key::deferral;
 use crate::statement::ddl::rules::key::remove_key;
+use crate::statement::ddl::rules::{RuleDrafts, check_rules_known, dependents, more_rules};
 use crate::statement::ddl::table::{KeyDraft, table_constraint};
+use crate::statement::ddl::taken::taken_names;
+use crate::statement::plan_stored_query;
 use crate::statement::query::item_kind;
-use crate::statement::{StatementPlanner, plan_stored_query};
 use crate::types::equality::check_index;
 use catalog::item::keys_of;
 use catalog::rules::{Deferral, Rule};
@@ -17,319 +20,319 @@ use syntax::ast::sql::{ConstraintUsingIndex, Ident, TableConstraint};
 use syntax::ast::{ConstraintNotes, position};
 use syntax::parse::fold;
 
-impl StatementPlanner<'_> {
-    pub(super) fn add_constraint(
-        &self,
-        draft: &mut Draft,
-        constraint: &TableConstraint,
-        is_valid: bool,
-        notes: &ConstraintNotes,
-    ) -> Result<(), SqlError> {
-        match constraint {
-            TableConstraint::PrimaryKeyUsingIndex(using) => {
-                return self.use_index(draft, using, true);
-            }
-            TableConstraint::UniqueUsingIndex(using) => return self.use_index(draft, using, false),
-            _ => {}
+pub(super) fn add_constraint(
+    session: &SessionView<'_>,
+    draft: &mut Draft,
+    constraint: &TableConstraint,
+    is_valid: bool,
+    notes: &ConstraintNotes,
+) -> Result<(), SqlError> {
+    match constraint {
+        TableConstraint::PrimaryKeyUsingIndex(using) => {
+            return use_index(session, draft, using, true);
         }
-        let mut rules = RuleDrafts::default();
-        if rules.take_constraint(constraint) {
-            rules.take_notes(notes);
-            if !is_valid {
-                rules.set_not_valid();
-            }
-            return self.add_rules(draft, &rules);
-        }
-        let key = table_constraint(constraint, &draft.table.columns)?;
+        TableConstraint::UniqueUsingIndex(using) => return use_index(session, draft, using, false),
+        _ => {}
+    }
+    let mut rules = RuleDrafts::default();
+    if rules.take_constraint(constraint) {
+        rules.take_notes(notes);
         if !is_valid {
-            let what = match key.kind.is_primary() {
-                true => "PRIMARY KEY",
-                false => "UNIQUE",
-            };
-            let message = format!("{what} constraints cannot be marked NOT VALID");
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            rules.set_not_valid();
         }
-        self.add_key(draft, key)
+        return add_rules(session, draft, &rules);
     }
-
-    /// Adds CHECK constraints, foreign keys and generated columns.
-    pub(super) fn add_rules(
-        &self,
-        draft: &mut Draft,
-        rules: &RuleDrafts<'_>,
-    ) -> Result<(), SqlError> {
-        if rules.is_empty() {
-            return Ok(());
-        }
-        let mut catalog = draft.catalog(self.session.catalog);
-        Arc::make_mut(&mut catalog.rules).set(draft.item.id, draft.rules.clone());
-        let Some(item) = catalog.item(draft.item.id) else {
-            return Ok(());
+    let key = table_constraint(constraint, &draft.table.columns)?;
+    if !is_valid {
+        let what = match key.kind.is_primary() {
+            true => "PRIMARY KEY",
+            false => "UNIQUE",
         };
-        let rules = self.more_rules(&catalog, rules, item, draft.next_id)?;
-        for rule in rules {
-            if let Some((id, _)) = rule.constraint() {
-                draft.next_id = draft.next_id.max(id.0 + 1);
-            }
-            draft.check_later(&rule);
-            draft.rules.push(rule);
-        }
-        Ok(())
+        let message = format!("{what} constraints cannot be marked NOT VALID");
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
+    add_key(session, draft, key)
+}
 
-    pub(super) fn validate_constraint(
-        &self,
-        draft: &mut Draft,
-        name: &Ident,
-    ) -> Result<(), SqlError> {
-        let wanted = fold(name);
-        let table = &draft.item.name;
-        let has_name = |rule: &&mut Rule| rule.constraint().is_some_and(|(_, name)| name == wanted);
-        let Some(rule) = draft.rules.iter_mut().find(has_name) else {
-            let mut keys = draft.table.keys.iter();
-            let is_key = keys.any(|key| key.kind.is_constraint() && key.name == wanted);
-            let error = match is_key {
-                true => {
-                    let message = format!(
-                        "constraint \"{wanted}\" of relation \"{table}\" is not a foreign key or check constraint"
-                    );
-                    SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-                }
-                false => {
-                    let message =
-                        format!("constraint \"{wanted}\" of relation \"{table}\" does not exist");
-                    SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-                }
-            };
-            return Err(error.at(position(name.span)));
-        };
-        let is_valid = match rule {
-            Rule::Check(check) => &mut check.is_valid,
-            Rule::ForeignKey(key) => &mut key.is_valid,
-            Rule::Generated(_)
-            | Rule::IndexPredicate { .. }
-            | Rule::IndexOrder { .. }
-            | Rule::Declared(_)
-            | Rule::Domain { .. } => return Ok(()),
-        };
-        if !std::mem::replace(is_valid, true) {
-            let rule = rule.clone();
-            draft.check_later(&rule);
-        }
-        Ok(())
+/// Adds CHECK constraints, foreign keys and generated columns.
+pub(super) fn add_rules(
+    session: &SessionView<'_>,
+    draft: &mut Draft,
+    rules: &RuleDrafts<'_>,
+) -> Result<(), SqlError> {
+    if rules.is_empty() {
+        return Ok(());
     }
-
-    /// Adds a PRIMARY KEY or UNIQUE constraint.
-    pub(super) fn add_key(&self, draft: &mut Draft, key: KeyDraft) -> Result<(), SqlError> {
-        let is_primary = key.kind.is_primary();
-        if key.kind.is_deferrable() {
-            self.check_rules_known("DEFERRABLE")?;
+    let mut catalog = draft.catalog(session.catalog);
+    Arc::make_mut(&mut catalog.rules).set(draft.item.id, draft.rules.clone());
+    let Some(item) = catalog.item(draft.item.id) else {
+        return Ok(());
+    };
+    let rules = more_rules(session, &catalog, rules, item, draft.next_id)?;
+    for rule in rules {
+        if let Some((id, _)) = rule.constraint() {
+            draft.next_id = draft.next_id.max(id.0 + 1);
         }
+        draft.check_later(&rule);
+        draft.rules.push(rule);
+    }
+    Ok(())
+}
+
+pub(super) fn validate_constraint(draft: &mut Draft, name: &Ident) -> Result<(), SqlError> {
+    let wanted = fold(name);
+    let table = &draft.item.name;
+    let has_name = |rule: &&mut Rule| rule.constraint().is_some_and(|(_, name)| name == wanted);
+    let Some(rule) = draft.rules.iter_mut().find(has_name) else {
         let mut keys = draft.table.keys.iter();
-        if is_primary && keys.any(|k| k.kind.is_primary()) {
-            return Err(second_primary_key(draft));
-        }
-        for column in &key.columns {
-            check_index(&draft.table.columns[*column].ty)?;
-        }
-        let mut taken = self.taken_names(draft.item.schema);
-        // Those that the same statement has dropped.
-        let before = self.session.catalog.item(draft.item.id);
-        let before = before.map(|item| keys_of(item)).unwrap_or_default();
-        before.iter().for_each(|key| taken.release(&key.name));
-        taken.extend(draft.table.keys.iter().map(|k| k.name.clone()));
-        let name = match &key.name {
-            Some(name) if taken.contains(name) => {
-                let message = format!("relation \"{name}\" already exists");
-                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+        let is_key = keys.any(|key| key.kind.is_constraint() && key.name == wanted);
+        let error = match is_key {
+            true => {
+                let message = format!(
+                    "constraint \"{wanted}\" of relation \"{table}\" is not a foreign key or check constraint"
+                );
+                SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
             }
-            Some(name)
-                if draft
-                    .rules
-                    .iter()
-                    .filter_map(Rule::constraint)
-                    .any(|(_, own)| own == name) =>
-            {
-                let table = &draft.item.name;
+            false => {
                 let message =
-                    format!("constraint \"{name}\" for relation \"{table}\" already exists");
-                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+                    format!("constraint \"{wanted}\" of relation \"{table}\" does not exist");
+                SqlError::new(SqlState::UNDEFINED_OBJECT, message)
             }
-            Some(name) => name.clone(),
-            None => key.default_name(&draft.item.name, &draft.table.columns, &taken),
         };
-        for column in key.columns.iter().filter(|_| is_primary) {
-            self.forbid_null(draft, *column);
-        }
-        let id = draft.id();
-        draft.table.keys.push(KeyConstraint {
-            name,
-            id,
-            kind: key.kind,
-            columns: key.columns,
-        });
-        Ok(())
+        return Err(error.at(position(name.span)));
+    };
+    let is_valid = match rule {
+        Rule::Check(check) => &mut check.is_valid,
+        Rule::ForeignKey(key) => &mut key.is_valid,
+        Rule::Generated(_)
+        | Rule::IndexPredicate { .. }
+        | Rule::IndexOrder { .. }
+        | Rule::Declared(_)
+        | Rule::Domain { .. } => return Ok(()),
+    };
+    if !std::mem::replace(is_valid, true) {
+        let rule = rule.clone();
+        draft.check_later(&rule);
     }
+    Ok(())
+}
 
-    /// USING INDEX: a UNIQUE index becomes a constraint, and gets its name.
-    fn use_index(
-        &self,
-        draft: &mut Draft,
-        using: &ConstraintUsingIndex,
-        is_primary: bool,
-    ) -> Result<(), SqlError> {
-        let deferral = deferral(using.characteristics)?;
-        if deferral != Deferral::NotDeferrable {
-            self.check_rules_known("DEFERRABLE")?;
+/// Adds a PRIMARY KEY or UNIQUE constraint.
+pub(super) fn add_key(
+    session: &SessionView<'_>,
+    draft: &mut Draft,
+    key: KeyDraft,
+) -> Result<(), SqlError> {
+    let is_primary = key.kind.is_primary();
+    if key.kind.is_deferrable() {
+        check_rules_known(session, "DEFERRABLE")?;
+    }
+    let mut keys = draft.table.keys.iter();
+    if is_primary && keys.any(|k| k.kind.is_primary()) {
+        return Err(second_primary_key(draft));
+    }
+    for column in &key.columns {
+        check_index(&draft.table.columns[*column].ty)?;
+    }
+    let mut taken = taken_names(session, draft.item.schema);
+    // Those that the same statement has dropped.
+    let before = session.catalog.item(draft.item.id);
+    let before = before.map(|item| keys_of(item)).unwrap_or_default();
+    before.iter().for_each(|key| taken.release(&key.name));
+    taken.extend(draft.table.keys.iter().map(|k| k.name.clone()));
+    let name = match &key.name {
+        Some(name) if taken.contains(name) => {
+            let message = format!("relation \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
         }
-        let index = fold(&using.index_name);
-        let refused = |sqlstate, message| {
-            Err(SqlError::new(sqlstate, message).at(position(using.index_name.span)))
+        Some(name)
+            if draft
+                .rules
+                .iter()
+                .filter_map(Rule::constraint)
+                .any(|(_, own)| own == name) =>
+        {
+            let table = &draft.item.name;
+            let message = format!("constraint \"{name}\" for relation \"{table}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        Some(name) => name.clone(),
+        None => key.default_name(&draft.item.name, &draft.table.columns, &taken),
+    };
+    for column in key.columns.iter().filter(|_| is_primary) {
+        forbid_null(draft, *column);
+    }
+    let id = draft.id();
+    draft.table.keys.push(KeyConstraint {
+        name,
+        id,
+        kind: key.kind,
+        columns: key.columns,
+    });
+    Ok(())
+}
+
+/// USING INDEX: a UNIQUE index becomes a constraint, and gets its name.
+fn use_index(
+    session: &SessionView<'_>,
+    draft: &mut Draft,
+    using: &ConstraintUsingIndex,
+    is_primary: bool,
+) -> Result<(), SqlError> {
+    let deferral = deferral(using.characteristics)?;
+    if deferral != Deferral::NotDeferrable {
+        check_rules_known(session, "DEFERRABLE")?;
+    }
+    let index = fold(&using.index_name);
+    let refused = |sqlstate, message| {
+        Err(SqlError::new(sqlstate, message).at(position(using.index_name.span)))
+    };
+    let Some(at) = draft.table.keys.iter().position(|key| key.name == index) else {
+        let mut others = session.catalog.indexes_on(draft.item.id);
+        return match others.any(|(item, _)| item.name == index) {
+            true => refused(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("\"{index}\" is not a unique index"),
+            ),
+            false => refused(
+                SqlState::UNDEFINED_OBJECT,
+                format!("index \"{index}\" does not exist"),
+            ),
         };
-        let Some(at) = draft.table.keys.iter().position(|key| key.name == index) else {
-            let mut others = self.session.catalog.indexes_on(draft.item.id);
-            return match others.any(|(item, _)| item.name == index) {
-                true => refused(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!("\"{index}\" is not a unique index"),
-                ),
-                false => refused(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!("index \"{index}\" does not exist"),
-                ),
-            };
-        };
-        let KeyConstraint { kind, columns, .. } = draft.table.keys[at].clone();
-        if kind.is_constraint() {
-            let message = format!("index \"{index}\" is already associated with a constraint");
-            return refused(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
-        }
-        if columns.iter().any(|c| draft.table.columns[*c].is_hidden()) {
-            let message = format!("index \"{index}\" contains expressions or a WHERE clause");
-            let detail = "Cannot create a primary key or unique constraint using such an index.";
-            return refused(SqlState::WRONG_OBJECT_TYPE, message)
-                .map_err(|error| error.with_detail(detail));
-        }
-        let kind = match (kind, is_primary) {
-            (KeyConstraintKind::IndexNulls, false) => KeyConstraintKind::UniqueNulls,
-            (_, false) => KeyConstraintKind::Unique,
-            (_, true) => KeyConstraintKind::Primary,
-        };
-        let mut keys = draft.table.keys.iter();
-        if is_primary && keys.any(|key| key.kind.is_primary()) {
-            return Err(second_primary_key(draft));
-        }
-        if let Some(name) = using.name.as_ref().map(fold).filter(|name| *name != index) {
-            if self.taken_names(draft.item.schema).contains(&name) {
-                return refused(
-                    SqlState::DUPLICATE_TABLE,
-                    format!("relation \"{name}\" already exists"),
-                );
-            }
-            let message = format!(
-                "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index}\" to \"{name}\""
+    };
+    let KeyConstraint { kind, columns, .. } = draft.table.keys[at].clone();
+    if kind.is_constraint() {
+        let message = format!("index \"{index}\" is already associated with a constraint");
+        return refused(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message);
+    }
+    if columns.iter().any(|c| draft.table.columns[*c].is_hidden()) {
+        let message = format!("index \"{index}\" contains expressions or a WHERE clause");
+        let detail = "Cannot create a primary key or unique constraint using such an index.";
+        return refused(SqlState::WRONG_OBJECT_TYPE, message)
+            .map_err(|error| error.with_detail(detail));
+    }
+    let kind = match (kind, is_primary) {
+        (KeyConstraintKind::IndexNulls, false) => KeyConstraintKind::UniqueNulls,
+        (_, false) => KeyConstraintKind::Unique,
+        (_, true) => KeyConstraintKind::Primary,
+    };
+    let mut keys = draft.table.keys.iter();
+    if is_primary && keys.any(|key| key.kind.is_primary()) {
+        return Err(second_primary_key(draft));
+    }
+    if let Some(name) = using.name.as_ref().map(fold).filter(|name| *name != index) {
+        if taken_names(session, draft.item.schema).contains(&name) {
+            return refused(
+                SqlState::DUPLICATE_TABLE,
+                format!("relation \"{name}\" already exists"),
             );
-            draft.notices.push(Notice::plain(message));
-            draft.table.keys[at].name = name;
         }
-        draft.table.keys[at].kind = kind.checked(deferral);
-        for column in columns.into_iter().filter(|_| is_primary) {
-            self.forbid_null(draft, column);
-        }
-        Ok(())
+        let message = format!(
+            "ALTER TABLE / ADD CONSTRAINT USING INDEX will rename index \"{index}\" to \"{name}\""
+        );
+        draft.notices.push(Notice::plain(message));
+        draft.table.keys[at].name = name;
     }
+    draft.table.keys[at].kind = kind.checked(deferral);
+    for column in columns.into_iter().filter(|_| is_primary) {
+        forbid_null(draft, column);
+    }
+    Ok(())
+}
 
-    pub(super) fn drop_constraint(
-        &self,
-        draft: &mut Draft,
-        name: &Ident,
-        if_exists: bool,
-        cascade: bool,
-    ) -> Result<(), SqlError> {
-        let wanted = fold(name);
-        let has_name = |rule: &Rule| rule.constraint().is_some_and(|(_, name)| name == wanted);
-        if let Some(at) = draft.rules.iter().position(has_name) {
-            draft.rules.remove(at);
-            return Ok(());
+pub(super) fn drop_constraint(
+    session: &SessionView<'_>,
+    draft: &mut Draft,
+    name: &Ident,
+    if_exists: bool,
+    cascade: bool,
+) -> Result<(), SqlError> {
+    let wanted = fold(name);
+    let has_name = |rule: &Rule| rule.constraint().is_some_and(|(_, name)| name == wanted);
+    if let Some(at) = draft.rules.iter().position(has_name) {
+        draft.rules.remove(at);
+        return Ok(());
+    }
+    let mut keys = draft.table.keys.iter();
+    let key = keys.find(|key| key.kind.is_constraint() && key.name == wanted);
+    let Some(key) = key.map(|key| key.id) else {
+        let message = format!(
+            "constraint \"{wanted}\" of relation \"{}\" does not exist",
+            draft.item.name
+        );
+        if !if_exists {
+            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span)));
         }
-        let mut keys = draft.table.keys.iter();
-        let key = keys.find(|key| key.kind.is_constraint() && key.name == wanted);
-        let Some(key) = key.map(|key| key.id) else {
-            let message = format!(
-                "constraint \"{wanted}\" of relation \"{}\" does not exist",
-                draft.item.name
-            );
-            if !if_exists {
-                return Err(
-                    SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span))
-                );
+        let notice = Notice::plain(format!("{message}, skipping"));
+        draft.notices.push(notice);
+        return Ok(());
+    };
+    let needed = remove_keys(session, draft, &[key], None);
+    check_dependents(
+        session,
+        draft,
+        &format!("constraint {wanted}"),
+        cascade,
+        needed,
+    )
+}
+
+/// Takes keys from the table, and the foreign keys that refer to them. Returns these as reasons not to do it without CASCADE. `on`:
+/// what they depend on; otherwise, it is the index.
+pub(super) fn remove_keys(
+    session: &SessionView<'_>,
+    draft: &mut Draft,
+    keys: &[GlobalId],
+    on: Option<&str>,
+) -> Vec<String> {
+    let mut needed = vec![];
+    for id in keys {
+        let name = draft.table.keys.iter().find(|key| key.id == *id);
+        let name = name.map_or_else(String::new, |key| key.name.clone());
+        remove_key(&mut draft.table, &mut draft.rules, *id);
+        for (table, foreign) in dependents::referring(session, &[], &[*id]) {
+            let is_this = |rule: &Rule| rule.constraint().is_some_and(|(id, _)| id == foreign.id);
+            if table.id == draft.item.id && !draft.rules.iter().any(is_this) {
+                // The statement has dropped it already.
+                continue;
             }
-            let notice = Notice::plain(format!("{message}, skipping"));
-            draft.notices.push(notice);
-            return Ok(());
-        };
-        let needed = self.remove_keys(draft, &[key], None);
-        self.check_dependents(draft, &format!("constraint {wanted}"), cascade, needed)
-    }
-
-    /// Takes keys from the table, and the foreign keys that refer to them. Returns these as reasons not to do it without CASCADE. `on`:
-    /// what they depend on; otherwise, it is the index.
-    pub(super) fn remove_keys(
-        &self,
-        draft: &mut Draft,
-        keys: &[GlobalId],
-        on: Option<&str>,
-    ) -> Vec<String> {
-        let mut needed = vec![];
-        for id in keys {
-            let name = draft.table.keys.iter().find(|key| key.id == *id);
-            let name = name.map_or_else(String::new, |key| key.name.clone());
-            remove_key(&mut draft.table, &mut draft.rules, *id);
-            for (table, foreign) in self.referring(&[], &[*id]) {
-                let is_this =
-                    |rule: &Rule| rule.constraint().is_some_and(|(id, _)| id == foreign.id);
-                if table.id == draft.item.id && !draft.rules.iter().any(is_this) {
-                    // The statement has dropped it already.
-                    continue;
-                }
-                draft.rules.retain(|rule| !is_this(rule));
-                let constraint = format!("constraint {} on table {}", foreign.name, table.name);
-                needed.push(match on {
-                    Some(on) => format!("{constraint} depends on {on}"),
-                    None => format!("{constraint} depends on index {name}"),
-                });
-                draft.unlinked.push((foreign.id, constraint));
-            }
+            draft.rules.retain(|rule| !is_this(rule));
+            let constraint = format!("constraint {} on table {}", foreign.name, table.name);
+            needed.push(match on {
+                Some(on) => format!("{constraint} depends on {on}"),
+                None => format!("{constraint} depends on index {name}"),
+            });
+            draft.unlinked.push((foreign.id, constraint));
         }
-        needed
     }
+    needed
+}
 
-    /// Finds the views that mean nothing without what was dropped: columns that only a key
-    /// determines may not stand beside a GROUP BY without it.
-    fn check_dependents(
-        &self,
-        draft: &mut Draft,
-        dropped: &str,
-        cascade: bool,
-        mut needed: Vec<String>,
-    ) -> Result<(), SqlError> {
-        let before = self.session.catalog;
-        let after = draft.catalog(before);
-        let broken: Vec<&Arc<Item>> = before
-            .dependents_of(draft.item.id)
-            .filter(|view| !is_planned(&after, view) && is_planned(before, view))
-            .collect();
-        let found = broken
-            .into_iter()
-            .map(|view| (view.id, depends(view, dropped, &draft.item)));
-        let found: Vec<(GlobalId, String)> = found.collect();
-        needed.extend(found.iter().map(|(_, reason)| reason.clone()));
-        if !cascade && !needed.is_empty() {
-            return Err(still_needed(dropped, &draft.item, &needed));
-        }
-        draft.broken.extend(found);
-        Ok(())
+/// Finds the views that mean nothing without what was dropped: columns that only a key
+/// determines may not stand beside a GROUP BY without it.
+fn check_dependents(
+    session: &SessionView<'_>,
+    draft: &mut Draft,
+    dropped: &str,
+    cascade: bool,
+    mut needed: Vec<String>,
+) -> Result<(), SqlError> {
+    let before = session.catalog;
+    let after = draft.catalog(before);
+    let broken: Vec<&Arc<Item>> = before
+        .dependents_of(draft.item.id)
+        .filter(|view| !is_planned(&after, view) && is_planned(before, view))
+        .collect();
+    let found = broken
+        .into_iter()
+        .map(|view| (view.id, depends(view, dropped, &draft.item)));
+    let found: Vec<(GlobalId, String)> = found.collect();
+    needed.extend(found.iter().map(|(_, reason)| reason.clone()));
+    if !cascade && !needed.is_empty() {
+        return Err(still_needed(dropped, &draft.item, &needed));
     }
+    draft.broken.extend(found);
+    Ok(())
 }
 
 impl Draft {

@@ -3,10 +3,13 @@
 use super::Draft;
 use crate::names::item_desc;
 use crate::plans::{AddedColumn, Plan};
-use crate::statement::StatementPlanner;
-use crate::statement::ddl::rules::is_immutable;
+use crate::session::SessionView;
+use crate::statement::ddl::alter::{self, finish_draft};
+use crate::statement::ddl::index::index_order;
 use crate::statement::ddl::rules::key::mark;
+use crate::statement::ddl::rules::{check_rules_known, index_predicate, is_immutable};
 use crate::statement::ddl::table::COLUMNS_MAX;
+use crate::statement::definition::declared::index_attributes;
 use catalog::rules::{GeneratedColumn, Rule};
 use catalog::{Column, IndexKey, Item, ItemKind, KeyConstraint, KeyConstraintKind};
 use plan::ScalarExpr;
@@ -15,68 +18,71 @@ use std::sync::Arc;
 use syntax::ast::CreateIndex;
 use syntax::error::unsupported_feature;
 
-impl StatementPlanner<'_> {
-    /// `exprs` are the keys over the columns of the table.
-    pub(crate) fn create_unique_index(
-        &self,
-        create: &CreateIndex,
-        on: &Arc<Item>,
-        name: String,
-        keys: &[IndexKey],
-        exprs: &[ScalarExpr],
-    ) -> Result<Plan, SqlError> {
-        let ItemKind::Table(table) = &on.kind else {
-            let what = "a UNIQUE index on anything but a table";
-            return Err(unsupported_feature(what)
-                .with_hint("An index that is not UNIQUE serves the same queries."));
-        };
-        self.check_rules_known("CREATE UNIQUE INDEX")?;
-        crate::statement::connector::ingest::check_not_upstream(self.session.catalog, on)?;
-        if create.cluster.is_some() {
-            return Err(unsupported_feature("a CLUSTER for a UNIQUE index")
-                .with_hint("Every node has it, because writes need it."));
-        }
-        let mut draft = self.draft(on, table);
-        let id = draft.id();
-        let types = item_desc(on).unwrap_or_default().types;
-        let mut columns = vec![];
-        for (key, expr) in keys.iter().zip(exprs) {
-            if let Some(column) = key.column {
-                columns.push(column);
-                continue;
-            }
-            if !is_immutable(expr, &types) {
-                let message = "functions in index expression must be marked IMMUTABLE";
-                return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
-            }
-            columns.push(draft.hide(expr.typ(&types).ty, key.sql.clone())?);
-        }
-        if let Some(predicate) = &create.predicate {
-            if !create.nulls_distinct {
-                let what = "NULLS NOT DISTINCT with a WHERE clause";
-                return Err(unsupported_feature(what).with_hint(
-                    "An expression such as coalesce(a, 0) in place of the column a makes NULLs equal.",
-                ));
-            }
-            let sql = self.index_predicate(on, predicate)?;
-            columns.push(draft.hide(SqlType::Bool, mark(&sql))?);
-            draft.rules.push(Rule::IndexPredicate { index: id, sql });
-        }
-        draft.rules.extend(self.index_order(create, id));
-        let desc = item_desc(on).unwrap_or_default();
-        let attributes = self.index_attributes(create, id, keys, &desc)?;
-        draft.rules.extend(attributes);
-        draft.table.keys.push(KeyConstraint {
-            name,
-            id,
-            kind: match create.nulls_distinct {
-                true => KeyConstraintKind::Index,
-                false => KeyConstraintKind::IndexNulls,
-            },
-            columns,
-        });
-        self.finish_draft(draft, syntax::ast::ObjectKind::Table, Some("CREATE INDEX"))
+/// `exprs` are the keys over the columns of the table.
+pub(crate) fn create_unique_index(
+    session: &SessionView<'_>,
+    create: &CreateIndex,
+    on: &Arc<Item>,
+    name: String,
+    keys: &[IndexKey],
+    exprs: &[ScalarExpr],
+) -> Result<Plan, SqlError> {
+    let ItemKind::Table(table) = &on.kind else {
+        let what = "a UNIQUE index on anything but a table";
+        return Err(unsupported_feature(what)
+            .with_hint("An index that is not UNIQUE serves the same queries."));
+    };
+    check_rules_known(session, "CREATE UNIQUE INDEX")?;
+    crate::statement::connector::ingest::check_not_upstream(session.catalog, on)?;
+    if create.cluster.is_some() {
+        return Err(unsupported_feature("a CLUSTER for a UNIQUE index")
+            .with_hint("Every node has it, because writes need it."));
     }
+    let mut draft = alter::draft(session, on, table);
+    let id = draft.id();
+    let types = item_desc(on).unwrap_or_default().types;
+    let mut columns = vec![];
+    for (key, expr) in keys.iter().zip(exprs) {
+        if let Some(column) = key.column {
+            columns.push(column);
+            continue;
+        }
+        if !is_immutable(expr, &types) {
+            let message = "functions in index expression must be marked IMMUTABLE";
+            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+        }
+        columns.push(draft.hide(expr.typ(&types).ty, key.sql.clone())?);
+    }
+    if let Some(predicate) = &create.predicate {
+        if !create.nulls_distinct {
+            let what = "NULLS NOT DISTINCT with a WHERE clause";
+            return Err(unsupported_feature(what).with_hint(
+                "An expression such as coalesce(a, 0) in place of the column a makes NULLs equal.",
+            ));
+        }
+        let sql = index_predicate(session, on, predicate)?;
+        columns.push(draft.hide(SqlType::Bool, mark(&sql))?);
+        draft.rules.push(Rule::IndexPredicate { index: id, sql });
+    }
+    draft.rules.extend(index_order(session, create, id));
+    let desc = item_desc(on).unwrap_or_default();
+    let attributes = index_attributes(session, create, id, keys, &desc)?;
+    draft.rules.extend(attributes);
+    draft.table.keys.push(KeyConstraint {
+        name,
+        id,
+        kind: match create.nulls_distinct {
+            true => KeyConstraintKind::Index,
+            false => KeyConstraintKind::IndexNulls,
+        },
+        columns,
+    });
+    finish_draft(
+        session,
+        draft,
+        syntax::ast::ObjectKind::Table,
+        Some("CREATE INDEX"),
+    )
 }
 
 impl Draft {

@@ -4,10 +4,15 @@ use super::names::{rules_with_new_texts, with_new_texts};
 use super::skipped;
 use crate::names::{PathEntry, is_system_schema};
 use crate::plans::{AlterPlan, DdlPlan, Plan};
+use crate::session::SessionView;
+use crate::statement::access::role::rename_role;
+use crate::statement::create_sql;
+use crate::statement::ddl::alter;
+use crate::statement::ddl::cluster::rename_cluster;
 use crate::statement::ddl::drop::skipping;
+use crate::statement::ddl::taken::taken_names;
 use crate::statement::ddl::temporary::check_lasting;
 use crate::statement::ddl::types::usage::{text_of_rule, texts_of, texts_of_type};
-use crate::statement::{StatementPlanner, create_sql};
 use catalog::{Catalog, Database, Item, ItemKind, Schema};
 use repr::{GlobalId, SqlError, SqlState};
 use std::collections::BTreeSet;
@@ -18,263 +23,271 @@ use syntax::error::unsupported_feature;
 use syntax::name::{Name, quote};
 use syntax::parse::fold;
 
-impl<'a> StatementPlanner<'a> {
-    pub(crate) fn rename(&self, rename: &Rename) -> Result<Plan, SqlError> {
-        let name = Name::new(&rename.name)?;
-        let to = fold(&rename.to);
-        match rename.kind {
-            ObjectKind::Cluster => {
-                let there = self.session.catalog.cluster_by_name(&name.name).is_some();
-                if rename.if_exists && !there {
-                    return Ok(Plan::NoOp {
-                        tag: "ALTER CLUSTER".to_owned(),
-                        notices: vec![skipping(rename.kind, &name.name)],
-                    });
-                }
-                self.rename_cluster(&name, to)
-            }
-            ObjectKind::Schema => self.rename_schema(&name, &rename.to),
-            ObjectKind::Database => self.rename_database(&name, to),
-            ObjectKind::Role => {
-                let from = rename.name.0.last().and_then(|part| part.as_ident());
-                let from = from.ok_or_else(|| SqlError::syntax(None))?;
-                self.rename_role(from, &rename.to)
-            }
-            // Statements of their own.
-            ObjectKind::Secret | ObjectKind::Connection => Err(SqlError::syntax(None)),
-            ObjectKind::Table
-            | ObjectKind::View
-            | ObjectKind::MaterializedView
-            | ObjectKind::Index
-            | ObjectKind::Source
-            | ObjectKind::Sink
-            | ObjectKind::Sequence => self.rename_relation(&name, rename, to),
-        }
-    }
-
-    fn rename_relation(&self, name: &Name, rename: &Rename, to: String) -> Result<Plan, SqlError> {
-        let kind = rename.kind;
-        let item = match self.altered(name, kind, rename.if_exists) {
-            Ok(Some(item)) => item,
-            // The index of a key constraint has the constraint's name.
-            found => match self.table_of_key(name) {
-                Some(table) if matches!(kind, ObjectKind::Index | ObjectKind::Table) => {
-                    return self.rename_key(table, kind, &name.name, to);
-                }
-                Some(_) | None => match found? {
-                    Some(item) => item,
-                    None => return Ok(skipped(kind, name)),
-                },
-            },
-        };
-        self.check_name_free(item, &to)?;
-        let mut renamed = Item::clone(item);
-        renamed.name = to;
-        self.redefined(item, renamed, kind)
-    }
-
-    fn check_name_free(&self, item: &Item, to: &str) -> Result<(), SqlError> {
-        match self.taken_names(item.schema).contains(to) {
-            true => Err(SqlError::new(
-                SqlState::DUPLICATE_TABLE,
-                format!("relation \"{to}\" already exists"),
-            )),
-            false => Ok(()),
-        }
-    }
-
-    /// The table with a key constraint of this name.
-    pub(crate) fn table_of_key(&self, name: &Name) -> Option<&'a Arc<Item>> {
-        let schemas = match &name.schema {
-            Some(schema) => vec![self.session.schema(schema).ok()?.id],
-            None => {
-                let path = self.session.effective_path().into_iter();
-                let schemas = path.filter_map(|entry| match entry {
-                    PathEntry::User(schema) | PathEntry::Temporary(schema) => Some(schema.id),
-                    PathEntry::System(_) => None,
+pub(crate) fn rename(session: &SessionView<'_>, rename: &Rename) -> Result<Plan, SqlError> {
+    let name = Name::new(&rename.name)?;
+    let to = fold(&rename.to);
+    match rename.kind {
+        ObjectKind::Cluster => {
+            let there = session.catalog.cluster_by_name(&name.name).is_some();
+            if rename.if_exists && !there {
+                return Ok(Plan::NoOp {
+                    tag: "ALTER CLUSTER".to_owned(),
+                    notices: vec![skipping(rename.kind, &name.name)],
                 });
-                schemas.collect()
             }
-        };
-        let has_key = |item: &Item| match &item.kind {
-            ItemKind::Table(table) => table.keys.iter().any(|key| key.name == name.name),
-            _ => false,
-        };
-        let mut items = schemas.into_iter().flat_map(|schema| {
-            let items = self.session.catalog.items.values();
-            items.filter(move |item| item.schema == schema)
-        });
-        items.find(|item| has_key(item))
-    }
-
-    pub(super) fn rename_constraint(
-        &self,
-        item: &Arc<Item>,
-        kind: ObjectKind,
-        from: &Ident,
-        to: &Ident,
-    ) -> Result<Plan, SqlError> {
-        let name = fold(from);
-        let has_it = match &item.kind {
-            ItemKind::Table(table) => table.keys.iter().any(|key| key.name == name),
-            _ => false,
-        };
-        let mut rules = self.session.catalog.rules.of(item.id).to_vec();
-        if let Some(known) = rules.iter_mut().find_map(|rule| rule.name_mut(&name)) {
-            *known = fold(to);
-            return Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
-                rules: Some(rules),
-                ..AlterPlan::of_items(kind, item.id, vec![])
-            })));
+            rename_cluster(session, &name, to)
         }
-        if !has_it {
-            let message = format!(
-                "constraint \"{name}\" for table \"{}\" does not exist",
-                item.name
-            );
-            return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(from.span)));
+        ObjectKind::Schema => rename_schema(session, &name, &rename.to),
+        ObjectKind::Database => rename_database(session, &name, to),
+        ObjectKind::Role => {
+            let from = rename.name.0.last().and_then(|part| part.as_ident());
+            let from = from.ok_or_else(|| SqlError::syntax(None))?;
+            rename_role(session, from, &rename.to)
         }
-        self.rename_key(item, kind, &name, fold(to))
+        // Statements of their own.
+        ObjectKind::Secret | ObjectKind::Connection => Err(SqlError::syntax(None)),
+        ObjectKind::Table
+        | ObjectKind::View
+        | ObjectKind::MaterializedView
+        | ObjectKind::Index
+        | ObjectKind::Source
+        | ObjectKind::Sink
+        | ObjectKind::Sequence => rename_relation(session, &name, rename, to),
     }
+}
 
-    fn rename_key(
-        &self,
-        item: &Arc<Item>,
-        kind: ObjectKind,
-        from: &str,
-        to: String,
-    ) -> Result<Plan, SqlError> {
-        self.check_name_free(item, &to)?;
-        let mut renamed = Item::clone(item);
-        if let ItemKind::Table(table) = &mut renamed.kind
-            && let Some(key) = table.keys.iter_mut().find(|key| key.name == from)
-        {
-            key.name = to;
-        }
-        renamed.create_sql = create_sql(self.session.catalog, &renamed);
-        let plan = AlterPlan::of_items(kind, item.id, vec![renamed]);
-        Ok(Plan::Ddl(DdlPlan::Alter(plan)))
-    }
-
-    pub(super) fn rename_column(
-        &self,
-        item: &Arc<Item>,
-        kind: ObjectKind,
-        from: &Ident,
-        to: &Ident,
-    ) -> Result<Plan, SqlError> {
-        let (old, new) = (fold(from), fold(to));
-        let mut renamed = Item::clone(item);
-        let columns = match &mut renamed.kind {
-            ItemKind::Table(table) => &mut table.columns,
-            ItemKind::View(view) => &mut view.columns,
-            ItemKind::MaterializedView(view) => &mut view.columns,
-            ItemKind::Source(_)
-            | ItemKind::Sink(_)
-            | ItemKind::Index(_)
-            | ItemKind::Sequence(_) => {
-                let message = format!("cannot rename columns of \"{}\"", item.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+fn rename_relation(
+    session: &SessionView<'_>,
+    name: &Name,
+    rename: &Rename,
+    to: String,
+) -> Result<Plan, SqlError> {
+    let kind = rename.kind;
+    let item = match alter::altered(session, name, kind, rename.if_exists) {
+        Ok(Some(item)) => item,
+        // The index of a key constraint has the constraint's name.
+        found => match table_of_key(session, name) {
+            Some(table) if matches!(kind, ObjectKind::Index | ObjectKind::Table) => {
+                return rename_key(session, table, kind, &name.name, to);
             }
-        };
-        let Some(at) = columns.iter().position(|c| c.name == old) else {
-            let message = format!("column \"{old}\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(from.span)));
-        };
-        if columns.iter().any(|c| c.name == new) {
-            let message = format!(
-                "column \"{new}\" of relation \"{}\" already exists",
-                item.name
-            );
-            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(to.span)));
-        }
-        columns[at].name = new;
-        self.redefined(item, renamed, kind)
-    }
+            Some(_) | None => match found? {
+                Some(item) => item,
+                None => return Ok(skipped(kind, name)),
+            },
+        },
+    };
+    check_name_free(session, item, &to)?;
+    let mut renamed = Item::clone(item);
+    renamed.name = to;
+    redefined(session, item, renamed, kind)
+}
 
-    /// Gives an item another definition, and new texts to everything that names it.
-    fn redefined(&self, old: &Item, new: Item, kind: ObjectKind) -> Result<Plan, SqlError> {
-        let before = self.session.catalog;
-        let mut after = Catalog::clone(before);
-        let id = new.id;
-        after.names.remove(&(old.schema, old.name.clone()));
-        after.names.insert((new.schema, new.name.clone()), id);
-        after.items.put(Arc::new(new));
-        let updates = with_new_texts(before, &after, &BTreeSet::from([id]))?;
-        Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
-            rules: rules_with_new_texts(before, &after, id)?,
-            ..AlterPlan::of_items(kind, id, updates)
-        })))
+fn check_name_free(session: &SessionView<'_>, item: &Item, to: &str) -> Result<(), SqlError> {
+    match taken_names(session, item.schema).contains(to) {
+        true => Err(SqlError::new(
+            SqlState::DUPLICATE_TABLE,
+            format!("relation \"{to}\" already exists"),
+        )),
+        false => Ok(()),
     }
+}
 
-    fn rename_schema(&self, name: &Name, to: &Ident) -> Result<Plan, SqlError> {
-        let schema = self.session.schema(&name.name)?;
-        check_lasting(schema)?;
-        let (new, at) = (fold(to), position(to.span));
-        if is_system_schema(&new) || new.starts_with("pg_") {
-            let message = format!("unacceptable schema name \"{new}\"");
-            return Err(SqlError::new(SqlState::RESERVED_NAME, message)
-                .at(at)
-                .with_detail("The prefix \"pg_\" is reserved for system schemas."));
+/// The table with a key constraint of this name.
+pub(crate) fn table_of_key<'a>(session: &'a SessionView<'_>, name: &Name) -> Option<&'a Arc<Item>> {
+    let schemas = match &name.schema {
+        Some(schema) => vec![session.schema(schema).ok()?.id],
+        None => {
+            let path = session.effective_path().into_iter();
+            let schemas = path.filter_map(|entry| match entry {
+                PathEntry::User(schema) | PathEntry::Temporary(schema) => Some(schema.id),
+                PathEntry::System(_) => None,
+            });
+            schemas.collect()
         }
-        let before = self.session.catalog;
-        if before.schema_by_name(schema.database, &new).is_some() {
-            let message = format!("schema \"{new}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
-        }
-        let renamed = Schema {
-            name: new,
-            ..Schema::clone(schema)
-        };
-        let mut after = Catalog::clone(before);
-        after.schemas.insert(renamed.id, Arc::new(renamed.clone()));
-        let inside = before.items.values().filter(|i| i.schema == renamed.id);
-        let mut inside: BTreeSet<GlobalId> = inside.map(|item| item.id).collect();
-        inside.extend(self.users_of_types_in(schema)?);
-        Ok(Plan::Ddl(DdlPlan::AlterSchema {
-            schema: renamed,
-            updates: with_new_texts(before, &after, &inside)?,
-        }))
-    }
+    };
+    let has_key = |item: &Item| match &item.kind {
+        ItemKind::Table(table) => table.keys.iter().any(|key| key.name == name.name),
+        _ => false,
+    };
+    let mut items = schemas.into_iter().flat_map(|schema| {
+        let items = session.catalog.items.values();
+        items.filter(move |item| item.schema == schema)
+    });
+    items.find(|item| has_key(item))
+}
 
-    /// The items that name types of a schema.
-    fn users_of_types_in(&self, schema: &Schema) -> Result<Vec<GlobalId>, SqlError> {
-        let catalog = self.session.catalog;
-        if catalog.types.iter().all(|ty| ty.schema != schema.id) {
-            return Ok(vec![]);
-        }
-        let prefix = format!("{}.", quote(&schema.name));
-        let has_it = |text: &str| text.contains(&prefix);
-        let rules = catalog.rules.iter().flat_map(|(_, rules)| rules);
-        let types = catalog.types.iter().flat_map(|ty| texts_of_type(ty));
-        if rules.filter_map(text_of_rule).chain(types).any(has_it) {
-            let what = "RENAME of a schema while a constraint or a domain names a type in it";
-            return Err(unsupported_feature(what));
-        }
-        let items = catalog.items.values();
-        let items = items.filter(|item| texts_of(item).into_iter().any(has_it));
-        Ok(items.map(|item| item.id).collect())
+pub(super) fn rename_constraint(
+    session: &SessionView<'_>,
+    item: &Arc<Item>,
+    kind: ObjectKind,
+    from: &Ident,
+    to: &Ident,
+) -> Result<Plan, SqlError> {
+    let name = fold(from);
+    let has_it = match &item.kind {
+        ItemKind::Table(table) => table.keys.iter().any(|key| key.name == name),
+        _ => false,
+    };
+    let mut rules = session.catalog.rules.of(item.id).to_vec();
+    if let Some(known) = rules.iter_mut().find_map(|rule| rule.name_mut(&name)) {
+        *known = fold(to);
+        return Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
+            rules: Some(rules),
+            ..AlterPlan::of_items(kind, item.id, vec![])
+        })));
     }
+    if !has_it {
+        let message = format!(
+            "constraint \"{name}\" for table \"{}\" does not exist",
+            item.name
+        );
+        return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(from.span)));
+    }
+    rename_key(session, item, kind, &name, fold(to))
+}
 
-    fn rename_database(&self, name: &Name, to: String) -> Result<Plan, SqlError> {
-        let catalog = self.session.catalog;
-        let Some(database) = catalog.database_by_name(&name.name) else {
-            let message = format!("database \"{}\" does not exist", name.name);
-            return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
-        };
-        if name.name == self.session.database {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "current database cannot be renamed",
-            ));
-        }
-        if catalog.database_by_name(&to).is_some() {
-            let message = format!("database \"{to}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
-        }
-        Ok(Plan::Ddl(DdlPlan::AlterDatabase(Database {
-            name: to,
-            ..Database::clone(database)
-        })))
+fn rename_key(
+    session: &SessionView<'_>,
+    item: &Arc<Item>,
+    kind: ObjectKind,
+    from: &str,
+    to: String,
+) -> Result<Plan, SqlError> {
+    check_name_free(session, item, &to)?;
+    let mut renamed = Item::clone(item);
+    if let ItemKind::Table(table) = &mut renamed.kind
+        && let Some(key) = table.keys.iter_mut().find(|key| key.name == from)
+    {
+        key.name = to;
     }
+    renamed.create_sql = create_sql(session.catalog, &renamed);
+    let plan = AlterPlan::of_items(kind, item.id, vec![renamed]);
+    Ok(Plan::Ddl(DdlPlan::Alter(plan)))
+}
+
+pub(super) fn rename_column(
+    session: &SessionView<'_>,
+    item: &Arc<Item>,
+    kind: ObjectKind,
+    from: &Ident,
+    to: &Ident,
+) -> Result<Plan, SqlError> {
+    let (old, new) = (fold(from), fold(to));
+    let mut renamed = Item::clone(item);
+    let columns = match &mut renamed.kind {
+        ItemKind::Table(table) => &mut table.columns,
+        ItemKind::View(view) => &mut view.columns,
+        ItemKind::MaterializedView(view) => &mut view.columns,
+        ItemKind::Source(_) | ItemKind::Sink(_) | ItemKind::Index(_) | ItemKind::Sequence(_) => {
+            let message = format!("cannot rename columns of \"{}\"", item.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+    };
+    let Some(at) = columns.iter().position(|c| c.name == old) else {
+        let message = format!("column \"{old}\" does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(from.span)));
+    };
+    if columns.iter().any(|c| c.name == new) {
+        let message = format!(
+            "column \"{new}\" of relation \"{}\" already exists",
+            item.name
+        );
+        return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(to.span)));
+    }
+    columns[at].name = new;
+    redefined(session, item, renamed, kind)
+}
+
+/// Gives an item another definition, and new texts to everything that names it.
+fn redefined(
+    session: &SessionView<'_>,
+    old: &Item,
+    new: Item,
+    kind: ObjectKind,
+) -> Result<Plan, SqlError> {
+    let before = session.catalog;
+    let mut after = Catalog::clone(before);
+    let id = new.id;
+    after.names.remove(&(old.schema, old.name.clone()));
+    after.names.insert((new.schema, new.name.clone()), id);
+    after.items.put(Arc::new(new));
+    let updates = with_new_texts(before, &after, &BTreeSet::from([id]))?;
+    Ok(Plan::Ddl(DdlPlan::Alter(AlterPlan {
+        rules: rules_with_new_texts(before, &after, id)?,
+        ..AlterPlan::of_items(kind, id, updates)
+    })))
+}
+
+fn rename_schema(session: &SessionView<'_>, name: &Name, to: &Ident) -> Result<Plan, SqlError> {
+    let schema = session.schema(&name.name)?;
+    check_lasting(schema)?;
+    let (new, at) = (fold(to), position(to.span));
+    if is_system_schema(&new) || new.starts_with("pg_") {
+        let message = format!("unacceptable schema name \"{new}\"");
+        return Err(SqlError::new(SqlState::RESERVED_NAME, message)
+            .at(at)
+            .with_detail("The prefix \"pg_\" is reserved for system schemas."));
+    }
+    let before = session.catalog;
+    if before.schema_by_name(schema.database, &new).is_some() {
+        let message = format!("schema \"{new}\" already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
+    }
+    let renamed = Schema {
+        name: new,
+        ..Schema::clone(schema)
+    };
+    let mut after = Catalog::clone(before);
+    after.schemas.insert(renamed.id, Arc::new(renamed.clone()));
+    let inside = before.items.values().filter(|i| i.schema == renamed.id);
+    let mut inside: BTreeSet<GlobalId> = inside.map(|item| item.id).collect();
+    inside.extend(users_of_types_in(session, schema)?);
+    Ok(Plan::Ddl(DdlPlan::AlterSchema {
+        schema: renamed,
+        updates: with_new_texts(before, &after, &inside)?,
+    }))
+}
+
+/// The items that name types of a schema.
+fn users_of_types_in(
+    session: &SessionView<'_>,
+    schema: &Schema,
+) -> Result<Vec<GlobalId>, SqlError> {
+    let catalog = session.catalog;
+    if catalog.types.iter().all(|ty| ty.schema != schema.id) {
+        return Ok(vec![]);
+    }
+    let prefix = format!("{}.", quote(&schema.name));
+    let has_it = |text: &str| text.contains(&prefix);
+    let rules = catalog.rules.iter().flat_map(|(_, rules)| rules);
+    let types = catalog.types.iter().flat_map(|ty| texts_of_type(ty));
+    if rules.filter_map(text_of_rule).chain(types).any(has_it) {
+        let what = "RENAME of a schema while a constraint or a domain names a type in it";
+        return Err(unsupported_feature(what));
+    }
+    let items = catalog.items.values();
+    let items = items.filter(|item| texts_of(item).into_iter().any(has_it));
+    Ok(items.map(|item| item.id).collect())
+}
+
+fn rename_database(session: &SessionView<'_>, name: &Name, to: String) -> Result<Plan, SqlError> {
+    let catalog = session.catalog;
+    let Some(database) = catalog.database_by_name(&name.name) else {
+        let message = format!("database \"{}\" does not exist", name.name);
+        return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
+    };
+    if name.name == session.database {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "current database cannot be renamed",
+        ));
+    }
+    if catalog.database_by_name(&to).is_some() {
+        let message = format!("database \"{to}\" already exists");
+        return Err(SqlError::new(SqlState::DUPLICATE_DATABASE, message));
+    }
+    Ok(Plan::Ddl(DdlPlan::AlterDatabase(Database {
+        name: to,
+        ..Database::clone(database)
+    })))
 }

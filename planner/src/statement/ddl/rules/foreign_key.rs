@@ -3,7 +3,8 @@
 use super::Subject;
 use super::constraint::Names;
 use crate::names::Relation;
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::ddl::rules::check_rules_known;
 use crate::types::cast::{CastContext, cast_context, is_string};
 use catalog::rules::{Action, Deferral, ForeignKey};
 use catalog::{Catalog, Item, ItemKind, KeyConstraint, Table};
@@ -45,175 +46,171 @@ struct Referenced<'t> {
     table: &'t Table,
 }
 
-impl StatementPlanner<'_> {
-    /// `item` is the referencing table, which may not be in the catalog yet.
-    pub(super) fn foreign_key(
-        &self,
-        subject: &Subject,
-        item: &Item,
-        draft: &ForeignKeyDraft<'_>,
-        names: &mut Names,
-        id: GlobalId,
-    ) -> Result<ForeignKey, SqlError> {
-        self.check_rules_known("a FOREIGN KEY constraint")?;
-        let syntax = draft.syntax;
-        let columns = match draft.column {
-            Some(column) => vec![column],
-            None => columns_of(&syntax.columns, &subject.desc.names)?,
-        };
-        let referenced = self.referenced(&syntax.foreign_table, item)?;
-        let key_columns = match syntax.referred_columns.as_slice() {
-            [] => vec![],
-            idents => {
-                let names: Vec<String> = referenced
-                    .table
-                    .columns
-                    .iter()
-                    .map(|column| column.name.clone())
-                    .collect();
-                columns_of(idents, &names)?
-            }
-        };
-        let (key, key_columns) = find_key(&referenced, key_columns)?;
-        if columns.len() != key_columns.len() {
-            let message = "number of referencing and referenced columns for foreign key disagree";
-            return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
+/// `item` is the referencing table, which may not be in the catalog yet.
+pub(super) fn foreign_key(
+    session: &SessionView<'_>,
+    subject: &Subject,
+    item: &Item,
+    draft: &ForeignKeyDraft<'_>,
+    names: &mut Names,
+    id: GlobalId,
+) -> Result<ForeignKey, SqlError> {
+    check_rules_known(session, "a FOREIGN KEY constraint")?;
+    let syntax = draft.syntax;
+    let columns = match draft.column {
+        Some(column) => vec![column],
+        None => columns_of(&syntax.columns, &subject.desc.names)?,
+    };
+    let referenced = referenced(session, &syntax.foreign_table, item)?;
+    let key_columns = match syntax.referred_columns.as_slice() {
+        [] => vec![],
+        idents => {
+            let names: Vec<String> = referenced
+                .table
+                .columns
+                .iter()
+                .map(|column| column.name.clone())
+                .collect();
+            columns_of(idents, &names)?
         }
-        let parts: Vec<&str> = columns
-            .iter()
-            .map(|c| subject.desc.names[*c].as_str())
-            .collect();
-        let name = names.of_foreign_key(draft.name.map(fold), &parts.join("_"))?;
-        for (own, other) in columns.iter().zip(&key_columns) {
-            let (from, to) = (
-                &subject.desc.types[*own].ty,
-                &referenced.table.columns[*other].ty,
-            );
-            check_types(from, to, |what| {
-                what.with_detail(format!(
-                    "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
-                    subject.desc.names[*own],
-                    referenced.table.columns[*other].name,
-                    from.base_name(),
-                    to.base_name()
-                ))
-            })
-            .map_err(|mut error| {
-                error.message = error.message.replace("{}", &format!("\"{name}\""));
-                error
-            })?;
-        }
-        let (on_delete, on_update) = (action(syntax.on_delete), action(syntax.on_update));
-        self.check_generated(subject, &columns, on_delete, on_update)?;
-        let mut set_columns = columns_of(draft.set_columns, &subject.desc.names)?;
-        let mut named = std::collections::BTreeSet::new();
-        set_columns.retain(|column| named.insert(*column));
-        if let Some(other) = set_columns.iter().find(|c| !columns.contains(c)) {
-            let message = format!(
-                "column \"{}\" referenced in ON DELETE SET action must be part of foreign key",
-                subject.desc.names[*other]
-            );
-            return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
-        }
-        Ok(ForeignKey {
-            id,
-            name,
-            columns,
-            references: referenced.id,
-            key,
-            referenced: key_columns,
-            match_full: match_full(syntax.match_kind)?,
-            on_delete,
-            on_update,
-            set_columns,
-            deferral: deferral(syntax.characteristics)?,
-            is_valid: draft.is_valid,
-        })
+    };
+    let (key, key_columns) = find_key(&referenced, key_columns)?;
+    if columns.len() != key_columns.len() {
+        let message = "number of referencing and referenced columns for foreign key disagree";
+        return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
     }
-
-    /// The referenced table: one of the catalog, or the one that is being defined.
-    fn referenced<'t>(
-        &'t self,
-        name: &ObjectName,
-        item: &'t Item,
-    ) -> Result<Referenced<'t>, SqlError> {
-        let name = Name::new(name)?;
-        let catalog = self.session.catalog;
-        let schema = catalog.schemas.get(&item.schema);
-        let in_schema = |given: &String| schema.is_some_and(|schema| schema.name == *given);
-        let is_own = name.name == item.name && name.schema.as_ref().is_none_or(in_schema);
-        let found = match is_own {
-            true => item,
-            false => match self.session.resolve(&name)? {
-                Relation::Item(found) => found,
-                Relation::Builtin(builtin) => {
-                    let message = format!(
-                        "permission denied: \"{}\" is a system catalog",
-                        builtin.name
-                    );
-                    return Err(
-                        SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(name.position)
-                    );
-                }
-            },
-        };
-        let is_temporary = |item: &Item| catalog.temporary_schema_of(item).is_some();
-        if is_temporary(found) != is_temporary(item) {
-            let kind = match is_temporary(item) {
-                true => "temporary",
-                false => "permanent",
-            };
-            let message = format!("constraints on {kind} tables may reference only {kind} tables");
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
-        if catalog.rules.upstream_of(found.id).is_some() {
-            let what = format!("a foreign key to \"{}\", which a source writes", found.name);
-            return Err(unsupported_feature(what)
-                .with_hint("Leave it out: the other system deletes rows without asking."));
-        }
-        match &found.kind {
-            ItemKind::Table(table) => Ok(Referenced {
-                id: found.id,
-                name: &found.name,
-                table,
-            }),
-            ItemKind::View(_)
-            | ItemKind::MaterializedView(_)
-            | ItemKind::Source(_)
-            | ItemKind::Sink(_)
-            | ItemKind::Index(_)
-            | ItemKind::Sequence(_) => {
-                let message = format!("referenced relation \"{}\" is not a table", found.name);
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
-            }
-        }
-    }
-
-    /// A generated column cannot be changed by an action.
-    fn check_generated(
-        &self,
-        subject: &Subject,
-        columns: &[usize],
-        on_delete: Action,
-        on_update: Action,
-    ) -> Result<(), SqlError> {
-        if !columns.iter().any(|c| subject.generated.contains(c)) {
-            return Ok(());
-        }
-        let sets = |action| matches!(action, Action::SetNull | Action::SetDefault);
-        let clause = match (
-            sets(on_delete),
-            sets(on_update) || on_update == Action::Cascade,
-        ) {
-            (_, true) => "ON UPDATE",
-            (true, false) => "ON DELETE",
-            (false, false) => return Ok(()),
-        };
-        let message = format!(
-            "invalid {clause} action for foreign key constraint containing generated column"
+    let parts: Vec<&str> = columns
+        .iter()
+        .map(|c| subject.desc.names[*c].as_str())
+        .collect();
+    let name = names.of_foreign_key(draft.name.map(fold), &parts.join("_"))?;
+    for (own, other) in columns.iter().zip(&key_columns) {
+        let (from, to) = (
+            &subject.desc.types[*own].ty,
+            &referenced.table.columns[*other].ty,
         );
-        Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
+        check_types(from, to, |what| {
+            what.with_detail(format!(
+                "Key columns \"{}\" and \"{}\" are of incompatible types: {} and {}.",
+                subject.desc.names[*own],
+                referenced.table.columns[*other].name,
+                from.base_name(),
+                to.base_name()
+            ))
+        })
+        .map_err(|mut error| {
+            error.message = error.message.replace("{}", &format!("\"{name}\""));
+            error
+        })?;
     }
+    let (on_delete, on_update) = (action(syntax.on_delete), action(syntax.on_update));
+    check_generated(subject, &columns, on_delete, on_update)?;
+    let mut set_columns = columns_of(draft.set_columns, &subject.desc.names)?;
+    let mut named = std::collections::BTreeSet::new();
+    set_columns.retain(|column| named.insert(*column));
+    if let Some(other) = set_columns.iter().find(|c| !columns.contains(c)) {
+        let message = format!(
+            "column \"{}\" referenced in ON DELETE SET action must be part of foreign key",
+            subject.desc.names[*other]
+        );
+        return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+    }
+    Ok(ForeignKey {
+        id,
+        name,
+        columns,
+        references: referenced.id,
+        key,
+        referenced: key_columns,
+        match_full: match_full(syntax.match_kind)?,
+        on_delete,
+        on_update,
+        set_columns,
+        deferral: deferral(syntax.characteristics)?,
+        is_valid: draft.is_valid,
+    })
+}
+
+/// The referenced table: one of the catalog, or the one that is being defined.
+fn referenced<'t>(
+    session: &'t SessionView<'_>,
+    name: &ObjectName,
+    item: &'t Item,
+) -> Result<Referenced<'t>, SqlError> {
+    let name = Name::new(name)?;
+    let catalog = session.catalog;
+    let schema = catalog.schemas.get(&item.schema);
+    let in_schema = |given: &String| schema.is_some_and(|schema| schema.name == *given);
+    let is_own = name.name == item.name && name.schema.as_ref().is_none_or(in_schema);
+    let found = match is_own {
+        true => item,
+        false => match session.resolve(&name)? {
+            Relation::Item(found) => found,
+            Relation::Builtin(builtin) => {
+                let message = format!(
+                    "permission denied: \"{}\" is a system catalog",
+                    builtin.name
+                );
+                return Err(
+                    SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(name.position)
+                );
+            }
+        },
+    };
+    let is_temporary = |item: &Item| catalog.temporary_schema_of(item).is_some();
+    if is_temporary(found) != is_temporary(item) {
+        let kind = match is_temporary(item) {
+            true => "temporary",
+            false => "permanent",
+        };
+        let message = format!("constraints on {kind} tables may reference only {kind} tables");
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    if catalog.rules.upstream_of(found.id).is_some() {
+        let what = format!("a foreign key to \"{}\", which a source writes", found.name);
+        return Err(unsupported_feature(what)
+            .with_hint("Leave it out: the other system deletes rows without asking."));
+    }
+    match &found.kind {
+        ItemKind::Table(table) => Ok(Referenced {
+            id: found.id,
+            name: &found.name,
+            table,
+        }),
+        ItemKind::View(_)
+        | ItemKind::MaterializedView(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Index(_)
+        | ItemKind::Sequence(_) => {
+            let message = format!("referenced relation \"{}\" is not a table", found.name);
+            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+        }
+    }
+}
+
+/// A generated column cannot be changed by an action.
+fn check_generated(
+    subject: &Subject,
+    columns: &[usize],
+    on_delete: Action,
+    on_update: Action,
+) -> Result<(), SqlError> {
+    if !columns.iter().any(|c| subject.generated.contains(c)) {
+        return Ok(());
+    }
+    let sets = |action| matches!(action, Action::SetNull | Action::SetDefault);
+    let clause = match (
+        sets(on_delete),
+        sets(on_update) || on_update == Action::Cascade,
+    ) {
+        (_, true) => "ON UPDATE",
+        (true, false) => "ON DELETE",
+        (false, false) => return Ok(()),
+    };
+    let message =
+        format!("invalid {clause} action for foreign key constraint containing generated column");
+    Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
 }
 
 fn columns_of(idents: &[Ident], names: &[String]) -> Result<Vec<usize>, SqlError> {

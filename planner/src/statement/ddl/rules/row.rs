@@ -5,7 +5,7 @@ use crate::hir::HirScalar;
 use crate::lower::lower_scalar;
 use crate::names::item_desc;
 use crate::params::ParamTypes;
-use crate::query::{QueryPlanner, desc_scope};
+use crate::query::{QueryContext, desc_scope};
 use crate::session::SessionView;
 use crate::statement::ddl::sequence::text::relations_in;
 use crate::statement::ddl::types::DomainRule;
@@ -123,7 +123,7 @@ pub fn default_value(
         let what = "SET DEFAULT for a column whose default calls a sequence";
         return Err(unsupported_feature(what));
     }
-    let planner = QueryPlanner::new(session, ParamTypes::forbidden());
+    let planner = QueryContext::new(session, ParamTypes::forbidden());
     lower_scalar(plan_default(&planner, session, &default.sql, &ty)?, &[])
 }
 

@@ -8,7 +8,9 @@
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
 use crate::plans::Effect;
-use crate::query::{QueryParts, QueryPlanner, SequenceUse};
+use crate::query::function::sequence_fn::sequence_use;
+use crate::query::with::lower_with_ctes;
+use crate::query::{QueryContext, QueryParts, SequenceUse};
 use plan::scalar::sequence_calls::misplaced;
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, GlobalId, Row, SqlError, SqlState, SqlType};
@@ -224,12 +226,12 @@ impl Draft {
 
 /// Lowers a query that answers a client. Its calls are an effect of the statement.
 pub(crate) fn lower_parts(
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
     parts: &mut QueryParts,
 ) -> Result<(Mir, Option<Effect>), SqlError> {
     let hir = std::mem::replace(&mut parts.hir, Hir::unit());
-    let (hir, draft) = take_calls(hir, planner.sequence_use())?;
-    let mir = planner.lower(hir)?;
+    let (hir, draft) = take_calls(hir, sequence_use(planner))?;
+    let mir = lower_with_ctes(planner, hir)?;
     let Some(draft) = draft else {
         return Ok((mir, None));
     };
@@ -242,12 +244,12 @@ pub(crate) fn lower_parts(
 
 /// Lowers the rows of an INSERT: the first `arity` columns are those of the table. Others may follow.
 pub(crate) fn lower_rows(
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
     hir: Hir,
     arity: usize,
 ) -> Result<(Mir, Option<SequenceCalls>), SqlError> {
-    let (hir, draft) = take_calls(hir, planner.sequence_use())?;
-    let mir = planner.lower(hir)?;
+    let (hir, draft) = take_calls(hir, sequence_use(planner))?;
+    let mir = lower_with_ctes(planner, hir)?;
     let calls = match draft {
         None => None,
         Some(draft) => Some(SequenceCalls {

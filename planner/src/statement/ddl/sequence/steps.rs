@@ -8,7 +8,8 @@
 use super::calls::{asks, refused, take_subqueries};
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
-use crate::query::{QueryParts, QueryPlanner};
+use crate::query::with::lower_with_ctes;
+use crate::query::{QueryContext, QueryParts};
 use plan::mir::ColumnOrder;
 use plan::{Finishing, Mir, ScalarExpr};
 use repr::{ColumnType, Datum, SqlError, SqlType};
@@ -94,7 +95,7 @@ enum DraftStep {
 
 /// Divides a query that answers a client, or another part of its statement.
 pub(crate) fn lower_in_steps(
-    planner: &QueryPlanner<'_>,
+    planner: &QueryContext<'_>,
     parts: &mut QueryParts,
 ) -> Result<(Mir, RowSteps), SqlError> {
     let hir = std::mem::replace(&mut parts.hir, Hir::unit());
@@ -128,7 +129,7 @@ pub(crate) fn lower_in_steps(
         ..order
     });
     let sorted: Vec<ColumnOrder> = sorted.collect();
-    let mir = planner.lower(draft.base.map(keys))?;
+    let mir = lower_with_ctes(planner, draft.base.map(keys))?;
     let mut types = mir.types();
     parts.finishing = Finishing {
         order_by: sorted,

@@ -2,7 +2,8 @@
 
 use super::usage::{has_name, is_of_type, text_of_rule, texts_of};
 use crate::plans::{AlterPlan, DdlPlan, Plan};
-use crate::statement::StatementPlanner;
+use crate::statement::StatementContext;
+use crate::statement::ddl::alter::alter_actions;
 use crate::types::declared::full_name;
 use catalog::ItemKind;
 use catalog::types::UserType;
@@ -22,88 +23,84 @@ pub(super) struct Cascade {
     pub freed: Vec<GlobalId>,
 }
 
-impl StatementPlanner<'_> {
-    /// Adds the types that are made of these, and plans to drop the columns of all of them.
-    pub(super) fn cascade(
-        &self,
-        types: &mut Vec<GlobalId>,
-        notices: &mut Vec<Notice>,
-    ) -> Result<Cascade, SqlError> {
-        let catalog = self.session.catalog;
-        let mut tell = |what: String| {
-            let message = format!("drop cascades to {what}");
-            notices.push(Notice::plain(message));
-        };
-        let is_made_of =
-            |ty: &UserType, types: &[GlobalId]| types.iter().any(|below| ty.is_made_of(*below));
-        let next = |types: &[GlobalId]| {
-            let mut others = catalog.types.iter().filter(|ty| !types.contains(&ty.id));
-            others.find(|ty| is_made_of(ty, types))
-        };
-        while let Some(ty) = next(types) {
-            // PostgreSQL would take the attribute away.
-            if ty.as_composite().is_some() {
-                let name = quote(&ty.name);
-                return Err(unsupported_feature(format!(
-                    "dropping a type together with the attributes of composite type {name}"
-                ))
-                .with_hint(
-                    "Use ALTER TYPE ... DROP ATTRIBUTE, or drop the composite type first.",
-                ));
-            }
-            tell(format!("type {}", quote(&ty.name)));
-            types.push(ty.id);
+/// Adds the types that are made of these, and plans to drop the columns of all of them.
+pub(super) fn cascade(
+    scx: &StatementContext<'_>,
+    types: &mut Vec<GlobalId>,
+    notices: &mut Vec<Notice>,
+) -> Result<Cascade, SqlError> {
+    let catalog = scx.session.catalog;
+    let mut tell = |what: String| {
+        let message = format!("drop cascades to {what}");
+        notices.push(Notice::plain(message));
+    };
+    let is_made_of =
+        |ty: &UserType, types: &[GlobalId]| types.iter().any(|below| ty.is_made_of(*below));
+    let next = |types: &[GlobalId]| {
+        let mut others = catalog.types.iter().filter(|ty| !types.contains(&ty.id));
+        others.find(|ty| is_made_of(ty, types))
+    };
+    while let Some(ty) = next(types) {
+        // PostgreSQL would take the attribute away.
+        if ty.as_composite().is_some() {
+            let name = quote(&ty.name);
+            return Err(unsupported_feature(format!(
+                "dropping a type together with the attributes of composite type {name}"
+            ))
+            .with_hint("Use ALTER TYPE ... DROP ATTRIBUTE, or drop the composite type first."));
         }
-        let dropped = types.iter().filter_map(|id| catalog.types.get(*id));
-        let dropped: Vec<_> = dropped.collect();
-        let (mut cascade, mut touched) = (Cascade::default(), BTreeSet::new());
-        for item in catalog.items.values() {
-            let ItemKind::Table(table) = &item.kind else {
-                continue;
-            };
-            let rules = catalog.rules.of(item.id);
-            let mut actions = vec![];
-            for (at, column) in table.columns.iter().enumerate() {
-                if dropped.iter().any(|ty| is_of_type(ty, at, column, rules)) {
-                    let (name, table) = (quote(&column.name), quote(&item.name));
-                    tell(format!("column {name} of table {table}"));
-                    actions.push(AlterAction::DropColumn {
-                        name: Ident::with_quote('"', &column.name),
-                        if_exists: false,
-                        cascade: true,
-                    });
-                }
-            }
-            if actions.is_empty() {
-                continue;
-            }
-            let notes = ConstraintNotes::default();
-            let Plan::Ddl(DdlPlan::Alter(alter)) =
-                self.alter_actions(item, ObjectKind::Table, &actions, &notes)?
-            else {
-                continue;
-            };
-            let views = alter.drop.iter().flat_map(|drop| &drop.ids).copied();
-            let views: Vec<GlobalId> = views.collect();
-            let changed = alter.updates.iter().map(|item| item.id);
-            // Each change is planned without the others, so they must not meet.
-            let mut all = changed.chain(views.iter().copied());
-            if !all.all(|id| touched.insert(id)) {
-                return Err(
-                    unsupported_feature("dropping columns of tables that a view joins")
-                        .with_hint("Drop the view first."),
-                );
-            }
-            let rules = alter.rules.as_deref().unwrap_or(rules);
-            let texts = alter.updates.iter().flat_map(texts_of);
-            let mut texts = texts.chain(rules.iter().filter_map(text_of_rule));
-            let names: Vec<String> = dropped.iter().map(|ty| full_name(catalog, ty)).collect();
-            if !texts.any(|text| names.iter().any(|name| has_name(text, name))) {
-                cascade.freed.push(item.id);
-            }
-            cascade.freed.extend(views);
-            cascade.tables.push(alter);
-        }
-        Ok(cascade)
+        tell(format!("type {}", quote(&ty.name)));
+        types.push(ty.id);
     }
+    let dropped = types.iter().filter_map(|id| catalog.types.get(*id));
+    let dropped: Vec<_> = dropped.collect();
+    let (mut cascade, mut touched) = (Cascade::default(), BTreeSet::new());
+    for item in catalog.items.values() {
+        let ItemKind::Table(table) = &item.kind else {
+            continue;
+        };
+        let rules = catalog.rules.of(item.id);
+        let mut actions = vec![];
+        for (at, column) in table.columns.iter().enumerate() {
+            if dropped.iter().any(|ty| is_of_type(ty, at, column, rules)) {
+                let (name, table) = (quote(&column.name), quote(&item.name));
+                tell(format!("column {name} of table {table}"));
+                actions.push(AlterAction::DropColumn {
+                    name: Ident::with_quote('"', &column.name),
+                    if_exists: false,
+                    cascade: true,
+                });
+            }
+        }
+        if actions.is_empty() {
+            continue;
+        }
+        let notes = ConstraintNotes::default();
+        let Plan::Ddl(DdlPlan::Alter(alter)) =
+            alter_actions(scx, item, ObjectKind::Table, &actions, &notes)?
+        else {
+            continue;
+        };
+        let views = alter.drop.iter().flat_map(|drop| &drop.ids).copied();
+        let views: Vec<GlobalId> = views.collect();
+        let changed = alter.updates.iter().map(|item| item.id);
+        // Each change is planned without the others, so they must not meet.
+        let mut all = changed.chain(views.iter().copied());
+        if !all.all(|id| touched.insert(id)) {
+            return Err(
+                unsupported_feature("dropping columns of tables that a view joins")
+                    .with_hint("Drop the view first."),
+            );
+        }
+        let rules = alter.rules.as_deref().unwrap_or(rules);
+        let texts = alter.updates.iter().flat_map(texts_of);
+        let mut texts = texts.chain(rules.iter().filter_map(text_of_rule));
+        let names: Vec<String> = dropped.iter().map(|ty| full_name(catalog, ty)).collect();
+        if !texts.any(|text| names.iter().any(|name| has_name(text, name))) {
+            cascade.freed.push(item.id);
+        }
+        cascade.freed.extend(views);
+        cascade.tables.push(alter);
+    }
+    Ok(cascade)
 }

@@ -5,10 +5,11 @@
 use super::usage::{has_name, texts_of_type, users};
 use super::{AlterTypePlan, TypePlan};
 use crate::plans::Plan;
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
 use crate::statement::ddl::create_as::is_pseudo;
 use crate::statement::ddl::sequence::column::serial_type;
 use crate::statement::ddl::table::COLUMNS_MAX;
+use crate::statement::ddl::types::{new_type, with_texts};
 use crate::statement::query::item_kind;
 use crate::types::Declared;
 use crate::types::declared::full_name;
@@ -49,251 +50,251 @@ fn depth(ty: &SqlType) -> usize {
     }
 }
 
-impl StatementPlanner<'_> {
-    pub(super) fn create_composite(
-        &self,
-        name: &ObjectName,
-        attributes: &[Attribute],
-    ) -> Result<Plan, SqlError> {
-        let (schema, name) = self.new_type(name)?;
-        let first = self.session.catalog.next_id;
-        let [id, array, relation] = [0, 1, 2].map(|n| GlobalId(first + n));
-        let mut ty = CompositeType {
-            oid: id.oid(),
-            array_oid: array.oid(),
-            relation: relation.oid(),
-            name: name.clone(),
-            names: vec![],
-            types: vec![],
-            domains: vec![],
-        };
-        for Attribute { name, data_type } in attributes {
+pub(super) fn create_composite(
+    session: &SessionView<'_>,
+    name: &ObjectName,
+    attributes: &[Attribute],
+) -> Result<Plan, SqlError> {
+    let (schema, name) = new_type(session, name)?;
+    let first = session.catalog.next_id;
+    let [id, array, relation] = [0, 1, 2].map(|n| GlobalId(first + n));
+    let mut ty = CompositeType {
+        oid: id.oid(),
+        array_oid: array.oid(),
+        relation: relation.oid(),
+        name: name.clone(),
+        names: vec![],
+        types: vec![],
+        domains: vec![],
+    };
+    for Attribute { name, data_type } in attributes {
+        let field = fold(name);
+        if ty.position(&field).is_some() {
+            let message = format!("column \"{field}\" specified more than once");
+            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(name.span)));
+        }
+        add_attribute(session, &mut ty, name, data_type)?;
+    }
+    let ty = UserType {
+        id,
+        array,
+        schema,
+        name,
+        owner: session.role()?.id,
+        kind: TypeKind::Composite(Arc::new(ty)),
+    };
+    Ok(TypePlan::create("CREATE TYPE", ty))
+}
+
+fn add_attribute(
+    session: &SessionView<'_>,
+    ty: &mut CompositeType,
+    name: &Ident,
+    data_type: &DataType,
+) -> Result<(), SqlError> {
+    let Declared { ty: field, domain } = attribute_type(session, name, data_type)?;
+    if ty.names.len() == COLUMNS_MAX {
+        let message = format!("tables can have at most {COLUMNS_MAX} columns");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    ty.names.push(fold(name));
+    ty.types.push(field);
+    ty.domains.push(domain.map_or(0, GlobalId::oid));
+    Ok(())
+}
+
+fn attribute_type(
+    session: &SessionView<'_>,
+    name: &Ident,
+    data_type: &DataType,
+) -> Result<Declared, SqlError> {
+    let at = position(name.span);
+    if serial_type(data_type).is_some() {
+        let ty = data_type.to_string().to_lowercase();
+        return Err(SqlError::type_not_found(&ty).at(at));
+    }
+    let declared = session.declared_type(data_type);
+    let declared = declared.map_err(|e| e.at(at))?;
+    let (ty, level) = (&declared.ty, session.catalog.level);
+    crate::mir::level::check_type(ty, level).map_err(|e| e.at(at))?;
+    if is_pseudo(ty) {
+        let (name, ty) = (fold(name), ty.base_name());
+        let message = format!("column \"{name}\" has pseudo-type {ty}");
+        return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+    }
+    // They are read and written with the names in the catalog.
+    if has_names(ty) {
+        let what = format!("an attribute of type {ty}");
+        return Err(unsupported_feature(what)
+            .at(at)
+            .with_hint("Use the type oid or text, and cast the attribute."));
+    }
+    if nested_fields(ty) > NESTED_FIELDS_MAX {
+        let message = format!("an attribute has more than {NESTED_FIELDS_MAX} nested fields");
+        return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message).at(at));
+    }
+    if depth(ty) >= DEPTH_MAX {
+        let message = format!("composite types nest deeper than {DEPTH_MAX} levels");
+        return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message).at(at));
+    }
+    Ok(declared)
+}
+
+pub(super) fn alter_composite(
+    session: &SessionView<'_>,
+    ty: &UserType,
+    old: &CompositeType,
+    change: &TypeChange,
+    notices: &mut Vec<Notice>,
+) -> Result<AlterTypePlan, SqlError> {
+    let changed = match change {
+        TypeChange::RenameAttribute { from, to } => {
+            return renamed_attribute(session, ty, old, from, to);
+        }
+        TypeChange::Attributes(changes) => {
+            let mut new = old.clone();
+            for change in changes {
+                change_attribute(session, &mut new, change, notices)?;
+            }
+            // A notice may be all that comes of it.
+            if new.names != old.names || new.types != old.types || new.domains != old.domains {
+                check_unstored(session, ty)?;
+            }
+            new
+        }
+        TypeChange::Rename(_) | TypeChange::Owner(_) | TypeChange::SetSchema(_) => old.clone(),
+        TypeChange::AddValue { .. } | TypeChange::RenameValue { .. } => {
+            let message = format!("{} is not an enum", quote(&ty.name));
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        TypeChange::AddConstraint { .. }
+        | TypeChange::DropConstraint { .. }
+        | TypeChange::RenameConstraint { .. }
+        | TypeChange::ValidateConstraint(_)
+        | TypeChange::SetDefault(_)
+        | TypeChange::SetNotNull(_) => {
+            let message = format!("\"{}\" is not a domain", ty.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+    };
+    Ok(AlterTypePlan::of(UserType {
+        kind: TypeKind::Composite(Arc::new(changed)),
+        ..ty.clone()
+    }))
+}
+
+fn change_attribute(
+    session: &SessionView<'_>,
+    ty: &mut CompositeType,
+    change: &AttributeChange,
+    notices: &mut Vec<Notice>,
+) -> Result<(), SqlError> {
+    let missing = |name: &str| {
+        let message = format!(
+            "column \"{name}\" of relation \"{}\" does not exist",
+            ty.name
+        );
+        SqlError::new(SqlState::UNDEFINED_COLUMN, message)
+    };
+    match change {
+        AttributeChange::Add(Attribute { name, data_type }) => {
             let field = fold(name);
             if ty.position(&field).is_some() {
-                let message = format!("column \"{field}\" specified more than once");
-                return Err(
-                    SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(name.span))
-                );
+                return Err(attribute_exists(ty, &field));
             }
-            self.add_attribute(&mut ty, name, data_type)?;
+            add_attribute(session, ty, name, data_type)?;
         }
-        let ty = UserType {
-            id,
-            array,
-            schema,
-            name,
-            owner: self.session.role()?.id,
-            kind: TypeKind::Composite(Arc::new(ty)),
-        };
-        Ok(TypePlan::create("CREATE TYPE", ty))
-    }
-
-    fn add_attribute(
-        &self,
-        ty: &mut CompositeType,
-        name: &Ident,
-        data_type: &DataType,
-    ) -> Result<(), SqlError> {
-        let Declared { ty: field, domain } = self.attribute_type(name, data_type)?;
-        if ty.names.len() == COLUMNS_MAX {
-            let message = format!("tables can have at most {COLUMNS_MAX} columns");
-            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
-        }
-        ty.names.push(fold(name));
-        ty.types.push(field);
-        ty.domains.push(domain.map_or(0, GlobalId::oid));
-        Ok(())
-    }
-
-    fn attribute_type(&self, name: &Ident, data_type: &DataType) -> Result<Declared, SqlError> {
-        let at = position(name.span);
-        if serial_type(data_type).is_some() {
-            let ty = data_type.to_string().to_lowercase();
-            return Err(SqlError::type_not_found(&ty).at(at));
-        }
-        let declared = self.session.declared_type(data_type);
-        let declared = declared.map_err(|e| e.at(at))?;
-        let (ty, level) = (&declared.ty, self.session.catalog.level);
-        crate::mir::level::check_type(ty, level).map_err(|e| e.at(at))?;
-        if is_pseudo(ty) {
-            let (name, ty) = (fold(name), ty.base_name());
-            let message = format!("column \"{name}\" has pseudo-type {ty}");
-            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-        }
-        // They are read and written with the names in the catalog.
-        if has_names(ty) {
-            let what = format!("an attribute of type {ty}");
-            return Err(unsupported_feature(what)
-                .at(at)
-                .with_hint("Use the type oid or text, and cast the attribute."));
-        }
-        if nested_fields(ty) > NESTED_FIELDS_MAX {
-            let message = format!("an attribute has more than {NESTED_FIELDS_MAX} nested fields");
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message).at(at));
-        }
-        if depth(ty) >= DEPTH_MAX {
-            let message = format!("composite types nest deeper than {DEPTH_MAX} levels");
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message).at(at));
-        }
-        Ok(declared)
-    }
-
-    pub(super) fn alter_composite(
-        &self,
-        ty: &UserType,
-        old: &CompositeType,
-        change: &TypeChange,
-        notices: &mut Vec<Notice>,
-    ) -> Result<AlterTypePlan, SqlError> {
-        let changed = match change {
-            TypeChange::RenameAttribute { from, to } => {
-                return self.renamed_attribute(ty, old, from, to);
-            }
-            TypeChange::Attributes(changes) => {
-                let mut new = old.clone();
-                for change in changes {
-                    self.change_attribute(&mut new, change, notices)?;
+        AttributeChange::Drop { name, if_exists } => {
+            let name = fold(name);
+            match ty.position(&name) {
+                Some(at) => {
+                    ty.names.remove(at);
+                    ty.types.remove(at);
+                    ty.domains.remove(at);
                 }
-                // A notice may be all that comes of it.
-                if new.names != old.names || new.types != old.types || new.domains != old.domains {
-                    self.check_unstored(ty)?;
+                None if *if_exists => {
+                    let message = format!("{}, skipping", missing(&name).message);
+                    notices.push(Notice::plain(message));
                 }
-                new
+                None => return Err(missing(&name)),
             }
-            TypeChange::Rename(_) | TypeChange::Owner(_) | TypeChange::SetSchema(_) => old.clone(),
-            TypeChange::AddValue { .. } | TypeChange::RenameValue { .. } => {
-                let message = format!("{} is not an enum", quote(&ty.name));
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-            TypeChange::AddConstraint { .. }
-            | TypeChange::DropConstraint { .. }
-            | TypeChange::RenameConstraint { .. }
-            | TypeChange::ValidateConstraint(_)
-            | TypeChange::SetDefault(_)
-            | TypeChange::SetNotNull(_) => {
-                let message = format!("\"{}\" is not a domain", ty.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-        };
-        Ok(AlterTypePlan::of(UserType {
-            kind: TypeKind::Composite(Arc::new(changed)),
-            ..ty.clone()
-        }))
+        }
+        AttributeChange::Retype(Attribute { name, data_type }) => {
+            let field = fold(name);
+            let at = ty.position(&field).ok_or_else(|| missing(&field))?;
+            let declared = attribute_type(session, name, data_type)?;
+            ty.types[at] = declared.ty;
+            ty.domains[at] = declared.domain.map_or(0, GlobalId::oid);
+        }
     }
-
-    fn change_attribute(
-        &self,
-        ty: &mut CompositeType,
-        change: &AttributeChange,
-        notices: &mut Vec<Notice>,
-    ) -> Result<(), SqlError> {
-        let missing = |name: &str| {
+    // A type that was made of this one may be an attribute now.
+    match ty.types.iter().any(|field| field.mentions(ty.oid)) {
+        true => {
             let message = format!(
-                "column \"{name}\" of relation \"{}\" does not exist",
-                ty.name
+                "composite type {} cannot be made a member of itself",
+                quote(&ty.name)
             );
-            SqlError::new(SqlState::UNDEFINED_COLUMN, message)
-        };
-        match change {
-            AttributeChange::Add(Attribute { name, data_type }) => {
-                let field = fold(name);
-                if ty.position(&field).is_some() {
-                    return Err(attribute_exists(ty, &field));
-                }
-                self.add_attribute(ty, name, data_type)?;
-            }
-            AttributeChange::Drop { name, if_exists } => {
-                let name = fold(name);
-                match ty.position(&name) {
-                    Some(at) => {
-                        ty.names.remove(at);
-                        ty.types.remove(at);
-                        ty.domains.remove(at);
-                    }
-                    None if *if_exists => {
-                        let message = format!("{}, skipping", missing(&name).message);
-                        notices.push(Notice::plain(message));
-                    }
-                    None => return Err(missing(&name)),
-                }
-            }
-            AttributeChange::Retype(Attribute { name, data_type }) => {
-                let field = fold(name);
-                let at = ty.position(&field).ok_or_else(|| missing(&field))?;
-                let declared = self.attribute_type(name, data_type)?;
-                ty.types[at] = declared.ty;
-                ty.domains[at] = declared.domain.map_or(0, GlobalId::oid);
-            }
+            Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
         }
-        // A type that was made of this one may be an attribute now.
-        match ty.types.iter().any(|field| field.mentions(ty.oid)) {
-            true => {
-                let message = format!(
-                    "composite type {} cannot be made a member of itself",
-                    quote(&ty.name)
-                );
-                Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
-            }
-            false => Ok(()),
-        }
+        false => Ok(()),
     }
+}
 
-    /// Refuses to change what values consist of while something may contain some.
-    fn check_unstored(&self, ty: &UserType) -> Result<(), SqlError> {
-        let catalog = self.session.catalog;
-        let Some((user, _)) = users(catalog, ty).into_iter().next() else {
-            return Ok(());
-        };
-        let name = quote(&ty.name);
-        let what = match (catalog.item(user), catalog.types.get(user)) {
-            (Some(item), _) => {
-                let columns = item.columns().unwrap_or_default().iter();
-                let mut columns = columns.filter(|column| !column.is_dropped());
-                match columns.find(|column| column.ty.mentions(ty.id.oid())) {
-                    Some(column) => format!("column \"{}.{}\"", item.name, column.name),
-                    None => format!("{} \"{}\"", item_kind(item).name(), item.name),
-                }
+/// Refuses to change what values consist of while something may contain some.
+fn check_unstored(session: &SessionView<'_>, ty: &UserType) -> Result<(), SqlError> {
+    let catalog = session.catalog;
+    let Some((user, _)) = users(catalog, ty).into_iter().next() else {
+        return Ok(());
+    };
+    let name = quote(&ty.name);
+    let what = match (catalog.item(user), catalog.types.get(user)) {
+        (Some(item), _) => {
+            let columns = item.columns().unwrap_or_default().iter();
+            let mut columns = columns.filter(|column| !column.is_dropped());
+            match columns.find(|column| column.ty.mentions(ty.id.oid())) {
+                Some(column) => format!("column \"{}.{}\"", item.name, column.name),
+                None => format!("{} \"{}\"", item_kind(item).name(), item.name),
             }
-            (None, Some(other)) => format!("type \"{}\"", other.name),
-            (None, None) => "another object".to_owned(),
-        };
-        let message = format!("cannot alter type {name} because {what} uses it");
-        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
+        }
+        (None, Some(other)) => format!("type \"{}\"", other.name),
+        (None, None) => "another object".to_owned(),
+    };
+    let message = format!("cannot alter type {name} because {what} uses it");
+    Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(
             "Create another type with the attributes, and change the column by ALTER COLUMN ... TYPE ... USING ROW(...).",
         ))
-    }
+}
 
-    fn renamed_attribute(
-        &self,
-        ty: &UserType,
-        old: &CompositeType,
-        from: &Ident,
-        to: &Ident,
-    ) -> Result<AlterTypePlan, SqlError> {
-        let (from, to) = (fold(from), fold(to));
-        let Some(at) = old.position(&from) else {
-            let message = format!("column \"{from}\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
-        };
-        if old.position(&to).is_some() {
-            return Err(attribute_exists(old, &to));
-        }
-        let mut new = old.clone();
-        new.names[at] = to;
-        let new = UserType {
-            kind: TypeKind::Composite(Arc::new(new)),
-            ..ty.clone()
-        };
-        let name = full_name(self.session.catalog, ty);
-        let is_meant = |user: &UserType| {
-            let texts = texts_of_type(user);
-            user.is_made_of(ty.id) || texts.iter().any(|text| has_name(text, &name))
-        };
-        Ok(AlterTypePlan {
-            renamed: Some(from.clone().into_bytes()),
-            ..self.with_texts(new, &from, is_meant)?
-        })
+fn renamed_attribute(
+    session: &SessionView<'_>,
+    ty: &UserType,
+    old: &CompositeType,
+    from: &Ident,
+    to: &Ident,
+) -> Result<AlterTypePlan, SqlError> {
+    let (from, to) = (fold(from), fold(to));
+    let Some(at) = old.position(&from) else {
+        let message = format!("column \"{from}\" does not exist");
+        return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
+    };
+    if old.position(&to).is_some() {
+        return Err(attribute_exists(old, &to));
     }
+    let mut new = old.clone();
+    new.names[at] = to;
+    let new = UserType {
+        kind: TypeKind::Composite(Arc::new(new)),
+        ..ty.clone()
+    };
+    let name = full_name(session.catalog, ty);
+    let is_meant = |user: &UserType| {
+        let texts = texts_of_type(user);
+        user.is_made_of(ty.id) || texts.iter().any(|text| has_name(text, &name))
+    };
+    Ok(AlterTypePlan {
+        renamed: Some(from.clone().into_bytes()),
+        ..with_texts(session, new, &from, is_meant)?
+    })
 }
 
 fn attribute_exists(ty: &CompositeType, name: &str) -> SqlError {

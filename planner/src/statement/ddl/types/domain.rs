@@ -8,11 +8,13 @@ use crate::hir::{ColumnRef, HirScalar};
 use crate::lower::lower_scalar;
 use crate::params::ParamTypes;
 use crate::plans::Plan;
-use crate::query::{QueryPlanner, desc_scope};
+use crate::query::{self, QueryContext, desc_scope};
 use crate::scope::Scope;
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
 use crate::statement::ddl::rules::without_parentheses;
+use crate::statement::ddl::table::check_default;
 use crate::statement::ddl::taken::free_name;
+use crate::statement::ddl::types::new_type;
 use crate::statement::definition::stored::{independent_expr, schema_planner};
 use crate::types::declared::type_sql;
 use crate::types::{Declared, cast};
@@ -202,8 +204,8 @@ fn value_scope(base: &SqlType) -> Scope {
     desc_scope(&RelationDesc::from_columns([column]), None, "")
 }
 
-fn boolean(planner: &QueryPlanner<'_>, expr: &Expr, scope: &Scope) -> Result<HirScalar, SqlError> {
-    let typed = planner.scalar(expr, scope, "check constraints")?;
+fn boolean(planner: &QueryContext<'_>, expr: &Expr, scope: &Scope) -> Result<HirScalar, SqlError> {
+    let typed = query::scalar(planner, expr, scope, "check constraints")?;
     planner.coercer().boolean(typed, "CHECK")
 }
 
@@ -229,266 +231,261 @@ pub struct DomainScan {
     pub condition: ScalarExpr,
 }
 
-impl StatementPlanner<'_> {
-    pub(super) fn create_domain(
-        &self,
-        name: &ObjectName,
-        base: &DataType,
-        options: &[DomainOption],
-    ) -> Result<Plan, SqlError> {
-        let (schema, name) = self.new_type(name)?;
-        let Declared { ty, domain: over } = self.session.declared_type(base)?;
-        let mut next_id = self.session.catalog.next_id;
-        let mut id = || {
-            next_id += 1;
-            GlobalId(next_id - 1)
-        };
-        let (own, array) = (id(), id());
-        let mut domain = DomainType {
-            base: ty,
-            over,
-            not_null: false,
-            default: None,
-            checks: vec![],
-        };
-        for DomainOption {
-            name: given,
-            option,
-        } in options
-        {
-            match option {
-                ColumnOption::Null | ColumnOption::Collation(_) => {}
-                ColumnOption::NotNull => domain.not_null = true,
-                ColumnOption::Default(_) if domain.default.is_some() => {
-                    return Err(SqlError::new(
-                        SqlState::SYNTAX_ERROR,
-                        "multiple default expressions",
-                    ));
+pub(super) fn create_domain(
+    session: &SessionView<'_>,
+    name: &ObjectName,
+    base: &DataType,
+    options: &[DomainOption],
+) -> Result<Plan, SqlError> {
+    let (schema, name) = new_type(session, name)?;
+    let Declared { ty, domain: over } = session.declared_type(base)?;
+    let mut next_id = session.catalog.next_id;
+    let mut id = || {
+        next_id += 1;
+        GlobalId(next_id - 1)
+    };
+    let (own, array) = (id(), id());
+    let mut domain = DomainType {
+        base: ty,
+        over,
+        not_null: false,
+        default: None,
+        checks: vec![],
+    };
+    for DomainOption {
+        name: given,
+        option,
+    } in options
+    {
+        match option {
+            ColumnOption::Null | ColumnOption::Collation(_) => {}
+            ColumnOption::NotNull => domain.not_null = true,
+            ColumnOption::Default(_) if domain.default.is_some() => {
+                return Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "multiple default expressions",
+                ));
+            }
+            ColumnOption::Default(expr) => {
+                domain.default = domain_default(session, &name, &domain, expr)?;
+            }
+            ColumnOption::Check(check) => {
+                let given = given.as_ref().map(fold);
+                let check = domain_check(session, &name, &domain, given, &check.expr, id())?;
+                domain.checks.push(check);
+            }
+            other => return Err(not_for_domains(other)),
+        }
+    }
+    // It keeps the default that the domain below has now.
+    let below = over.and_then(|over| inherited_default(session.catalog, over));
+    domain.default = domain.default.or(below.map(str::to_owned));
+    let ty = UserType {
+        id: own,
+        array,
+        schema,
+        name,
+        owner: session.role()?.id,
+        kind: TypeKind::Domain(domain),
+    };
+    Ok(TypePlan::create("CREATE DOMAIN", ty))
+}
+
+fn domain_default(
+    session: &SessionView<'_>,
+    name: &str,
+    domain: &DomainType,
+    expr: &Expr,
+) -> Result<Option<String>, SqlError> {
+    let column = Column {
+        name: name.to_owned(),
+        ty: domain.base.clone(),
+        nullable: true,
+    };
+    check_default(session, expr, &column, domain.over)
+}
+
+/// A new CHECK constraint. `name` is the domain's.
+fn domain_check(
+    session: &SessionView<'_>,
+    name: &str,
+    domain: &DomainType,
+    given: Option<String>,
+    expr: &Expr,
+    id: GlobalId,
+) -> Result<DomainCheck, SqlError> {
+    let taken: BTreeSet<String> = domain.checks.iter().map(|c| c.name.clone()).collect();
+    let constraint = match given {
+        Some(given) if taken.contains(&given) => {
+            let message = format!("constraint \"{given}\" for domain \"{name}\" already exists");
+            return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
+        }
+        Some(given) => given,
+        None => free_name(name, None, "check", |name| taken.contains(name)),
+    };
+    let scope = value_scope(&domain.base);
+    let planner = QueryContext::new(session, ParamTypes::forbidden());
+    boolean(&planner, expr, &scope)?;
+    let text = without_parentheses(expr).to_string();
+    let at = position(expr.span());
+    if has_subquery(&text)? {
+        let message = "cannot use subquery in check constraint";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    }
+    if planner.is_random() {
+        let message = "cannot use random() in a check constraint";
+        return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+    }
+    let sql = independent_expr(session, text, |planner, expr| {
+        boolean(planner, expr, &scope).map(drop)
+    })?;
+    Ok(DomainCheck {
+        id,
+        name: constraint,
+        sql,
+        is_valid: true,
+    })
+}
+
+pub(super) fn alter_domain(
+    session: &SessionView<'_>,
+    ty: &UserType,
+    domain: &DomainType,
+    change: &TypeChange,
+    notices: &mut Vec<Notice>,
+) -> Result<AlterTypePlan, SqlError> {
+    let (mut domain, mut scan) = (domain.clone(), None);
+    let no_constraint = |name: &str| {
+        let message = format!(
+            "constraint \"{name}\" of domain \"{}\" does not exist",
+            ty.name
+        );
+        SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+    };
+    match change {
+        TypeChange::SetDefault(None) => {
+            let catalog = session.catalog;
+            let below = domain
+                .over
+                .and_then(|over| inherited_default(catalog, over));
+            domain.default = below.map(|_| null_default(catalog, &domain.base));
+        }
+        TypeChange::SetDefault(Some(expr)) => {
+            domain.default = domain_default(session, &ty.name, &domain, expr)?;
+        }
+        TypeChange::SetNotNull(wanted) => {
+            if *wanted && !domain.not_null {
+                scan = Some(plan_scan(session, ty, &domain, &not_null(ty))?);
+            }
+            domain.not_null = *wanted;
+        }
+        TypeChange::AddConstraint {
+            constraint,
+            is_valid,
+        } => {
+            let DomainOption { name, option } = &**constraint;
+            let ColumnOption::Check(check) = option else {
+                return Err(not_for_domains(option));
+            };
+            let (given, id) = (name.as_ref().map(fold), session.catalog.next_id);
+            let check = domain_check(session, &ty.name, &domain, given, &check.expr, GlobalId(id))?;
+            if *is_valid {
+                let added = condition(session.catalog, ty, &domain, &check)?;
+                scan = Some(plan_scan(session, ty, &domain, &added)?);
+            }
+            domain.checks.push(DomainCheck {
+                is_valid: *is_valid,
+                ..check
+            });
+        }
+        TypeChange::ValidateConstraint(name) => {
+            let name = fold(name);
+            let at = domain.checks.iter().position(|check| check.name == name);
+            let at = at.ok_or_else(|| no_constraint(&name))?;
+            let validated = condition(session.catalog, ty, &domain, &domain.checks[at])?;
+            scan = Some(plan_scan(session, ty, &domain, &validated)?);
+            domain.checks[at].is_valid = true;
+        }
+        TypeChange::DropConstraint { name, if_exists } => {
+            let name = fold(name);
+            let before = domain.checks.len();
+            domain.checks.retain(|check| check.name != name);
+            if domain.checks.len() == before {
+                let error = no_constraint(&name);
+                if !if_exists {
+                    return Err(error);
                 }
-                ColumnOption::Default(expr) => {
-                    domain.default = self.domain_default(&name, &domain, expr)?;
-                }
-                ColumnOption::Check(check) => {
-                    let given = given.as_ref().map(fold);
-                    let check = self.domain_check(&name, &domain, given, &check.expr, id())?;
-                    domain.checks.push(check);
-                }
-                other => return Err(not_for_domains(other)),
+                let message = format!("{}, skipping", error.message);
+                notices.push(Notice::plain(message));
             }
         }
-        // It keeps the default that the domain below has now.
-        let below = over.and_then(|over| inherited_default(self.session.catalog, over));
-        domain.default = domain.default.or(below.map(str::to_owned));
-        let ty = UserType {
-            id: own,
-            array,
-            schema,
-            name,
-            owner: self.session.role()?.id,
-            kind: TypeKind::Domain(domain),
-        };
-        Ok(TypePlan::create("CREATE DOMAIN", ty))
-    }
-
-    fn domain_default(
-        &self,
-        name: &str,
-        domain: &DomainType,
-        expr: &Expr,
-    ) -> Result<Option<String>, SqlError> {
-        let column = Column {
-            name: name.to_owned(),
-            ty: domain.base.clone(),
-            nullable: true,
-        };
-        self.check_default(expr, &column, domain.over)
-    }
-
-    /// A new CHECK constraint. `name` is the domain's.
-    fn domain_check(
-        &self,
-        name: &str,
-        domain: &DomainType,
-        given: Option<String>,
-        expr: &Expr,
-        id: GlobalId,
-    ) -> Result<DomainCheck, SqlError> {
-        let taken: BTreeSet<String> = domain.checks.iter().map(|c| c.name.clone()).collect();
-        let constraint = match given {
-            Some(given) if taken.contains(&given) => {
-                let message =
-                    format!("constraint \"{given}\" for domain \"{name}\" already exists");
+        TypeChange::RenameConstraint { from, to } => {
+            let (from, to) = (fold(from), fold(to));
+            if domain.checks.iter().any(|check| check.name == to) {
+                let message = format!(
+                    "constraint \"{to}\" for domain \"{}\" already exists",
+                    ty.name
+                );
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
-            Some(given) => given,
-            None => free_name(name, None, "check", |name| taken.contains(name)),
-        };
-        let scope = value_scope(&domain.base);
-        let planner = QueryPlanner::new(self.session, ParamTypes::forbidden());
-        boolean(&planner, expr, &scope)?;
-        let text = without_parentheses(expr).to_string();
-        let at = position(expr.span());
-        if has_subquery(&text)? {
-            let message = "cannot use subquery in check constraint";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+            let mut checks = domain.checks.iter_mut();
+            let check = checks.find(|check| check.name == from);
+            check.ok_or_else(|| no_constraint(&from))?.name = to;
         }
-        if planner.is_random() {
-            let message = "cannot use random() in a check constraint";
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at));
+        TypeChange::Attributes(_) | TypeChange::RenameAttribute { .. } => {
+            return Err(not_composite(ty));
         }
-        let sql = independent_expr(self.session, text, |planner, expr| {
-            boolean(planner, expr, &scope).map(drop)
-        })?;
-        Ok(DomainCheck {
-            id,
-            name: constraint,
-            sql,
-            is_valid: true,
-        })
+        TypeChange::AddValue { .. } | TypeChange::RenameValue { .. } => {
+            let message = format!("{} is not an enum", ty.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        }
+        TypeChange::Rename(_) | TypeChange::Owner(_) | TypeChange::SetSchema(_) => {}
     }
+    Ok(AlterTypePlan {
+        scan,
+        ..AlterTypePlan::of(UserType {
+            kind: TypeKind::Domain(domain),
+            ..ty.clone()
+        })
+    })
+}
 
-    pub(super) fn alter_domain(
-        &self,
-        ty: &UserType,
-        domain: &DomainType,
-        change: &TypeChange,
-        notices: &mut Vec<Notice>,
-    ) -> Result<AlterTypePlan, SqlError> {
-        let (mut domain, mut scan) = (domain.clone(), None);
-        let no_constraint = |name: &str| {
-            let message = format!(
-                "constraint \"{name}\" of domain \"{}\" does not exist",
-                ty.name
-            );
-            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+/// Where there are values of a domain that get another condition.
+fn plan_scan(
+    session: &SessionView<'_>,
+    ty: &UserType,
+    domain: &DomainType,
+    condition: &Condition,
+) -> Result<DomainScan, SqlError> {
+    let catalog = session.catalog;
+    let is_of = |id: GlobalId| catalog.domain_chain(id).iter().any(|over| over.id == ty.id);
+    let domains = catalog.types.iter().filter(|ty| is_of(ty.id));
+    let domains: Vec<u32> = domains.map(|ty| ty.id.oid()).collect();
+    for item in catalog.items.values() {
+        let mut columns = item.columns().unwrap_or_default().iter();
+        let in_field = |column: &&Column| {
+            !column.is_dropped() && domains.iter().any(|oid| column.ty.mentions(*oid))
         };
-        match change {
-            TypeChange::SetDefault(None) => {
-                let catalog = self.session.catalog;
-                let below = domain
-                    .over
-                    .and_then(|over| inherited_default(catalog, over));
-                domain.default = below.map(|_| null_default(catalog, &domain.base));
-            }
-            TypeChange::SetDefault(Some(expr)) => {
-                domain.default = self.domain_default(&ty.name, &domain, expr)?;
-            }
-            TypeChange::SetNotNull(wanted) => {
-                if *wanted && !domain.not_null {
-                    scan = Some(self.scan(ty, &domain, &not_null(ty))?);
-                }
-                domain.not_null = *wanted;
-            }
-            TypeChange::AddConstraint {
-                constraint,
-                is_valid,
-            } => {
-                let DomainOption { name, option } = &**constraint;
-                let ColumnOption::Check(check) = option else {
-                    return Err(not_for_domains(option));
-                };
-                let (given, id) = (name.as_ref().map(fold), self.session.catalog.next_id);
-                let check =
-                    self.domain_check(&ty.name, &domain, given, &check.expr, GlobalId(id))?;
-                if *is_valid {
-                    let added = condition(self.session.catalog, ty, &domain, &check)?;
-                    scan = Some(self.scan(ty, &domain, &added)?);
-                }
-                domain.checks.push(DomainCheck {
-                    is_valid: *is_valid,
-                    ..check
-                });
-            }
-            TypeChange::ValidateConstraint(name) => {
-                let name = fold(name);
-                let at = domain.checks.iter().position(|check| check.name == name);
-                let at = at.ok_or_else(|| no_constraint(&name))?;
-                let validated = condition(self.session.catalog, ty, &domain, &domain.checks[at])?;
-                scan = Some(self.scan(ty, &domain, &validated)?);
-                domain.checks[at].is_valid = true;
-            }
-            TypeChange::DropConstraint { name, if_exists } => {
-                let name = fold(name);
-                let before = domain.checks.len();
-                domain.checks.retain(|check| check.name != name);
-                if domain.checks.len() == before {
-                    let error = no_constraint(&name);
-                    if !if_exists {
-                        return Err(error);
-                    }
-                    let message = format!("{}, skipping", error.message);
-                    notices.push(Notice::plain(message));
-                }
-            }
-            TypeChange::RenameConstraint { from, to } => {
-                let (from, to) = (fold(from), fold(to));
-                if domain.checks.iter().any(|check| check.name == to) {
-                    let message = format!(
-                        "constraint \"{to}\" for domain \"{}\" already exists",
-                        ty.name
-                    );
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
-                }
-                let mut checks = domain.checks.iter_mut();
-                let check = checks.find(|check| check.name == from);
-                check.ok_or_else(|| no_constraint(&from))?.name = to;
-            }
-            TypeChange::Attributes(_) | TypeChange::RenameAttribute { .. } => {
-                return Err(not_composite(ty));
-            }
-            TypeChange::AddValue { .. } | TypeChange::RenameValue { .. } => {
-                let message = format!("{} is not an enum", ty.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
-            }
-            TypeChange::Rename(_) | TypeChange::Owner(_) | TypeChange::SetSchema(_) => {}
+        if let Some(column) = columns.find(in_field) {
+            let (name, place) = (quote(&ty.name), format!("{}.{}", item.name, column.name));
+            let message = format!("cannot alter type {name} because column \"{place}\" uses it");
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
-        Ok(AlterTypePlan {
-            scan,
-            ..AlterTypePlan::of(UserType {
-                kind: TypeKind::Domain(domain),
-                ..ty.clone()
-            })
-        })
     }
-
-    /// Where there are values of a domain that get another condition.
-    fn scan(
-        &self,
-        ty: &UserType,
-        domain: &DomainType,
-        condition: &Condition,
-    ) -> Result<DomainScan, SqlError> {
-        let catalog = self.session.catalog;
-        let is_of = |id: GlobalId| catalog.domain_chain(id).iter().any(|over| over.id == ty.id);
-        let domains = catalog.types.iter().filter(|ty| is_of(ty.id));
-        let domains: Vec<u32> = domains.map(|ty| ty.id.oid()).collect();
-        for item in catalog.items.values() {
-            let mut columns = item.columns().unwrap_or_default().iter();
-            let in_field = |column: &&Column| {
-                !column.is_dropped() && domains.iter().any(|oid| column.ty.mentions(*oid))
-            };
-            if let Some(column) = columns.find(in_field) {
-                let (name, place) = (quote(&ty.name), format!("{}.{}", item.name, column.name));
-                let message =
-                    format!("cannot alter type {name} because column \"{place}\" uses it");
-                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
-            }
-        }
-        let tables = catalog.rules.iter();
-        let columns = tables.flat_map(|(table, rules)| {
-            let columns = rules.iter().filter_map(|rule| rule.domain());
-            let own = columns.filter(|(_, domain)| is_of(*domain));
-            own.map(move |(column, _)| (table, column))
-        });
-        Ok(DomainScan {
-            columns: columns.collect(),
-            is_not_null: condition.rule.constraint.is_none(),
-            condition: lower_scalar(
-                condition.expr.clone(),
-                &[domain.base.clone().nullable(true)],
-            )?,
-        })
-    }
+    let tables = catalog.rules.iter();
+    let columns = tables.flat_map(|(table, rules)| {
+        let columns = rules.iter().filter_map(|rule| rule.domain());
+        let own = columns.filter(|(_, domain)| is_of(*domain));
+        own.map(move |(column, _)| (table, column))
+    });
+    Ok(DomainScan {
+        columns: columns.collect(),
+        is_not_null: condition.rule.constraint.is_none(),
+        condition: lower_scalar(
+            condition.expr.clone(),
+            &[domain.base.clone().nullable(true)],
+        )?,
+    })
 }
 
 /// The error of a change of attributes for another type.

@@ -6,7 +6,8 @@ use super::domain::not_composite;
 use super::usage::texts_of_type;
 use super::{AlterTypePlan, TypePlan};
 use crate::plans::Plan;
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
+use crate::statement::ddl::types::{new_type, with_texts};
 use crate::types::declared::full_name;
 use catalog::Catalog;
 use catalog::types::{TypeKind, UserType};
@@ -45,112 +46,107 @@ fn label_exists(label: &str) -> String {
     format!("enum label \"{label}\" already exists")
 }
 
-impl StatementPlanner<'_> {
-    pub(super) fn create_enum(
-        &self,
-        name: &ObjectName,
-        names: &[String],
-    ) -> Result<Plan, SqlError> {
-        let (schema, name) = self.new_type(name)?;
-        let first = self.session.catalog.next_id;
-        let oid = |n: usize| GlobalId(first + n as u64);
-        let mut labels: Vec<EnumLabel> = vec![];
-        for (n, label) in names.iter().enumerate() {
-            check_label(label)?;
-            if names[..n].contains(label) {
-                let message =
-                    "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";
-                return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, message)
-                    .with_detail(format!("The label \"{label}\" is given twice.")));
-            }
-            let key = EnumKey::numbered(n).ok_or_else(too_many)?;
-            labels.push(EnumLabel {
-                oid: oid(n + 2).oid(),
-                value: EnumValue::new(&key, label),
-            });
+pub(super) fn create_enum(
+    session: &SessionView<'_>,
+    name: &ObjectName,
+    names: &[String],
+) -> Result<Plan, SqlError> {
+    let (schema, name) = new_type(session, name)?;
+    let first = session.catalog.next_id;
+    let oid = |n: usize| GlobalId(first + n as u64);
+    let mut labels: Vec<EnumLabel> = vec![];
+    for (n, label) in names.iter().enumerate() {
+        check_label(label)?;
+        if names[..n].contains(label) {
+            let message =
+                "duplicate key value violates unique constraint \"pg_enum_typid_label_index\"";
+            return Err(SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+                .with_detail(format!("The label \"{label}\" is given twice.")));
         }
-        let ty = EnumType {
-            oid: oid(0).oid(),
-            array_oid: oid(1).oid(),
-            name: name.clone(),
-            labels,
-        };
-        let ty = UserType {
-            id: oid(0),
-            array: oid(1),
-            schema,
-            name,
-            owner: self.session.role()?.id,
-            kind: TypeKind::Enum(Arc::new(ty)),
-        };
-        Ok(TypePlan::create("CREATE TYPE", ty))
+        let key = EnumKey::numbered(n).ok_or_else(too_many)?;
+        labels.push(EnumLabel {
+            oid: oid(n + 2).oid(),
+            value: EnumValue::new(&key, label),
+        });
     }
+    let ty = EnumType {
+        oid: oid(0).oid(),
+        array_oid: oid(1).oid(),
+        name: name.clone(),
+        labels,
+    };
+    let ty = UserType {
+        id: oid(0),
+        array: oid(1),
+        schema,
+        name,
+        owner: session.role()?.id,
+        kind: TypeKind::Enum(Arc::new(ty)),
+    };
+    Ok(TypePlan::create("CREATE TYPE", ty))
+}
 
-    /// `None`: there is nothing to do.
-    pub(super) fn alter_enum(
-        &self,
-        ty: &UserType,
-        labels: &EnumType,
-        change: &TypeChange,
-        notices: &mut Vec<Notice>,
-    ) -> Result<Option<AlterTypePlan>, SqlError> {
-        let with = |labels: EnumType| UserType {
-            kind: TypeKind::Enum(Arc::new(labels)),
-            ..ty.clone()
-        };
-        match change {
-            TypeChange::AddValue {
-                label,
-                if_not_exists,
-                place,
-            } => {
-                check_label(label)?;
-                if labels.position(label).is_some() {
-                    let message = label_exists(label);
-                    if !if_not_exists {
-                        return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
-                    }
-                    notices.push(Notice::info(
-                        SqlState::DUPLICATE_OBJECT,
-                        format!("{message}, skipping"),
-                    ));
-                    return Ok(None);
+/// `None`: there is nothing to do.
+pub(super) fn alter_enum(
+    session: &SessionView<'_>,
+    ty: &UserType,
+    labels: &EnumType,
+    change: &TypeChange,
+    notices: &mut Vec<Notice>,
+) -> Result<Option<AlterTypePlan>, SqlError> {
+    let with = |labels: EnumType| UserType {
+        kind: TypeKind::Enum(Arc::new(labels)),
+        ..ty.clone()
+    };
+    match change {
+        TypeChange::AddValue {
+            label,
+            if_not_exists,
+            place,
+        } => {
+            check_label(label)?;
+            if labels.position(label).is_some() {
+                let message = label_exists(label);
+                if !if_not_exists {
+                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
                 }
-                let oid = GlobalId(self.session.catalog.next_id).oid();
-                let labels = with_label(labels, label, oid, place)?;
-                Ok(Some(AlterTypePlan::of(with(labels))))
+                notices.push(Notice::info(
+                    SqlState::DUPLICATE_OBJECT,
+                    format!("{message}, skipping"),
+                ));
+                return Ok(None);
             }
-            TypeChange::RenameValue { from, to } => {
-                check_label(to)?;
-                let at = labels.position(from).ok_or_else(|| no_label(from))?;
-                if labels.position(to).is_some() {
-                    return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, label_exists(to)));
-                }
-                let mut labels = labels.clone();
-                let old = labels.labels[at].value.clone();
-                labels.labels[at].value = EnumValue::new(&old.key(), to);
-                let is_meant =
-                    |domain: &UserType| may_have_values(self.session.catalog, domain, ty);
-                Ok(Some(AlterTypePlan {
-                    renamed: Some(old.into()),
-                    ..self.with_texts(with(labels), &from.replace('\'', "''"), is_meant)?
-                }))
+            let oid = GlobalId(session.catalog.next_id).oid();
+            let labels = with_label(labels, label, oid, place)?;
+            Ok(Some(AlterTypePlan::of(with(labels))))
+        }
+        TypeChange::RenameValue { from, to } => {
+            check_label(to)?;
+            let at = labels.position(from).ok_or_else(|| no_label(from))?;
+            if labels.position(to).is_some() {
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, label_exists(to)));
             }
-            TypeChange::Rename(_) | TypeChange::Owner(_) | TypeChange::SetSchema(_) => {
-                Ok(Some(AlterTypePlan::of(ty.clone())))
-            }
-            TypeChange::Attributes(_) | TypeChange::RenameAttribute { .. } => {
-                Err(not_composite(ty))
-            }
-            TypeChange::AddConstraint { .. }
-            | TypeChange::DropConstraint { .. }
-            | TypeChange::RenameConstraint { .. }
-            | TypeChange::ValidateConstraint(_)
-            | TypeChange::SetDefault(_)
-            | TypeChange::SetNotNull(_) => {
-                let message = format!("\"{}\" is not a domain", ty.name);
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
-            }
+            let mut labels = labels.clone();
+            let old = labels.labels[at].value.clone();
+            labels.labels[at].value = EnumValue::new(&old.key(), to);
+            let is_meant = |domain: &UserType| may_have_values(session.catalog, domain, ty);
+            Ok(Some(AlterTypePlan {
+                renamed: Some(old.into()),
+                ..with_texts(session, with(labels), &from.replace('\'', "''"), is_meant)?
+            }))
+        }
+        TypeChange::Rename(_) | TypeChange::Owner(_) | TypeChange::SetSchema(_) => {
+            Ok(Some(AlterTypePlan::of(ty.clone())))
+        }
+        TypeChange::Attributes(_) | TypeChange::RenameAttribute { .. } => Err(not_composite(ty)),
+        TypeChange::AddConstraint { .. }
+        | TypeChange::DropConstraint { .. }
+        | TypeChange::RenameConstraint { .. }
+        | TypeChange::ValidateConstraint(_)
+        | TypeChange::SetDefault(_)
+        | TypeChange::SetNotNull(_) => {
+            let message = format!("\"{}\" is not a domain", ty.name);
+            Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
         }
     }
 }

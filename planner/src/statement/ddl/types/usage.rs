@@ -1,6 +1,6 @@
 //! What uses a type, so that it cannot be dropped.
 
-use crate::statement::StatementPlanner;
+use crate::session::SessionView;
 use crate::statement::query::item_kind;
 use crate::types::declared::full_name;
 use catalog::rules::{CheckRule, GeneratedColumn, Rule};
@@ -119,39 +119,37 @@ pub(super) fn users(catalog: &Catalog, ty: &UserType) -> Vec<(GlobalId, String)>
     found
 }
 
-impl StatementPlanner<'_> {
-    /// Refuses to drop types that something else than `dropped` uses.
-    pub(crate) fn check_types_unused(
-        &self,
-        types: &[GlobalId],
-        dropped: &[GlobalId],
-        cascade: bool,
-    ) -> Result<(), SqlError> {
-        let catalog = self.session.catalog;
-        for ty in types.iter().filter_map(|id| catalog.types.get(*id)) {
-            let users = users(catalog, ty);
-            let users = users
-                .into_iter()
-                .filter(|(id, _)| !dropped.contains(id) && !types.contains(id));
-            let what = format!("type {}", quote(&ty.name));
-            let reasons = users.map(|(_, user)| format!("{user} depends on {what}"));
-            let reasons: Vec<String> = reasons.collect();
-            if reasons.is_empty() {
-                continue;
-            }
-            let error = match cascade {
-                true => unsupported_feature("dropping a type together with these objects")
-                    .with_hint("Drop what uses it, and then the type."),
-                false => {
-                    let message = format!("cannot drop {what} because other objects depend on it");
-                    SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                        .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
-                }
-            };
-            return Err(error.with_detail(reasons.join("\n")));
+/// Refuses to drop types that something else than `dropped` uses.
+pub(crate) fn check_types_unused(
+    session: &SessionView<'_>,
+    types: &[GlobalId],
+    dropped: &[GlobalId],
+    cascade: bool,
+) -> Result<(), SqlError> {
+    let catalog = session.catalog;
+    for ty in types.iter().filter_map(|id| catalog.types.get(*id)) {
+        let users = users(catalog, ty);
+        let users = users
+            .into_iter()
+            .filter(|(id, _)| !dropped.contains(id) && !types.contains(id));
+        let what = format!("type {}", quote(&ty.name));
+        let reasons = users.map(|(_, user)| format!("{user} depends on {what}"));
+        let reasons: Vec<String> = reasons.collect();
+        if reasons.is_empty() {
+            continue;
         }
-        Ok(())
+        let error = match cascade {
+            true => unsupported_feature("dropping a type together with these objects")
+                .with_hint("Drop what uses it, and then the type."),
+            false => {
+                let message = format!("cannot drop {what} because other objects depend on it");
+                SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
+            }
+        };
+        return Err(error.with_detail(reasons.join("\n")));
     }
+    Ok(())
 }
 
 #[cfg(test)]

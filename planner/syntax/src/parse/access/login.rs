@@ -1,7 +1,8 @@
 //! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN, and whether a database accepts sessions.
 
 use crate::ast::{LoginStatement, RoleStatement, Statement, position};
-use crate::parse::{Front, Parse};
+use crate::parse::control::set::setting_value;
+use crate::parse::{Parse, StatementParser, node};
 use catalog::logins::{ClientOrigin, Method};
 use repr::{Network, SqlError, SqlState};
 use sqlparser::ast::Ident;
@@ -21,114 +22,115 @@ fn statement(statement: LoginStatement) -> Parse<Statement> {
     Ok(Statement::Role(Box::new(RoleStatement::Login(statement))))
 }
 
-impl Front<'_> {
-    pub(crate) fn create_login_rule(&mut self) -> Parse<Statement> {
-        for word in ["CREATE", "AUTHENTICATION", "RULE"] {
-            self.expect(word)?;
+pub(crate) fn create_login_rule(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    for word in ["CREATE", "AUTHENTICATION", "RULE"] {
+        parser.expect(word)?;
+    }
+    let number = rule_number(parser)?;
+    let role = for_role(parser)?;
+    let database = match parser.accept(&["IN", "DATABASE"]) {
+        true => Some(parser.ident()?),
+        false => None,
+    };
+    let from = match parser.accept(&["FROM"]) {
+        true => Some(origin(parser)?),
+        false => None,
+    };
+    let encrypted = match parser.accept(&["WITH", "TLS"]) {
+        true => Some(true),
+        false => parser.accept(&["WITHOUT", "TLS"]).then_some(false),
+    };
+    parser.expect("METHOD")?;
+    let mut methods = METHODS.into_iter();
+    let Some((_, method)) = methods.find(|(word, _)| parser.accept(&[word])) else {
+        let hint = "The methods are PASSWORD, CERTIFICATE, PEER, TRUST and REJECT.";
+        return Err(parser.unexpected().with_hint(hint));
+    };
+    statement(LoginStatement::CreateRule {
+        number,
+        role,
+        database,
+        from,
+        encrypted,
+        method,
+    })
+}
+
+/// What comes after DROP AUTHENTICATION RULE.
+pub(crate) fn drop_login_rule(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let if_exists = parser.accept(&["IF", "EXISTS"]);
+    let number = rule_number(parser)?;
+    statement(LoginStatement::DropRule { number, if_exists })
+}
+
+pub(crate) fn create_access_token(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    for word in ["CREATE", "ACCESS", "TOKEN"] {
+        parser.expect(word)?;
+    }
+    statement(LoginStatement::CreateToken {
+        name: parser.ident()?,
+        role: for_role(parser)?,
+        valid_for: node::valid_for(parser)?,
+    })
+}
+
+/// What comes after DROP ACCESS TOKEN.
+pub(crate) fn drop_access_token(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    statement(LoginStatement::DropToken {
+        if_exists: parser.accept(&["IF", "EXISTS"]),
+        name: parser.ident()?,
+        role: for_role(parser)?,
+    })
+}
+
+/// What comes after ALTER DATABASE ... ALLOW_CONNECTIONS.
+pub(crate) fn allow_connections(
+    parser: &mut StatementParser<'_>,
+    database: Ident,
+) -> Parse<Statement> {
+    parser.accept_token(&Token::Eq);
+    let allowed = match setting_value(parser)?.to_lowercase().as_str() {
+        "true" | "on" | "1" => true,
+        "false" | "off" | "0" => false,
+        _ => {
+            return Err(SqlError::new(
+                SqlState::SYNTAX_ERROR,
+                "allow_connections requires a Boolean value",
+            ));
         }
-        let number = self.rule_number()?;
-        let role = self.for_role()?;
-        let database = match self.accept(&["IN", "DATABASE"]) {
-            true => Some(self.ident()?),
-            false => None,
-        };
-        let from = match self.accept(&["FROM"]) {
-            true => Some(self.origin()?),
-            false => None,
-        };
-        let encrypted = match self.accept(&["WITH", "TLS"]) {
-            true => Some(true),
-            false => self.accept(&["WITHOUT", "TLS"]).then_some(false),
-        };
-        self.expect("METHOD")?;
-        let mut methods = METHODS.into_iter();
-        let Some((_, method)) = methods.find(|(word, _)| self.accept(&[word])) else {
-            let hint = "The methods are PASSWORD, CERTIFICATE, PEER, TRUST and REJECT.";
-            return Err(self.unexpected().with_hint(hint));
-        };
-        statement(LoginStatement::CreateRule {
-            number,
-            role,
-            database,
-            from,
-            encrypted,
-            method,
-        })
-    }
+    };
+    statement(LoginStatement::AllowConnections { database, allowed })
+}
 
-    /// What comes after DROP AUTHENTICATION RULE.
-    pub(crate) fn drop_login_rule(&mut self) -> Parse<Statement> {
-        let if_exists = self.accept(&["IF", "EXISTS"]);
-        let number = self.rule_number()?;
-        statement(LoginStatement::DropRule { number, if_exists })
-    }
+/// A positive integer of four bytes, like a line number in `pg_hba_file_rules`.
+fn rule_number(parser: &mut StatementParser<'_>) -> Parse<u32> {
+    let number = match &parser.sqlparser.peek_token_ref().token {
+        Token::Number(number, _) => number.parse::<i32>().ok(),
+        _ => None,
+    };
+    let Some(number) = number else {
+        let hint = "A rule has a number: the lowest one that matches a client decides.";
+        return Err(parser.unexpected().with_hint(hint));
+    };
+    parser.sqlparser.advance_token();
+    Ok(number.unsigned_abs())
+}
 
-    pub(crate) fn create_access_token(&mut self) -> Parse<Statement> {
-        for word in ["CREATE", "ACCESS", "TOKEN"] {
-            self.expect(word)?;
-        }
-        statement(LoginStatement::CreateToken {
-            name: self.ident()?,
-            role: self.for_role()?,
-            valid_for: self.valid_for()?,
-        })
+fn for_role(parser: &mut StatementParser<'_>) -> Parse<Option<Ident>> {
+    match parser.accept(&["FOR", "ROLE"]) {
+        true => parser.ident().map(Some),
+        false => Ok(None),
     }
+}
 
-    /// What comes after DROP ACCESS TOKEN.
-    pub(crate) fn drop_access_token(&mut self) -> Parse<Statement> {
-        statement(LoginStatement::DropToken {
-            if_exists: self.accept(&["IF", "EXISTS"]),
-            name: self.ident()?,
-            role: self.for_role()?,
-        })
+fn origin(parser: &mut StatementParser<'_>) -> Parse<ClientOrigin> {
+    if parser.accept(&["LOCAL"]) {
+        return Ok(ClientOrigin::Local);
     }
-
-    /// What comes after ALTER DATABASE ... ALLOW_CONNECTIONS.
-    pub(crate) fn allow_connections(&mut self, database: Ident) -> Parse<Statement> {
-        self.accept_token(&Token::Eq);
-        let allowed = match self.setting_value()?.to_lowercase().as_str() {
-            "true" | "on" | "1" => true,
-            "false" | "off" | "0" => false,
-            _ => {
-                return Err(SqlError::new(
-                    SqlState::SYNTAX_ERROR,
-                    "allow_connections requires a Boolean value",
-                ));
-            }
-        };
-        statement(LoginStatement::AllowConnections { database, allowed })
-    }
-
-    /// A positive integer of four bytes, like a line number in `pg_hba_file_rules`.
-    fn rule_number(&mut self) -> Parse<u32> {
-        let number = match &self.parser.peek_token_ref().token {
-            Token::Number(number, _) => number.parse::<i32>().ok(),
-            _ => None,
-        };
-        let Some(number) = number else {
-            let hint = "A rule has a number: the lowest one that matches a client decides.";
-            return Err(self.unexpected().with_hint(hint));
-        };
-        self.parser.advance_token();
-        Ok(number.unsigned_abs())
-    }
-
-    fn for_role(&mut self) -> Parse<Option<Ident>> {
-        match self.accept(&["FOR", "ROLE"]) {
-            true => self.ident().map(Some),
-            false => Ok(None),
-        }
-    }
-
-    fn origin(&mut self) -> Parse<ClientOrigin> {
-        if self.accept(&["LOCAL"]) {
-            return Ok(ClientOrigin::Local);
-        }
-        let at = position(self.parser.peek_token_ref().span);
-        let network = self.string()?.parse::<Network>();
-        let network = network.map_err(|error| {
-            SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, error.to_string()).at(at)
-        })?;
-        Ok(ClientOrigin::Network(network))
-    }
+    let at = position(parser.sqlparser.peek_token_ref().span);
+    let network = parser.string()?.parse::<Network>();
+    let network = network.map_err(|error| {
+        SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, error.to_string()).at(at)
+    })?;
+    Ok(ClientOrigin::Network(network))
 }

@@ -5,7 +5,11 @@ use crate::ast::{
     TableFromSource, UpstreamTables,
 };
 use crate::error::unsupported_feature;
-use crate::parse::{Front, Parse};
+use crate::parse::connector::messages::message_clauses;
+use crate::parse::connector::webhook::webhook_clauses;
+use crate::parse::ddl::create::{self, in_cluster};
+use crate::parse::option::parenthesized_options;
+use crate::parse::{Parse, StatementParser, unsupported_after};
 use repr::{SqlError, SqlState};
 use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
@@ -74,220 +78,221 @@ pub(crate) fn not_supported(statement: &[TokenWithSpan], error: SqlError) -> Sql
     }
 }
 
-impl Front<'_> {
-    /// What comes after CREATE SOURCE or CREATE SINK, up to FROM.
-    pub(super) fn new_connector(&mut self) -> Parse<NewConnector> {
-        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-        let name = self.object_name()?;
-        let cluster = self.in_cluster()?;
-        self.expect("FROM")?;
-        Ok(NewConnector {
-            name,
-            if_not_exists,
-            cluster,
-        })
-    }
+/// What comes after CREATE SOURCE or CREATE SINK, up to FROM.
+pub(super) fn new_connector(parser: &mut StatementParser<'_>) -> Parse<NewConnector> {
+    let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
+    let name = parser.object_name()?;
+    let cluster = in_cluster(parser)?;
+    parser.expect("FROM")?;
+    Ok(NewConnector {
+        name,
+        if_not_exists,
+        cluster,
+    })
+}
 
-    pub(crate) fn create_source(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("SOURCE")?;
-        let head = self.new_connector()?;
-        if self.accept(&["WEBHOOK"]) {
-            let webhook = IngestStatement::Webhook(head, self.webhook_clauses()?);
-            return Ok(Statement::Ingest(Box::new(webhook)));
+pub(crate) fn create_source(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    parser.expect("SOURCE")?;
+    let head = new_connector(parser)?;
+    if parser.accept(&["WEBHOOK"]) {
+        let webhook = IngestStatement::Webhook(head, webhook_clauses(parser)?);
+        return Ok(Statement::Ingest(Box::new(webhook)));
+    }
+    let mut columns = ColumnWishes::default();
+    let from = match source_from(parser, &mut columns)? {
+        None => return unsupported_after(parser, "CREATE SOURCE FROM"),
+        Some(SourceFrom::Generator { name, options }) if name == "counter" => {
+            return Ok(Statement::CreateSource(CreateSource {
+                name: head.name,
+                if_not_exists: head.if_not_exists,
+                cluster: head.cluster,
+                options,
+            }));
         }
-        let mut columns = ColumnWishes::default();
-        let from = match self.source_from(&mut columns)? {
-            None => return self.unsupported_after("CREATE SOURCE FROM"),
-            Some(SourceFrom::Generator { name, options }) if name == "counter" => {
-                return Ok(Statement::CreateSource(CreateSource {
-                    name: head.name,
-                    if_not_exists: head.if_not_exists,
-                    cluster: head.cluster,
-                    options,
-                }));
-            }
-            Some(from) => from,
-        };
-        let tables = match from {
-            SourceFrom::Kafka { .. } => UpstreamTables::None,
-            SourceFrom::Postgres { .. } | SourceFrom::MySql(_) | SourceFrom::Generator { .. } => {
-                self.upstream_tables()?
-            }
-        };
-        if self.message_clauses()?.is_some() {
-            return Err(unsupported_feature("FORMAT for this source")
-                .with_hint("Only sources FROM KAFKA have formats."));
+        Some(from) => from,
+    };
+    let tables = match from {
+        SourceFrom::Kafka { .. } => UpstreamTables::None,
+        SourceFrom::Postgres { .. } | SourceFrom::MySql(_) | SourceFrom::Generator { .. } => {
+            upstream_tables(parser)?
         }
-        Ok(Statement::Ingest(Box::new(IngestStatement::Source {
-            head,
-            from,
-            columns,
-            tables,
-        })))
+    };
+    if message_clauses(parser)?.is_some() {
+        return Err(unsupported_feature("FORMAT for this source")
+            .with_hint("Only sources FROM KAFKA have formats."));
     }
+    Ok(Statement::Ingest(Box::new(IngestStatement::Source {
+        head,
+        from,
+        columns,
+        tables,
+    })))
+}
 
-    /// `None` if it is no known kind of source.
-    fn source_from(&mut self, columns: &mut ColumnWishes) -> Parse<Option<SourceFrom>> {
-        Ok(Some(if self.accept(&["POSTGRES"]) {
-            let connection = self.connection_name()?;
-            self.expect_token(&Token::LParen)?;
-            self.expect("PUBLICATION")?;
-            self.accept_token(&Token::Eq);
-            let publication = self.string()?;
-            self.more_column_wishes(columns)?;
-            SourceFrom::Postgres {
-                connection,
-                publication,
-            }
-        } else if self.accept(&["MYSQL"]) {
-            let connection = self.connection_name()?;
-            if self.accept_token(&Token::LParen) {
-                self.column_wish(columns)?;
-                self.more_column_wishes(columns)?;
-            }
-            SourceFrom::MySql(connection)
-        } else if self.accept(&["KAFKA"]) {
-            SourceFrom::Kafka {
-                connection: self.connection_name()?,
-                options: self.parenthesized_options()?,
-                messages: self.message_clauses()?,
-            }
-        } else if self.accept(&["LOAD", "GENERATOR"]) {
-            let name = crate::parse::fold(&self.ident()?);
-            let options = match self.peek_is(&Token::LParen) {
-                true => self.parenthesized_options()?,
-                false => vec![],
-            };
-            SourceFrom::Generator { name, options }
-        } else {
-            return Ok(None);
-        }))
-    }
-
-    /// `CONNECTION name`
-    pub(super) fn connection_name(&mut self) -> Parse<ObjectName> {
-        self.expect("CONNECTION")?;
-        self.object_name()
-    }
-
-    /// What comes after ALTER SOURCE name REFRESH.
-    pub(crate) fn refresh_source(
-        &mut self,
-        source: ObjectName,
-        if_exists: bool,
-    ) -> Parse<Statement> {
-        if self.peek_words(&["REFERENCES"]) {
-            return self.unsupported_after("ALTER SOURCE ... REFRESH");
+/// `None` if it is no known kind of source.
+fn source_from(
+    parser: &mut StatementParser<'_>,
+    columns: &mut ColumnWishes,
+) -> Parse<Option<SourceFrom>> {
+    Ok(Some(if parser.accept(&["POSTGRES"]) {
+        let connection = connection_name(parser)?;
+        parser.expect_token(&Token::LParen)?;
+        parser.expect("PUBLICATION")?;
+        parser.accept_token(&Token::Eq);
+        let publication = parser.string()?;
+        more_column_wishes(parser, columns)?;
+        SourceFrom::Postgres {
+            connection,
+            publication,
         }
-        let tables = match self.accept(&["TABLE"]) {
-            true => self.object_names()?,
+    } else if parser.accept(&["MYSQL"]) {
+        let connection = connection_name(parser)?;
+        if parser.accept_token(&Token::LParen) {
+            column_wish(parser, columns)?;
+            more_column_wishes(parser, columns)?;
+        }
+        SourceFrom::MySql(connection)
+    } else if parser.accept(&["KAFKA"]) {
+        SourceFrom::Kafka {
+            connection: connection_name(parser)?,
+            options: parenthesized_options(parser)?,
+            messages: message_clauses(parser)?,
+        }
+    } else if parser.accept(&["LOAD", "GENERATOR"]) {
+        let name = crate::parse::fold(&parser.ident()?);
+        let options = match parser.peek_is(&Token::LParen) {
+            true => parenthesized_options(parser)?,
             false => vec![],
         };
-        Ok(Statement::Ingest(Box::new(IngestStatement::Refresh {
-            source,
-            if_exists,
-            tables,
-        })))
-    }
+        SourceFrom::Generator { name, options }
+    } else {
+        return Ok(None);
+    }))
+}
 
-    fn upstream_tables(&mut self) -> Parse<UpstreamTables> {
-        if !self.accept(&["FOR"]) {
-            return Ok(UpstreamTables::None);
-        }
-        if self.accept(&["ALL", "TABLES"]) {
-            return Ok(UpstreamTables::All);
-        }
-        let schemas = self.accept(&["SCHEMAS"]);
-        if !schemas {
-            self.expect("TABLES")?;
-        }
-        self.expect_token(&Token::LParen)?;
-        let tables = match schemas {
-            true => UpstreamTables::Schemas(self.idents()?),
-            false => {
-                let mut tables = vec![];
-                loop {
-                    let reference = self.object_name()?;
-                    let name = match self.accept(&["AS"]) || self.accept(&["INTO"]) {
-                        true => Some(self.object_name()?),
-                        false => None,
-                    };
-                    tables.push((reference, name));
-                    if !self.accept_token(&Token::Comma) {
-                        break UpstreamTables::Named(tables);
-                    }
+/// `CONNECTION name`
+pub(super) fn connection_name(parser: &mut StatementParser<'_>) -> Parse<ObjectName> {
+    parser.expect("CONNECTION")?;
+    parser.object_name()
+}
+
+/// What comes after ALTER SOURCE name REFRESH.
+pub(crate) fn refresh_source(
+    parser: &mut StatementParser<'_>,
+    source: ObjectName,
+    if_exists: bool,
+) -> Parse<Statement> {
+    if parser.peek_words(&["REFERENCES"]) {
+        return unsupported_after(parser, "ALTER SOURCE ... REFRESH");
+    }
+    let tables = match parser.accept(&["TABLE"]) {
+        true => parser.object_names()?,
+        false => vec![],
+    };
+    Ok(Statement::Ingest(Box::new(IngestStatement::Refresh {
+        source,
+        if_exists,
+        tables,
+    })))
+}
+
+fn upstream_tables(parser: &mut StatementParser<'_>) -> Parse<UpstreamTables> {
+    if !parser.accept(&["FOR"]) {
+        return Ok(UpstreamTables::None);
+    }
+    if parser.accept(&["ALL", "TABLES"]) {
+        return Ok(UpstreamTables::All);
+    }
+    let schemas = parser.accept(&["SCHEMAS"]);
+    if !schemas {
+        parser.expect("TABLES")?;
+    }
+    parser.expect_token(&Token::LParen)?;
+    let tables = match schemas {
+        true => UpstreamTables::Schemas(create::idents(parser)?),
+        false => {
+            let mut tables = vec![];
+            loop {
+                let reference = parser.object_name()?;
+                let name = match parser.accept(&["AS"]) || parser.accept(&["INTO"]) {
+                    true => Some(parser.object_name()?),
+                    false => None,
+                };
+                tables.push((reference, name));
+                if !parser.accept_token(&Token::Comma) {
+                    break UpstreamTables::Named(tables);
                 }
             }
-        };
-        self.expect_token(&Token::RParen)?;
-        Ok(tables)
-    }
-
-    /// `TEXT COLUMNS (...)` or `EXCLUDE COLUMNS (...)`
-    fn column_wish(&mut self, columns: &mut ColumnWishes) -> Parse<()> {
-        let list = match self.accept(&["TEXT"]) {
-            true => &mut columns.text,
-            false => {
-                self.expect("EXCLUDE")?;
-                &mut columns.excluded
-            }
-        };
-        self.expect("COLUMNS")?;
-        self.accept_token(&Token::Eq);
-        self.expect_token(&Token::LParen)?;
-        list.extend(self.object_names()?);
-        self.expect_token(&Token::RParen)
-    }
-
-    /// The rest of a list of them, with its closing parenthesis.
-    fn more_column_wishes(&mut self, columns: &mut ColumnWishes) -> Parse<()> {
-        while self.accept_token(&Token::Comma) {
-            self.column_wish(columns)?;
         }
-        self.expect_token(&Token::RParen)
-    }
+    };
+    parser.expect_token(&Token::RParen)?;
+    Ok(tables)
+}
 
-    /// Whether `CREATE TABLE name FROM SOURCE` comes next.
-    pub(crate) fn peek_table_from_source(&self) -> bool {
-        let word = |n: usize| self.word(n).unwrap_or_default();
-        let mut n = if word(2) == "IF" { 5 } else { 2 };
-        n += 1;
-        while self.parser.peek_nth_token_ref(n).token == Token::Period {
-            n += 2;
+/// `TEXT COLUMNS (...)` or `EXCLUDE COLUMNS (...)`
+fn column_wish(parser: &mut StatementParser<'_>, columns: &mut ColumnWishes) -> Parse<()> {
+    let list = match parser.accept(&["TEXT"]) {
+        true => &mut columns.text,
+        false => {
+            parser.expect("EXCLUDE")?;
+            &mut columns.excluded
         }
-        word(1) == "TABLE" && word(n) == "FROM" && word(n + 1) == "SOURCE"
-    }
+    };
+    parser.expect("COLUMNS")?;
+    parser.accept_token(&Token::Eq);
+    parser.expect_token(&Token::LParen)?;
+    list.extend(parser.object_names()?);
+    parser.expect_token(&Token::RParen)
+}
 
-    pub(crate) fn create_table_from_source(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("TABLE")?;
-        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-        let name = self.object_name()?;
-        self.expect("FROM")?;
-        self.expect("SOURCE")?;
-        let source = self.object_name()?;
-        let mut reference = None;
-        if self.accept_token(&Token::LParen) {
-            self.expect("REFERENCE")?;
-            self.accept_token(&Token::Eq);
-            reference = Some(self.object_name()?);
-            self.expect_token(&Token::RParen)?;
-        }
-        let mut columns = ColumnWishes::default();
-        if self.accept(&["WITH"]) {
-            self.expect_token(&Token::LParen)?;
-            self.column_wish(&mut columns)?;
-            self.more_column_wishes(&mut columns)?;
-        }
-        let table = TableFromSource {
-            name,
-            if_not_exists,
-            source,
-            reference,
-            columns,
-            messages: self.message_clauses()?,
-        };
-        Ok(Statement::Ingest(Box::new(IngestStatement::Table(table))))
+/// The rest of a list of them, with its closing parenthesis.
+fn more_column_wishes(parser: &mut StatementParser<'_>, columns: &mut ColumnWishes) -> Parse<()> {
+    while parser.accept_token(&Token::Comma) {
+        column_wish(parser, columns)?;
     }
+    parser.expect_token(&Token::RParen)
+}
+
+/// Whether `CREATE TABLE name FROM SOURCE` comes next.
+pub(crate) fn peek_table_from_source(parser: &StatementParser<'_>) -> bool {
+    let word = |n: usize| parser.word(n).unwrap_or_default();
+    let mut n = if word(2) == "IF" { 5 } else { 2 };
+    n += 1;
+    while parser.sqlparser.peek_nth_token_ref(n).token == Token::Period {
+        n += 2;
+    }
+    word(1) == "TABLE" && word(n) == "FROM" && word(n + 1) == "SOURCE"
+}
+
+pub(crate) fn create_table_from_source(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    parser.expect("TABLE")?;
+    let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
+    let name = parser.object_name()?;
+    parser.expect("FROM")?;
+    parser.expect("SOURCE")?;
+    let source = parser.object_name()?;
+    let mut reference = None;
+    if parser.accept_token(&Token::LParen) {
+        parser.expect("REFERENCE")?;
+        parser.accept_token(&Token::Eq);
+        reference = Some(parser.object_name()?);
+        parser.expect_token(&Token::RParen)?;
+    }
+    let mut columns = ColumnWishes::default();
+    if parser.accept(&["WITH"]) {
+        parser.expect_token(&Token::LParen)?;
+        column_wish(parser, &mut columns)?;
+        more_column_wishes(parser, &mut columns)?;
+    }
+    let table = TableFromSource {
+        name,
+        if_not_exists,
+        source,
+        reference,
+        columns,
+        messages: message_clauses(parser)?,
+    };
+    Ok(Statement::Ingest(Box::new(IngestStatement::Table(table))))
 }

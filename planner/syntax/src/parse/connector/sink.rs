@@ -2,54 +2,59 @@
 
 use crate::ast::{CreateSink, Statement};
 use crate::error::unsupported_feature;
-use crate::parse::{Front, Parse};
+use crate::parse::connector::external::options_after_with;
+use crate::parse::connector::ingest::{connection_name, new_connector};
+use crate::parse::connector::messages;
+use crate::parse::ddl::create;
+use crate::parse::option::parenthesized_options;
+use crate::parse::{Parse, StatementParser};
 use catalog::topic::Envelope;
 use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::Token;
 
-impl Front<'_> {
-    pub(crate) fn create_sink(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("SINK")?;
-        let head = self.new_connector()?;
-        let from = self.object_name()?;
-        self.expect("INTO")?;
-        self.expect("KAFKA")?;
-        let connection = self.connection_name()?;
-        let options = self.parenthesized_options()?;
-        let mut key = vec![];
-        if self.accept(&["KEY"]) {
-            self.expect_token(&Token::LParen)?;
-            key = self.idents()?;
-            self.expect_token(&Token::RParen)?;
-        }
-        let is_key_trusted = !key.is_empty() && self.accept(&["NOT", "ENFORCED"]);
-        self.expect("FORMAT")?;
-        let registry = if self.accept(&["JSON"]) {
-            None
-        } else if self.accept(&["AVRO"]) {
-            Some(self.registry()?)
-        } else {
-            return Err(unsupported_feature("this FORMAT for a sink")
-                .with_hint("Sinks write JSON and AVRO."));
-        };
-        let Some(envelope @ (Envelope::Upsert | Envelope::Debezium)) = self.envelope()? else {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "a sink needs ENVELOPE UPSERT or ENVELOPE DEBEZIUM",
-            ));
-        };
-        let with = self.options_after_with()?;
-        Ok(Statement::CreateSink(Box::new(CreateSink {
-            head,
-            from,
-            connection,
-            options,
-            key,
-            is_key_trusted,
-            registry,
-            envelope,
-            with,
-        })))
+pub(crate) fn create_sink(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    parser.expect("SINK")?;
+    let head = new_connector(parser)?;
+    let from = parser.object_name()?;
+    parser.expect("INTO")?;
+    parser.expect("KAFKA")?;
+    let connection = connection_name(parser)?;
+    let options = parenthesized_options(parser)?;
+    let mut key = vec![];
+    if parser.accept(&["KEY"]) {
+        parser.expect_token(&Token::LParen)?;
+        key = create::idents(parser)?;
+        parser.expect_token(&Token::RParen)?;
     }
+    let is_key_trusted = !key.is_empty() && parser.accept(&["NOT", "ENFORCED"]);
+    parser.expect("FORMAT")?;
+    let registry = if parser.accept(&["JSON"]) {
+        None
+    } else if parser.accept(&["AVRO"]) {
+        Some(messages::registry(parser)?)
+    } else {
+        return Err(
+            unsupported_feature("this FORMAT for a sink").with_hint("Sinks write JSON and AVRO.")
+        );
+    };
+    let Some(envelope @ (Envelope::Upsert | Envelope::Debezium)) = messages::envelope(parser)?
+    else {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "a sink needs ENVELOPE UPSERT or ENVELOPE DEBEZIUM",
+        ));
+    };
+    let with = options_after_with(parser)?;
+    Ok(Statement::CreateSink(Box::new(CreateSink {
+        head,
+        from,
+        connection,
+        options,
+        key,
+        is_key_trusted,
+        registry,
+        envelope,
+        with,
+    })))
 }

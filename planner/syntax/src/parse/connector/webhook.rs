@@ -3,111 +3,113 @@
 use crate::ast::{CheckValue, CheckVariable, WebhookClauses};
 use crate::error::unsupported_feature;
 use crate::name::Name;
-use crate::parse::{Front, Parse, fold};
+use crate::parse::connector::messages::{given_name, header_column};
+use crate::parse::{Parse, StatementParser, fold};
 use catalog::webhook::{BodyFormat, HeaderFilter};
 use sqlparser::tokenizer::{Span, Token};
 
-impl Front<'_> {
-    pub(super) fn webhook_clauses(&mut self) -> Parse<WebhookClauses> {
-        self.expect("BODY")?;
-        self.expect("FORMAT")?;
-        let formats: [(&[&str], BodyFormat); 4] = [
-            (&["JSON", "ARRAY"], BodyFormat::JsonArray),
-            (&["JSON"], BodyFormat::Json),
-            (&["TEXT"], BodyFormat::Text),
-            (&["BYTES"], BodyFormat::Bytes),
-        ];
-        let Some((_, body)) = formats.into_iter().find(|(words, _)| self.accept(words)) else {
-            return Err(self.unexpected());
-        };
-        let mut clauses = WebhookClauses {
-            body,
-            headers: None,
-            header_columns: vec![],
-            deduplicate_by: None,
-            check: None,
-        };
-        loop {
-            if self.accept(&["INCLUDE", "HEADER"]) {
-                let (header, column, is_bytes) = self.header_column()?;
-                clauses
-                    .header_columns
-                    .push((header.to_lowercase(), column, is_bytes));
-            } else if clauses.headers.is_none() && self.accept(&["INCLUDE", "HEADERS"]) {
-                clauses.headers = Some(self.header_filter()?);
-            } else if clauses.deduplicate_by.is_none()
-                && self.accept(&["DEDUPLICATE", "BY", "HEADER"])
-            {
-                clauses.deduplicate_by = Some(self.string()?.to_lowercase());
-            } else if clauses.check.is_none() && self.accept(&["CHECK"]) {
-                clauses.check = Some(self.webhook_check()?);
-            } else {
-                return Ok(clauses);
-            }
+pub(super) fn webhook_clauses(parser: &mut StatementParser<'_>) -> Parse<WebhookClauses> {
+    parser.expect("BODY")?;
+    parser.expect("FORMAT")?;
+    let formats: [(&[&str], BodyFormat); 4] = [
+        (&["JSON", "ARRAY"], BodyFormat::JsonArray),
+        (&["JSON"], BodyFormat::Json),
+        (&["TEXT"], BodyFormat::Text),
+        (&["BYTES"], BodyFormat::Bytes),
+    ];
+    let Some((_, body)) = formats.into_iter().find(|(words, _)| parser.accept(words)) else {
+        return Err(parser.unexpected());
+    };
+    let mut clauses = WebhookClauses {
+        body,
+        headers: None,
+        header_columns: vec![],
+        deduplicate_by: None,
+        check: None,
+    };
+    loop {
+        if parser.accept(&["INCLUDE", "HEADER"]) {
+            let (header, column, is_bytes) = header_column(parser)?;
+            clauses
+                .header_columns
+                .push((header.to_lowercase(), column, is_bytes));
+        } else if clauses.headers.is_none() && parser.accept(&["INCLUDE", "HEADERS"]) {
+            clauses.headers = Some(header_filter(parser)?);
+        } else if clauses.deduplicate_by.is_none()
+            && parser.accept(&["DEDUPLICATE", "BY", "HEADER"])
+        {
+            clauses.deduplicate_by = Some(parser.string()?.to_lowercase());
+        } else if clauses.check.is_none() && parser.accept(&["CHECK"]) {
+            clauses.check = Some(webhook_check(parser)?);
+        } else {
+            return Ok(clauses);
         }
     }
+}
 
-    /// `[('name', NOT 'name', ...)]`
-    fn header_filter(&mut self) -> Parse<HeaderFilter> {
-        let mut filter = HeaderFilter::default();
-        if !self.accept_token(&Token::LParen) {
+/// `[('name', NOT 'name', ...)]`
+fn header_filter(parser: &mut StatementParser<'_>) -> Parse<HeaderFilter> {
+    let mut filter = HeaderFilter::default();
+    if !parser.accept_token(&Token::LParen) {
+        return Ok(filter);
+    }
+    loop {
+        let list = match parser.accept(&["NOT"]) {
+            true => &mut filter.except,
+            false => &mut filter.only,
+        };
+        list.push(parser.string()?.to_lowercase());
+        if !parser.accept_token(&Token::Comma) {
+            parser.expect_token(&Token::RParen)?;
             return Ok(filter);
         }
-        loop {
-            let list = match self.accept(&["NOT"]) {
-                true => &mut filter.except,
-                false => &mut filter.only,
-            };
-            list.push(self.string()?.to_lowercase());
-            if !self.accept_token(&Token::Comma) {
-                self.expect_token(&Token::RParen)?;
-                return Ok(filter);
-            }
-        }
     }
+}
 
-    fn webhook_check(&mut self) -> Parse<(Vec<CheckVariable>, String)> {
-        self.expect_token(&Token::LParen)?;
-        let mut variables = vec![];
-        if self.accept(&["WITH"]) {
-            self.expect_token(&Token::LParen)?;
-            variables.push(self.check_variable()?);
-            while self.accept_token(&Token::Comma) {
-                variables.push(self.check_variable()?);
-            }
-            self.expect_token(&Token::RParen)?;
+fn webhook_check(parser: &mut StatementParser<'_>) -> Parse<(Vec<CheckVariable>, String)> {
+    parser.expect_token(&Token::LParen)?;
+    let mut variables = vec![];
+    if parser.accept(&["WITH"]) {
+        parser.expect_token(&Token::LParen)?;
+        variables.push(check_variable(parser)?);
+        while parser.accept_token(&Token::Comma) {
+            variables.push(check_variable(parser)?);
         }
-        let start = self.source.byte_range(self.parser.peek_token_ref()).start;
-        self.expr()?;
-        let end = self.source.byte_range(self.last_token()).end;
-        self.expect_token(&Token::RParen)?;
-        let sql = with_headers_as_text(&self.source.text()[start..end], &variables)?;
-        Ok((variables, sql))
+        parser.expect_token(&Token::RParen)?;
     }
+    let start = parser
+        .source
+        .byte_range(parser.sqlparser.peek_token_ref())
+        .start;
+    parser.expr()?;
+    let end = parser.source.byte_range(parser.last_token()).end;
+    parser.expect_token(&Token::RParen)?;
+    let sql = with_headers_as_text(&parser.source.text()[start..end], &variables)?;
+    Ok((variables, sql))
+}
 
-    fn check_variable(&mut self) -> Parse<CheckVariable> {
-        let (value, name) = if self.accept(&["BODY"]) {
-            (CheckValue::Body, "body".to_owned())
-        } else if self.accept(&["HEADERS"]) {
-            (CheckValue::Headers, "headers".to_owned())
-        } else {
-            self.expect("SECRET")?;
-            let secret = self.object_name()?;
-            let name = Name::new(&secret)?.name;
-            (CheckValue::Secret(secret), name)
-        };
-        let name = self.given_name()?.unwrap_or(name);
-        let is_bytes = self.accept(&["BYTES"]);
-        if is_bytes && value == CheckValue::Headers {
-            return Err(unsupported_feature("HEADERS BYTES")
-                .with_hint("Write convert_to(headers->'name', 'UTF8')."));
-        }
-        Ok(CheckVariable {
-            name,
-            value,
-            is_bytes,
-        })
+fn check_variable(parser: &mut StatementParser<'_>) -> Parse<CheckVariable> {
+    let (value, name) = if parser.accept(&["BODY"]) {
+        (CheckValue::Body, "body".to_owned())
+    } else if parser.accept(&["HEADERS"]) {
+        (CheckValue::Headers, "headers".to_owned())
+    } else {
+        parser.expect("SECRET")?;
+        let secret = parser.object_name()?;
+        let name = Name::new(&secret)?.name;
+        (CheckValue::Secret(secret), name)
+    };
+    let name = given_name(parser)?.unwrap_or(name);
+    let is_bytes = parser.accept(&["BYTES"]);
+    if is_bytes && value == CheckValue::Headers {
+        return Err(unsupported_feature("HEADERS BYTES")
+            .with_hint("Write convert_to(headers->'name', 'UTF8')."));
     }
+    Ok(CheckVariable {
+        name,
+        value,
+        is_bytes,
+    })
 }
 
 /// Turns `headers->` into `headers->>`. The headers are jsonb here, but a map of text in Materialize,

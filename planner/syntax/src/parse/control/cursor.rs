@@ -1,138 +1,137 @@
 //! DECLARE, FETCH, MOVE, CLOSE.
 
 use crate::ast::{CursorSource, Declare, Fetch, FetchDirection, Statement};
-use crate::parse::{Front, Parse};
+use crate::parse::option::parenthesized_options;
+use crate::parse::{Parse, StatementParser, query};
 use sqlparser::tokenizer::Token;
 
-impl Front<'_> {
-    pub(crate) fn declare(&mut self) -> Parse<Statement> {
-        self.expect("DECLARE")?;
-        let name = self.ident()?;
-        let (mut binary, mut scroll) = (false, None);
-        loop {
-            if self.accept(&["BINARY"]) {
-                binary = true;
-            } else if self.accept(&["NO", "SCROLL"]) {
-                scroll = Some(false);
-            } else if self.accept(&["SCROLL"]) {
-                scroll = Some(true);
-            } else if !self.accept(&["INSENSITIVE"]) && !self.accept(&["ASENSITIVE"]) {
-                break;
+pub(crate) fn declare(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("DECLARE")?;
+    let name = parser.ident()?;
+    let (mut binary, mut scroll) = (false, None);
+    loop {
+        if parser.accept(&["BINARY"]) {
+            binary = true;
+        } else if parser.accept(&["NO", "SCROLL"]) {
+            scroll = Some(false);
+        } else if parser.accept(&["SCROLL"]) {
+            scroll = Some(true);
+        } else if !parser.accept(&["INSENSITIVE"]) && !parser.accept(&["ASENSITIVE"]) {
+            break;
+        }
+    }
+    parser.expect("CURSOR")?;
+    let hold = parser.accept(&["WITH", "HOLD"]);
+    parser.accept(&["WITHOUT", "HOLD"]);
+    parser.expect("FOR")?;
+    let source = match parser.peek_words(&["SUBSCRIBE"]) {
+        true => CursorSource::Subscribe(query::subscribe(parser)?),
+        false => CursorSource::Query(query::query(parser)?),
+    };
+    Ok(Statement::Declare(Declare {
+        name,
+        hold,
+        binary,
+        scroll,
+        source,
+    }))
+}
+
+pub(crate) fn fetch(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let is_move = parser.accept(&["MOVE"]);
+    if !is_move {
+        parser.expect("FETCH")?;
+    }
+    let direction = fetch_direction(parser)?;
+    if !parser.accept(&["FROM"]) {
+        parser.accept(&["IN"]);
+    }
+    let name = parser.ident()?;
+    let mut timeout = None;
+    if parser.accept(&["WITH"]) {
+        for option in parenthesized_options(parser)? {
+            match (option.name.as_str(), option.value) {
+                ("timeout", Some(value)) => timeout = value.as_str().map(str::to_owned),
+                (_, _) => return Err(parser.unexpected()),
             }
         }
-        self.expect("CURSOR")?;
-        let hold = self.accept(&["WITH", "HOLD"]);
-        self.accept(&["WITHOUT", "HOLD"]);
-        self.expect("FOR")?;
-        let source = match self.peek_words(&["SUBSCRIBE"]) {
-            true => CursorSource::Subscribe(self.subscribe()?),
-            false => CursorSource::Query(self.query()?),
-        };
-        Ok(Statement::Declare(Declare {
-            name,
-            hold,
-            binary,
-            scroll,
-            source,
-        }))
     }
+    Ok(Statement::Fetch(Fetch {
+        name,
+        direction,
+        is_move,
+        timeout,
+    }))
+}
 
-    pub(crate) fn fetch(&mut self) -> Parse<Statement> {
-        let is_move = self.accept(&["MOVE"]);
-        if !is_move {
-            self.expect("FETCH")?;
-        }
-        let direction = self.fetch_direction()?;
-        if !self.accept(&["FROM"]) {
-            self.accept(&["IN"]);
-        }
-        let name = self.ident()?;
-        let mut timeout = None;
-        if self.accept(&["WITH"]) {
-            for option in self.parenthesized_options()? {
-                match (option.name.as_str(), option.value) {
-                    ("timeout", Some(value)) => timeout = value.as_str().map(str::to_owned),
-                    (_, _) => return Err(self.unexpected()),
-                }
-            }
-        }
-        Ok(Statement::Fetch(Fetch {
-            name,
-            direction,
-            is_move,
-            timeout,
-        }))
+fn fetch_direction(parser: &mut StatementParser<'_>) -> Parse<FetchDirection> {
+    if let Some(count) = fetch_count(parser)? {
+        return Ok(onward(count));
     }
-
-    fn fetch_direction(&mut self) -> Parse<FetchDirection> {
-        if let Some(count) = self.count()? {
-            return Ok(onward(count));
-        }
-        // A cursor may be named like a direction: `FETCH next` without a name after it.
-        if matches!(self.parser.peek_nth_token_ref(1).token, Token::EOF) {
-            return Ok(FetchDirection::Forward(1));
-        }
-        const SINGLE: [(&str, FetchDirection); 5] = [
-            ("ALL", FetchDirection::All),
-            ("NEXT", FetchDirection::Forward(1)),
-            ("PRIOR", FetchDirection::Backward(1)),
-            ("FIRST", FetchDirection::Absolute(1)),
-            ("LAST", FetchDirection::Absolute(-1)),
-        ];
-        if let Some((_, direction)) = SINGLE.iter().find(|(word, _)| self.accept(&[*word])) {
-            return Ok(*direction);
-        }
-        if self.accept(&["FORWARD"]) {
-            return match self.accept(&["ALL"]) {
-                true => Ok(FetchDirection::All),
-                false => Ok(onward(self.count()?.unwrap_or(1))),
-            };
-        }
-        if self.accept(&["BACKWARD"]) {
-            return match self.accept(&["ALL"]) {
-                true => Ok(FetchDirection::BackwardAll),
-                false => Ok(onward(self.count()?.unwrap_or(1).saturating_neg())),
-            };
-        }
-        for (word, direction) in [
-            (
-                "ABSOLUTE",
-                FetchDirection::Absolute as fn(i64) -> FetchDirection,
-            ),
-            ("RELATIVE", FetchDirection::Relative),
-        ] {
-            if self.accept(&[word]) {
-                let count = self.count()?;
-                return Ok(direction(count.ok_or_else(|| self.unexpected())?));
-            }
-        }
-        Ok(FetchDirection::Forward(1))
+    // A cursor may be named like a direction: `FETCH next` without a name after it.
+    if matches!(parser.sqlparser.peek_nth_token_ref(1).token, Token::EOF) {
+        return Ok(FetchDirection::Forward(1));
     }
-
-    /// A number of rows, if one comes next.
-    fn count(&mut self) -> Parse<Option<i64>> {
-        let negative = self.accept_token(&Token::Minus);
-        let Token::Number(digits, _) = &self.parser.peek_token_ref().token else {
-            return match negative {
-                true => Err(self.unexpected()),
-                false => Ok(None),
-            };
+    const SINGLE: [(&str, FetchDirection); 5] = [
+        ("ALL", FetchDirection::All),
+        ("NEXT", FetchDirection::Forward(1)),
+        ("PRIOR", FetchDirection::Backward(1)),
+        ("FIRST", FetchDirection::Absolute(1)),
+        ("LAST", FetchDirection::Absolute(-1)),
+    ];
+    if let Some((_, direction)) = SINGLE.iter().find(|(word, _)| parser.accept(&[*word])) {
+        return Ok(*direction);
+    }
+    if parser.accept(&["FORWARD"]) {
+        return match parser.accept(&["ALL"]) {
+            true => Ok(FetchDirection::All),
+            false => Ok(onward(fetch_count(parser)?.unwrap_or(1))),
         };
-        let Ok(n) = digits.parse::<i64>() else {
-            return Err(self.unexpected());
-        };
-        self.parser.advance_token();
-        Ok(Some(if negative { -n } else { n }))
     }
+    if parser.accept(&["BACKWARD"]) {
+        return match parser.accept(&["ALL"]) {
+            true => Ok(FetchDirection::BackwardAll),
+            false => Ok(onward(fetch_count(parser)?.unwrap_or(1).saturating_neg())),
+        };
+    }
+    for (word, direction) in [
+        (
+            "ABSOLUTE",
+            FetchDirection::Absolute as fn(i64) -> FetchDirection,
+        ),
+        ("RELATIVE", FetchDirection::Relative),
+    ] {
+        if parser.accept(&[word]) {
+            let count = fetch_count(parser)?;
+            return Ok(direction(count.ok_or_else(|| parser.unexpected())?));
+        }
+    }
+    Ok(FetchDirection::Forward(1))
+}
 
-    pub(crate) fn close(&mut self) -> Parse<Statement> {
-        self.expect("CLOSE")?;
-        let name = match self.accept(&["ALL"]) {
-            true => None,
-            false => Some(self.ident()?),
+/// A number of rows, if one comes next.
+fn fetch_count(parser: &mut StatementParser<'_>) -> Parse<Option<i64>> {
+    let negative = parser.accept_token(&Token::Minus);
+    let Token::Number(digits, _) = &parser.sqlparser.peek_token_ref().token else {
+        return match negative {
+            true => Err(parser.unexpected()),
+            false => Ok(None),
         };
-        Ok(Statement::Close { name })
-    }
+    };
+    let Ok(n) = digits.parse::<i64>() else {
+        return Err(parser.unexpected());
+    };
+    parser.sqlparser.advance_token();
+    Ok(Some(if negative { -n } else { n }))
+}
+
+pub(crate) fn close(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CLOSE")?;
+    let name = match parser.accept(&["ALL"]) {
+        true => None,
+        false => Some(parser.ident()?),
+    };
+    Ok(Statement::Close { name })
 }
 
 /// So many rows forward; a negative number goes back.

@@ -1,7 +1,8 @@
 //! LOCK TABLE.
 
 use crate::ast::{Lock, LockPurpose, Statement};
-use crate::parse::{Front, Parse};
+use crate::parse;
+use crate::parse::{Parse, StatementParser};
 
 /// The modes, with whether each keeps others from writing.
 const MODES: [(&[&str], bool, LockPurpose); 8] = [
@@ -19,22 +20,20 @@ const MODES: [(&[&str], bool, LockPurpose); 8] = [
     (&["ACCESS", "EXCLUSIVE"], true, LockPurpose::Change),
 ];
 
-impl Front<'_> {
-    pub(crate) fn lock(&mut self) -> Parse<Statement> {
-        self.expect("LOCK")?;
-        self.accept(&["TABLE"]);
-        let names = self.tables()?;
-        let (mut excludes_writers, mut purpose) = (true, LockPurpose::Change);
-        if self.accept(&["IN"]) {
-            let mode = MODES.iter().find(|(words, ..)| self.accept(words));
-            (_, excludes_writers, purpose) = *mode.ok_or_else(|| self.unexpected())?;
-            self.expect("MODE")?;
-        }
-        self.accept(&["NOWAIT"]);
-        Ok(Statement::Lock(Lock {
-            names,
-            excludes_writers,
-            purpose,
-        }))
+pub(crate) fn lock(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("LOCK")?;
+    parser.accept(&["TABLE"]);
+    let names = parse::tables(parser)?;
+    let (mut excludes_writers, mut purpose) = (true, LockPurpose::Change);
+    if parser.accept(&["IN"]) {
+        let mode = MODES.iter().find(|(words, ..)| parser.accept(words));
+        (_, excludes_writers, purpose) = *mode.ok_or_else(|| parser.unexpected())?;
+        parser.expect("MODE")?;
     }
+    parser.accept(&["NOWAIT"]);
+    Ok(Statement::Lock(Lock {
+        names,
+        excludes_writers,
+        purpose,
+    }))
 }

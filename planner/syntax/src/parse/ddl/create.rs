@@ -5,392 +5,414 @@ use crate::ast::{
 };
 use crate::extension::is_built_in;
 use crate::name::quote;
-use crate::parse::{Front, Parse};
+use crate::parse;
+use crate::parse::access::login::{create_access_token, create_login_rule};
+use crate::parse::access::role::create_role;
+use crate::parse::connector::external::{create_connection, create_secret};
+use crate::parse::connector::ingest::{
+    create_source, create_table_from_source, peek_table_from_source,
+};
+use crate::parse::connector::sink::create_sink;
+use crate::parse::control::set::setting_value;
+use crate::parse::ddl::create_as::{create_table_as, peek_create_table_as};
+use crate::parse::ddl::like::create_table_like;
+use crate::parse::ddl::sequence::create_sequence;
+use crate::parse::ddl::types::{create_domain, create_type};
+use crate::parse::node::create_join_token;
+use crate::parse::option::{self, parenthesized_options};
+use crate::parse::rewrite::constraint::constraint_notes;
+use crate::parse::{Parse, StatementParser, query, unsupported_after};
 use repr::{SqlError, SqlState};
 use sqlparser::ast::{Expr, Ident, OrderBySort};
 use sqlparser::tokenizer::Token;
 
-impl Front<'_> {
-    pub(super) fn create(&mut self) -> Parse<Statement> {
-        // What follows CREATE [OR REPLACE] [TEMPORARY] decides.
-        let mut n = 1;
-        let or_replace = self.word(1).as_deref() == Some("OR");
-        if or_replace {
-            n = 3;
+pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    // What follows CREATE [OR REPLACE] [TEMPORARY] decides.
+    let mut n = 1;
+    let or_replace = parser.word(1).as_deref() == Some("OR");
+    if or_replace {
+        n = 3;
+    }
+    if matches!(parser.word(n).as_deref(), Some("GLOBAL" | "LOCAL")) {
+        n += 1;
+    }
+    let modifier = parser.word(n);
+    let temporary = matches!(modifier.as_deref(), Some("TEMP" | "TEMPORARY"));
+    if temporary || matches!(modifier.as_deref(), Some("UNLOGGED" | "UNIQUE" | "DEFAULT")) {
+        n += 1;
+    }
+    let kind = parser.word(n).unwrap_or_default();
+    match kind.as_str() {
+        "TABLE" => create_table(parser),
+        "VIEW" | "MATERIALIZED" | "RECURSIVE" => {
+            parser.expect("CREATE")?;
+            parser.accept(&["OR", "REPLACE"]);
+            if !parser.accept(&["GLOBAL"]) {
+                parser.accept(&["LOCAL"]);
+            }
+            parser.accept(&["TEMPORARY"]);
+            parser.accept(&["TEMP"]);
+            create_view(parser, or_replace, temporary)
         }
-        if matches!(self.word(n).as_deref(), Some("GLOBAL" | "LOCAL")) {
-            n += 1;
+        "INDEX" => create_index(parser),
+        "CLUSTER" => create_cluster(parser),
+        "JOIN" => create_join_token(parser),
+        "SOURCE" => create_source(parser),
+        "SINK" => create_sink(parser),
+        "SEQUENCE" => create_sequence(parser, temporary),
+        "TYPE" => create_type(parser),
+        "SECRET" => create_secret(parser),
+        "AUTHENTICATION" => create_login_rule(parser),
+        "ACCESS" if parser.word(n + 1).as_deref() == Some("TOKEN") => create_access_token(parser),
+        "CONNECTION" => create_connection(parser),
+        "DOMAIN" => create_domain(parser),
+        "SCHEMA" => create_schema(parser),
+        "ROLE" => create_role(parser, "ROLE"),
+        "USER" => create_role(parser, "USER"),
+        "GROUP" => create_role(parser, "GROUP"),
+        "DATABASE" => {
+            parser.expect("CREATE")?;
+            parser.expect("DATABASE")?;
+            let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
+            let name = parser.ident()?;
+            let mut owner = None;
+            if let Some(option) = database_options(parser, &mut owner)? {
+                return Ok(parse::unsupported(
+                    parser,
+                    &format!("a database with this {option} option"),
+                ));
+            }
+            Ok(Statement::CreateDatabase {
+                name,
+                owner,
+                if_not_exists,
+            })
         }
-        let modifier = self.word(n);
-        let temporary = matches!(modifier.as_deref(), Some("TEMP" | "TEMPORARY"));
-        if temporary || matches!(modifier.as_deref(), Some("UNLOGGED" | "UNIQUE" | "DEFAULT")) {
-            n += 1;
+        "" => {
+            parser.expect("CREATE")?;
+            Err(parser.unexpected())
         }
-        let kind = self.word(n).unwrap_or_default();
-        match kind.as_str() {
-            "TABLE" => self.create_table(),
-            "VIEW" | "MATERIALIZED" | "RECURSIVE" => {
-                self.expect("CREATE")?;
-                self.accept(&["OR", "REPLACE"]);
-                if !self.accept(&["GLOBAL"]) {
-                    self.accept(&["LOCAL"]);
-                }
-                self.accept(&["TEMPORARY"]);
-                self.accept(&["TEMP"]);
-                self.create_view(or_replace, temporary)
-            }
-            "INDEX" => self.create_index(),
-            "CLUSTER" => self.create_cluster(),
-            "JOIN" => self.create_join_token(),
-            "SOURCE" => self.create_source(),
-            "SINK" => self.create_sink(),
-            "SEQUENCE" => self.create_sequence(temporary),
-            "TYPE" => self.create_type(),
-            "SECRET" => self.create_secret(),
-            "AUTHENTICATION" => self.create_login_rule(),
-            "ACCESS" if self.word(n + 1).as_deref() == Some("TOKEN") => self.create_access_token(),
-            "CONNECTION" => self.create_connection(),
-            "DOMAIN" => self.create_domain(),
-            "SCHEMA" => self.create_schema(),
-            "ROLE" => self.create_role("ROLE"),
-            "USER" => self.create_role("USER"),
-            "GROUP" => self.create_role("GROUP"),
-            "DATABASE" => {
-                self.expect("CREATE")?;
-                self.expect("DATABASE")?;
-                let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-                let name = self.ident()?;
-                let mut owner = None;
-                if let Some(option) = self.database_options(&mut owner)? {
-                    return Ok(self.unsupported(&format!("a database with this {option} option")));
-                }
-                Ok(Statement::CreateDatabase {
-                    name,
-                    owner,
-                    if_not_exists,
-                })
-            }
-            "" => {
-                self.expect("CREATE")?;
-                Err(self.unexpected())
-            }
-            "EXTENSION" => self.create_extension(),
-            "FUNCTION" | "PROCEDURE" | "TRIGGER" | "AGGREGATE" | "OPERATOR" | "RULE" | "POLICY"
-            | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS" | "COLLATION" | "CAST"
-            | "CONVERSION" | "LANGUAGE" | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT"
-            | "TEXT" | "ACCESS" => Ok(self.unsupported(&format!("CREATE {kind}"))),
-            _ => {
-                self.expect("CREATE")?;
-                Err(self.unexpected())
-            }
+        "EXTENSION" => create_extension(parser),
+        "FUNCTION" | "PROCEDURE" | "TRIGGER" | "AGGREGATE" | "OPERATOR" | "RULE" | "POLICY"
+        | "PUBLICATION" | "SUBSCRIPTION" | "STATISTICS" | "COLLATION" | "CAST" | "CONVERSION"
+        | "LANGUAGE" | "TABLESPACE" | "SERVER" | "FOREIGN" | "EVENT" | "TEXT" | "ACCESS" => {
+            Ok(parse::unsupported(parser, &format!("CREATE {kind}")))
+        }
+        _ => {
+            parser.expect("CREATE")?;
+            Err(parser.unexpected())
         }
     }
+}
 
-    /// What these bring is built in. Dumps ask for the language of PostgreSQL's functions even if they have none.
-    fn create_extension(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("EXTENSION")?;
-        self.accept(&["IF", "NOT", "EXISTS"]);
-        let name = crate::parse::fold(&self.ident()?);
-        if !is_built_in(&name) {
-            return Ok(self.unsupported(&format!("the extension {name}")));
-        }
-        self.skip_rest();
-        Ok(Statement::NoOp(NoOp {
-            tag: "CREATE EXTENSION",
-            warning: None,
-        }))
+/// What these bring is built in. Dumps ask for the language of PostgreSQL's functions even if they have none.
+fn create_extension(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    parser.expect("EXTENSION")?;
+    parser.accept(&["IF", "NOT", "EXISTS"]);
+    let name = crate::parse::fold(&parser.ident()?);
+    if !is_built_in(&name) {
+        return Ok(parse::unsupported(parser, &format!("the extension {name}")));
     }
+    parser.skip_rest();
+    Ok(Statement::NoOp(NoOp {
+        tag: "CREATE EXTENSION",
+        warning: None,
+    }))
+}
 
-    /// Passes over options that say what is so anyway, or that nothing depends on yet; returns the first other one.
-    fn database_options(&mut self, owner: &mut Option<Ident>) -> Parse<Option<String>> {
-        self.accept(&["WITH"]);
-        while let Some(option) = self.word(0) {
-            self.parser.advance_token();
-            if option == "CONNECTION" {
-                self.expect("LIMIT")?;
+/// Passes over options that say what is so anyway, or that nothing depends on yet; returns the first other one.
+fn database_options(
+    parser: &mut StatementParser<'_>,
+    owner: &mut Option<Ident>,
+) -> Parse<Option<String>> {
+    parser.accept(&["WITH"]);
+    while let Some(option) = parser.word(0) {
+        parser.sqlparser.advance_token();
+        if option == "CONNECTION" {
+            parser.expect("LIMIT")?;
+        }
+        parser.accept_token(&Token::Eq);
+        if option == "OWNER" {
+            *owner = Some(parser.ident()?);
+            continue;
+        }
+        let value = setting_value(parser)?.to_lowercase();
+        let is_so = match option.as_str() {
+            "STRATEGY" | "TABLESPACE" => true,
+            "CONNECTION" => value == "-1",
+            // Empty databases; others would have to be copied.
+            "TEMPLATE" => matches!(value.as_str(), "template0" | "template1" | "default"),
+            "ALLOW_CONNECTIONS" => matches!(value.as_str(), "true" | "on" | "1"),
+            "IS_TEMPLATE" => matches!(value.as_str(), "false" | "off" | "0"),
+            "LOCALE_PROVIDER" => matches!(value.as_str(), "libc" | "default"),
+            "ENCODING" => matches!(value.as_str(), "utf8" | "utf-8" | "unicode" | "default"),
+            "LOCALE" | "LC_COLLATE" | "LC_CTYPE" => {
+                matches!(
+                    value.as_str(),
+                    "c" | "posix" | "c.utf8" | "c.utf-8" | "default"
+                )
             }
-            self.accept_token(&Token::Eq);
-            if option == "OWNER" {
-                *owner = Some(self.ident()?);
-                continue;
-            }
-            let value = self.setting_value()?.to_lowercase();
-            let is_so = match option.as_str() {
-                "STRATEGY" | "TABLESPACE" => true,
-                "CONNECTION" => value == "-1",
-                // Empty databases; others would have to be copied.
-                "TEMPLATE" => matches!(value.as_str(), "template0" | "template1" | "default"),
-                "ALLOW_CONNECTIONS" => matches!(value.as_str(), "true" | "on" | "1"),
-                "IS_TEMPLATE" => matches!(value.as_str(), "false" | "off" | "0"),
-                "LOCALE_PROVIDER" => matches!(value.as_str(), "libc" | "default"),
-                "ENCODING" => matches!(value.as_str(), "utf8" | "utf-8" | "unicode" | "default"),
-                "LOCALE" | "LC_COLLATE" | "LC_CTYPE" => {
-                    matches!(
-                        value.as_str(),
-                        "c" | "posix" | "c.utf8" | "c.utf-8" | "default"
-                    )
-                }
-                _ => false,
-            };
-            if !is_so {
-                return Ok(Some(option));
-            }
-        }
-        Ok(None)
-    }
-
-    fn create_table(&mut self) -> Parse<Statement> {
-        if self.peek_table_from_source() {
-            return self.create_table_from_source();
-        }
-        if self.peek_create_table_as() {
-            return self.create_table_as();
-        }
-        let notes = self.constraint_notes(true);
-        if let Some(like) = self.create_table_like(&notes)? {
-            return Ok(like);
-        }
-        match self.sql(|p| p.parse_statement())? {
-            sql::Statement::CreateTable(table) => {
-                Ok(Statement::CreateTable(Box::new(table), notes))
-            }
-            _ => Err(self.unexpected()),
-        }
-    }
-
-    fn create_view(&mut self, or_replace: bool, temporary: bool) -> Parse<Statement> {
-        let recursive = self.accept(&["RECURSIVE"]);
-        let materialized = !recursive && self.accept(&["MATERIALIZED"]);
-        self.expect("VIEW")?;
-        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-        let name = self.object_name()?;
-        let mut columns = vec![];
-        if self.accept_token(&Token::LParen) {
-            columns = self.idents()?;
-            self.expect_token(&Token::RParen)?;
-        } else if recursive {
-            return Err(self.unexpected());
-        }
-        let cluster = match materialized {
-            true => self.in_cluster()?,
-            false => None,
+            _ => false,
         };
-        if self.accept(&["WITH"]) {
-            let options = self.parenthesized_options()?;
-            if let Some(refused) = refused_option(&options, materialized)? {
-                self.skip_rest();
-                return Ok(refused);
-            }
+        if !is_so {
+            return Ok(Some(option));
         }
-        self.expect("AS")?;
-        let first = self.parser.peek_token_ref();
-        let (query_start, start) = (
-            crate::ast::position(first.span),
-            self.source.byte_range(first).start,
+    }
+    Ok(None)
+}
+
+fn create_table(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    if peek_table_from_source(parser) {
+        return create_table_from_source(parser);
+    }
+    if peek_create_table_as(parser) {
+        return create_table_as(parser);
+    }
+    let notes = constraint_notes(parser, true);
+    if let Some(like) = create_table_like(parser, &notes)? {
+        return Ok(like);
+    }
+    match parser.sql(|p| p.parse_statement())? {
+        sql::Statement::CreateTable(table) => Ok(Statement::CreateTable(Box::new(table), notes)),
+        _ => Err(parser.unexpected()),
+    }
+}
+
+fn create_view(
+    parser: &mut StatementParser<'_>,
+    or_replace: bool,
+    temporary: bool,
+) -> Parse<Statement> {
+    let recursive = parser.accept(&["RECURSIVE"]);
+    let materialized = !recursive && parser.accept(&["MATERIALIZED"]);
+    parser.expect("VIEW")?;
+    let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
+    let name = parser.object_name()?;
+    let mut columns = vec![];
+    if parser.accept_token(&Token::LParen) {
+        columns = idents(parser)?;
+        parser.expect_token(&Token::RParen)?;
+    } else if recursive {
+        return Err(parser.unexpected());
+    }
+    let cluster = match materialized {
+        true => in_cluster(parser)?,
+        false => None,
+    };
+    if parser.accept(&["WITH"]) {
+        let options = parenthesized_options(parser)?;
+        if let Some(refused) = refused_option(&options, materialized)? {
+            parser.skip_rest();
+            return Ok(refused);
+        }
+    }
+    parser.expect("AS")?;
+    let first = parser.sqlparser.peek_token_ref();
+    let (query_start, start) = (
+        crate::ast::position(first.span),
+        parser.source.byte_range(first).start,
+    );
+    let mut query = query::query(parser)?;
+    let end = parser.source.byte_range(parser.last_token()).end;
+    let mut query_text = parser.source.text()[start..end.max(start)].to_owned();
+    let mut query_start = query_start;
+    if recursive {
+        let names: Vec<String> = columns
+            .iter()
+            .map(|c| quote(&crate::parse::fold(c)))
+            .collect();
+        let names = names.join(", ");
+        let own = match name.0.last().and_then(|part| part.as_ident()) {
+            Some(ident) => quote(&crate::parse::fold(ident)),
+            None => return Err(parser.unexpected()),
+        };
+        query_text =
+            format!("WITH RECURSIVE {own} ({names}) AS ({query_text}) SELECT {names} FROM {own}");
+        query.query = crate::parse::parse_query(&query_text)?;
+        query_start = 1;
+    }
+    if query.as_of.is_some() {
+        return Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "AS OF is not allowed in the definition of a view",
+        ));
+    }
+    // A view is always up to date, also one that is to be filled later.
+    if materialized && !parser.accept(&["WITH", "DATA"]) {
+        parser.accept(&["WITH", "NO", "DATA"]);
+    }
+    if parser.peek_words(&["WITH", "CHECK"])
+        || parser.peek_words(&["WITH", "LOCAL", "CHECK"])
+        || parser.peek_words(&["WITH", "CASCADED", "CHECK"])
+    {
+        return Ok(parse::unsupported(parser, "WITH CHECK OPTION"));
+    }
+    Ok(Statement::CreateView(CreateView {
+        name,
+        columns,
+        query: query.query,
+        query_text,
+        query_start,
+        or_replace,
+        if_not_exists,
+        temporary,
+        materialized,
+        cluster,
+    }))
+}
+
+fn create_index(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    let default = parser.accept(&["DEFAULT"]);
+    let unique = parser.accept(&["UNIQUE"]);
+    parser.expect("INDEX")?;
+    parser.accept(&["CONCURRENTLY"]);
+    let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
+    let named = !parser.peek_words(&["ON"]) && !parser.peek_words(&["IN", "CLUSTER"]);
+    let name = match named {
+        true => Some(parser.ident()?),
+        false => None,
+    };
+    let cluster = in_cluster(parser)?;
+    parser.expect("ON")?;
+    parser.accept(&["ONLY"]);
+    let on = parser.object_name()?;
+    let method = match parser.accept(&["USING"]) {
+        true => Some(parser.ident()?),
+        false => None,
+    };
+    let (mut options, mut classes) = (vec![], vec![]);
+    let keys = match default && !parser.peek_is(&Token::LParen) {
+        true => None,
+        false => Some(index_keys(parser, &mut options, &mut classes)?),
+    };
+    let included = match parser.accept(&["INCLUDE"]) {
+        true => parser.sql(|p| {
+            p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_identifier()))
+        })?,
+        false => vec![],
+    };
+    let nulls_distinct = !parser.accept(&["NULLS", "NOT", "DISTINCT"]);
+    if nulls_distinct {
+        parser.accept(&["NULLS", "DISTINCT"]);
+    }
+    let parameters = match parser.accept(&["WITH"]) {
+        true => parenthesized_options(parser)?,
+        false => vec![],
+    };
+    // There is one place for all data.
+    if parser.accept(&["TABLESPACE"]) {
+        parser.ident()?;
+    }
+    let predicate = match parser.accept(&["WHERE"]) {
+        true => Some(parser.expr()?),
+        false => None,
+    };
+    if parser.word(0).is_some() {
+        return unsupported_after(parser, "CREATE INDEX with");
+    }
+    Ok(Statement::CreateIndex(CreateIndex {
+        name,
+        if_not_exists,
+        unique,
+        cluster,
+        on,
+        method,
+        keys,
+        included,
+        options,
+        classes,
+        parameters,
+        nulls_distinct,
+        predicate,
+    }))
+}
+
+/// `(expr [class] [ASC|DESC] [NULLS FIRST|LAST], ...)`: the keys. Their order as `indoption` has it, and their operator classes, change
+/// no answer: an arrangement has no order.
+fn index_keys(
+    parser: &mut StatementParser<'_>,
+    options: &mut Vec<u8>,
+    classes: &mut Vec<Option<String>>,
+) -> Parse<Vec<Expr>> {
+    parser.expect_token(&Token::LParen)?;
+    let mut keys = vec![];
+    loop {
+        let key = parser.sql(|p| p.parse_create_index_expr())?;
+        let class = key.operator_class.as_ref().and_then(|class| class.0.last());
+        classes.push(
+            class
+                .and_then(|part| part.as_ident())
+                .map(crate::parse::fold),
         );
-        let mut query = self.query()?;
-        let end = self.source.byte_range(self.last_token()).end;
-        let mut query_text = self.source.text()[start..end.max(start)].to_owned();
-        let mut query_start = query_start;
-        if recursive {
-            let names: Vec<String> = columns
-                .iter()
-                .map(|c| quote(&crate::parse::fold(c)))
-                .collect();
-            let names = names.join(", ");
-            let own = match name.0.last().and_then(|part| part.as_ident()) {
-                Some(ident) => quote(&crate::parse::fold(ident)),
-                None => return Err(self.unexpected()),
-            };
-            query_text = format!(
-                "WITH RECURSIVE {own} ({names}) AS ({query_text}) SELECT {names} FROM {own}"
-            );
-            query.query = crate::parse::parse_query(&query_text)?;
-            query_start = 1;
+        let order = &key.column.options;
+        let is_desc = matches!(order.sort, Some(OrderBySort::Desc));
+        let nulls_first = order.nulls_first.unwrap_or(is_desc);
+        options.push(u8::from(is_desc) | u8::from(nulls_first) << 1);
+        keys.push(key.column.expr);
+        if !parser.accept_token(&Token::Comma) {
+            break;
         }
-        if query.as_of.is_some() {
-            return Err(SqlError::new(
-                SqlState::FEATURE_NOT_SUPPORTED,
-                "AS OF is not allowed in the definition of a view",
-            ));
-        }
-        // A view is always up to date, also one that is to be filled later.
-        if materialized && !self.accept(&["WITH", "DATA"]) {
-            self.accept(&["WITH", "NO", "DATA"]);
-        }
-        if self.peek_words(&["WITH", "CHECK"])
-            || self.peek_words(&["WITH", "LOCAL", "CHECK"])
-            || self.peek_words(&["WITH", "CASCADED", "CHECK"])
-        {
-            return Ok(self.unsupported("WITH CHECK OPTION"));
-        }
-        Ok(Statement::CreateView(CreateView {
-            name,
-            columns,
-            query: query.query,
-            query_text,
-            query_start,
-            or_replace,
-            if_not_exists,
-            temporary,
-            materialized,
-            cluster,
-        }))
     }
+    parser.expect_token(&Token::RParen)?;
+    Ok(keys)
+}
 
-    fn create_index(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        let default = self.accept(&["DEFAULT"]);
-        let unique = self.accept(&["UNIQUE"]);
-        self.expect("INDEX")?;
-        self.accept(&["CONCURRENTLY"]);
-        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-        let named = !self.peek_words(&["ON"]) && !self.peek_words(&["IN", "CLUSTER"]);
-        let name = match named {
-            true => Some(self.ident()?),
-            false => None,
-        };
-        let cluster = self.in_cluster()?;
-        self.expect("ON")?;
-        self.accept(&["ONLY"]);
-        let on = self.object_name()?;
-        let method = match self.accept(&["USING"]) {
-            true => Some(self.ident()?),
-            false => None,
-        };
-        let (mut options, mut classes) = (vec![], vec![]);
-        let keys = match default && !self.peek_is(&Token::LParen) {
-            true => None,
-            false => Some(self.index_keys(&mut options, &mut classes)?),
-        };
-        let included = match self.accept(&["INCLUDE"]) {
-            true => self.sql(|p| {
-                p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_identifier()))
-            })?,
-            false => vec![],
-        };
-        let nulls_distinct = !self.accept(&["NULLS", "NOT", "DISTINCT"]);
-        if nulls_distinct {
-            self.accept(&["NULLS", "DISTINCT"]);
-        }
-        let parameters = match self.accept(&["WITH"]) {
-            true => self.parenthesized_options()?,
-            false => vec![],
-        };
-        // There is one place for all data.
-        if self.accept(&["TABLESPACE"]) {
-            self.ident()?;
-        }
-        let predicate = match self.accept(&["WHERE"]) {
-            true => Some(self.expr()?),
-            false => None,
-        };
-        if self.word(0).is_some() {
-            return self.unsupported_after("CREATE INDEX with");
-        }
-        Ok(Statement::CreateIndex(CreateIndex {
-            name,
-            if_not_exists,
-            unique,
-            cluster,
-            on,
-            method,
-            keys,
-            included,
-            options,
-            classes,
-            parameters,
-            nulls_distinct,
-            predicate,
-        }))
-    }
+fn create_cluster(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    parser.expect("CLUSTER")?;
+    let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
+    let name = parser.ident()?;
+    let options = if parser.peek_is(&Token::LParen) {
+        parenthesized_options(parser)?
+    } else if parser.at_end() {
+        vec![]
+    } else {
+        option::options(parser)?
+    };
+    Ok(Statement::CreateCluster(CreateCluster {
+        name,
+        if_not_exists,
+        options,
+    }))
+}
 
-    /// `(expr [class] [ASC|DESC] [NULLS FIRST|LAST], ...)`: the keys. Their order as `indoption` has it, and their operator classes, change
-    /// no answer: an arrangement has no order.
-    fn index_keys(
-        &mut self,
-        options: &mut Vec<u8>,
-        classes: &mut Vec<Option<String>>,
-    ) -> Parse<Vec<Expr>> {
-        self.expect_token(&Token::LParen)?;
-        let mut keys = vec![];
-        loop {
-            let key = self.sql(|p| p.parse_create_index_expr())?;
-            let class = key.operator_class.as_ref().and_then(|class| class.0.last());
-            classes.push(
-                class
-                    .and_then(|part| part.as_ident())
-                    .map(crate::parse::fold),
-            );
-            let order = &key.column.options;
-            let is_desc = matches!(order.sort, Some(OrderBySort::Desc));
-            let nulls_first = order.nulls_first.unwrap_or(is_desc);
-            options.push(u8::from(is_desc) | u8::from(nulls_first) << 1);
-            keys.push(key.column.expr);
-            if !self.accept_token(&Token::Comma) {
-                break;
-            }
-        }
-        self.expect_token(&Token::RParen)?;
-        Ok(keys)
+fn create_schema(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    parser.expect("SCHEMA")?;
+    let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
+    let name = match parser.peek_words(&["AUTHORIZATION"]) {
+        true => None,
+        false => Some(parser.object_name()?),
+    };
+    let owner = match parser.accept(&["AUTHORIZATION"]) {
+        true => Some(parser.ident()?),
+        false => None,
+    };
+    if parser.word(0).is_some() {
+        return unsupported_after(parser, "CREATE SCHEMA with");
     }
+    Ok(Statement::CreateSchema(CreateSchema {
+        name,
+        owner,
+        if_not_exists,
+    }))
+}
 
-    fn create_cluster(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("CLUSTER")?;
-        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-        let name = self.ident()?;
-        let options = if self.peek_is(&Token::LParen) {
-            self.parenthesized_options()?
-        } else if self.at_end() {
-            vec![]
-        } else {
-            self.options()?
-        };
-        Ok(Statement::CreateCluster(CreateCluster {
-            name,
-            if_not_exists,
-            options,
-        }))
+pub(crate) fn in_cluster(parser: &mut StatementParser<'_>) -> Parse<Option<Ident>> {
+    match parser.accept(&["IN", "CLUSTER"]) {
+        true => Ok(Some(parser.ident()?)),
+        false => Ok(None),
     }
+}
 
-    fn create_schema(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("SCHEMA")?;
-        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-        let name = match self.peek_words(&["AUTHORIZATION"]) {
-            true => None,
-            false => Some(self.object_name()?),
-        };
-        let owner = match self.accept(&["AUTHORIZATION"]) {
-            true => Some(self.ident()?),
-            false => None,
-        };
-        if self.word(0).is_some() {
-            return self.unsupported_after("CREATE SCHEMA with");
-        }
-        Ok(Statement::CreateSchema(CreateSchema {
-            name,
-            owner,
-            if_not_exists,
-        }))
+pub(crate) fn idents(parser: &mut StatementParser<'_>) -> Parse<Vec<Ident>> {
+    let mut idents = vec![parser.ident()?];
+    while parser.accept_token(&Token::Comma) {
+        idents.push(parser.ident()?);
     }
-
-    pub(crate) fn in_cluster(&mut self) -> Parse<Option<Ident>> {
-        match self.accept(&["IN", "CLUSTER"]) {
-            true => Ok(Some(self.ident()?)),
-            false => Ok(None),
-        }
-    }
-
-    pub(crate) fn idents(&mut self) -> Parse<Vec<Ident>> {
-        let mut idents = vec![self.ident()?];
-        while self.accept_token(&Token::Comma) {
-            idents.push(self.ident()?);
-        }
-        Ok(idents)
-    }
+    Ok(idents)
 }
 
 /// What a view refuses of `WITH (...)`. Options that say what is so anyway are passed over.

@@ -3,88 +3,86 @@
 //! The clauses are cut out, and the rest is parsed like any CREATE TABLE.
 
 use crate::ast::{ConstraintNotes, CreateTableLike, Like, Statement, sql};
-use crate::parse::{Front, Parse, new_parser};
+use crate::parse::{Parse, StatementParser, new_parser};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-impl Front<'_> {
-    /// `None`: there is no LIKE.
-    pub(super) fn create_table_like(
-        &mut self,
-        notes: &ConstraintNotes,
-    ) -> Parse<Option<Statement>> {
-        let elements = elements(&self.tokens);
-        if !elements
-            .iter()
-            .any(|element| is(&self.tokens, element, &["LIKE"]))
-        {
-            return Ok(None);
-        }
-        let (mut likes, mut rest, mut at) = (vec![], vec![], 0);
-        for element in &elements {
-            if is(&self.tokens, element, &["LIKE"]) {
-                let tokens = self.tokens[element.clone()].to_vec();
-                likes.push(Front::new(self.source, tokens).like(at)?);
-                continue;
-            }
-            let is_constraint = is(
-                &self.tokens,
-                element,
-                &[
-                    "CONSTRAINT",
-                    "PRIMARY",
-                    "UNIQUE",
-                    "CHECK",
-                    "FOREIGN",
-                    "EXCLUDE",
-                ],
-            );
-            at += usize::from(!is_constraint);
-            rest.push(element.clone());
-        }
-        let (Some(first), Some(last)) = (elements.first(), elements.last()) else {
-            return Ok(None);
-        };
-        let mut tokens = self.tokens[..first.start].to_vec();
-        for (i, element) in rest.into_iter().enumerate() {
-            if i > 0 {
-                // The comma before it.
-                tokens.push(self.tokens[element.start - 1].clone());
-            }
-            tokens.extend_from_slice(&self.tokens[element]);
-        }
-        tokens.extend_from_slice(&self.tokens[last.end..]);
-        self.parser = new_parser(&tokens);
-        self.tokens = tokens;
-        match self.sql(|p| p.parse_statement())? {
-            sql::Statement::CreateTable(create) => {
-                let like = CreateTableLike {
-                    create,
-                    likes,
-                    notes: notes.clone(),
-                };
-                Ok(Some(Statement::CreateTableLike(Box::new(like))))
-            }
-            _ => Err(self.unexpected()),
-        }
+/// `None`: there is no LIKE.
+pub(super) fn create_table_like(
+    parser: &mut StatementParser<'_>,
+    notes: &ConstraintNotes,
+) -> Parse<Option<Statement>> {
+    let elements = elements(&parser.tokens);
+    if !elements
+        .iter()
+        .any(|element| is(&parser.tokens, element, &["LIKE"]))
+    {
+        return Ok(None);
     }
+    let (mut likes, mut rest, mut at) = (vec![], vec![], 0);
+    for element in &elements {
+        if is(&parser.tokens, element, &["LIKE"]) {
+            let tokens = parser.tokens[element.clone()].to_vec();
+            likes.push(like(&mut StatementParser::new(parser.source, tokens), at)?);
+            continue;
+        }
+        let is_constraint = is(
+            &parser.tokens,
+            element,
+            &[
+                "CONSTRAINT",
+                "PRIMARY",
+                "UNIQUE",
+                "CHECK",
+                "FOREIGN",
+                "EXCLUDE",
+            ],
+        );
+        at += usize::from(!is_constraint);
+        rest.push(element.clone());
+    }
+    let (Some(first), Some(last)) = (elements.first(), elements.last()) else {
+        return Ok(None);
+    };
+    let mut tokens = parser.tokens[..first.start].to_vec();
+    for (i, element) in rest.into_iter().enumerate() {
+        if i > 0 {
+            // The comma before it.
+            tokens.push(parser.tokens[element.start - 1].clone());
+        }
+        tokens.extend_from_slice(&parser.tokens[element]);
+    }
+    tokens.extend_from_slice(&parser.tokens[last.end..]);
+    parser.sqlparser = new_parser(&tokens);
+    parser.tokens = tokens;
+    match parser.sql(|p| p.parse_statement())? {
+        sql::Statement::CreateTable(create) => {
+            let like = CreateTableLike {
+                create,
+                likes,
+                notes: notes.clone(),
+            };
+            Ok(Some(Statement::CreateTableLike(Box::new(like))))
+        }
+        _ => Err(parser.unexpected()),
+    }
+}
 
-    fn like(&mut self, at: usize) -> Parse<Like> {
-        self.expect("LIKE")?;
-        let relation = self.object_name()?;
-        let mut options = vec![];
-        while !self.at_end() {
-            let includes = self.accept(&["INCLUDING"]);
-            if !includes {
-                self.expect("EXCLUDING")?;
-            }
-            options.push((includes, crate::parse::fold(&self.ident()?)));
+fn like(parser: &mut StatementParser<'_>, at: usize) -> Parse<Like> {
+    parser.expect("LIKE")?;
+    let relation = parser.object_name()?;
+    let mut options = vec![];
+    while !parser.at_end() {
+        let includes = parser.accept(&["INCLUDING"]);
+        if !includes {
+            parser.expect("EXCLUDING")?;
         }
-        Ok(Like {
-            relation,
-            at,
-            options,
-        })
+        options.push((includes, crate::parse::fold(&parser.ident()?)));
     }
+    Ok(Like {
+        relation,
+        at,
+        options,
+    })
 }
 
 /// Where the columns and constraints of a CREATE TABLE are: between the first parenthesis and its

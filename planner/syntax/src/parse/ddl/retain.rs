@@ -3,79 +3,78 @@
 //! The option means the same in every CREATE, so it is cut out before the rest is parsed.
 
 use crate::ast::{ObjectKind, Retain, Statement};
-use crate::parse::{Front, Parse, is_word};
+use crate::parse::ddl::create;
+use crate::parse::{Parse, StatementParser, is_word};
 use repr::{SqlError, SqlState};
 use sqlparser::ast::ObjectName;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace};
 use std::ops::Range;
 
-impl Front<'_> {
-    /// Any CREATE, with or without the option.
-    pub(crate) fn create_retaining(&mut self) -> Parse<Statement> {
-        let start = self.parser.index();
-        let Some((option, cut)) = find_option(&self.tokens, start) else {
-            return self.create();
-        };
-        let mut front = Front::new(self.source, self.tokens[option].to_vec());
-        let interval = front.retain_history()?;
-        front.expect_end()?;
-        for token in &mut self.tokens[cut] {
-            token.token = Token::Whitespace(Whitespace::Space);
-        }
-        if find_option(&self.tokens, start).is_some() {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "conflicting or redundant options",
-            ));
-        }
-        self.restart_at(start);
-        Ok(match self.create()? {
-            unsupported @ Statement::Unsupported { .. } => unsupported,
-            create => Statement::Retain(Box::new(Retain::Create { create, interval })),
-        })
+/// Any CREATE, with or without the option.
+pub(crate) fn create_retaining(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let start = parser.sqlparser.index();
+    let Some((option, cut)) = find_option(&parser.tokens, start) else {
+        return create::create(parser);
+    };
+    let mut front = StatementParser::new(parser.source, parser.tokens[option].to_vec());
+    let interval = retain_history(&mut front)?;
+    front.expect_end()?;
+    for token in &mut parser.tokens[cut] {
+        token.token = Token::Whitespace(Whitespace::Space);
     }
+    if find_option(&parser.tokens, start).is_some() {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "conflicting or redundant options",
+        ));
+    }
+    parser.restart_at(start);
+    Ok(match create::create(parser)? {
+        unsupported @ Statement::Unsupported { .. } => unsupported,
+        create => Statement::Retain(Box::new(Retain::Create { create, interval })),
+    })
+}
 
-    /// Whether `SET (RETAIN HISTORY` or `RESET (RETAIN HISTORY` comes next.
-    pub(super) fn peek_retain(&self) -> bool {
-        matches!(self.word(0).as_deref(), Some("SET" | "RESET"))
-            && self.parser.peek_nth_token_ref(1).token == Token::LParen
-            && self.word(2).as_deref() == Some("RETAIN")
-            && self.word(3).as_deref() == Some("HISTORY")
-    }
+/// Whether `SET (RETAIN HISTORY` or `RESET (RETAIN HISTORY` comes next.
+pub(super) fn peek_retain(parser: &StatementParser<'_>) -> bool {
+    matches!(parser.word(0).as_deref(), Some("SET" | "RESET"))
+        && parser.sqlparser.peek_nth_token_ref(1).token == Token::LParen
+        && parser.word(2).as_deref() == Some("RETAIN")
+        && parser.word(3).as_deref() == Some("HISTORY")
+}
 
-    pub(super) fn alter_retain(
-        &mut self,
-        kind: ObjectKind,
-        name: ObjectName,
-        if_exists: bool,
-    ) -> Parse<Statement> {
-        let resets = self.peek_words(&["RESET"]);
-        self.parser.advance_token();
-        self.expect_token(&Token::LParen)?;
-        let interval = match resets && self.accept(&["RETAIN", "HISTORY"]) {
-            true => None,
-            false => Some(self.retain_history()?),
-        };
-        self.expect_token(&Token::RParen)?;
-        Ok(Statement::Retain(Box::new(Retain::Alter {
-            kind,
-            name,
-            if_exists,
-            interval,
-        })))
-    }
+pub(super) fn alter_retain(
+    parser: &mut StatementParser<'_>,
+    kind: ObjectKind,
+    name: ObjectName,
+    if_exists: bool,
+) -> Parse<Statement> {
+    let resets = parser.peek_words(&["RESET"]);
+    parser.sqlparser.advance_token();
+    parser.expect_token(&Token::LParen)?;
+    let interval = match resets && parser.accept(&["RETAIN", "HISTORY"]) {
+        true => None,
+        false => Some(retain_history(parser)?),
+    };
+    parser.expect_token(&Token::RParen)?;
+    Ok(Statement::Retain(Box::new(Retain::Alter {
+        kind,
+        name,
+        if_exists,
+        interval,
+    })))
+}
 
-    /// `RETAIN HISTORY [=] FOR 'interval'`
-    fn retain_history(&mut self) -> Parse<String> {
-        self.expect("RETAIN")?;
-        self.expect("HISTORY")?;
-        self.accept_token(&Token::Eq);
-        let interval = self.expect("FOR").and_then(|()| {
-            self.accept(&["INTERVAL"]);
-            self.string()
-        });
-        interval.map_err(|error| error.with_hint("Write RETAIN HISTORY FOR '1 hour'."))
-    }
+/// `RETAIN HISTORY [=] FOR 'interval'`
+fn retain_history(parser: &mut StatementParser<'_>) -> Parse<String> {
+    parser.expect("RETAIN")?;
+    parser.expect("HISTORY")?;
+    parser.accept_token(&Token::Eq);
+    let interval = parser.expect("FOR").and_then(|()| {
+        parser.accept(&["INTERVAL"]);
+        parser.string()
+    });
+    interval.map_err(|error| error.with_hint("Write RETAIN HISTORY FOR '1 hour'."))
 }
 
 /// The tokens of the option in a `WITH (...)` of the statement itself, and those to cut out with

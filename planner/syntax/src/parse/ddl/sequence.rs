@@ -6,68 +6,69 @@ use crate::ast::{
     AlterSequence, CreateSequence, ObjectKind, Overriding, Rename, SequenceChange, SequenceOption,
     Statement, sql,
 };
-use crate::parse::{Front, Parse};
+use crate::parse::{Parse, StatementParser};
 use sqlparser::ast::{ColumnOption, Expr, GeneratedAs, ObjectName, SequenceOptions, Value};
 use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan, Word};
 
-impl Front<'_> {
-    pub(super) fn create_sequence(&mut self, temporary: bool) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        if !self.peek_words(&["SEQUENCE"]) {
-            // TEMPORARY or UNLOGGED. What is written to the log is the same.
-            self.parser.advance_token();
-        }
-        self.expect("SEQUENCE")?;
-        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-        let name = self.object_name()?;
-        let options = self.sql(sequence_options)?;
-        Ok(Statement::CreateSequence(CreateSequence {
-            name,
-            if_not_exists,
-            temporary,
-            options,
-        }))
+pub(super) fn create_sequence(
+    parser: &mut StatementParser<'_>,
+    temporary: bool,
+) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    if !parser.peek_words(&["SEQUENCE"]) {
+        // TEMPORARY or UNLOGGED. What is written to the log is the same.
+        parser.sqlparser.advance_token();
     }
+    parser.expect("SEQUENCE")?;
+    let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
+    let name = parser.object_name()?;
+    let options = parser.sql(sequence_options)?;
+    Ok(Statement::CreateSequence(CreateSequence {
+        name,
+        if_not_exists,
+        temporary,
+        options,
+    }))
+}
 
-    pub(super) fn alter_sequence(&mut self) -> Parse<Statement> {
-        let if_exists = self.accept(&["IF", "EXISTS"]);
-        let name = self.object_name()?;
-        if self.accept(&["RENAME", "TO"]) {
-            let to = self.ident()?;
-            return Ok(Statement::Rename(Rename {
-                kind: ObjectKind::Sequence,
-                if_exists,
-                name,
-                to,
-            }));
-        }
-        let change = if self.accept(&["OWNER", "TO"]) {
-            SequenceChange::Owner(self.ident()?)
-        } else if self.accept(&["SET", "SCHEMA"]) {
-            SequenceChange::Schema(self.ident()?)
-        } else if self.at_end() {
-            return Err(self.unexpected());
-        } else {
-            SequenceChange::Options(self.sql(sequence_options)?)
-        };
-        Ok(Statement::AlterSequence(AlterSequence {
-            name,
+pub(super) fn alter_sequence(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let if_exists = parser.accept(&["IF", "EXISTS"]);
+    let name = parser.object_name()?;
+    if parser.accept(&["RENAME", "TO"]) {
+        let to = parser.ident()?;
+        return Ok(Statement::Rename(Rename {
+            kind: ObjectKind::Sequence,
             if_exists,
-            change,
-        }))
+            name,
+            to,
+        }));
     }
+    let change = if parser.accept(&["OWNER", "TO"]) {
+        SequenceChange::Owner(parser.ident()?)
+    } else if parser.accept(&["SET", "SCHEMA"]) {
+        SequenceChange::Schema(parser.ident()?)
+    } else if parser.at_end() {
+        return Err(parser.unexpected());
+    } else {
+        SequenceChange::Options(parser.sql(sequence_options)?)
+    };
+    Ok(Statement::AlterSequence(AlterSequence {
+        name,
+        if_exists,
+        change,
+    }))
+}
 
-    /// Takes `OVERRIDING {SYSTEM | USER} VALUE` out of the INSERT that comes next.
-    pub(crate) fn take_overriding(&mut self) -> Option<Overriding> {
-        let start = self.parser.index();
-        let (place, overriding) = find_overriding(&self.tokens, start)?;
-        let tokens = std::mem::take(&mut self.tokens).into_iter().enumerate();
-        let rest = tokens.filter(|(i, _)| *i >= start && !place.contains(i));
-        self.tokens = rest.map(|(_, token)| token).collect();
-        self.restart_at(0);
-        Some(overriding)
-    }
+/// Takes `OVERRIDING {SYSTEM | USER} VALUE` out of the INSERT that comes next.
+pub(crate) fn take_overriding(parser: &mut StatementParser<'_>) -> Option<Overriding> {
+    let start = parser.sqlparser.index();
+    let (place, overriding) = find_overriding(&parser.tokens, start)?;
+    let tokens = std::mem::take(&mut parser.tokens).into_iter().enumerate();
+    let rest = tokens.filter(|(i, _)| *i >= start && !place.contains(i));
+    parser.tokens = rest.map(|(_, token)| token).collect();
+    parser.restart_at(0);
+    Some(overriding)
 }
 
 /// The tokens of an OVERRIDING clause: it stands before the rows, outside of parentheses.

@@ -4,7 +4,8 @@ use crate::ast::{
     Attribute, AttributeChange, DomainOption, LabelPlace, Statement, TypeChange, TypeKeyword,
     TypeStatement,
 };
-use crate::parse::{Front, Parse};
+use crate::parse;
+use crate::parse::{Parse, StatementParser, unsupported_after};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Token;
 
@@ -12,237 +13,235 @@ fn statement(statement: TypeStatement) -> Statement {
     Statement::Type(Box::new(statement))
 }
 
-impl Front<'_> {
-    /// TYPE or DOMAIN, if it comes next.
-    pub(crate) fn type_keyword(&mut self) -> Option<TypeKeyword> {
-        if self.accept(&["TYPE"]) {
-            return Some(TypeKeyword::Type);
-        }
-        self.accept(&["DOMAIN"]).then_some(TypeKeyword::Domain)
+/// TYPE or DOMAIN, if it comes next.
+pub(crate) fn type_keyword(parser: &mut StatementParser<'_>) -> Option<TypeKeyword> {
+    if parser.accept(&["TYPE"]) {
+        return Some(TypeKeyword::Type);
     }
+    parser.accept(&["DOMAIN"]).then_some(TypeKeyword::Domain)
+}
 
-    pub(super) fn create_type(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("TYPE")?;
-        let name = self.object_name()?;
-        let is_enum = self.accept(&["AS", "ENUM"]);
-        if !is_enum && self.accept(&["AS"]) && self.peek_is(&Token::LParen) {
-            let attributes = self.attributes()?;
-            return Ok(statement(TypeStatement::CreateComposite {
-                name,
-                attributes,
-            }));
-        }
-        if !is_enum {
-            self.skip_rest();
-            return Ok(Statement::Unsupported {
-                what: "CREATE TYPE of this form".to_owned(),
-                hint: None,
-            });
-        }
-        self.expect_token(&Token::LParen)?;
-        let mut labels = vec![];
-        while !self.accept_token(&Token::RParen) {
-            if !labels.is_empty() {
-                self.expect_token(&Token::Comma)?;
-            }
-            labels.push(self.string()?);
-        }
-        Ok(statement(TypeStatement::CreateEnum { name, labels }))
-    }
-
-    /// `(name type, ...)`
-    fn attributes(&mut self) -> Parse<Vec<Attribute>> {
-        self.expect_token(&Token::LParen)?;
-        let mut attributes = vec![];
-        while !self.accept_token(&Token::RParen) {
-            if !attributes.is_empty() {
-                self.expect_token(&Token::Comma)?;
-            }
-            attributes.push(self.attribute()?);
-        }
-        Ok(attributes)
-    }
-
-    fn attribute(&mut self) -> Parse<Attribute> {
-        let name = self.ident()?;
-        self.attribute_type(name)
-    }
-
-    fn attribute_type(&mut self, name: Ident) -> Parse<Attribute> {
-        let data_type = self.sql(|p| p.parse_data_type())?;
-        // All collations compare by bytes.
-        if self.accept(&["COLLATE"]) {
-            self.object_name()?;
-        }
-        Ok(Attribute { name, data_type })
-    }
-
-    pub(super) fn create_domain(&mut self) -> Parse<Statement> {
-        self.expect("CREATE")?;
-        self.expect("DOMAIN")?;
-        let name = self.object_name()?;
-        self.accept(&["AS"]);
-        let base = Box::new(self.sql(|p| p.parse_data_type())?);
-        let mut options = vec![];
-        while !self.at_end() {
-            options.push(self.domain_option()?);
-        }
-        Ok(statement(TypeStatement::CreateDomain {
+pub(super) fn create_type(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    parser.expect("TYPE")?;
+    let name = parser.object_name()?;
+    let is_enum = parser.accept(&["AS", "ENUM"]);
+    if !is_enum && parser.accept(&["AS"]) && parser.peek_is(&Token::LParen) {
+        let attributes = attributes(parser)?;
+        return Ok(statement(TypeStatement::CreateComposite {
             name,
-            base,
-            options,
-        }))
+            attributes,
+        }));
     }
-
-    fn domain_option(&mut self) -> Parse<DomainOption> {
-        let name = match self.accept(&["CONSTRAINT"]) {
-            true => Some(self.ident()?),
-            false => None,
-        };
-        let option = self.sql(|p| p.parse_optional_column_option())?;
-        let option = option.ok_or_else(|| self.unexpected())?;
-        Ok(DomainOption { name, option })
+    if !is_enum {
+        parser.skip_rest();
+        return Ok(Statement::Unsupported {
+            what: "CREATE TYPE of this form".to_owned(),
+            hint: None,
+        });
     }
-
-    pub(crate) fn drop_type(&mut self, kind: TypeKeyword) -> Parse<Statement> {
-        let if_exists = self.accept(&["IF", "EXISTS"]);
-        let names = self.object_names()?;
-        let cascade = self.cascade();
-        Ok(statement(TypeStatement::Drop {
-            kind,
-            if_exists,
-            names,
-            cascade,
-        }))
+    parser.expect_token(&Token::LParen)?;
+    let mut labels = vec![];
+    while !parser.accept_token(&Token::RParen) {
+        if !labels.is_empty() {
+            parser.expect_token(&Token::Comma)?;
+        }
+        labels.push(parser.string()?);
     }
+    Ok(statement(TypeStatement::CreateEnum { name, labels }))
+}
 
-    pub(super) fn alter_type(&mut self, kind: TypeKeyword) -> Parse<Statement> {
-        let name = self.object_name()?;
-        let change = match self.type_change()? {
-            Some(change) => change,
-            None => match kind {
-                TypeKeyword::Type => match self.enum_change()? {
+/// `(name type, ...)`
+fn attributes(parser: &mut StatementParser<'_>) -> Parse<Vec<Attribute>> {
+    parser.expect_token(&Token::LParen)?;
+    let mut attributes = vec![];
+    while !parser.accept_token(&Token::RParen) {
+        if !attributes.is_empty() {
+            parser.expect_token(&Token::Comma)?;
+        }
+        attributes.push(attribute(parser)?);
+    }
+    Ok(attributes)
+}
+
+fn attribute(parser: &mut StatementParser<'_>) -> Parse<Attribute> {
+    let name = parser.ident()?;
+    attribute_type(parser, name)
+}
+
+fn attribute_type(parser: &mut StatementParser<'_>, name: Ident) -> Parse<Attribute> {
+    let data_type = parser.sql(|p| p.parse_data_type())?;
+    // All collations compare by bytes.
+    if parser.accept(&["COLLATE"]) {
+        parser.object_name()?;
+    }
+    Ok(Attribute { name, data_type })
+}
+
+pub(super) fn create_domain(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("CREATE")?;
+    parser.expect("DOMAIN")?;
+    let name = parser.object_name()?;
+    parser.accept(&["AS"]);
+    let base = Box::new(parser.sql(|p| p.parse_data_type())?);
+    let mut options = vec![];
+    while !parser.at_end() {
+        options.push(domain_option(parser)?);
+    }
+    Ok(statement(TypeStatement::CreateDomain {
+        name,
+        base,
+        options,
+    }))
+}
+
+fn domain_option(parser: &mut StatementParser<'_>) -> Parse<DomainOption> {
+    let name = match parser.accept(&["CONSTRAINT"]) {
+        true => Some(parser.ident()?),
+        false => None,
+    };
+    let option = parser.sql(|p| p.parse_optional_column_option())?;
+    let option = option.ok_or_else(|| parser.unexpected())?;
+    Ok(DomainOption { name, option })
+}
+
+pub(crate) fn drop_type(parser: &mut StatementParser<'_>, kind: TypeKeyword) -> Parse<Statement> {
+    let if_exists = parser.accept(&["IF", "EXISTS"]);
+    let names = parser.object_names()?;
+    let cascade = parse::cascade(parser);
+    Ok(statement(TypeStatement::Drop {
+        kind,
+        if_exists,
+        names,
+        cascade,
+    }))
+}
+
+pub(super) fn alter_type(parser: &mut StatementParser<'_>, kind: TypeKeyword) -> Parse<Statement> {
+    let name = parser.object_name()?;
+    let change = match type_change(parser)? {
+        Some(change) => change,
+        None => match kind {
+            TypeKeyword::Type => match enum_change(parser)? {
+                Some(change) => change,
+                None => match composite_change(parser)? {
                     Some(change) => change,
-                    None => match self.composite_change()? {
-                        Some(change) => change,
-                        None => return self.unsupported_after("ALTER TYPE ..."),
-                    },
+                    None => return unsupported_after(parser, "ALTER TYPE ..."),
                 },
-                TypeKeyword::Domain => self.domain_change()?,
             },
-        };
-        Ok(statement(TypeStatement::Alter { kind, name, change }))
-    }
+            TypeKeyword::Domain => domain_change(parser)?,
+        },
+    };
+    Ok(statement(TypeStatement::Alter { kind, name, change }))
+}
 
-    /// What every type knows.
-    fn type_change(&mut self) -> Parse<Option<TypeChange>> {
-        Ok(Some(if self.accept(&["RENAME", "TO"]) {
-            TypeChange::Rename(self.ident()?)
-        } else if self.accept(&["OWNER", "TO"]) {
-            TypeChange::Owner(self.ident()?)
-        } else if self.accept(&["SET", "SCHEMA"]) {
-            TypeChange::SetSchema(self.ident()?)
-        } else {
+/// What every type knows.
+fn type_change(parser: &mut StatementParser<'_>) -> Parse<Option<TypeChange>> {
+    Ok(Some(if parser.accept(&["RENAME", "TO"]) {
+        TypeChange::Rename(parser.ident()?)
+    } else if parser.accept(&["OWNER", "TO"]) {
+        TypeChange::Owner(parser.ident()?)
+    } else if parser.accept(&["SET", "SCHEMA"]) {
+        TypeChange::SetSchema(parser.ident()?)
+    } else {
+        return Ok(None);
+    }))
+}
+
+fn enum_change(parser: &mut StatementParser<'_>) -> Parse<Option<TypeChange>> {
+    if parser.accept(&["RENAME", "VALUE"]) {
+        let from = parser.string()?;
+        parser.expect("TO")?;
+        let to = parser.string()?;
+        return Ok(Some(TypeChange::RenameValue { from, to }));
+    }
+    if !parser.accept(&["ADD", "VALUE"]) {
+        return Ok(None);
+    }
+    let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
+    let label = parser.string()?;
+    let place = if parser.accept(&["BEFORE"]) {
+        LabelPlace::Before(parser.string()?)
+    } else if parser.accept(&["AFTER"]) {
+        LabelPlace::After(parser.string()?)
+    } else {
+        LabelPlace::Last
+    };
+    Ok(Some(TypeChange::AddValue {
+        label,
+        if_not_exists,
+        place,
+    }))
+}
+
+fn composite_change(parser: &mut StatementParser<'_>) -> Parse<Option<TypeChange>> {
+    if parser.accept(&["RENAME", "ATTRIBUTE"]) {
+        let from = parser.ident()?;
+        parser.expect("TO")?;
+        let to = parser.ident()?;
+        // It would concern tables that are made of the type.
+        parse::cascade(parser);
+        return Ok(Some(TypeChange::RenameAttribute { from, to }));
+    }
+    let mut changes = vec![];
+    loop {
+        changes.push(if parser.accept(&["ADD", "ATTRIBUTE"]) {
+            AttributeChange::Add(attribute(parser)?)
+        } else if parser.accept(&["DROP", "ATTRIBUTE"]) {
+            let if_exists = parser.accept(&["IF", "EXISTS"]);
+            let name = parser.ident()?;
+            AttributeChange::Drop { name, if_exists }
+        } else if parser.accept(&["ALTER", "ATTRIBUTE"]) {
+            let name = parser.ident()?;
+            parser.accept(&["SET", "DATA"]);
+            parser.expect("TYPE")?;
+            AttributeChange::Retype(attribute_type(parser, name)?)
+        } else if changes.is_empty() {
             return Ok(None);
-        }))
-    }
-
-    fn enum_change(&mut self) -> Parse<Option<TypeChange>> {
-        if self.accept(&["RENAME", "VALUE"]) {
-            let from = self.string()?;
-            self.expect("TO")?;
-            let to = self.string()?;
-            return Ok(Some(TypeChange::RenameValue { from, to }));
-        }
-        if !self.accept(&["ADD", "VALUE"]) {
-            return Ok(None);
-        }
-        let if_not_exists = self.accept(&["IF", "NOT", "EXISTS"]);
-        let label = self.string()?;
-        let place = if self.accept(&["BEFORE"]) {
-            LabelPlace::Before(self.string()?)
-        } else if self.accept(&["AFTER"]) {
-            LabelPlace::After(self.string()?)
         } else {
-            LabelPlace::Last
-        };
-        Ok(Some(TypeChange::AddValue {
-            label,
-            if_not_exists,
-            place,
-        }))
+            return Err(parser.unexpected());
+        });
+        parse::cascade(parser);
+        if !parser.accept_token(&Token::Comma) {
+            return Ok(Some(TypeChange::Attributes(changes)));
+        }
     }
+}
 
-    fn composite_change(&mut self) -> Parse<Option<TypeChange>> {
-        if self.accept(&["RENAME", "ATTRIBUTE"]) {
-            let from = self.ident()?;
-            self.expect("TO")?;
-            let to = self.ident()?;
-            // It would concern tables that are made of the type.
-            self.cascade();
-            return Ok(Some(TypeChange::RenameAttribute { from, to }));
-        }
-        let mut changes = vec![];
-        loop {
-            changes.push(if self.accept(&["ADD", "ATTRIBUTE"]) {
-                AttributeChange::Add(self.attribute()?)
-            } else if self.accept(&["DROP", "ATTRIBUTE"]) {
-                let if_exists = self.accept(&["IF", "EXISTS"]);
-                let name = self.ident()?;
-                AttributeChange::Drop { name, if_exists }
-            } else if self.accept(&["ALTER", "ATTRIBUTE"]) {
-                let name = self.ident()?;
-                self.accept(&["SET", "DATA"]);
-                self.expect("TYPE")?;
-                AttributeChange::Retype(self.attribute_type(name)?)
-            } else if changes.is_empty() {
-                return Ok(None);
-            } else {
-                return Err(self.unexpected());
-            });
-            self.cascade();
-            if !self.accept_token(&Token::Comma) {
-                return Ok(Some(TypeChange::Attributes(changes)));
-            }
-        }
+fn domain_change(parser: &mut StatementParser<'_>) -> Parse<TypeChange> {
+    if parser.accept(&["SET", "DEFAULT"]) {
+        return Ok(TypeChange::SetDefault(Some(Box::new(parser.expr()?))));
     }
-
-    fn domain_change(&mut self) -> Parse<TypeChange> {
-        if self.accept(&["SET", "DEFAULT"]) {
-            return Ok(TypeChange::SetDefault(Some(Box::new(self.expr()?))));
-        }
-        if self.accept(&["DROP", "DEFAULT"]) {
-            return Ok(TypeChange::SetDefault(None));
-        }
-        if self.accept(&["SET", "NOT", "NULL"]) {
-            return Ok(TypeChange::SetNotNull(true));
-        }
-        if self.accept(&["DROP", "NOT", "NULL"]) {
-            return Ok(TypeChange::SetNotNull(false));
-        }
-        if self.accept(&["RENAME", "CONSTRAINT"]) {
-            let from = self.ident()?;
-            self.expect("TO")?;
-            let to = self.ident()?;
-            return Ok(TypeChange::RenameConstraint { from, to });
-        }
-        if self.accept(&["VALIDATE", "CONSTRAINT"]) {
-            return Ok(TypeChange::ValidateConstraint(self.ident()?));
-        }
-        if self.accept(&["DROP", "CONSTRAINT"]) {
-            let if_exists = self.accept(&["IF", "EXISTS"]);
-            let name = self.ident()?;
-            // Nothing depends on a constraint of a domain.
-            self.cascade();
-            return Ok(TypeChange::DropConstraint { name, if_exists });
-        }
-        self.expect("ADD")?;
-        let constraint = Box::new(self.domain_option()?);
-        let is_valid = !self.accept(&["NOT", "VALID"]);
-        Ok(TypeChange::AddConstraint {
-            constraint,
-            is_valid,
-        })
+    if parser.accept(&["DROP", "DEFAULT"]) {
+        return Ok(TypeChange::SetDefault(None));
     }
+    if parser.accept(&["SET", "NOT", "NULL"]) {
+        return Ok(TypeChange::SetNotNull(true));
+    }
+    if parser.accept(&["DROP", "NOT", "NULL"]) {
+        return Ok(TypeChange::SetNotNull(false));
+    }
+    if parser.accept(&["RENAME", "CONSTRAINT"]) {
+        let from = parser.ident()?;
+        parser.expect("TO")?;
+        let to = parser.ident()?;
+        return Ok(TypeChange::RenameConstraint { from, to });
+    }
+    if parser.accept(&["VALIDATE", "CONSTRAINT"]) {
+        return Ok(TypeChange::ValidateConstraint(parser.ident()?));
+    }
+    if parser.accept(&["DROP", "CONSTRAINT"]) {
+        let if_exists = parser.accept(&["IF", "EXISTS"]);
+        let name = parser.ident()?;
+        // Nothing depends on a constraint of a domain.
+        parse::cascade(parser);
+        return Ok(TypeChange::DropConstraint { name, if_exists });
+    }
+    parser.expect("ADD")?;
+    let constraint = Box::new(domain_option(parser)?);
+    let is_valid = !parser.accept(&["NOT", "VALID"]);
+    Ok(TypeChange::AddConstraint {
+        constraint,
+        is_valid,
+    })
 }

@@ -1,7 +1,9 @@
 //! EXPLAIN.
 
 use crate::ast::{Explain, ExplainFormat, ExplainStage, ExplainTarget, Statement};
-use crate::parse::{Front, Parse};
+use crate::parse;
+use crate::parse::option::parenthesized_options;
+use crate::parse::{Parse, StatementParser};
 use crate::similar::did_you_mean;
 use repr::{SqlError, SqlState};
 use sqlparser::tokenizer::Token;
@@ -10,106 +12,106 @@ const OPTIONS: [&str; 9] = [
     "analyze", "buffers", "costs", "format", "settings", "summary", "timing", "verbose", "wal",
 ];
 
-impl Front<'_> {
-    pub(crate) fn explain(&mut self) -> Parse<Statement> {
-        self.expect("EXPLAIN")?;
-        let mut explain = Explain {
-            stage: ExplainStage::Optimized,
-            format: ExplainFormat::Text,
-            analyze: false,
-            target: ExplainTarget::Statement(Box::new(Statement::Discard(
-                crate::ast::Discard::All,
-            ))),
-        };
-        if self.peek_is(&Token::LParen) && !self.peek_query_in_parentheses() {
-            self.explain_options(&mut explain)?;
-        }
-        self.explain_stage(&mut explain)?;
-        if self.accept(&["AS"]) {
-            let word = self.word(0);
-            self.parser.advance_token();
-            explain.format = self.explain_format(word.as_deref())?;
-        }
-        self.accept(&["FOR"]);
-        explain.target = self.explain_target()?;
-        Ok(Statement::Explain(explain))
+pub(crate) fn explain(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    parser.expect("EXPLAIN")?;
+    let mut explain = Explain {
+        stage: ExplainStage::Optimized,
+        format: ExplainFormat::Text,
+        analyze: false,
+        target: ExplainTarget::Statement(Box::new(Statement::Discard(crate::ast::Discard::All))),
+    };
+    if parser.peek_is(&Token::LParen) && !peek_query_in_parentheses(parser) {
+        explain_options(parser, &mut explain)?;
     }
-
-    fn peek_query_in_parentheses(&self) -> bool {
-        matches!(self.word(1).as_deref(), Some("SELECT" | "VALUES" | "WITH"))
-            || self.parser.peek_nth_token_ref(1).token == Token::LParen
+    explain_stage(parser, &mut explain)?;
+    if parser.accept(&["AS"]) {
+        let word = parser.word(0);
+        parser.sqlparser.advance_token();
+        explain.format = explain_format(word.as_deref())?;
     }
+    parser.accept(&["FOR"]);
+    explain.target = explain_target(parser)?;
+    Ok(Statement::Explain(explain))
+}
 
-    /// PostgreSQL's `EXPLAIN (FORMAT JSON, VERBOSE, ...)`; options that only change what is printed are accepted.
-    fn explain_options(&mut self, explain: &mut Explain) -> Parse<()> {
-        for option in self.parenthesized_options()? {
-            let value = option.value.as_ref().and_then(|v| v.as_str());
-            match option.name.as_str() {
-                "format" => {
-                    let word = value.map(str::to_uppercase);
-                    explain.format = self.explain_format(word.as_deref())?;
-                }
-                "analyze" | "analyse" => explain.analyze = option.as_bool().unwrap_or(true),
-                name if OPTIONS.contains(&name) => {}
-                name => {
-                    let message = format!("unrecognized EXPLAIN option \"{name}\"");
-                    return Err(did_you_mean(
-                        SqlError::new(SqlState::SYNTAX_ERROR, message),
-                        name,
-                        OPTIONS,
-                    ));
-                }
+fn peek_query_in_parentheses(parser: &StatementParser<'_>) -> bool {
+    matches!(
+        parser.word(1).as_deref(),
+        Some("SELECT" | "VALUES" | "WITH")
+    ) || parser.sqlparser.peek_nth_token_ref(1).token == Token::LParen
+}
+
+/// PostgreSQL's `EXPLAIN (FORMAT JSON, VERBOSE, ...)`; options that only change what is printed are accepted.
+fn explain_options(parser: &mut StatementParser<'_>, explain: &mut Explain) -> Parse<()> {
+    for option in parenthesized_options(parser)? {
+        let value = option.value.as_ref().and_then(|v| v.as_str());
+        match option.name.as_str() {
+            "format" => {
+                let word = value.map(str::to_uppercase);
+                explain.format = explain_format(word.as_deref())?;
+            }
+            "analyze" | "analyse" => explain.analyze = option.as_bool().unwrap_or(true),
+            name if OPTIONS.contains(&name) => {}
+            name => {
+                let message = format!("unrecognized EXPLAIN option \"{name}\"");
+                return Err(did_you_mean(
+                    SqlError::new(SqlState::SYNTAX_ERROR, message),
+                    name,
+                    OPTIONS,
+                ));
             }
         }
-        Ok(())
     }
+    Ok(())
+}
 
-    fn explain_format(&mut self, word: Option<&str>) -> Parse<ExplainFormat> {
-        match word {
-            Some("TEXT") => Ok(ExplainFormat::Text),
-            Some("JSON") => Ok(ExplainFormat::Json),
-            _ => Err(SqlError::new(
-                SqlState::INVALID_PARAMETER_VALUE,
-                format!(
-                    "unrecognized value for EXPLAIN option \"format\": \"{}\"",
-                    word.unwrap_or_default().to_lowercase()
-                ),
-            )),
-        }
+fn explain_format(word: Option<&str>) -> Parse<ExplainFormat> {
+    match word {
+        Some("TEXT") => Ok(ExplainFormat::Text),
+        Some("JSON") => Ok(ExplainFormat::Json),
+        _ => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!(
+                "unrecognized value for EXPLAIN option \"format\": \"{}\"",
+                word.unwrap_or_default().to_lowercase()
+            ),
+        )),
     }
+}
 
-    fn explain_stage(&mut self, explain: &mut Explain) -> Parse<()> {
-        if self.accept(&["ANALYZE"]) || self.accept(&["ANALYSE"]) {
-            explain.analyze = true;
-        }
-        self.accept(&["VERBOSE"]);
-        let stages: [(&[&str], ExplainStage); 5] = [
-            (&["RAW"], ExplainStage::Raw),
-            (&["DECORRELATED"], ExplainStage::Decorrelated),
-            (&["OPTIMIZED"], ExplainStage::Optimized),
-            (&["PHYSICAL"], ExplainStage::Physical),
-            (&["TIMESTAMP"], ExplainStage::Timestamp),
-        ];
-        for (words, stage) in stages {
-            if self.accept(words) {
-                explain.stage = stage;
-                break;
-            }
-        }
-        self.accept(&["PLAN"]);
-        Ok(())
+fn explain_stage(parser: &mut StatementParser<'_>, explain: &mut Explain) -> Parse<()> {
+    if parser.accept(&["ANALYZE"]) || parser.accept(&["ANALYSE"]) {
+        explain.analyze = true;
     }
+    parser.accept(&["VERBOSE"]);
+    let stages: [(&[&str], ExplainStage); 5] = [
+        (&["RAW"], ExplainStage::Raw),
+        (&["DECORRELATED"], ExplainStage::Decorrelated),
+        (&["OPTIMIZED"], ExplainStage::Optimized),
+        (&["PHYSICAL"], ExplainStage::Physical),
+        (&["TIMESTAMP"], ExplainStage::Timestamp),
+    ];
+    for (words, stage) in stages {
+        if parser.accept(words) {
+            explain.stage = stage;
+            break;
+        }
+    }
+    parser.accept(&["PLAN"]);
+    Ok(())
+}
 
-    fn explain_target(&mut self) -> Parse<ExplainTarget> {
-        if self.accept(&["MATERIALIZED", "VIEW"]) {
-            return Ok(ExplainTarget::MaterializedView(self.object_name()?));
-        }
-        if self.accept(&["VIEW"]) {
-            return Ok(ExplainTarget::View(self.object_name()?));
-        }
-        if self.accept(&["INDEX"]) {
-            return Ok(ExplainTarget::Index(self.object_name()?));
-        }
-        Ok(ExplainTarget::Statement(Box::new(self.statement()?)))
+fn explain_target(parser: &mut StatementParser<'_>) -> Parse<ExplainTarget> {
+    if parser.accept(&["MATERIALIZED", "VIEW"]) {
+        return Ok(ExplainTarget::MaterializedView(parser.object_name()?));
     }
+    if parser.accept(&["VIEW"]) {
+        return Ok(ExplainTarget::View(parser.object_name()?));
+    }
+    if parser.accept(&["INDEX"]) {
+        return Ok(ExplainTarget::Index(parser.object_name()?));
+    }
+    Ok(ExplainTarget::Statement(Box::new(parse::statement(
+        parser,
+    )?)))
 }

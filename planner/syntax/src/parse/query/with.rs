@@ -1,77 +1,75 @@
 //! WITH before a query or a statement that changes rows.
 
 use crate::ast::{Statement, With, sql};
-use crate::parse::rewrite::conflict::{self, Inferred};
+use crate::parse;
+use crate::parse::ddl::create_as::select_into;
+use crate::parse::rewrite::conflict::{self, Inferred, take_conflict_targets};
 use crate::parse::rewrite::hoist;
-use crate::parse::rewrite::subscript::{self, Where};
-use crate::parse::{Front, Parse};
+use crate::parse::rewrite::subscript::{self, Where, take_subscripts};
+use crate::parse::{Parse, StatementParser, query};
 use sqlparser::ast::SetExpr;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::Parser;
 
-impl Front<'_> {
-    pub(crate) fn with(&mut self) -> Parse<Statement> {
-        let conflicts = self.take_conflict_targets()?;
-        let mut clause = self.with_clause(&conflicts)?;
-        let statement = match self.word(0).as_deref() {
-            Some("INSERT" | "UPDATE" | "DELETE" | "MERGE") => self.statement()?,
-            Some("WITH") => return Err(self.unexpected()),
-            Some(_) | None => Statement::Query(self.query()?),
-        };
-        // Subqueries of the statement that lock rows.
-        let mut statement = match statement {
-            Statement::With(with) => {
-                clause.cte_tables.extend(with.clause.cte_tables);
-                with.statement
-            }
-            statement => statement,
-        };
-        if let Statement::Insert(insert) | Statement::InsertOverriding { insert, .. } =
-            &mut statement
-        {
-            conflict::put_back(insert, &conflicts);
+pub(crate) fn with(parser: &mut StatementParser<'_>) -> Parse<Statement> {
+    let conflicts = take_conflict_targets(parser)?;
+    let mut clause = with_clause(parser, &conflicts)?;
+    let statement = match parser.word(0).as_deref() {
+        Some("INSERT" | "UPDATE" | "DELETE" | "MERGE") => parse::statement(parser)?,
+        Some("WITH") => return Err(parser.unexpected()),
+        Some(_) | None => Statement::Query(query::query(parser)?),
+    };
+    // Subqueries of the statement that lock rows.
+    let mut statement = match statement {
+        Statement::With(with) => {
+            clause.cte_tables.extend(with.clause.cte_tables);
+            with.statement
         }
-        let only_reads = |cte: &sql::Cte| !changes_rows(&cte.query);
-        match statement {
-            Statement::Query(mut statement) if clause.cte_tables.iter().all(only_reads) => {
-                statement.query.with = Some(clause);
-                self.select_into(statement)
-            }
-            statement => Ok(Statement::With(Box::new(With { clause, statement }))),
-        }
+        statement => statement,
+    };
+    if let Statement::Insert(insert) | Statement::InsertOverriding { insert, .. } = &mut statement {
+        conflict::put_back(insert, &conflicts);
     }
+    let only_reads = |cte: &sql::Cte| !changes_rows(&cte.query);
+    match statement {
+        Statement::Query(mut statement) if clause.cte_tables.iter().all(only_reads) => {
+            statement.query.with = Some(clause);
+            select_into(statement)
+        }
+        statement => Ok(Statement::With(Box::new(With { clause, statement }))),
+    }
+}
 
-    fn with_clause(&mut self, conflicts: &[Inferred]) -> Parse<sql::With> {
-        let subscripts = self.take_subscripts(Where::Inside)?;
-        let clause = self.sql(|p| {
-            p.expect_keyword_is(Keyword::WITH)?;
-            let with_token = p.get_current_token().clone().into();
-            Ok(sql::With {
-                with_token,
-                recursive: p.parse_keyword(Keyword::RECURSIVE),
-                cte_tables: p.parse_comma_separated(Parser::parse_cte)?,
-            })
-        });
-        let mut clause = clause?;
-        let mut ctes = vec![];
-        for mut cte in clause.cte_tables {
-            if let SetExpr::Insert(statement)
-            | SetExpr::Update(statement)
-            | SetExpr::Delete(statement) = &mut *cte.query.body
-            {
-                subscript::put_back(statement, &subscripts);
-                // Their names differ from those of the statement itself.
-                ctes.extend(hoist::take_locking(statement, 100 + ctes.len())?);
-            }
-            if let SetExpr::Insert(sql::Statement::Insert(insert)) = &mut *cte.query.body {
-                conflict::put_back(insert, conflicts);
-            }
-            ctes.push(cte);
+fn with_clause(parser: &mut StatementParser<'_>, conflicts: &[Inferred]) -> Parse<sql::With> {
+    let subscripts = take_subscripts(parser, Where::Inside)?;
+    let clause = parser.sql(|p| {
+        p.expect_keyword_is(Keyword::WITH)?;
+        let with_token = p.get_current_token().clone().into();
+        Ok(sql::With {
+            with_token,
+            recursive: p.parse_keyword(Keyword::RECURSIVE),
+            cte_tables: p.parse_comma_separated(Parser::parse_cte)?,
+        })
+    });
+    let mut clause = clause?;
+    let mut ctes = vec![];
+    for mut cte in clause.cte_tables {
+        if let SetExpr::Insert(statement)
+        | SetExpr::Update(statement)
+        | SetExpr::Delete(statement) = &mut *cte.query.body
+        {
+            subscript::put_back(statement, &subscripts);
+            // Their names differ from those of the statement itself.
+            ctes.extend(hoist::take_locking(statement, 100 + ctes.len())?);
         }
-        clause.cte_tables = ctes;
-        Ok(clause)
+        if let SetExpr::Insert(sql::Statement::Insert(insert)) = &mut *cte.query.body {
+            conflict::put_back(insert, conflicts);
+        }
+        ctes.push(cte);
     }
+    clause.cte_tables = ctes;
+    Ok(clause)
 }
 
 /// Whether the session has to run the query apart from the others.

@@ -9,7 +9,7 @@ use crate::ast::sql::{
     ObjectNamePartFunction, OnInsert,
 };
 use crate::parse::lex::is_significant;
-use crate::parse::{Front, Parse, is_keyword};
+use crate::parse::{Parse, StatementParser, is_keyword};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
@@ -47,65 +47,63 @@ pub fn inference(name: &ObjectName) -> Option<Inference> {
     })
 }
 
-impl Front<'_> {
-    /// Takes the targets that the library does not read out of the tokens that come next.
-    pub(crate) fn take_conflict_targets(&mut self) -> Parse<Vec<Inferred>> {
-        let start = self.parser.index();
-        let mut taken = vec![];
-        let mut rest = self.tokens[start..].iter();
-        if !rest.any(|token| is_keyword(token, Keyword::CONFLICT)) {
-            return Ok(taken);
-        }
-        let mut from = start;
-        while let Some((open, end)) = target(&self.tokens, from) {
-            from = end;
-            let (close, condition) = parts(&self.tokens[open..end]);
-            let inner = &self.tokens[open + 1..open + close];
-            if condition.is_none() && is_list_of_names(inner) {
-                continue;
-            }
-            let mut front = Front::new(self.source, inner.to_vec());
-            let keys = front.sql(|p| p.parse_comma_separated(|p| p.parse_create_index_expr()))?;
-            front.expect_end()?;
-            let predicate = match condition {
-                None => None,
-                Some(condition) => {
-                    let tokens = self.tokens[open + condition..end].to_vec();
-                    let mut front = Front::new(self.source, tokens);
-                    let predicate = front.expr()?;
-                    front.expect_end()?;
-                    Some(predicate)
-                }
-            };
-            let span = self.tokens[open].span;
-            taken.push((
-                position(span),
-                Inference {
-                    elements: keys.into_iter().map(|key| key.column.expr).collect(),
-                    predicate,
-                },
-            ));
-            let word = |value: &str, keyword| TokenWithSpan {
-                token: Token::Word(Word {
-                    value: value.to_owned(),
-                    quote_style: None,
-                    keyword,
-                }),
-                span,
-            };
-            let constraint = [
-                word("ON", Keyword::ON),
-                word("CONSTRAINT", Keyword::CONSTRAINT),
-                word(ELEMENTS, Keyword::NoKeyword),
-            ];
-            self.tokens.splice(open..end, constraint);
-            from = open;
-        }
-        if !taken.is_empty() {
-            self.restart_at(start);
-        }
-        Ok(taken)
+/// Takes the targets that the library does not read out of the tokens that come next.
+pub(crate) fn take_conflict_targets(parser: &mut StatementParser<'_>) -> Parse<Vec<Inferred>> {
+    let start = parser.sqlparser.index();
+    let mut taken = vec![];
+    let mut rest = parser.tokens[start..].iter();
+    if !rest.any(|token| is_keyword(token, Keyword::CONFLICT)) {
+        return Ok(taken);
     }
+    let mut from = start;
+    while let Some((open, end)) = target(&parser.tokens, from) {
+        from = end;
+        let (close, condition) = parts(&parser.tokens[open..end]);
+        let inner = &parser.tokens[open + 1..open + close];
+        if condition.is_none() && is_list_of_names(inner) {
+            continue;
+        }
+        let mut front = StatementParser::new(parser.source, inner.to_vec());
+        let keys = front.sql(|p| p.parse_comma_separated(|p| p.parse_create_index_expr()))?;
+        front.expect_end()?;
+        let predicate = match condition {
+            None => None,
+            Some(condition) => {
+                let tokens = parser.tokens[open + condition..end].to_vec();
+                let mut front = StatementParser::new(parser.source, tokens);
+                let predicate = front.expr()?;
+                front.expect_end()?;
+                Some(predicate)
+            }
+        };
+        let span = parser.tokens[open].span;
+        taken.push((
+            position(span),
+            Inference {
+                elements: keys.into_iter().map(|key| key.column.expr).collect(),
+                predicate,
+            },
+        ));
+        let word = |value: &str, keyword| TokenWithSpan {
+            token: Token::Word(Word {
+                value: value.to_owned(),
+                quote_style: None,
+                keyword,
+            }),
+            span,
+        };
+        let constraint = [
+            word("ON", Keyword::ON),
+            word("CONSTRAINT", Keyword::CONSTRAINT),
+            word(ELEMENTS, Keyword::NoKeyword),
+        ];
+        parser.tokens.splice(open..end, constraint);
+        from = open;
+    }
+    if !taken.is_empty() {
+        parser.restart_at(start);
+    }
+    Ok(taken)
 }
 
 /// Puts what was taken out in the places of the constraints that stand for it.

@@ -5,84 +5,82 @@
 //! TABLE: there are no rows that could violate the constraint. Clauses on where and how rows are stored are taken out, too.
 
 use crate::ast::{ConstraintNotes, position};
-use crate::parse::Front;
+use crate::parse::StatementParser;
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
-impl Front<'_> {
-    /// Takes the words out of the rest of the statement. `creates`: it is CREATE TABLE.
-    pub(crate) fn constraint_notes(&mut self, creates: bool) -> ConstraintNotes {
-        let start = self.parser.index();
-        let mut notes = ConstraintNotes::default();
-        let mut tokens = self.tokens.split_off(start);
-        let mut significant: Vec<usize> = (0..tokens.len())
-            .filter(|i| !matches!(tokens[*i].token, Token::Whitespace(_)))
+/// Takes the words out of the rest of the statement. `creates`: it is CREATE TABLE.
+pub(crate) fn constraint_notes(parser: &mut StatementParser<'_>, creates: bool) -> ConstraintNotes {
+    let start = parser.sqlparser.index();
+    let mut notes = ConstraintNotes::default();
+    let mut tokens = parser.tokens.split_off(start);
+    let mut significant: Vec<usize> = (0..tokens.len())
+        .filter(|i| !matches!(tokens[*i].token, Token::Whitespace(_)))
+        .collect();
+    let mut at = 0;
+    let mut found = false;
+    while at < significant.len() {
+        let next: Vec<&Token> = significant[at..]
+            .iter()
+            .take(5)
+            .map(|i| &tokens[*i].token)
             .collect();
-        let mut at = 0;
-        let mut found = false;
-        while at < significant.len() {
-            let next: Vec<&Token> = significant[at..]
-                .iter()
-                .take(5)
-                .map(|i| &tokens[*i].token)
-                .collect();
-            let count = if starts(&next, &["DELETE", "SET", "NULL"])
-                || starts(&next, &["DELETE", "SET", "DEFAULT"])
-            {
-                at += 3;
-                let columns = columns(&tokens, &significant[at..]);
-                let count = columns.len() * 2 + 1;
-                if columns.is_empty() {
-                    continue;
-                }
-                let place = position(tokens[significant[at]].span);
-                notes.set_columns.push((place, columns));
-                count
-            } else if starts(&next, &["UNIQUE", "NULLS", "NOT", "DISTINCT"])
-                && next.get(4) != Some(&&Token::LParen)
-            {
-                let place = position(tokens[significant[at]].span);
-                notes.equal_nulls.push(place);
-                at += 1;
-                3
-            } else if creates
-                && starts(&next, &["NOT", "VALID"])
-                && match next.get(2) {
-                    None => true,
-                    // Otherwise it may be a part of a condition: `CHECK (NOT valid)`.
-                    Some(Token::Comma | Token::RParen) => {
-                        let before = at.checked_sub(1).map(|before| &tokens[significant[before]]);
-                        before.is_some_and(|t| {
-                            t.token == Token::RParen || crate::parse::is_word(t, "inherit")
-                        })
-                    }
-                    Some(_) => false,
-                }
-            {
-                2
-            } else if let Some(count) = storage_words(
-                &next,
-                at.checked_sub(1)
-                    .map(|before| &tokens[significant[before]].token),
-                creates,
-            ) {
-                count
-            } else {
-                at += 1;
+        let count = if starts(&next, &["DELETE", "SET", "NULL"])
+            || starts(&next, &["DELETE", "SET", "DEFAULT"])
+        {
+            at += 3;
+            let columns = columns(&tokens, &significant[at..]);
+            let count = columns.len() * 2 + 1;
+            if columns.is_empty() {
                 continue;
-            };
-            found = true;
-            let gone: Vec<usize> = significant.drain(at..at + count).collect();
-            for i in gone {
-                tokens[i].token = Token::Whitespace(sqlparser::tokenizer::Whitespace::Space);
             }
+            let place = position(tokens[significant[at]].span);
+            notes.set_columns.push((place, columns));
+            count
+        } else if starts(&next, &["UNIQUE", "NULLS", "NOT", "DISTINCT"])
+            && next.get(4) != Some(&&Token::LParen)
+        {
+            let place = position(tokens[significant[at]].span);
+            notes.equal_nulls.push(place);
+            at += 1;
+            3
+        } else if creates
+            && starts(&next, &["NOT", "VALID"])
+            && match next.get(2) {
+                None => true,
+                // Otherwise it may be a part of a condition: `CHECK (NOT valid)`.
+                Some(Token::Comma | Token::RParen) => {
+                    let before = at.checked_sub(1).map(|before| &tokens[significant[before]]);
+                    before.is_some_and(|t| {
+                        t.token == Token::RParen || crate::parse::is_word(t, "inherit")
+                    })
+                }
+                Some(_) => false,
+            }
+        {
+            2
+        } else if let Some(count) = storage_words(
+            &next,
+            at.checked_sub(1)
+                .map(|before| &tokens[significant[before]].token),
+            creates,
+        ) {
+            count
+        } else {
+            at += 1;
+            continue;
+        };
+        found = true;
+        let gone: Vec<usize> = significant.drain(at..at + count).collect();
+        for i in gone {
+            tokens[i].token = Token::Whitespace(sqlparser::tokenizer::Whitespace::Space);
         }
-        self.tokens.extend(tokens);
-        if found {
-            self.restart_at(start);
-        }
-        notes
     }
+    parser.tokens.extend(tokens);
+    if found {
+        parser.restart_at(start);
+    }
+    notes
 }
 
 /// How many of the next tokens are a clause that says how rows are stored, if they are one.

@@ -6,7 +6,7 @@ use crate::ast::sql::{
     ObjectNamePartFunction, OnConflictAction, OnInsert, Statement,
 };
 use crate::parse::lex::keyword;
-use crate::parse::{Front, Parse, new_parser};
+use crate::parse::{Parse, StatementParser, new_parser};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -29,28 +29,29 @@ pub fn subscripts(part: &ObjectNamePart) -> Option<&Expr> {
     }
 }
 
-impl Front<'_> {
-    /// Takes the subscripts of all targets out of the tokens that come next.
-    pub(crate) fn take_subscripts(&mut self, place: Where) -> Parse<Vec<Subscripted>> {
-        let start = self.parser.index();
-        let targets = targets(&self.tokens[start..], place);
-        if targets.is_empty() {
-            return Ok(vec![]);
-        }
-        self.restart_at(start);
-        let mut taken = vec![];
-        for (name, end) in targets.into_iter().rev() {
-            let mut parser = new_parser(&self.tokens[name..end]);
-            let target = parser.parse_expr().map_err(|e| self.translate(e))?;
-            if parser.peek_token_ref().token != Token::EOF {
-                return Err(self.source.syntax_error(parser.peek_token_ref()));
-            }
-            taken.push((position(self.tokens[name].span), target));
-            self.tokens.drain(name + 1..end);
-        }
-        self.restart_at(0);
-        Ok(taken)
+/// Takes the subscripts of all targets out of the tokens that come next.
+pub(crate) fn take_subscripts(
+    parser: &mut StatementParser<'_>,
+    place: Where,
+) -> Parse<Vec<Subscripted>> {
+    let start = parser.sqlparser.index();
+    let targets = targets(&parser.tokens[start..], place);
+    if targets.is_empty() {
+        return Ok(vec![]);
     }
+    parser.restart_at(start);
+    let mut taken = vec![];
+    for (name, end) in targets.into_iter().rev() {
+        let mut part = new_parser(&parser.tokens[name..end]);
+        let target = part.parse_expr().map_err(|e| parser.translate(e))?;
+        if part.peek_token_ref().token != Token::EOF {
+            return Err(parser.source.syntax_error(part.peek_token_ref()));
+        }
+        taken.push((position(parser.tokens[name].span), target));
+        parser.tokens.drain(name + 1..end);
+    }
+    parser.restart_at(0);
+    Ok(taken)
 }
 
 /// Which assignments are looked at.
