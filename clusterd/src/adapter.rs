@@ -22,7 +22,7 @@ mod own;
 pub mod pgwire;
 pub mod prepare;
 pub mod run;
-pub(crate) mod script;
+pub mod script;
 pub mod sequences;
 pub mod session;
 pub mod transaction;

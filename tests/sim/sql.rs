@@ -3,6 +3,7 @@
 use crate::nodes::{Life, Result, Shared};
 use clusterd::adapter::SessionStart;
 use clusterd::adapter::run::output::Output;
+use clusterd::adapter::script::run_script;
 use clusterd::adapter::session::Session;
 use repr::SqlError;
 use repr::format::{FormatCtx, to_text};
@@ -37,7 +38,7 @@ impl Client {
     /// Runs statements; answers with their rows, as psql would without a frame.
     pub async fn run(self, shared: Shared, text: String) -> String {
         let Client { life, session } = self;
-        let run = async { session.lock().await.run_script(&text).await };
+        let run = async { run_script(&mut *session.lock().await, &text).await };
         let answer = answer(&life, run).await;
         shared.trace.note(&format!("{text}: {answer}"));
         answer

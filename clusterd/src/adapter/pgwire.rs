@@ -17,13 +17,26 @@ pub mod writer;
 
 use crate::adapter::login::places::SessionPlaces;
 use crate::adapter::login::strangers::Stranger;
-use crate::adapter::prepare::portal::Portal;
-use crate::adapter::prepare::statements::Prepared;
+use crate::adapter::prepare::parse_held;
+use crate::adapter::prepare::portal::{
+    self, Portal, close_portal, close_portals, may_wait_for_sync, put_portal, run_portal,
+    take_portal,
+};
+use crate::adapter::prepare::shared::run_cached;
+use crate::adapter::prepare::statements::{self, Prepared, close_unnamed};
 use crate::adapter::run::cursor::cannot_be_run;
 use crate::adapter::run::output::{Output, RowSet};
+use crate::adapter::script::run_simple;
 use crate::adapter::session::Session;
+use crate::adapter::session::guard::{self, may_still_fail, start_clock};
 use crate::adapter::session::registry::CancelHandle;
+use crate::adapter::session::rights::without_hidden_values;
 use crate::adapter::session::socket::ClientSocket;
+use crate::adapter::transaction::block::{
+    abandon_pipeline, begin_pipeline, fail_transaction, finish_pipeline, is_between_transactions,
+};
+use crate::adapter::transaction::locks::settle_locks;
+use crate::adapter::transaction::rejection::with_domain;
 use crate::adapter::{Account, Adapter, SessionStart};
 use crate::proxy::Ends;
 use crate::tls::Tls;
@@ -390,9 +403,14 @@ impl Connection {
                     values,
                     formats,
                 } => {
-                    let bound =
-                        self.session
-                            .bind(portal, &statement, &param_formats, &values, formats);
+                    let bound = portal::bind(
+                        &mut self.session,
+                        portal,
+                        &statement,
+                        &param_formats,
+                        &values,
+                        formats,
+                    );
                     self.bound(bound)?;
                 }
                 Message::Describe(target, name) => self.describe(target, &name).await?,
@@ -447,7 +465,9 @@ impl Connection {
 
     /// Tells the client that it may send its next request.
     async fn rest(&mut self) -> std::result::Result<(), Ended> {
-        self.session.settle_locks().await.map_err(Ended::Fatal)?;
+        settle_locks(&mut self.session)
+            .await
+            .map_err(Ended::Fatal)?;
         self.send_notices()?;
         let status = self.session.set_idle();
         self.rests = status == TransactionStatus::Idle;
@@ -504,8 +524,12 @@ impl Connection {
         if error.fatal {
             return Err(Ended::Fatal(error));
         }
-        let error = self.session.without_hidden_values(error);
-        self.writer.error(&self.session.with_domain(error))?;
+        let error = without_hidden_values(&self.session, error);
+        self.writer.error(&with_domain(
+            &self.session.adapter,
+            &self.session.txn,
+            error,
+        ))?;
         Ok(())
     }
 
@@ -513,10 +537,10 @@ impl Connection {
 
     async fn query(&mut self, sql: &str) -> std::result::Result<(), Ended> {
         self.session.set_active(sql);
-        self.session.close_unnamed();
+        close_unnamed(&mut self.session.statements, &mut self.session.portals);
         let gone = gone(&mut self.reader, &mut self.input);
         let cancel = Arc::clone(&self.session.cancel);
-        let done = watched(gone, cancel, pin!(self.session.run_cached(sql))).await;
+        let done = watched(gone, cancel, pin!(run_cached(&mut self.session, sql))).await;
         let done = match done {
             Some(Ok(output)) => self.send(output, &[], Protocol::Simple).await?,
             Some(Err(error)) => Err(error),
@@ -524,10 +548,10 @@ impl Connection {
         };
         // The Query shares a transaction with earlier messages that no Sync has followed.
         let done = match done {
-            Ok(()) => self.session.finish_pipeline().await,
+            Ok(()) => finish_pipeline(&mut self.session).await,
             Err(error) => {
-                self.session.fail_transaction();
-                self.session.abandon_pipeline();
+                fail_transaction(&mut self.session);
+                abandon_pipeline(&mut self.session);
                 Err(error)
             }
         };
@@ -538,7 +562,7 @@ impl Connection {
     }
 
     async fn query_statements(&mut self, sql: &str) -> std::result::Result<Result<()>, Ended> {
-        let (statements, _memory) = match self.session.parse_held(sql) {
+        let (statements, _memory) = match parse_held(&self.session, sql) {
             Ok(parsed) => parsed,
             Err(error) => return Ok(Err(error)),
         };
@@ -549,11 +573,11 @@ impl Connection {
         let several = statements.len() > 1;
         for statement in statements {
             if several {
-                self.session.begin_pipeline();
+                begin_pipeline(&mut self.session);
             }
             let gone = gone(&mut self.reader, &mut self.input);
             let cancel = Arc::clone(&self.session.cancel);
-            let done = watched(gone, cancel, pin!(self.session.run_simple(statement))).await;
+            let done = watched(gone, cancel, pin!(run_simple(&mut self.session, statement))).await;
             let sent = match done {
                 Ok(output) => self.send(output, &[], Protocol::Simple).await?,
                 Err(error) => Err(error),
@@ -605,8 +629,8 @@ impl Connection {
         let names = rows.names.clone();
         // A committed write must not be reported as failed because its RETURNING rows could not be
         // sent in time.
-        let can_cancel = self.session.may_still_fail(rows);
-        let _running = can_cancel.then(|| self.session.sending());
+        let can_cancel = may_still_fail(&self.session.txn, rows);
+        let _running = can_cancel.then(|| guard::sending(&self.session));
         for _ in 0..max {
             let row = match rows.next_row() {
                 Ok(Some(row)) => row,
@@ -648,21 +672,21 @@ impl Connection {
 
     /// Reports an error. In the extended protocol, messages are then ignored until the next Sync.
     fn extended_error(&mut self, error: SqlError) -> std::result::Result<(), Ended> {
-        self.session.fail_transaction();
+        fail_transaction(&mut self.session);
         self.skip_to_sync = true;
         self.report(error)
     }
 
     async fn sync(&mut self) -> std::result::Result<(), Ended> {
         if self.skip_to_sync {
-            self.session.abandon_pipeline();
-        } else if let Err(error) = self.session.finish_pipeline().await {
+            abandon_pipeline(&mut self.session);
+        } else if let Err(error) = finish_pipeline(&mut self.session).await {
             self.report(error)?;
         }
         self.skip_to_sync = false;
         // Outside of a transaction block a Sync ends the transaction, and with it all portals.
         if self.session.status() == TransactionStatus::Idle {
-            self.session.close_portals();
+            close_portals(&mut self.session.portals);
         }
         self.rest().await
     }
@@ -674,7 +698,7 @@ impl Connection {
         type_oids: &[u32],
     ) -> std::result::Result<(), Ended> {
         self.session.set_active(query);
-        match self.session.prepare(name, query, type_oids).await {
+        match statements::prepare(&mut self.session, name, query, type_oids).await {
             Ok(()) => Ok(self
                 .writer
                 .message(Backend::ParseComplete(ParseComplete::new()))?),
@@ -703,7 +727,7 @@ impl Connection {
     }
 
     async fn describe_statement(&mut self, name: &str) -> Result<std::io::Result<()>> {
-        let prepared = self.session.describe(name).await?;
+        let prepared = statements::describe(&mut self.session, name).await?;
         let oids = prepared
             .param_types
             .iter()
@@ -724,7 +748,7 @@ impl Connection {
             self.writer.describe(&desc, &[]);
             return Ok(Ok(()));
         }
-        let portal = self.session.portal(name)?;
+        let portal = portal::portal(&self.session.portals, name)?;
         Ok(send_description(
             &mut self.writer,
             &portal.prepared,
@@ -738,15 +762,15 @@ impl Connection {
             .filter(|n| *n > 0)
             .unwrap_or(usize::MAX);
         // Within a transaction block it does not matter whether a Sync follows.
-        if self.session.is_between_transactions() && !self.sync_follows(&name).await? {
-            self.session.begin_pipeline();
+        if is_between_transactions(&self.session.txn) && !self.sync_follows(&name).await? {
+            begin_pipeline(&mut self.session);
         }
-        let mut portal = match self.session.take_portal(&name) {
+        let mut portal = match take_portal(&mut self.session.portals, &name) {
             Ok(portal) => portal,
             Err(error) => return self.extended_error(error),
         };
         let done = self.execute_portal(&name, &mut portal, max).await?;
-        self.session.put_portal(name, portal);
+        put_portal(&self.session.txn, &mut self.session.portals, name, portal);
         if let Err(error) = done {
             self.extended_error(error)?;
             // Flush now: during COPY a client checks for errors while it sends data, and sends its
@@ -763,7 +787,7 @@ impl Connection {
             if let Some(follows) = frame::sync_follows(&self.input) {
                 return Ok(follows);
             }
-            if !self.session.may_wait_for_sync(portal) {
+            if !may_wait_for_sync(&self.session.portals, portal) {
                 return Ok(false);
             }
             let read = self.reader.read_buf(&mut self.input);
@@ -808,11 +832,11 @@ impl Connection {
         self.session.set_active(&portal.prepared.source.text);
         if portal.rows.is_some() {
             // Each Execute has the full `statement_timeout`, as in PostgreSQL.
-            self.session.start_clock();
+            start_clock(&mut self.session);
         } else {
             let gone = gone(&mut self.reader, &mut self.input);
             let cancel = Arc::clone(&self.session.cancel);
-            let done = watched(gone, cancel, pin!(self.session.run_portal(portal))).await;
+            let done = watched(gone, cancel, pin!(run_portal(&mut self.session, portal))).await;
             match done {
                 Err(error) => return Ok(Err(error)),
                 Ok(Output::Rows(rows)) => portal.rows = Some(rows),
@@ -848,7 +872,7 @@ impl Connection {
             Target::Statement => {
                 self.session.statements.remove(name);
             }
-            Target::Portal => self.session.close_portal(name),
+            Target::Portal => close_portal(&mut self.session.portals, name),
         }
         Ok(self
             .writer

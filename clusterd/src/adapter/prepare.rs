@@ -11,13 +11,15 @@ pub mod compile;
 pub(crate) mod control;
 pub mod params;
 pub mod portal;
-mod shared;
+pub(crate) mod shared;
 pub mod statements;
 
 use crate::adapter::Adapter;
 use crate::adapter::prepare::authorize::{Occasion, check_cluster};
 use crate::adapter::prepare::compile::{CompileOptions, Compiled, StatementValues, compile};
+use crate::adapter::prepare::statements::Statements;
 use crate::adapter::prepare::statements::{Prepared, Source};
+use crate::adapter::run::cursor::Cursors;
 use crate::adapter::run::needs_read_point;
 use crate::adapter::session::context::Context;
 use crate::adapter::session::numbers::SessionNumbers;
@@ -25,6 +27,8 @@ use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::session::{Session, secrecy};
 use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
+use crate::adapter::transaction::replay::remember_refusal;
+use crate::adapter::transaction::snapshot::{barrier_point, planning_point};
 use catalog::Catalog;
 use optimizer::optimize::Execution;
 use plan::memory::Share;
@@ -294,158 +298,162 @@ fn plan_source(
     }
 }
 
-impl Session {
-    pub(crate) fn planner(&self) -> Planner<'_> {
-        Planner {
-            adapter: &self.adapter,
-            context: &self.context,
-            txn: &self.txn,
-            numbers: &self.numbers,
-            cancel: &self.cancel,
+pub(crate) fn planner(session: &Session) -> Planner<'_> {
+    Planner {
+        adapter: &session.adapter,
+        context: &session.context,
+        txn: &session.txn,
+        numbers: &session.numbers,
+        cancel: &session.cancel,
+    }
+}
+
+pub fn parse(session: &Session, sql: &str) -> Result<Vec<Parsed>> {
+    Ok(parse_held(session, sql)?.0)
+}
+
+/// As [`Session::parse`]. The trees count towards the session's memory until the share is dropped.
+pub fn parse_held(session: &Session, sql: &str) -> Result<(Vec<Parsed>, Option<Share>)> {
+    let long = sql.len() > INLINE_TEXT_BYTES;
+    let timeout = session.context.settings.statement_timeout();
+    let _running = session.cancel.running(timeout);
+    let parse = || planner(session).measured(|| syntax::parse::parse(sql));
+    let (parsed, memory) = block_in_place_if(long, parse)?;
+    let parsed = parsed.map_err(|error| secrecy::without_secrets(error.into(), sql))?;
+    Ok((parsed, memory))
+}
+
+async fn prepare_text(
+    session: &mut Session,
+    sql: &str,
+    declared: Vec<Option<SqlType>>,
+) -> Result<Arc<Prepared>> {
+    if declared.is_empty()
+        && let Some(prepared) = session.controls.get(sql)
+    {
+        return Ok(prepared);
+    }
+    let (mut parsed, _memory) = parse_held(session, sql)?;
+    if parsed.len() > 1 {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "cannot insert multiple commands into a prepared statement",
+        ));
+    }
+    match parsed.pop() {
+        None => Ok(Arc::new(Prepared::empty())),
+        Some(parsed) => {
+            let source = Source::new(parsed.statement, sql, declared);
+            let prepared = prepare_statement(session, source, true).await?;
+            session.controls.keep(&parsed.text, &prepared);
+            Ok(prepared)
         }
     }
+}
 
-    pub fn parse(&self, sql: &str) -> Result<Vec<Parsed>> {
-        Ok(self.parse_held(sql)?.0)
+/// Plans a new statement. `promised`: the client may be sent its result columns before it runs.
+pub(crate) async fn prepare_statement(
+    session: &mut Session,
+    source: Source,
+    promised: bool,
+) -> Result<Arc<Prepared>> {
+    let point = planning_point(session, &source.statement).await?;
+    let mut planned = planner(session).plan(&point, source.clone(), Sources::Any);
+    // The local catalog may be outdated. If planning has failed or depends on the catalog, plan
+    // again at a read point. An example is EXECUTE with a value that names an object.
+    let behind = !needs_read_point(&source.statement) && !session.txn.failed;
+    if behind && planned.as_ref().map_or(true, |(p, _)| p.reads_catalog) {
+        let point = barrier_point(session).await?;
+        planned = planner(session).plan(&point, source.clone(), Sources::Any);
     }
+    let planned = planned.map_err(|error| secrecy::without_secrets(error, &source.text));
+    let (mut prepared, _) =
+        planned.inspect_err(|error| remember_refusal(session, &source, error))?;
+    prepared.desc =
+        session_desc(&session.statements, &session.cursors, &prepared)?.or(prepared.desc);
+    prepared.promised = promised;
+    Ok(Arc::new(prepared))
+}
 
-    /// As [`Session::parse`]. The trees count towards the session's memory until the share is dropped.
-    pub fn parse_held(&self, sql: &str) -> Result<(Vec<Parsed>, Option<Share>)> {
-        let long = sql.len() > INLINE_TEXT_BYTES;
-        let timeout = self.context.settings.statement_timeout();
-        let _running = self.cancel.running(timeout);
-        let parse = || self.planner().measured(|| syntax::parse::parse(sql));
-        let (parsed, memory) = block_in_place_if(long, parse)?;
-        let parsed = parsed.map_err(|error| secrecy::without_secrets(error.into(), sql))?;
-        Ok((parsed, memory))
+/// Returns the prepared statement, planned again if the catalog, the settings or the usable
+/// indexes have changed.
+pub(crate) async fn revalidated(session: &mut Session, name: &str) -> Result<Arc<Prepared>> {
+    let prepared = session.statements.get(name)?;
+    if prepared.is_empty() {
+        return Ok(prepared);
     }
-
-    async fn prepare_text(
-        &mut self,
-        sql: &str,
-        declared: Vec<Option<SqlType>>,
-    ) -> Result<Arc<Prepared>> {
-        if declared.is_empty()
-            && let Some(prepared) = self.controls.get(sql)
-        {
-            return Ok(prepared);
-        }
-        let (mut parsed, _memory) = self.parse_held(sql)?;
-        if parsed.len() > 1 {
-            return Err(SqlError::new(
-                SqlState::SYNTAX_ERROR,
-                "cannot insert multiple commands into a prepared statement",
-            ));
-        }
-        match parsed.pop() {
-            None => Ok(Arc::new(Prepared::empty())),
-            Some(parsed) => {
-                let source = Source::new(parsed.statement, sql, declared);
-                let prepared = self.prepare_statement(source, true).await?;
-                self.controls.keep(&parsed.text, &prepared);
-                Ok(prepared)
-            }
-        }
+    let point = planning_point(session, &prepared.source.statement).await?;
+    if planner(session).is_current(&prepared, &point) {
+        return Ok(prepared);
     }
+    let again = replan(session, &prepared, &point);
+    let again = again.inspect_err(|e| remember_refusal(session, &prepared.source, e))?;
+    session.statements.set(name.to_owned(), Arc::clone(&again));
+    Ok(again)
+}
 
-    /// Plans a new statement. `promised`: the client may be sent its result columns before it runs.
-    pub(crate) async fn prepare_statement(
-        &mut self,
-        source: Source,
-        promised: bool,
-    ) -> Result<Arc<Prepared>> {
-        let point = self.planning_point(&source.statement).await?;
-        let mut planned = self.planner().plan(&point, source.clone(), Sources::Any);
-        // The local catalog may be outdated. If planning has failed or depends on the catalog, plan
-        // again at a read point. An example is EXECUTE with a value that names an object.
-        let behind = !needs_read_point(&source.statement) && !self.txn.failed;
-        if behind && planned.as_ref().map_or(true, |(p, _)| p.reads_catalog) {
-            let point = self.barrier_point().await?;
-            planned = self.planner().plan(&point, source.clone(), Sources::Any);
-        }
-        let planned = planned.map_err(|error| secrecy::without_secrets(error, &source.text));
-        let (mut prepared, _) =
-            planned.inspect_err(|error| self.remember_refusal(&source, error))?;
-        prepared.desc = self.session_desc(&prepared)?.or(prepared.desc);
-        prepared.promised = promised;
-        Ok(Arc::new(prepared))
+/// Returns a plan that is valid at this read point and sees this transaction's own writes.
+pub(crate) fn current_plan(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    point: &ReadPoint,
+) -> Result<Arc<Prepared>> {
+    session.context.check_temporary_schema(&point.state)?;
+    let current = if planner(session).is_current(prepared, point) {
+        Arc::clone(prepared)
+    } else {
+        let again = replan(session, prepared, point)?;
+        session.statements.renew(prepared, &again);
+        again
+    };
+    let planner = planner(session);
+    if !planner.misses_own_writes(&current.compiled, point) {
+        return Ok(current);
     }
+    let (inlined, _) = planner.plan(point, current.source.clone(), Sources::Tables)?;
+    Ok(Arc::new(inlined))
+}
 
-    /// Returns the prepared statement, planned again if the catalog, the settings or the usable
-    /// indexes have changed.
-    pub(crate) async fn revalidated(&mut self, name: &str) -> Result<Arc<Prepared>> {
-        let prepared = self.statements.get(name)?;
-        if prepared.is_empty() {
-            return Ok(prepared);
+/// Plans a statement again, which must keep the parameters and columns that the client knows.
+fn replan(session: &Session, prepared: &Prepared, point: &ReadPoint) -> Result<Arc<Prepared>> {
+    let source = prepared.source.clone();
+    let (mut again, _) = planner(session).plan(point, source, Sources::Any)?;
+    again.desc = session_desc(&session.statements, &session.cursors, &again)?.or(again.desc);
+    again.promised = prepared.promised;
+    prepared.check_promise(&again)?;
+    Ok(Arc::new(again))
+}
+
+/// Compiles and authorizes the query of a cursor or a COPY.
+pub(crate) fn compile_part(
+    session: &mut Session,
+    plan: Plan,
+    point: &ReadPoint,
+) -> Result<Compiled> {
+    let (compiled, looked_up) = planner(session).compile(plan, point)?;
+    session.txn.reads.catalog |= looked_up;
+    let catalog = session.txn.view(point).0.catalog();
+    (session.context).with_view(catalog, |view| check_cluster(&compiled, view))?;
+    planner(session).authorize(&compiled, &[], point, Occasion::Run)?;
+    Ok(compiled)
+}
+
+/// Result columns of FETCH and EXECUTE, which depend on the session's cursors and prepared
+/// statements.
+fn session_desc(
+    statements: &Statements,
+    cursors: &Cursors,
+    prepared: &Prepared,
+) -> Result<Option<Arc<RelationDesc>>> {
+    let Compiled::Plan(plan) = &prepared.compiled else {
+        return Ok(None);
+    };
+    match &**plan {
+        Plan::Control(ControlPlan::Execute { name, .. }) => Ok(statements.get(name)?.desc.clone()),
+        Plan::Control(ControlPlan::Fetch(fetch)) if !fetch.is_move => {
+            Ok(cursors.get(&fetch.name).map(|c| c.desc()))
         }
-        let point = self.planning_point(&prepared.source.statement).await?;
-        if self.planner().is_current(&prepared, &point) {
-            return Ok(prepared);
-        }
-        let again = self.replan(&prepared, &point);
-        let again = again.inspect_err(|e| self.remember_refusal(&prepared.source, e))?;
-        self.statements.set(name.to_owned(), Arc::clone(&again));
-        Ok(again)
-    }
-
-    /// Returns a plan that is valid at this read point and sees this transaction's own writes.
-    pub(crate) fn current_plan(
-        &mut self,
-        prepared: &Arc<Prepared>,
-        point: &ReadPoint,
-    ) -> Result<Arc<Prepared>> {
-        self.context.check_temporary_schema(&point.state)?;
-        let current = if self.planner().is_current(prepared, point) {
-            Arc::clone(prepared)
-        } else {
-            let again = self.replan(prepared, point)?;
-            self.statements.renew(prepared, &again);
-            again
-        };
-        let planner = self.planner();
-        if !planner.misses_own_writes(&current.compiled, point) {
-            return Ok(current);
-        }
-        let (inlined, _) = planner.plan(point, current.source.clone(), Sources::Tables)?;
-        Ok(Arc::new(inlined))
-    }
-
-    /// Plans a statement again, which must keep the parameters and columns that the client knows.
-    fn replan(&self, prepared: &Prepared, point: &ReadPoint) -> Result<Arc<Prepared>> {
-        let source = prepared.source.clone();
-        let (mut again, _) = self.planner().plan(point, source, Sources::Any)?;
-        again.desc = self.session_desc(&again)?.or(again.desc);
-        again.promised = prepared.promised;
-        prepared.check_promise(&again)?;
-        Ok(Arc::new(again))
-    }
-
-    /// Compiles and authorizes the query of a cursor or a COPY.
-    pub(crate) fn compile_part(&mut self, plan: Plan, point: &ReadPoint) -> Result<Compiled> {
-        let (compiled, looked_up) = self.planner().compile(plan, point)?;
-        self.txn.reads.catalog |= looked_up;
-        let catalog = self.txn.view(point).0.catalog();
-        (self.context).with_view(catalog, |view| check_cluster(&compiled, view))?;
-        self.planner()
-            .authorize(&compiled, &[], point, Occasion::Run)?;
-        Ok(compiled)
-    }
-
-    /// Result columns of FETCH and EXECUTE, which depend on the session's cursors and prepared
-    /// statements.
-    fn session_desc(&self, prepared: &Prepared) -> Result<Option<Arc<RelationDesc>>> {
-        let Compiled::Plan(plan) = &prepared.compiled else {
-            return Ok(None);
-        };
-        match &**plan {
-            Plan::Control(ControlPlan::Execute { name, .. }) => {
-                Ok(self.statements.get(name)?.desc.clone())
-            }
-            Plan::Control(ControlPlan::Fetch(fetch)) if !fetch.is_move => {
-                Ok(self.cursors.get(&fetch.name).map(|c| c.desc()))
-            }
-            _ => Ok(None),
-        }
+        _ => Ok(None),
     }
 }
 

@@ -2,11 +2,17 @@
 
 use crate::adapter::login::Login;
 use crate::adapter::prepare::params::Params;
-use crate::adapter::prepare::portal::no_portal;
-use crate::adapter::prepare::statements::Source;
+use crate::adapter::prepare::portal::{self, no_portal, run_portal};
+use crate::adapter::prepare::statements::{self, Source};
+use crate::adapter::prepare::{self, parse_held, prepare_statement};
 use crate::adapter::run::output::Output;
-use crate::adapter::session::Session;
-use crate::adapter::{Adapter, SessionStart};
+use crate::adapter::session::rights::without_hidden_values;
+use crate::adapter::session::{Session, guard};
+use crate::adapter::transaction::block::{
+    abandon_pipeline, begin_pipeline, fail_transaction, finish_pipeline,
+};
+use crate::adapter::transaction::snapshot::latest_state;
+use crate::adapter::{Adapter, SessionStart, run};
 use bytes::Bytes;
 use repr::SqlError;
 use repr::error::Result;
@@ -24,7 +30,7 @@ impl Adapter {
         text: &str,
     ) -> Result<Vec<Output>, SqlError> {
         let mut session = Session::enter(Arc::clone(self), login, start)?;
-        let outputs = session.run_script(text).await;
+        let outputs = run_script(&mut session, text).await;
         session.close().await;
         outputs
     }
@@ -38,99 +44,103 @@ impl Adapter {
         params: Vec<Option<Bytes>>,
     ) -> Result<Vec<Output>, SqlError> {
         let mut session = Session::enter(Arc::clone(self), login, start)?;
-        let output = session.run_with(text, &params).await;
+        let output = run_with(&mut session, text, &params).await;
         session.close().await;
         output.map(|output| vec![output])
     }
 }
 
-impl Session {
-    /// Plans and runs one statement of a simple query.
-    pub async fn run_simple(&mut self, parsed: Parsed) -> Result<Output> {
-        self.txn.accepts(&parsed.statement)?;
-        let guard = self.guard();
-        let source = Source::new(parsed.statement, &parsed.text, vec![]);
-        let prepared = guard.run(pin!(self.prepare_statement(source, false))).await;
-        let prepared = prepared.and_then(|prepared| match prepared.param_types.is_empty() {
-            true => Ok(prepared),
-            false => {
-                let state = self.latest_state().state;
-                let planner = self.planner();
-                Err(planner.refused_parameters(state.catalog(), &prepared.source))
-            }
-        });
-        match prepared {
-            Ok(prepared) => {
-                self.controls.keep(&parsed.text, &prepared);
-                self.run(prepared, &Params::default()).await
-            }
-            Err(error) => {
-                self.fail_transaction();
-                Err(error)
-            }
+/// Plans and runs one statement of a simple query.
+pub async fn run_simple(session: &mut Session, parsed: Parsed) -> Result<Output> {
+    session.txn.accepts(&parsed.statement)?;
+    let guard = guard::guard(session);
+    let source = Source::new(parsed.statement, &parsed.text, vec![]);
+    let prepared = guard
+        .run(pin!(prepare_statement(session, source, false)))
+        .await;
+    let prepared = prepared.and_then(|prepared| match prepared.param_types.is_empty() {
+        true => Ok(prepared),
+        false => {
+            let state = latest_state(&session.adapter).state;
+            let planner = prepare::planner(session);
+            Err(planner.refused_parameters(state.catalog(), &prepared.source))
+        }
+    });
+    match prepared {
+        Ok(prepared) => {
+            session.controls.keep(&parsed.text, &prepared);
+            run::run(session, prepared, &Params::default()).await
+        }
+        Err(error) => {
+            fail_transaction(session);
+            Err(error)
         }
     }
+}
 
-    /// Runs statements one after another up to the first error, as the simple protocol does. If one
-    /// of them streams its result, all are refused before anything runs.
-    pub async fn run_script(&mut self, text: &str) -> Result<Vec<Output>> {
-        let outputs = self.run_statements(text).await;
-        self.end_request(outputs)
+/// Runs statements one after another up to the first error, as the simple protocol does. If one
+/// of them streams its result, all are refused before anything runs.
+pub async fn run_script(session: &mut Session, text: &str) -> Result<Vec<Output>> {
+    let outputs = run_statements(session, text).await;
+    end_request(session, outputs)
+}
+
+/// After an error, ends the implicit transaction of a request. A block stays open, as failed.
+fn end_request<T>(session: &mut Session, done: Result<T>) -> Result<T> {
+    let done = done.map_err(|error| without_hidden_values(session, error));
+    if done.is_err() {
+        fail_transaction(session);
+        abandon_pipeline(session);
     }
+    done
+}
 
-    /// After an error, ends the implicit transaction of a request. A block stays open, as failed.
-    fn end_request<T>(&mut self, done: Result<T>) -> Result<T> {
-        let done = done.map_err(|error| self.without_hidden_values(error));
-        if done.is_err() {
-            self.fail_transaction();
-            self.abandon_pipeline();
-        }
-        done
+async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>> {
+    session.set_active(text);
+    let (statements, _memory) = parse_held(session, text)?;
+    if statements.iter().any(|p| streams_result(&p.statement)) {
+        return Err(no_stream());
     }
-
-    async fn run_statements(&mut self, text: &str) -> Result<Vec<Output>> {
-        self.set_active(text);
-        let (statements, _memory) = self.parse_held(text)?;
-        if statements.iter().any(|p| streams_result(&p.statement)) {
-            return Err(no_stream());
-        }
-        if statements.len() > 1 {
-            self.begin_pipeline();
-        }
-        let mut outputs = vec![];
-        for statement in statements {
-            let mut output = self.run_simple(statement).await?;
-            if let Output::Rows(rows) = &mut output {
-                rows.gather(&self.cancel, &self.memory)?;
-            }
-            outputs.push(output);
-        }
-        self.finish_pipeline().await?;
-        Ok(outputs)
+    if statements.len() > 1 {
+        begin_pipeline(session);
     }
-
-    /// Runs one statement with parameters in text format. A statement that streams its result is
-    /// refused.
-    pub async fn run_with(&mut self, text: &str, params: &[Option<Bytes>]) -> Result<Output> {
-        let output = self.run_bound(text, params).await;
-        self.end_request(output)
-    }
-
-    async fn run_bound(&mut self, text: &str, params: &[Option<Bytes>]) -> Result<Output> {
-        self.set_active(text);
-        self.prepare(String::new(), text, &[]).await?;
-        if streams_result(&self.statements.get("")?.source.statement) {
-            return Err(no_stream());
-        }
-        self.bind(String::new(), "", &[], params, vec![])?;
-        let portal = self.portals.remove("").ok_or_else(|| no_portal(""))?;
-        let mut output = self.run_portal(&portal).await?;
+    let mut outputs = vec![];
+    for statement in statements {
+        let mut output = run_simple(session, statement).await?;
         if let Output::Rows(rows) = &mut output {
-            rows.gather(&self.cancel, &self.memory)?;
+            rows.gather(&session.cancel, &session.memory)?;
         }
-        self.finish_pipeline().await?;
-        Ok(output)
+        outputs.push(output);
     }
+    finish_pipeline(session).await?;
+    Ok(outputs)
+}
+
+/// Runs one statement with parameters in text format. A statement that streams its result is
+/// refused.
+pub async fn run_with(
+    session: &mut Session,
+    text: &str,
+    params: &[Option<Bytes>],
+) -> Result<Output> {
+    let output = run_bound(session, text, params).await;
+    end_request(session, output)
+}
+
+async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) -> Result<Output> {
+    session.set_active(text);
+    statements::prepare(session, String::new(), text, &[]).await?;
+    if streams_result(&session.statements.get("")?.source.statement) {
+        return Err(no_stream());
+    }
+    portal::bind(session, String::new(), "", &[], params, vec![])?;
+    let portal = session.portals.remove("").ok_or_else(|| no_portal(""))?;
+    let mut output = run_portal(session, &portal).await?;
+    if let Output::Rows(rows) = &mut output {
+        rows.gather(&session.cancel, &session.memory)?;
+    }
+    finish_pipeline(session).await?;
+    Ok(output)
 }
 
 fn streams_result(statement: &Statement) -> bool {

@@ -8,7 +8,7 @@ pub mod activity;
 pub(crate) mod audit;
 pub mod context;
 pub(crate) mod ended;
-mod guard;
+pub(super) mod guard;
 pub mod locks;
 pub mod messages;
 pub mod numbers;

@@ -6,8 +6,9 @@
 use crate::adapter::login::Proof;
 use crate::adapter::run::output::Output;
 use crate::adapter::run::subscribe::Subscription;
+use crate::adapter::script::run_simple;
 use crate::adapter::session::Session;
-use crate::adapter::{Adapter, SessionStart};
+use crate::adapter::{Adapter, SessionStart, prepare};
 use catalog::{Catalog, Item, Sink};
 use connect::{Failure, FailureKind};
 use host::{BoxFuture, TaskHandle};
@@ -245,8 +246,10 @@ impl Reading {
         let (start, text) = statement(&catalog, item, sink, span).ok_or_else(SqlError::conflict)?;
         let mut session = Session::enter(Arc::clone(adapter), login, start)?;
         session.set_active(&text);
-        let parsed = session.parse(&text)?.pop().ok_or_else(SqlError::conflict)?;
-        let output = session.run_simple(parsed).await.map_err(|error| {
+        let parsed = prepare::parse(&session, &text)?
+            .pop()
+            .ok_or_else(SqlError::conflict)?;
+        let output = run_simple(&mut session, parsed).await.map_err(|error| {
             // An error about a name that has just changed must not count as one of a row.
             match adapter.env.storage().view().catalog().version == catalog.version {
                 true => error,

@@ -8,8 +8,11 @@
 use super::serve::Asks;
 use super::{Ready, Site, error_body, refusal, session_start, values};
 use crate::adapter::pgwire::errors::count_error;
+use crate::adapter::prepare;
+use crate::adapter::run::introspection::latest_names;
 use crate::adapter::run::output::Output;
 use crate::adapter::run::subscribe::Subscription;
+use crate::adapter::script::run_simple;
 use crate::adapter::session::Session;
 use axum::body::Body;
 use axum::extract::{Query, Request, State};
@@ -179,7 +182,7 @@ impl Feed {
         send(event("start", &start)).await;
         let mut next = self.first.take();
         while next.is_some() {
-            let names = self.session.latest_names(&desc);
+            let names = latest_names(&self.session, &desc);
             let (mut changes, mut bytes, mut complete) = (vec![], 0, None);
             // `Some(None)` after the last row.
             let mut at_hand = Some(next);
@@ -234,7 +237,8 @@ async fn begin(
         )
         .with_hint("Other statements go to POST /sql.")
     };
-    let [mut parsed] = <[Parsed; 1]>::try_from(session.parse(text)?).map_err(|_| refused())?;
+    let [mut parsed] =
+        <[Parsed; 1]>::try_from(prepare::parse(session, text)?).map_err(|_| refused())?;
     let Statement::Subscribe(subscribe) = &mut parsed.statement else {
         return Err(refused());
     };
@@ -251,7 +255,7 @@ async fn begin(
             expr: Expr::value(Value::Number(time.to_string(), false)),
         });
     }
-    let Output::Subscribe(mut subscription) = session.run_simple(parsed).await? else {
+    let Output::Subscribe(mut subscription) = run_simple(session, parsed).await? else {
         return Err(refused());
     };
     let _running = session.cancel.running(None);

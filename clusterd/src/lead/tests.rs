@@ -3,7 +3,9 @@
 
 use super::{Clusters, Foundation, Shared, group};
 use crate::adapter::run::output::Output;
+use crate::adapter::script::run_script;
 use crate::adapter::session::Session;
+use crate::adapter::transaction::block::is_between_transactions;
 use crate::adapter::transaction::read_point::ReadPoints;
 use crate::adapter::{Adapter, SessionStart};
 use crate::config::StartArgs;
@@ -433,11 +435,17 @@ async fn a_view_is_read_through_every_node_and_survives_its_leader() {
     let mut subscriber = Session::start(Arc::clone(&others[0].adapter), start())
         .await
         .expect("a session");
-    let declared = subscriber
-        .run_script("begin; declare c cursor for subscribe (select n from m)")
-        .await;
+    let declared = run_script(
+        &mut subscriber,
+        "begin; declare c cursor for subscribe (select n from m)",
+    )
+    .await;
     drop(declared.expect("declared"));
-    let snapshot = rows(subscriber.run_script("fetch 1 c").await.expect("fetched"));
+    let snapshot = rows(
+        run_script(&mut subscriber, "fetch 1 c")
+            .await
+            .expect("fetched"),
+    );
     assert_eq!(snapshot.len(), 1);
     nodes.net.crash(leader.id);
     // Reads take longer, but none fails.
@@ -451,8 +459,7 @@ async fn a_view_is_read_through_every_node_and_survives_its_leader() {
         );
     }
     let changes = rows(
-        subscriber
-            .run_script("fetch 2 c with (timeout = '20s')")
+        run_script(&mut subscriber, "fetch 2 c with (timeout = '20s')")
             .await
             .expect("fetched"),
     );
@@ -524,8 +531,12 @@ async fn a_cluster_with_one_replica_is_read_from_everywhere_and_handed_over() {
         .expect("a session");
     let declared =
         "set cluster = c; begin; declare c cursor for subscribe (select count(*) from m)";
-    drop(subscriber.run_script(declared).await.expect("declared"));
-    let snapshot = subscriber.run_script("fetch 1 c").await;
+    drop(
+        run_script(&mut subscriber, declared)
+            .await
+            .expect("declared"),
+    );
+    let snapshot = run_script(&mut subscriber, "fetch 1 c").await;
     assert_eq!(rows(snapshot.expect("fetched")).len(), 1);
     leader.clusters.hand_over().await;
     let (successor, _) = nodes.leader(cluster, others[0]).await;
@@ -535,12 +546,14 @@ async fn a_cluster_with_one_replica_is_read_from_everywhere_and_handed_over() {
         let count = "select count(*) from m";
         assert_eq!(number(reader, count).await, 3000);
     }
-    let changes = subscriber
-        .run_script("fetch 2 c with (timeout = '20s')")
-        .await;
+    let changes = run_script(&mut subscriber, "fetch 2 c with (timeout = '20s')").await;
     assert_eq!(rows(changes.expect("fetched")).len(), 2);
     assert_eq!(first.clusters.shared.created.get(), created);
-    drop(subscriber.run_script("commit").await.expect("committed"));
+    drop(
+        run_script(&mut subscriber, "commit")
+            .await
+            .expect("committed"),
+    );
 
     until("all holds are released", async || {
         let held = |node: &Node| {
@@ -648,12 +661,18 @@ async fn a_gateway_that_does_not_see_the_leader_reaches_it_through_another_node(
         .await
         .expect("a session");
     let declared = "begin; declare c cursor for subscribe (select count(*) from t)";
-    drop(subscriber.run_script(declared).await.expect("declared"));
+    drop(
+        run_script(&mut subscriber, declared)
+            .await
+            .expect("declared"),
+    );
     let counted = |rows: Vec<Row>| {
         rows.last()
             .and_then(|row| row.iter().last().map(|n| n == Datum::Int64(2)))
     };
-    let fetched = subscriber.run_script("fetch 1 c").await.expect("fetched");
+    let fetched = run_script(&mut subscriber, "fetch 1 c")
+        .await
+        .expect("fetched");
     assert_eq!(counted(rows(fetched)), Some(true));
     let took = began.elapsed();
     // Without a detour this would take a minute and a half.
@@ -734,7 +753,7 @@ async fn a_relaxed_read_needs_neither_the_environment_nor_a_leader() {
         .await
         .expect("a session");
     let relaxed = "set default_transaction_isolation = 'serializable'";
-    drop(session.run_script(relaxed).await.expect("set"));
+    drop(run_script(&mut session, relaxed).await.expect("set"));
     for lane in [Lane::Raft, Lane::Control, Lane::Bulk] {
         let scope = Scope {
             lane: Some(lane),
@@ -742,7 +761,7 @@ async fn a_relaxed_read_needs_neither_the_environment_nor_a_leader() {
         };
         gateway.faults.set(scope, Fault::cut());
     }
-    let read = session.run_script("select k from m").await;
+    let read = run_script(&mut session, "select k from m").await;
     assert_eq!(rows(read.expect("read")).len(), 2);
 }
 
@@ -790,11 +809,11 @@ async fn a_relaxed_query_without_a_leader_is_computed_on_the_node_itself() {
     let aggregate = "select v, count(*) from t group by v order by v limit 3";
     gateway.faults.set(Scope::default(), Fault::cut());
     let relaxed = "set default_transaction_isolation = 'serializable'";
-    drop(session.run_script(relaxed).await.expect("set"));
-    let read = session.run_script(aggregate).await;
+    drop(run_script(&mut session, relaxed).await.expect("set"));
+    let read = run_script(&mut session, aggregate).await;
     assert_eq!(rows(read.expect("an aggregate")).len(), 3);
     let join = "select u.name, sums.s from u join sums on u.k = sums.v order by 1";
-    let read = rows(session.run_script(join).await.expect("a join"));
+    let read = rows(run_script(&mut session, join).await.expect("a join"));
     let sums: Vec<String> = read.iter().map(|row| format!("{row:?}")).collect();
     assert_eq!(sums.len(), 2, "{sums:?}");
     assert!(
@@ -803,7 +822,7 @@ async fn a_relaxed_query_without_a_leader_is_computed_on_the_node_itself() {
     );
     // A query that is too large for one node is refused.
     let endless = "select count(distinct a.name || b.name) from names a, names b";
-    let Err(refused) = session.run_script(endless).await else {
+    let Err(refused) = run_script(&mut session, endless).await else {
         panic!("it is answered")
     };
     assert_eq!(
@@ -814,8 +833,8 @@ async fn a_relaxed_query_without_a_leader_is_computed_on_the_node_itself() {
     assert!(refused.hint.is_some(), "{refused:?}");
     // The statement time-out also applies while the leader is searched for.
     let short = "set statement_timeout = '100ms'";
-    drop(session.run_script(short).await.expect("set"));
-    let Err(ended) = session.run_script(join).await else {
+    drop(run_script(&mut session, short).await.expect("set"));
+    let Err(ended) = run_script(&mut session, join).await else {
         panic!("it is answered")
     };
     assert_eq!(ended.sqlstate, SqlState::QUERY_CANCELED, "{ended:?}");
@@ -844,13 +863,13 @@ async fn a_script_that_fails_leaves_no_implicit_transaction_open() {
     let nodes = Nodes::form().await;
     let adapter = Arc::clone(&nodes.nodes[0].adapter);
     let mut session = Session::start(adapter, start()).await.expect("a session");
-    let created = session.run_script("create table t (k int)").await;
+    let created = run_script(&mut session, "create table t (k int)").await;
     drop(created.expect("created"));
-    let failed = session.run_script("insert into t values (1); select 1/0");
+    let failed = run_script(&mut session, "insert into t values (1); select 1/0");
     assert!(failed.await.is_err());
-    assert!(session.is_between_transactions());
-    let left = session.run_script("select k from t").await;
+    assert!(is_between_transactions(&session.txn));
+    let left = run_script(&mut session, "select k from t").await;
     assert!(rows(left.expect("read")).is_empty());
-    assert!(session.run_script("begin; select 1/0").await.is_err());
-    assert!(!session.is_between_transactions(), "a block stays open");
+    assert!(run_script(&mut session, "begin; select 1/0").await.is_err());
+    assert!(!is_between_transactions(&session.txn), "a block stays open");
 }

@@ -2,6 +2,7 @@
 
 use super::{Connection, Ended};
 use crate::adapter::run::backup::Backup;
+use crate::adapter::session::guard;
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyDone, CopyOutResponse};
 use repr::error::Result;
@@ -19,7 +20,7 @@ impl Connection {
         const BINARY: i8 = 1;
         let response = CopyOutResponse::new(BINARY, 0, vec![]);
         self.writer.message(Backend::CopyOutResponse(response))?;
-        let _running = self.session.sending();
+        let _running = guard::sending(&self.session);
         let clock = self.session.adapter.host.clock.clone();
         loop {
             let section = tokio::select! {

@@ -2,8 +2,11 @@
 
 use super::frame::{self, Message};
 use super::{Connection, Ended, Protocol};
-use crate::adapter::run::copy::{CopyIn, CopyOut, CopyRows, RowEncoder};
+use crate::adapter::run::copy::{CopyIn, CopyOut, CopyRows, RowEncoder, check_copied, finish_copy};
+use crate::adapter::run::introspection::latest_names;
 use crate::adapter::run::subscribe::Subscription;
+use crate::adapter::session::guard::{self, may_still_fail};
+use crate::adapter::transaction::block::end_single_statement;
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use repr::error::{ErrorKind, Result};
@@ -29,13 +32,13 @@ impl Connection {
         self.writer.flush().await?;
         // One guard covers everything from the first byte to the commit. What the client still
         // sends after a cancel is discarded by the main loop, as the protocol requires.
-        let guard = self.session.guard();
+        let guard = guard::guard(&self.session);
         let copied = async {
             match self.receive_copy(&mut copy).await {
                 Err(ended) => Ok(Err(ended)),
                 Ok(received) => {
                     received?;
-                    self.session.finish_copy(copy).await.map(Ok)
+                    finish_copy(&mut self.session, copy).await.map(Ok)
                 }
             }
         };
@@ -62,7 +65,7 @@ impl Connection {
                 Message::CopyData(data) => {
                     let pushed = copy.decoder.push(&data);
                     // An error in an earlier line comes first.
-                    if let Err(error) = self.session.check_copied(copy).and(pushed) {
+                    if let Err(error) = check_copied(&mut self.session.messages, copy).and(pushed) {
                         return Ok(Err(error));
                     }
                 }
@@ -113,8 +116,8 @@ impl Connection {
         let mut count = 0u64;
         match out.source {
             CopyRows::Rows(mut rows) => {
-                let can_cancel = self.session.may_still_fail(&rows);
-                let _running = can_cancel.then(|| self.session.sending());
+                let can_cancel = may_still_fail(&self.session.txn, &rows);
+                let _running = can_cancel.then(|| guard::sending(&self.session));
                 for row in rows.rest() {
                     let encoded = row.and_then(|row| out.encoder.row(&row, &mut line));
                     let sent = encoded.and_then(|()| self.copy_line(&out.encoder, &mut line));
@@ -139,7 +142,7 @@ impl Connection {
                         Ok(None) => break,
                         Ok(Some(row)) => {
                             // Objects may be created and renamed while it runs.
-                            out.encoder.names = self.session.latest_names(&subscription.desc);
+                            out.encoder.names = latest_names(&self.session, &subscription.desc);
                             let encoded = out.encoder.row(&row, &mut line);
                             let sent =
                                 encoded.and_then(|()| self.copy_line(&out.encoder, &mut line));
@@ -217,7 +220,7 @@ impl Connection {
                         self.writer.describe(&subscription.desc, formats);
                     }
                     // Objects may be created and renamed while it runs.
-                    let names = self.session.latest_names(&subscription.desc);
+                    let names = latest_names(&self.session, &subscription.desc);
                     let row = (&row, &*subscription.desc, formats);
                     if let Err(error) = self.writer.data_row(row, &context, names.as_deref()) {
                         return Ok(Err(error));
@@ -227,7 +230,7 @@ impl Connection {
             }
         }
         self.writer.complete(&format!("SUBSCRIBE {count}"))?;
-        self.session.end_single_statement();
+        end_single_statement(&mut self.session);
         Ok(Ok(()))
     }
 

@@ -1,6 +1,9 @@
 //! The values of a statement's parameters.
 
+use crate::adapter::prepare;
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
+use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
 use bytes::Bytes;
 use plan::scalar::catalog_fns::{self, has_names};
@@ -66,92 +69,89 @@ impl Deref for Params {
     }
 }
 
-impl Session {
-    pub(crate) fn decode_params(
-        &self,
-        types: &[SqlType],
-        formats: &[i16],
-        values: &[Option<Bytes>],
-    ) -> Result<Params> {
-        let arena = RowArena::new();
-        let encoding = self.context.settings.client_encoding();
-        let mut params = Params::default();
-        for (i, (value, ty)) in values.iter().zip(types).enumerate() {
-            let text;
-            let datum = match value {
-                None => repr::Datum::Null,
-                Some(bytes) => match format_of(formats, i) {
-                    0 => {
-                        text = encoding.read(bytes)?;
-                        if has_names(ty) {
-                            params.names.push((i, text.into_owned()));
-                            repr::Datum::Null
-                        } else {
-                            let format = &self.planner().input_format();
-                            match repr::format::read_datum(ty, &text, format, &arena) {
-                                Err(_) if ty.as_enum().is_some() => {
-                                    params.names.push((i, text.to_string()));
-                                    repr::Datum::Null
-                                }
-                                datum => datum?,
-                            }
-                        }
-                    }
-                    1 if is_text(ty) => {
-                        text = encoding.read(bytes)?;
-                        match repr::format::parse_binary(ty, text.as_bytes(), &arena) {
-                            Err(_) if matches!(ty, SqlType::Enum(_)) => {
+pub(crate) fn decode_params(
+    session: &Session,
+    types: &[SqlType],
+    formats: &[i16],
+    values: &[Option<Bytes>],
+) -> Result<Params> {
+    let arena = RowArena::new();
+    let encoding = session.context.settings.client_encoding();
+    let mut params = Params::default();
+    for (i, (value, ty)) in values.iter().zip(types).enumerate() {
+        let text;
+        let datum = match value {
+            None => repr::Datum::Null,
+            Some(bytes) => match format_of(formats, i) {
+                0 => {
+                    text = encoding.read(bytes)?;
+                    if has_names(ty) {
+                        params.names.push((i, text.into_owned()));
+                        repr::Datum::Null
+                    } else {
+                        let format = &prepare::planner(session).input_format();
+                        match repr::format::read_datum(ty, &text, format, &arena) {
+                            Err(_) if ty.as_enum().is_some() => {
                                 params.names.push((i, text.to_string()));
                                 repr::Datum::Null
                             }
                             datum => datum?,
                         }
                     }
-                    1 => match repr::format::parse_binary(ty, bytes, &arena) {
-                        Err(error)
-                            if ty.as_enum().is_some()
-                                && error.sqlstate == SqlState::INVALID_TEXT_REPRESENTATION =>
-                        {
-                            params.names.push((i, text_of_array(bytes).ok_or(error)?));
+                }
+                1 if is_text(ty) => {
+                    text = encoding.read(bytes)?;
+                    match repr::format::parse_binary(ty, text.as_bytes(), &arena) {
+                        Err(_) if matches!(ty, SqlType::Enum(_)) => {
+                            params.names.push((i, text.to_string()));
                             repr::Datum::Null
                         }
                         datum => datum?,
-                    },
-                    code => {
-                        return Err(SqlError::new(
-                            SqlState::INVALID_PARAMETER_VALUE,
-                            format!("unsupported format code: {code}"),
-                        ));
                     }
+                }
+                1 => match repr::format::parse_binary(ty, bytes, &arena) {
+                    Err(error)
+                        if ty.as_enum().is_some()
+                            && error.sqlstate == SqlState::INVALID_TEXT_REPRESENTATION =>
+                    {
+                        params.names.push((i, text_of_array(bytes).ok_or(error)?));
+                        repr::Datum::Null
+                    }
+                    datum => datum?,
                 },
-            };
-            params.values.push((Row::pack_slice(&[datum]), ty.clone()));
-        }
-        Ok(params)
+                code => {
+                    return Err(SqlError::new(
+                        SqlState::INVALID_PARAMETER_VALUE,
+                        format!("unsupported format code: {code}"),
+                    ));
+                }
+            },
+        };
+        params.values.push((Row::pack_slice(&[datum]), ty.clone()));
     }
+    Ok(params)
+}
 
-    /// Replaces parameters that are object names by what the names refer to at the read point.
-    pub(crate) fn named_params<'p>(
-        &mut self,
-        params: &'p Params,
-        point: &ReadPoint,
-    ) -> Result<Cow<'p, Params>> {
-        if params.names.is_empty() {
-            return Ok(Cow::Borrowed(params));
-        }
-        self.txn.reads.catalog = true;
-        let functions = self
-            .context
-            .catalog_functions(self.txn.view(point).0.catalog());
-        let mut values = params.values.clone();
-        for (n, name) in &params.names {
-            let (value, ty) = &mut values[*n];
-            let arena = RowArena::new();
-            let datum = catalog_fns::parse_named(&*functions, ty, name, &arena)?;
-            *value = Row::pack_slice(&[datum]);
-        }
-        Ok(Cow::Owned(Params::from(values)))
+/// Replaces parameters that are object names by what the names refer to at the read point.
+pub(crate) fn named_params<'p>(
+    context: &Context,
+    txn: &mut Transaction,
+    params: &'p Params,
+    point: &ReadPoint,
+) -> Result<Cow<'p, Params>> {
+    if params.names.is_empty() {
+        return Ok(Cow::Borrowed(params));
     }
+    txn.reads.catalog = true;
+    let functions = context.catalog_functions(txn.view(point).0.catalog());
+    let mut values = params.values.clone();
+    for (n, name) in &params.names {
+        let (value, ty) = &mut values[*n];
+        let arena = RowArena::new();
+        let datum = catalog_fns::parse_named(&*functions, ty, name, &arena)?;
+        *value = Row::pack_slice(&[datum]);
+    }
+    Ok(Cow::Owned(Params::from(values)))
 }
 
 /// The format code of column or parameter `index`. No codes: text. One code: it applies to all.

@@ -1,9 +1,11 @@
 //! Portals: statements with their parameters, and the rows that have not been fetched yet.
 
-use crate::adapter::prepare::params::Params;
+use crate::adapter::prepare::params::{Params, decode_params};
 use crate::adapter::prepare::statements::{NAMED_OBJECTS_MAX, Prepared};
+use crate::adapter::run;
 use crate::adapter::run::output::{Output, RowSet};
-use crate::adapter::session::Session;
+use crate::adapter::session::{Session, guard};
+use crate::adapter::transaction::Transaction;
 use bytes::Bytes;
 use plan::memory::Charge;
 use repr::error::Result;
@@ -75,136 +77,134 @@ impl Portals {
     }
 }
 
-impl Session {
-    pub fn bind(
-        &mut self,
-        portal: String,
-        statement: &str,
-        param_formats: &[i16],
-        values: &[Option<Bytes>],
-        formats: Vec<i16>,
-    ) -> Result<()> {
-        let prepared = self.statements.get(statement)?;
-        self.txn.accepts(&prepared.source.statement)?;
-        if values.len() != prepared.param_types.len() {
-            return Err(SqlError::new(
-                SqlState::PROTOCOL_VIOLATION,
-                format!(
-                    "bind message supplies {} parameters, but prepared statement \"{statement}\" requires {}",
-                    values.len(),
-                    prepared.param_types.len()
-                ),
-            ));
-        }
-        if param_formats.len() > 1 && param_formats.len() != values.len() {
-            return Err(SqlError::new(
-                SqlState::PROTOCOL_VIOLATION,
-                format!(
-                    "bind message has {} parameter formats but {} parameters",
-                    param_formats.len(),
-                    values.len()
-                ),
-            ));
-        }
-        // Checked before the statement runs: once it has committed, it must not report an error.
-        if let Some(code) = formats.iter().find(|code| !matches!(code, 0 | 1)) {
-            return Err(SqlError::new(
-                SqlState::INVALID_PARAMETER_VALUE,
-                format!("unsupported format code: {code}"),
-            ));
-        }
-        if let Some(desc) = &prepared.desc
-            && formats.len() > 1
-            && formats.len() != desc.arity()
-        {
-            let message = format!(
-                "bind message has {} result formats but query has {} columns",
-                formats.len(),
-                desc.arity()
-            );
-            return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
-        }
-        if !portal.is_empty() && self.portals.get(&portal).is_some() {
-            return Err(SqlError::new(
-                SqlState::DUPLICATE_CURSOR,
-                format!("portal \"{portal}\" already exists"),
-            ));
-        }
-        if !portal.is_empty() && self.portals.count() >= NAMED_OBJECTS_MAX {
-            return Err(SqlError::new(
-                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
-                "too many portals",
-            ));
-        }
-        let decode = || self.decode_params(&prepared.param_types, param_formats, values);
-        let params = self.guard().compute(decode)?;
-        let bytes = || params.values.iter().map(|(row, _)| row.byte_len()).sum();
-        let memory = (!portal.is_empty()).then(|| self.kept.charge(bytes()));
-        let memory = memory.transpose()?;
-        self.portals.insert(
-            portal,
-            Portal {
-                prepared,
-                params,
-                formats,
-                rows: None,
-                done: false,
-                savepoints: self.txn.savepoints.count(),
-                _memory: memory,
-            },
+pub fn bind(
+    session: &mut Session,
+    portal: String,
+    statement: &str,
+    param_formats: &[i16],
+    values: &[Option<Bytes>],
+    formats: Vec<i16>,
+) -> Result<()> {
+    let prepared = session.statements.get(statement)?;
+    session.txn.accepts(&prepared.source.statement)?;
+    if values.len() != prepared.param_types.len() {
+        return Err(SqlError::new(
+            SqlState::PROTOCOL_VIOLATION,
+            format!(
+                "bind message supplies {} parameters, but prepared statement \"{statement}\" requires {}",
+                values.len(),
+                prepared.param_types.len()
+            ),
+        ));
+    }
+    if param_formats.len() > 1 && param_formats.len() != values.len() {
+        return Err(SqlError::new(
+            SqlState::PROTOCOL_VIOLATION,
+            format!(
+                "bind message has {} parameter formats but {} parameters",
+                param_formats.len(),
+                values.len()
+            ),
+        ));
+    }
+    // Checked before the statement runs: once it has committed, it must not report an error.
+    if let Some(code) = formats.iter().find(|code| !matches!(code, 0 | 1)) {
+        return Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("unsupported format code: {code}"),
+        ));
+    }
+    if let Some(desc) = &prepared.desc
+        && formats.len() > 1
+        && formats.len() != desc.arity()
+    {
+        let message = format!(
+            "bind message has {} result formats but query has {} columns",
+            formats.len(),
+            desc.arity()
         );
-        Ok(())
+        return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     }
+    if !portal.is_empty() && session.portals.get(&portal).is_some() {
+        return Err(SqlError::new(
+            SqlState::DUPLICATE_CURSOR,
+            format!("portal \"{portal}\" already exists"),
+        ));
+    }
+    if !portal.is_empty() && session.portals.count() >= NAMED_OBJECTS_MAX {
+        return Err(SqlError::new(
+            SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+            "too many portals",
+        ));
+    }
+    let decode = || decode_params(session, &prepared.param_types, param_formats, values);
+    let params = guard::guard(session).compute(decode)?;
+    let bytes = || params.values.iter().map(|(row, _)| row.byte_len()).sum();
+    let memory = (!portal.is_empty()).then(|| session.kept.charge(bytes()));
+    let memory = memory.transpose()?;
+    session.portals.insert(
+        portal,
+        Portal {
+            prepared,
+            params,
+            formats,
+            rows: None,
+            done: false,
+            savepoints: session.txn.savepoints.count(),
+            _memory: memory,
+        },
+    );
+    Ok(())
+}
 
-    pub fn portal(&self, name: &str) -> Result<&Portal> {
-        self.portals.get(name).ok_or_else(|| no_portal(name))
-    }
+pub fn portal<'s>(portals: &'s Portals, name: &str) -> Result<&'s Portal> {
+    portals.get(name).ok_or_else(|| no_portal(name))
+}
 
-    /// Whether Execute may wait for the next message before it runs the portal. Not for statements
-    /// that stream their result: the client may wait for data before it sends more.
-    pub fn may_wait_for_sync(&self, name: &str) -> bool {
-        let portal = self.portals.get(name);
-        let streams = |statement: &Statement| {
-            matches!(
-                statement,
-                Statement::Copy(_) | Statement::Backup | Statement::Subscribe(_)
-            )
-        };
-        portal.is_some_and(|portal| !streams(&portal.prepared.source.statement))
-    }
+/// Whether Execute may wait for the next message before it runs the portal. Not for statements
+/// that stream their result: the client may wait for data before it sends more.
+pub fn may_wait_for_sync(portals: &Portals, name: &str) -> bool {
+    let portal = portals.get(name);
+    let streams = |statement: &Statement| {
+        matches!(
+            statement,
+            Statement::Copy(_) | Statement::Backup | Statement::Subscribe(_)
+        )
+    };
+    portal.is_some_and(|portal| !streams(&portal.prepared.source.statement))
+}
 
-    pub fn take_portal(&mut self, name: &str) -> Result<Portal> {
-        self.portals.remove(name).ok_or_else(|| no_portal(name))
-    }
+pub fn take_portal(portals: &mut Portals, name: &str) -> Result<Portal> {
+    portals.remove(name).ok_or_else(|| no_portal(name))
+}
 
-    /// Puts a portal back after an Execute, unless the statement has ended the transaction that it
-    /// belonged to, or has undone the part in which it was bound.
-    pub fn put_portal(&mut self, name: String, portal: Portal) {
-        let undoes = matches!(
-            &*portal.prepared.source.statement,
-            Statement::RollbackTo { .. }
-        );
-        let savepoint = self.txn.savepoints.newest().filter(|_| undoes);
-        let is_undone = savepoint.is_some_and(|savepoint| portal.savepoints >= savepoint);
-        if !portal.prepared.ends_block() && !is_undone {
-            self.portals.insert(name, portal);
-        }
+/// Puts a portal back after an Execute, unless the statement has ended the transaction that it
+/// belonged to, or has undone the part in which it was bound.
+pub fn put_portal(txn: &Transaction, portals: &mut Portals, name: String, portal: Portal) {
+    let undoes = matches!(
+        &*portal.prepared.source.statement,
+        Statement::RollbackTo { .. }
+    );
+    let savepoint = txn.savepoints.newest().filter(|_| undoes);
+    let is_undone = savepoint.is_some_and(|savepoint| portal.savepoints >= savepoint);
+    if !portal.prepared.ends_block() && !is_undone {
+        portals.insert(name, portal);
     }
+}
 
-    pub fn close_portal(&mut self, name: &str) {
-        self.portals.remove(name);
-    }
+pub fn close_portal(portals: &mut Portals, name: &str) {
+    portals.remove(name);
+}
 
-    pub(crate) fn close_portals(&mut self) {
-        self.portals.clear();
-    }
+pub(crate) fn close_portals(portals: &mut Portals) {
+    portals.clear();
+}
 
-    pub async fn run_portal(&mut self, portal: &Portal) -> Result<Output> {
-        if portal.prepared.is_empty() {
-            return Ok(Output::Empty);
-        }
-        self.run(Arc::clone(&portal.prepared), &portal.params).await
+pub async fn run_portal(session: &mut Session, portal: &Portal) -> Result<Output> {
+    if portal.prepared.is_empty() {
+        return Ok(Output::Empty);
     }
+    run::run(session, Arc::clone(&portal.prepared), &portal.params).await
 }
 
 pub(crate) fn no_portal(name: &str) -> SqlError {

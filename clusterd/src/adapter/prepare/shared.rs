@@ -3,48 +3,48 @@
 
 use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::{Prepared, Source};
-use crate::adapter::prepare::{Sources, cache};
+use crate::adapter::prepare::{self, Sources, cache};
+use crate::adapter::run;
 use crate::adapter::run::output::Output;
-use crate::adapter::session::Session;
+use crate::adapter::session::{Session, guard};
+use crate::adapter::transaction::block::fail_transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
+use crate::adapter::transaction::snapshot::{known_point, statement_read_point};
 use repr::error::Result;
 use repr::{Row, RowArena, SqlType};
 use std::pin::pin;
 use std::sync::Arc;
 use syntax::parse::Parsed;
 
-impl Session {
-    /// Runs a statement through the plan cache, where statements that differ only in literals share
-    /// a plan. `None`: the cache cannot be used, and nothing was run.
-    pub async fn run_cached(&mut self, sql: &str) -> Option<Result<Output>> {
-        if let Some(prepared) = self.controls.get(sql) {
-            return Some(self.run(prepared, &Params::default()).await);
-        }
-        if self.txn.failed {
-            return None;
-        }
-        let lifted = cache::lift(sql)?;
-        // Plans for an older catalog version are not used: each run would have to plan again, and
-        // the result columns may have changed.
-        let point = self.known_point();
-        let catalog = point.state.catalog();
-        self.context.check_temporary_schema(&point.state).ok()?;
-        let key = lifted.key(self.context.plan_key(catalog));
-        let newest = catalog.version;
-        // Planning may wait, and must not hold a state meanwhile.
-        drop(point);
-        let prepared = match self
-            .adapter
-            .plans
-            .get(&key)
-            .filter(|p| p.catalog_version == newest && self.planner().has_same_indexes(p))
-        {
+/// Runs a statement through the plan cache, where statements that differ only in literals share
+/// a plan. `None`: the cache cannot be used, and nothing was run.
+pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Output>> {
+    if let Some(prepared) = session.controls.get(sql) {
+        return Some(run::run(session, prepared, &Params::default()).await);
+    }
+    if session.txn.failed {
+        return None;
+    }
+    let lifted = cache::lift(sql)?;
+    // Plans for an older catalog version are not used: each run would have to plan again, and
+    // the result columns may have changed.
+    let point = known_point(&session.adapter, &session.txn);
+    let catalog = point.state.catalog();
+    session.context.check_temporary_schema(&point.state).ok()?;
+    let key = lifted.key(session.context.plan_key(catalog));
+    let newest = catalog.version;
+    // Planning may wait, and must not hold a state meanwhile.
+    drop(point);
+    let prepared =
+        match session.adapter.plans.get(&key).filter(|p| {
+            p.catalog_version == newest && prepare::planner(session).has_same_indexes(p)
+        }) {
             Some(prepared) => prepared,
             None => {
-                let guard = self.guard();
-                let cancel = Arc::clone(&self.cancel);
+                let guard = guard::guard(session);
+                let cancel = Arc::clone(&session.cancel);
                 let planned = async {
-                    let planned = self.plan_lifted(&lifted).await?;
+                    let planned = plan_lifted(session, &lifted).await?;
                     // Without the cache the statement is planned under a new guard, which would
                     // ignore a cancel and restart the timeout.
                     if planned.is_none() {
@@ -56,77 +56,83 @@ impl Session {
                 match planned {
                     Ok(prepared) => {
                         let prepared = prepared?;
-                        self.adapter.plans.put(key, Arc::clone(&prepared));
+                        session.adapter.plans.put(key, Arc::clone(&prepared));
                         prepared
                     }
                     Err(error) => {
-                        self.fail_transaction();
+                        fail_transaction(session);
                         return Some(Err(error));
                     }
                 }
             }
         };
-        let params = self.literal_params(&lifted.literals, &prepared.param_types);
-        match params {
-            Ok(params) => Some(self.run(prepared, &params.into()).await),
-            // Without the cache the error is reported as in PostgreSQL, with its position.
-            Err(_) => None,
-        }
+    let params = literal_params(session, &lifted.literals, &prepared.param_types);
+    match params {
+        Ok(params) => Some(run::run(session, prepared, &params.into()).await),
+        // Without the cache the error is reported as in PostgreSQL, with its position.
+        Err(_) => None,
     }
+}
 
-    /// Plans a statement whose literals were replaced by parameters. `None`: the plan cannot be
-    /// shared.
-    ///
-    /// # Errors
-    /// If there is no read point. Errors in the statement itself give `None`: they are found again
-    /// and reported when it is run without the cache.
-    async fn plan_lifted(&mut self, lifted: &cache::Lifted<'_>) -> Result<Option<Arc<Prepared>>> {
-        let parsed = self.parse(&lifted.text).ok();
-        let Some([parsed]) = parsed.and_then(|parsed| <[Parsed; 1]>::try_from(parsed).ok()) else {
-            return Ok(None);
-        };
-        let point = self.statement_read_point().await?;
-        Ok(self.plan_shared(lifted, parsed, &point))
-    }
+/// Plans a statement whose literals were replaced by parameters. `None`: the plan cannot be
+/// shared.
+///
+/// # Errors
+/// If there is no read point. Errors in the statement itself give `None`: they are found again
+/// and reported when it is run without the cache.
+async fn plan_lifted(
+    session: &mut Session,
+    lifted: &cache::Lifted<'_>,
+) -> Result<Option<Arc<Prepared>>> {
+    let parsed = prepare::parse(session, &lifted.text).ok();
+    let Some([parsed]) = parsed.and_then(|parsed| <[Parsed; 1]>::try_from(parsed).ok()) else {
+        return Ok(None);
+    };
+    let point = statement_read_point(session).await?;
+    Ok(plan_shared(session, lifted, parsed, &point))
+}
 
-    fn plan_shared(
-        &self,
-        lifted: &cache::Lifted<'_>,
-        parsed: Parsed,
-        point: &ReadPoint,
-    ) -> Option<Arc<Prepared>> {
-        let declared = lifted
-            .literals
-            .iter()
-            .map(cache::Literal::declared)
-            .collect();
-        let source = Source::new(parsed.statement, &lifted.text, declared);
-        let (mut prepared, volatile) = self.planner().plan(point, source, Sources::Any).ok()?;
-        // The cache outlives the session, and has a limit of its own.
-        prepared.memory = None;
-        (!volatile && prepared.param_types.len() == lifted.literals.len())
-            .then(|| Arc::new(prepared))
-    }
+fn plan_shared(
+    session: &Session,
+    lifted: &cache::Lifted<'_>,
+    parsed: Parsed,
+    point: &ReadPoint,
+) -> Option<Arc<Prepared>> {
+    let declared = lifted
+        .literals
+        .iter()
+        .map(cache::Literal::declared)
+        .collect();
+    let source = Source::new(parsed.statement, &lifted.text, declared);
+    let (mut prepared, volatile) = prepare::planner(session)
+        .plan(point, source, Sources::Any)
+        .ok()?;
+    // The cache outlives the session, and has a limit of its own.
+    prepared.memory = None;
+    (!volatile && prepared.param_types.len() == lifted.literals.len()).then(|| Arc::new(prepared))
+}
 
-    fn literal_params(
-        &self,
-        literals: &[cache::Literal<'_>],
-        types: &[SqlType],
-    ) -> Result<Vec<(Row, SqlType)>> {
-        let arena = RowArena::new();
-        literals
-            .iter()
-            .zip(types)
-            .map(|(literal, ty)| {
-                let datum = match literal {
-                    cache::Literal::Int4(n) => repr::Datum::Int32(*n),
-                    cache::Literal::Int8(n) => repr::Datum::Int64(*n),
-                    cache::Literal::Unknown(text) => {
-                        repr::format::read_datum(ty, text, &self.planner().input_format(), &arena)?
-                    }
-                };
-                Ok((Row::pack_slice(&[datum]), ty.clone()))
-            })
-            .collect()
-    }
+fn literal_params(
+    session: &Session,
+    literals: &[cache::Literal<'_>],
+    types: &[SqlType],
+) -> Result<Vec<(Row, SqlType)>> {
+    let arena = RowArena::new();
+    literals
+        .iter()
+        .zip(types)
+        .map(|(literal, ty)| {
+            let datum = match literal {
+                cache::Literal::Int4(n) => repr::Datum::Int32(*n),
+                cache::Literal::Int8(n) => repr::Datum::Int64(*n),
+                cache::Literal::Unknown(text) => repr::format::read_datum(
+                    ty,
+                    text,
+                    &prepare::planner(session).input_format(),
+                    &arena,
+                )?,
+            };
+            Ok((Row::pack_slice(&[datum]), ty.clone()))
+        })
+        .collect()
 }

@@ -1,8 +1,11 @@
 //! Planned statements, and the prepared statements of a session, which have names.
 
 use crate::adapter::prepare::compile::Compiled;
-use crate::adapter::session::{Session, secrecy};
+use crate::adapter::prepare::portal::Portals;
+use crate::adapter::prepare::{self, prepare_text};
+use crate::adapter::session::{Session, guard, secrecy};
 use crate::adapter::transaction::block::{failed_transaction, is_end_of_transaction};
+use crate::adapter::transaction::snapshot::{barrier_point, known_point};
 use catalog::Catalog;
 use plan::budget::bytes_of;
 use plan::memory::{Account, Charge, Share};
@@ -259,69 +262,77 @@ impl Statements {
     }
 }
 
-impl Session {
-    /// Handles a Parse message.
-    pub async fn prepare(&mut self, name: String, sql: &str, type_oids: &[u32]) -> Result<()> {
-        if self.txn.failed && !self.parse(sql).is_ok_and(|p| is_end_of_transaction(&p)) {
-            return Err(failed_transaction());
-        }
-        if !name.is_empty() {
-            self.statements.check_new(&name)?;
-        }
-        let guard = self.guard();
-        let prepared = guard.run(pin!(self.prepare_for(sql, type_oids))).await?;
-        if name.is_empty() {
-            self.statements.set(name, prepared);
-        } else {
-            let at = self.adapter.now();
-            let made = Made { at, by: None };
-            self.statements.add(name, prepared, made, &self.kept)?;
-        }
-        Ok(())
+/// Handles a Parse message.
+pub async fn prepare(
+    session: &mut Session,
+    name: String,
+    sql: &str,
+    type_oids: &[u32],
+) -> Result<()> {
+    if session.txn.failed && !prepare::parse(session, sql).is_ok_and(|p| is_end_of_transaction(&p))
+    {
+        return Err(failed_transaction());
     }
+    if !name.is_empty() {
+        session.statements.check_new(&name)?;
+    }
+    let guard = guard::guard(session);
+    let prepared = guard
+        .run(pin!(prepare_for(session, sql, type_oids)))
+        .await?;
+    if name.is_empty() {
+        session.statements.set(name, prepared);
+    } else {
+        let at = session.adapter.now();
+        let made = Made { at, by: None };
+        session
+            .statements
+            .add(name, prepared, made, &session.kept)?;
+    }
+    Ok(())
+}
 
-    async fn prepare_for(&mut self, sql: &str, type_oids: &[u32]) -> Result<Arc<Prepared>> {
-        let declared = self.declared_types(type_oids).await?;
-        self.prepare_text(sql, declared).await
-    }
+async fn prepare_for(session: &mut Session, sql: &str, type_oids: &[u32]) -> Result<Arc<Prepared>> {
+    let declared = declared_types(session, type_oids).await?;
+    prepare_text(session, sql, declared).await
+}
 
-    /// The types with these OIDs; `None` where the client leaves the type open.
-    async fn declared_types(&mut self, oids: &[u32]) -> Result<Vec<Option<SqlType>>> {
-        let is_open = |oid: u32| matches!(oid, 0 | 705);
-        let named = |oid: u32, catalog: &Catalog| {
-            SqlType::from_oid(oid, -1).or_else(|| catalog.types.by_oid(oid))
-        };
-        let mut point = self.known_point();
-        let knows_all = |catalog: &Catalog| {
-            let mut oids = oids.iter().filter(|oid| !is_open(**oid));
-            oids.all(|oid| named(*oid, catalog).is_some())
-        };
-        // This node may not have heard of a new type yet.
-        if !knows_all(self.txn.view(&point).0.catalog()) && !self.txn.failed {
-            point = self.barrier_point().await?;
-        }
-        let catalog = self.txn.view(&point).0.catalog();
-        let declared = oids.iter().map(|oid| match is_open(*oid) {
-            true => Ok(None),
-            false => named(*oid, catalog).map(Some).ok_or_else(|| {
-                SqlError::new(
-                    SqlState::UNDEFINED_OBJECT,
-                    format!("type with OID {oid} does not exist"),
-                )
-            }),
-        });
-        declared.collect()
+/// The types with these OIDs; `None` where the client leaves the type open.
+async fn declared_types(session: &mut Session, oids: &[u32]) -> Result<Vec<Option<SqlType>>> {
+    let is_open = |oid: u32| matches!(oid, 0 | 705);
+    let named = |oid: u32, catalog: &Catalog| {
+        SqlType::from_oid(oid, -1).or_else(|| catalog.types.by_oid(oid))
+    };
+    let mut point = known_point(&session.adapter, &session.txn);
+    let knows_all = |catalog: &Catalog| {
+        let mut oids = oids.iter().filter(|oid| !is_open(**oid));
+        oids.all(|oid| named(*oid, catalog).is_some())
+    };
+    // This node may not have heard of a new type yet.
+    if !knows_all(session.txn.view(&point).0.catalog()) && !session.txn.failed {
+        point = barrier_point(session).await?;
     }
+    let catalog = session.txn.view(&point).0.catalog();
+    let declared = oids.iter().map(|oid| match is_open(*oid) {
+        true => Ok(None),
+        false => named(*oid, catalog).map(Some).ok_or_else(|| {
+            SqlError::new(
+                SqlState::UNDEFINED_OBJECT,
+                format!("type with OID {oid} does not exist"),
+            )
+        }),
+    });
+    declared.collect()
+}
 
-    /// Returns a prepared statement for Describe, planned again if it is outdated.
-    pub async fn describe(&mut self, name: &str) -> Result<Arc<Prepared>> {
-        let guard = self.guard();
-        guard.run(pin!(self.revalidated(name))).await
-    }
+/// Returns a prepared statement for Describe, planned again if it is outdated.
+pub async fn describe(session: &mut Session, name: &str) -> Result<Arc<Prepared>> {
+    let guard = guard::guard(session);
+    guard.run(pin!(prepare::revalidated(session, name))).await
+}
 
-    /// A simple query destroys the unnamed statement and portal.
-    pub fn close_unnamed(&mut self) {
-        self.statements.remove("");
-        self.portals.remove("");
-    }
+/// A simple query destroys the unnamed statement and portal.
+pub fn close_unnamed(statements: &mut Statements, portals: &mut Portals) {
+    statements.remove("");
+    portals.remove("");
 }

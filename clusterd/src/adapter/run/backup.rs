@@ -5,7 +5,7 @@
 //! client. The memory needed is that of the queue, and of old versions of tables that have changed
 //! since the read point.
 
-use crate::adapter::session::Session;
+use crate::adapter::Adapter;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::backup::format::{Header, Sections};
 use bytes::Bytes;
@@ -38,20 +38,14 @@ pub struct Backup {
     sections: mpsc::Receiver<io::Result<Option<Bytes>>>,
 }
 
-impl Session {
-    pub(crate) fn backup(&self, point: &ReadPoint) -> Result<Backup> {
-        let backups = Arc::clone(&self.adapter.backups.0);
-        let permit = backups.try_acquire_owned().map_err(|_| {
-            let message = format!("this node writes {BACKUPS_MAX} backups already");
-            SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message)
-                .with_hint("Try again later, or use another node.")
-        })?;
-        Ok(Backup::of(
-            point.state.for_backup(),
-            &self.adapter.host,
-            permit,
-        ))
-    }
+pub(crate) fn backup(adapter: &Adapter, point: &ReadPoint) -> Result<Backup> {
+    let backups = Arc::clone(&adapter.backups.0);
+    let permit = backups.try_acquire_owned().map_err(|_| {
+        let message = format!("this node writes {BACKUPS_MAX} backups already");
+        SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, message)
+            .with_hint("Try again later, or use another node.")
+    })?;
+    Ok(Backup::of(point.state.for_backup(), &adapter.host, permit))
 }
 
 impl Backup {

@@ -2,15 +2,17 @@
 
 mod scroll;
 
-use crate::adapter::prepare::block_in_place_if;
 use crate::adapter::prepare::compile::Compiled;
 use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::NAMED_OBJECTS_MAX;
+use crate::adapter::prepare::{block_in_place_if, compile_part};
+use crate::adapter::run::introspection::latest_names;
 use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::run::query::read::gather;
-use crate::adapter::run::subscribe::Subscription;
+use crate::adapter::run::query::select_set;
+use crate::adapter::run::subscribe::{self, Subscription};
 use crate::adapter::session::Session;
-use crate::adapter::session::rights::Admission;
+use crate::adapter::session::rights::{self, Admission};
 use crate::adapter::transaction::Block;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
@@ -151,148 +153,147 @@ impl Cursors {
     }
 }
 
-impl Session {
-    pub(crate) async fn declare(
-        &mut self,
-        declare: &DeclarePlan,
-        text: &Arc<str>,
-        params: &Params,
-        point: &ReadPoint,
-    ) -> Result<Output, Failure> {
-        if self.txn.block == Block::Auto && !declare.hold {
-            return Err(SqlError::new(
-                SqlState::NO_ACTIVE_SQL_TRANSACTION,
-                "DECLARE CURSOR can only be used in transaction blocks",
-            )
-            .into());
-        }
-        if self.cursors.get(&declare.name).is_some() {
-            return Err(SqlError::new(
-                SqlState::DUPLICATE_CURSOR,
-                format!("cursor \"{}\" already exists", declare.name),
-            )
-            .into());
-        }
-        if self.cursors.0.len() >= NAMED_OBJECTS_MAX {
-            return Err(
-                SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "too many cursors")
-                    .with_hint("CLOSE those that are not needed.")
-                    .into(),
-            );
-        }
-        if declare.binary {
-            return Err(SqlError::unsupported(
-                "DECLARE BINARY CURSOR",
-                "Ask for binary results in the protocol instead.",
-            )
-            .into());
-        }
-        let reads = match &declare.source {
-            DeclareSource::Select(select) => select.mir.depends_on(),
-            DeclareSource::Subscribe(subscribe) => subscribe.mir.depends_on(),
-        };
-        let admission = self.admission(reads, point)?;
-        let source = match &declare.source {
-            DeclareSource::Select(select) => {
-                let plan = planner::Plan::Query(QueryPlan::Select((**select).clone()));
-                let compiled = self.compile_part(plan, point)?;
-                let Compiled::Select(select) = compiled else {
-                    return Err(SqlError::internal("a cursor's query was not compiled").into());
-                };
-                let mut rows = self.select_set(&select, params, point, "FETCH").await?;
-                rows.names = self
-                    .context
-                    .names_for(&rows.desc, self.txn.view(point).0.catalog());
-                self.txn.reads.catalog |= rows.names.is_some();
-                match declare.scroll == Some(true) {
-                    true => Source::Scroll(Scroll::new(rows, &self.cancel, &self.memory)?),
-                    false => Source::Rows(rows),
-                }
-            }
-            DeclareSource::Subscribe(subscribe) => {
-                let subscription = self.subscribe(subscribe, params, point, None).await?;
-                Source::Subscribe(Box::new(subscription))
-            }
-        };
-        self.cursors.0.insert(
-            declare.name.clone(),
-            Cursor {
-                hold: declare.hold,
-                kept: self.txn.block == Block::Auto,
-                savepoints: self.txn.savepoints.count(),
-                broken: false,
-                never_scrolls: declare.scroll == Some(false),
-                position: 0,
-                statement: Arc::clone(text),
-                declared_at: self.adapter.now(),
-                source,
-                admission,
-            },
+pub(crate) async fn declare(
+    session: &mut Session,
+    declare: &DeclarePlan,
+    text: &Arc<str>,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    if session.txn.block == Block::Auto && !declare.hold {
+        return Err(SqlError::new(
+            SqlState::NO_ACTIVE_SQL_TRANSACTION,
+            "DECLARE CURSOR can only be used in transaction blocks",
+        )
+        .into());
+    }
+    if session.cursors.get(&declare.name).is_some() {
+        return Err(SqlError::new(
+            SqlState::DUPLICATE_CURSOR,
+            format!("cursor \"{}\" already exists", declare.name),
+        )
+        .into());
+    }
+    if session.cursors.0.len() >= NAMED_OBJECTS_MAX {
+        return Err(
+            SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "too many cursors")
+                .with_hint("CLOSE those that are not needed.")
+                .into(),
         );
-        Ok(Output::Complete("DECLARE CURSOR".to_owned()))
     }
+    if declare.binary {
+        return Err(SqlError::unsupported(
+            "DECLARE BINARY CURSOR",
+            "Ask for binary results in the protocol instead.",
+        )
+        .into());
+    }
+    let reads = match &declare.source {
+        DeclareSource::Select(select) => select.mir.depends_on(),
+        DeclareSource::Subscribe(subscribe) => subscribe.mir.depends_on(),
+    };
+    let admission = rights::admission(&session.context, &session.txn, reads, point)?;
+    let source = match &declare.source {
+        DeclareSource::Select(select) => {
+            let plan = planner::Plan::Query(QueryPlan::Select((**select).clone()));
+            let compiled = compile_part(session, plan, point)?;
+            let Compiled::Select(select) = compiled else {
+                return Err(SqlError::internal("a cursor's query was not compiled").into());
+            };
+            let mut rows = select_set(session, &select, params, point, "FETCH").await?;
+            rows.names = session
+                .context
+                .names_for(&rows.desc, session.txn.view(point).0.catalog());
+            session.txn.reads.catalog |= rows.names.is_some();
+            match declare.scroll == Some(true) {
+                true => Source::Scroll(Scroll::new(rows, &session.cancel, &session.memory)?),
+                false => Source::Rows(rows),
+            }
+        }
+        DeclareSource::Subscribe(subscribe) => {
+            let subscription =
+                subscribe::subscribe(session, subscribe, params, point, None).await?;
+            Source::Subscribe(Box::new(subscription))
+        }
+    };
+    session.cursors.0.insert(
+        declare.name.clone(),
+        Cursor {
+            hold: declare.hold,
+            kept: session.txn.block == Block::Auto,
+            savepoints: session.txn.savepoints.count(),
+            broken: false,
+            never_scrolls: declare.scroll == Some(false),
+            position: 0,
+            statement: Arc::clone(text),
+            declared_at: session.adapter.now(),
+            source,
+            admission,
+        },
+    );
+    Ok(Output::Complete("DECLARE CURSOR".to_owned()))
+}
 
-    pub(crate) async fn fetch(&mut self, fetch: &FetchPlan) -> Result<Output> {
-        let unknown = || {
-            SqlError::new(
-                SqlState::INVALID_CURSOR_NAME,
-                format!("cursor \"{}\" does not exist", fetch.name),
-            )
-        };
-        let cursor = self.cursors.0.get_mut(&fetch.name).ok_or_else(unknown)?;
-        if cursor.broken {
-            return Err(cannot_be_run(&fetch.name));
-        }
-        let latest = self.adapter.env.storage().view();
-        cursor.admission.check(latest.catalog())?;
-        if let Source::Scroll(scroll) = &mut cursor.source {
-            return Ok(match fetch.is_move {
-                true => Output::Complete(format!("MOVE {}", scroll.go(fetch.direction).count())),
-                false => Output::Rows(scroll.fetch(fetch.direction)),
-            });
-        }
-        let (skipped, max) = cursor.onward(fetch.direction)?;
-        cursor.position = cursor.position.saturating_add(skipped).saturating_add(max);
-        let [skipped, max] = [skipped, max].map(|n| usize::try_from(n).unwrap_or(usize::MAX));
-        let desc = cursor.desc();
-        let rows: Vec<Row> = match &mut cursor.source {
-            Source::Rows(rows) if fetch.is_move => {
-                let skip = || {
-                    without_first(rows.rest(), skipped)
-                        .take(max)
-                        .try_fold(0, |count, row| row.map(|_| count + 1))
-                };
-                let skipped = block_in_place_if(max.max(skipped) > LONG_ROWS, skip);
-                cursor.broken = skipped.is_err();
-                let skipped: usize = skipped?;
-                return Ok(Output::Complete(format!("MOVE {skipped}")));
-            }
-            Source::Rows(rows) => {
-                let fetched = block_in_place_if(max.max(skipped) > LONG_ROWS, || {
-                    let rows = without_first(rows.rest(), skipped).take(max);
-                    gather(rows, &self.cancel, &self.memory)
-                });
-                cursor.broken = fetched.is_err();
-                fetched?
-            }
-            Source::Scroll(_) => vec![],
-            Source::Subscribe(subscription) => {
-                let timeout = fetch.timeout_us.map(Duration::from_micros);
-                subscription.fetch(max, timeout).await?
-            }
-        };
-        if fetch.is_move {
-            return Ok(Output::Complete(format!("MOVE {}", rows.len())));
-        }
-        let mut rows = RowSet::new(desc, rows, "FETCH");
-        rows.names = match &cursor.source {
-            Source::Rows(declared) => declared.names.clone(),
-            Source::Scroll(_) => None,
-            // Its rows may be newer than the transaction's snapshot.
-            Source::Subscribe(_) => self.latest_names(&rows.desc),
-        };
-        Ok(Output::Rows(rows))
+pub(crate) async fn fetch(session: &mut Session, fetch: &FetchPlan) -> Result<Output> {
+    let unknown = || {
+        SqlError::new(
+            SqlState::INVALID_CURSOR_NAME,
+            format!("cursor \"{}\" does not exist", fetch.name),
+        )
+    };
+    let cursor = session.cursors.0.get_mut(&fetch.name).ok_or_else(unknown)?;
+    if cursor.broken {
+        return Err(cannot_be_run(&fetch.name));
     }
+    let latest = session.adapter.env.storage().view();
+    cursor.admission.check(latest.catalog())?;
+    if let Source::Scroll(scroll) = &mut cursor.source {
+        return Ok(match fetch.is_move {
+            true => Output::Complete(format!("MOVE {}", scroll.go(fetch.direction).count())),
+            false => Output::Rows(scroll.fetch(fetch.direction)),
+        });
+    }
+    let (skipped, max) = cursor.onward(fetch.direction)?;
+    cursor.position = cursor.position.saturating_add(skipped).saturating_add(max);
+    let [skipped, max] = [skipped, max].map(|n| usize::try_from(n).unwrap_or(usize::MAX));
+    let desc = cursor.desc();
+    let rows: Vec<Row> = match &mut cursor.source {
+        Source::Rows(rows) if fetch.is_move => {
+            let skip = || {
+                without_first(rows.rest(), skipped)
+                    .take(max)
+                    .try_fold(0, |count, row| row.map(|_| count + 1))
+            };
+            let skipped = block_in_place_if(max.max(skipped) > LONG_ROWS, skip);
+            cursor.broken = skipped.is_err();
+            let skipped: usize = skipped?;
+            return Ok(Output::Complete(format!("MOVE {skipped}")));
+        }
+        Source::Rows(rows) => {
+            let fetched = block_in_place_if(max.max(skipped) > LONG_ROWS, || {
+                let rows = without_first(rows.rest(), skipped).take(max);
+                gather(rows, &session.cancel, &session.memory)
+            });
+            cursor.broken = fetched.is_err();
+            fetched?
+        }
+        Source::Scroll(_) => vec![],
+        Source::Subscribe(subscription) => {
+            let timeout = fetch.timeout_us.map(Duration::from_micros);
+            subscription.fetch(max, timeout).await?
+        }
+    };
+    if fetch.is_move {
+        return Ok(Output::Complete(format!("MOVE {}", rows.len())));
+    }
+    let mut rows = RowSet::new(desc, rows, "FETCH");
+    rows.names = match &cursor.source {
+        Source::Rows(declared) => declared.names.clone(),
+        Source::Scroll(_) => None,
+        // Its rows may be newer than the transaction's snapshot.
+        Source::Subscribe(_) => latest_names(session, &rows.desc),
+    };
+    Ok(Output::Rows(rows))
 }
 
 /// Leaves out the first rows, but not their errors.

@@ -9,17 +9,27 @@ mod replace;
 mod role;
 mod types;
 
+use crate::adapter::Adapter;
 use crate::adapter::prepare::authorize::Access;
 use crate::adapter::prepare::compile::{ViewDefinitions, plan_check};
 use crate::adapter::prepare::params::Params;
+use crate::adapter::run::create_as::{create_table_as, create_table_from_prepared};
+use crate::adapter::run::ingest::{self, create_sink};
 use crate::adapter::run::output::Output;
-use crate::adapter::run::retain::check_keeps_sinks;
+use crate::adapter::run::query::check_queues;
+use crate::adapter::run::retain::{
+    check_keeps_history, check_keeps_sinks, retain_created, warn_of_lost_history,
+};
+use crate::adapter::run::sequence::sequence_position;
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
 use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::session::rights::default_grants;
 use crate::adapter::transaction::Block;
+use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
+use crate::adapter::transaction::scratch::{self, apply_to_scratch, empty_txn};
 use catalog::replan::BY_STATEMENT;
 use catalog::temporary::OnCommit;
 use catalog::{
@@ -41,452 +51,472 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use syntax::ast::ObjectKind;
 
-impl Session {
-    /// Runs a statement about objects of the catalog.
-    ///
-    /// The future is boxed here, so that its code is generated in this crate and not in that of queries.
-    pub(crate) fn run_ddl<'a>(
-        &'a mut self,
-        plan: &'a DdlPlan,
-        params: &'a Params,
-        point: &'a ReadPoint,
-    ) -> BoxFuture<'a, Result<Output, Failure>> {
-        Box::pin(async move {
-            match plan {
-                DdlPlan::CreateTableAs(create) => {
-                    self.create_table_as(plan, create, params, point).await
-                }
-                DdlPlan::CreateTableFromPrepared { create, name, args } => {
-                    self.create_table_from_prepared(create, name, args, params, point)
-                        .await
-                }
-                DdlPlan::CreateRetaining { create, for_us } => {
-                    let first = self.txn.catalog_ops.len();
-                    let output = self.run_ddl(create, params, point).await?;
-                    self.retain_created(first, *for_us, point)?;
-                    Ok(output)
-                }
-                DdlPlan::CreateSink(sink) => Ok(Box::pin(self.create_sink(sink, point)).await?),
-                DdlPlan::Ingest(ingest) => Ok(Box::pin(self.ingest(ingest, point)).await?),
-                plan => self.change_catalog(plan, point).await,
+/// Runs a statement about objects of the catalog.
+///
+/// The future is boxed here, so that its code is generated in this crate and not in that of queries.
+pub(crate) fn run_ddl<'a>(
+    session: &'a mut Session,
+    plan: &'a DdlPlan,
+    params: &'a Params,
+    point: &'a ReadPoint,
+) -> BoxFuture<'a, Result<Output, Failure>> {
+    Box::pin(async move {
+        match plan {
+            DdlPlan::CreateTableAs(create) => {
+                create_table_as(session, plan, create, params, point).await
             }
-        })
-    }
+            DdlPlan::CreateTableFromPrepared { create, name, args } => {
+                create_table_from_prepared(session, create, name, args, params, point).await
+            }
+            DdlPlan::CreateRetaining { create, for_us } => {
+                let first = session.txn.catalog_ops.len();
+                let output = run_ddl(session, create, params, point).await?;
+                retain_created(session, first, *for_us, point)?;
+                Ok(output)
+            }
+            DdlPlan::CreateSink(sink) => Ok(Box::pin(create_sink(session, sink, point)).await?),
+            DdlPlan::Ingest(ingest) => Ok(Box::pin(ingest::ingest(session, ingest, point)).await?),
+            plan => change_catalog(session, plan, point).await,
+        }
+    })
+}
 
-    pub(crate) async fn change_catalog(
-        &mut self,
-        plan: &DdlPlan,
-        point: &ReadPoint,
-    ) -> Result<Output, Failure> {
-        let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        let tag = match plan {
-            DdlPlan::Truncate {
-                tables,
-                notices,
-                restart,
-            } => {
-                self.messages.planner_notices(notices);
-                let output = self.truncate(tables, point, &catalog)?;
-                for id in restart {
-                    if let Some(sequence) = catalog.item(*id).and_then(|item| item.sequence()) {
-                        self.txn.sequences.start(*id, sequence.beginning());
-                    }
+pub(crate) async fn change_catalog(
+    session: &mut Session,
+    plan: &DdlPlan,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let tag = match plan {
+        DdlPlan::Truncate {
+            tables,
+            notices,
+            restart,
+        } => {
+            session.messages.planner_notices(notices);
+            let output = truncate(session, tables, point, &catalog)?;
+            for id in restart {
+                if let Some(sequence) = catalog.item(*id).and_then(|item| item.sequence()) {
+                    session.txn.sequences.start(*id, sequence.beginning());
                 }
-                return Ok(output);
             }
-            DdlPlan::Lock {
-                tables,
-                excludes_writers,
-            } => return Ok(self.lock(tables, *excludes_writers, &catalog)?),
-            plan => Access::of_ddl(plan).writes.ok_or_else(|| {
-                SqlError::internal(format!("{plan:?} is not a catalog statement"))
-            })?,
-        };
-        if self.is_dropped_at_once(plan) {
+            return Ok(output);
+        }
+        DdlPlan::Lock {
+            tables,
+            excludes_writers,
+        } => return Ok(lock(&mut session.txn, tables, *excludes_writers, &catalog)?),
+        plan => Access::of_ddl(plan)
+            .writes
+            .ok_or_else(|| SqlError::internal(format!("{plan:?} is not a catalog statement")))?,
+    };
+    if is_dropped_at_once(&session.txn, plan) {
+        return Ok(Output::Complete(tag.to_owned()));
+    }
+    if session.txn.block == Block::Auto {
+        session.txn.writing = true;
+        session.txn.reads.catalog = true;
+        check_queues(&session.adapter, &session.txn)?;
+    }
+    if let DdlPlan::AlterSequence(alter) = plan {
+        alter_sequence(&session.adapter, &mut session.txn, alter).await?;
+    }
+    if let DdlPlan::Role(role) = plan
+        && let Some(token) = role.new_token(session.adapter.env.wall_us())
+        && let Some(desc) = role.desc()
+    {
+        return Ok(role::create_access_token(session, token, desc, point)?);
+    }
+    let ops = match plan {
+        DdlPlan::CreateMaterializedView(_)
+        | DdlPlan::CreateIndex(_)
+        | DdlPlan::CreateView(_)
+        | DdlPlan::CreateTableLike { .. }
+        | DdlPlan::Drop(_)
+        | DdlPlan::DiscardTemp(_)
+        | DdlPlan::AlterSchema { .. } => {
+            let cancel = Arc::clone(&session.cancel);
+            let ops = || plan::budget::within(cancel, || catalog_ops(session, plan, &catalog));
+            host::turn::block_in_place(ops)?.0?
+        }
+        DdlPlan::Alter(alter) => {
+            Box::pin(alter::alter(session, alter, point, &catalog)).await?;
             return Ok(Output::Complete(tag.to_owned()));
         }
-        if self.txn.block == Block::Auto {
-            self.txn.writing = true;
-            self.txn.reads.catalog = true;
-            self.check_queues()?;
-        }
-        if let DdlPlan::AlterSequence(alter) = plan {
-            self.alter_sequence(alter).await?;
-        }
-        if let DdlPlan::Role(role) = plan
-            && let Some(token) = role.new_token(self.adapter.env.wall_us())
-            && let Some(desc) = role.desc()
-        {
-            return Ok(self.create_access_token(token, desc, point)?);
-        }
-        let ops = match plan {
-            DdlPlan::CreateMaterializedView(_)
-            | DdlPlan::CreateIndex(_)
-            | DdlPlan::CreateView(_)
-            | DdlPlan::CreateTableLike { .. }
-            | DdlPlan::Drop(_)
-            | DdlPlan::DiscardTemp(_)
-            | DdlPlan::AlterSchema { .. } => {
-                let cancel = Arc::clone(&self.cancel);
-                let ops = || plan::budget::within(cancel, || self.catalog_ops(plan, &catalog));
-                host::turn::block_in_place(ops)?.0?
-            }
-            DdlPlan::Alter(alter) => {
-                Box::pin(self.alter(alter, point, &catalog)).await?;
-                return Ok(Output::Complete(tag.to_owned()));
-            }
-            DdlPlan::Type(plan) => {
-                if let TypeStep::Drop { tables, .. } = &plan.step {
-                    for table in tables {
-                        Box::pin(self.alter(table, point, &catalog)).await?;
-                    }
-                }
-                self.change_type(plan, point, &catalog)?;
-                return Ok(Output::Complete(tag.to_owned()));
-            }
-            DdlPlan::External(plan) => vec![self.put_external(plan, point, &catalog).await?],
-            _ => self.catalog_ops(plan, &catalog)?,
-        };
-        if let DdlPlan::Drop(_) = plan {
-            let change = |name: &str| format!("drop an index that \"{name}\" reads");
-            self.check_keeps_history(&ops, point, change)?;
-        }
-        let replaces_view = matches!(plan, DdlPlan::CreateView(_));
-        self.add_ops(ops, point, |item| replaces_view && item.plan().is_some())?;
-        Ok(Output::Complete(tag.to_owned()))
-    }
-
-    /// Adds operations to the transaction, whose later statements see them. `has_new_dataflow` says
-    /// whether an item that is updated can be read only after COMMIT, which starts its dataflow.
-    pub(crate) fn add_ops(
-        &mut self,
-        mut ops: Vec<CatalogOp>,
-        point: &ReadPoint,
-        has_new_dataflow: impl Fn(&Item) -> bool,
-    ) -> Result<()> {
-        check_keeps_sinks(self.txn.view(point).0.catalog(), &ops)?;
-        self.warn_of_lost_history(&ops, point);
-        ops.extend(default_grants(self.txn.view(point).0.catalog(), &ops));
-        if self.txn.block != Block::Auto {
-            self.show_ops(&ops, point)?;
-            let created = ops.iter().filter_map(|op| match op {
-                CatalogOp::CreateItem(item) if item.plan().is_some() => Some(item.id),
-                CatalogOp::UpdateItem(item) if has_new_dataflow(item) => Some(item.id),
-                _ => None,
-            });
-            Arc::make_mut(&mut self.txn.unreadable).extend(created);
-            for op in &ops {
-                if let CatalogOp::CreateItem(item) = op
-                    && let Some(sequence) = item.sequence()
-                {
-                    self.txn.sequences.start(item.id, sequence.beginning());
+        DdlPlan::Type(plan) => {
+            if let TypeStep::Drop { tables, .. } = &plan.step {
+                for table in tables {
+                    Box::pin(alter::alter(session, table, point, &catalog)).await?;
                 }
             }
+            types::change_type(session, plan, point, &catalog)?;
+            return Ok(Output::Complete(tag.to_owned()));
         }
-        self.txn.catalog_ops.extend(ops);
-        Ok(())
-    }
-
-    /// Applies operations to the state that this transaction reads.
-    fn show_ops(&mut self, ops: &[CatalogOp], point: &ReadPoint) -> Result<()> {
-        let step = Txn {
-            catalog_ops: ops.to_vec(),
-            ..self.empty_txn()
-        };
-        self.apply_to_scratch(point, step)
-    }
-
-    /// ON COMMIT DROP outside of a block: the table is gone as soon as it is there.
-    pub(crate) fn is_dropped_at_once(&self, plan: &DdlPlan) -> bool {
-        let create = match plan {
-            DdlPlan::CreateTable(create) => create,
-            DdlPlan::CreateTableAs(create) => &create.create,
-            DdlPlan::CreateTableLike { table, .. } => table,
-            _ => return false,
-        };
-        self.txn.block == Block::Auto && create.temporary.on_commit == Some(OnCommit::Drop)
-    }
-
-    /// An item with what is made together with it, and what a temporary one needs.
-    fn create_ops(&self, create: &CreateItemPlan) -> Vec<CatalogOp> {
-        let mut ops = vec![];
-        if let Some(schema) = &create.temporary.schema {
-            ops.push(CatalogOp::CreateTemporarySchema {
-                schema: schema.clone(),
-                session: *self.context.session(),
-            });
+        DdlPlan::External(plan) => {
+            vec![external::put_external(session, plan, point, &catalog).await?]
         }
-        let items = std::iter::once(&create.item).chain(&create.with);
-        ops.extend(items.map(|item| CatalogOp::CreateItem(Arc::new(item.clone()))));
-        if !create.rules.is_empty() {
-            ops.push(CatalogOp::SetRules {
-                table: create.item.id,
-                rules: create.rules.clone(),
-            });
-        }
-        if let Some(action) = create.temporary.on_commit {
-            ops.push(CatalogOp::OnCommit {
-                table: create.item.id,
-                action,
-            });
-        }
-        ops
+        _ => catalog_ops(session, plan, &catalog)?,
+    };
+    if let DdlPlan::Drop(_) = plan {
+        let change = |name: &str| format!("drop an index that \"{name}\" reads");
+        check_keeps_history(&session.txn, &ops, point, change)?;
     }
+    let replaces_view = matches!(plan, DdlPlan::CreateView(_));
+    add_ops(session, ops, point, |item| {
+        replaces_view && item.plan().is_some()
+    })?;
+    Ok(Output::Complete(tag.to_owned()))
+}
 
-    fn catalog_ops(&mut self, plan: &DdlPlan, catalog: &Arc<Catalog>) -> Result<Vec<CatalogOp>> {
-        match plan {
-            DdlPlan::CreateTable(create)
-            | DdlPlan::CreateView(create)
-            | DdlPlan::CreateSource(create)
-            | DdlPlan::CreateSequence(create) => {
-                self.messages.planner_notices(&create.notices);
-                match create.replaces {
-                    Some(_) => {
-                        replace::replace_view(catalog, &create.item, &Maker::new(&self.cancel))
-                    }
-                    None => Ok(self.create_ops(create)),
+/// Adds operations to the transaction, whose later statements see them. `has_new_dataflow` says
+/// whether an item that is updated can be read only after COMMIT, which starts its dataflow.
+pub(crate) fn add_ops(
+    session: &mut Session,
+    mut ops: Vec<CatalogOp>,
+    point: &ReadPoint,
+    has_new_dataflow: impl Fn(&Item) -> bool,
+) -> Result<()> {
+    check_keeps_sinks(session.txn.view(point).0.catalog(), &ops)?;
+    warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
+    ops.extend(default_grants(session.txn.view(point).0.catalog(), &ops));
+    if session.txn.block != Block::Auto {
+        show_ops(&session.context, &mut session.txn, &ops, point)?;
+        let created = ops.iter().filter_map(|op| match op {
+            CatalogOp::CreateItem(item) if item.plan().is_some() => Some(item.id),
+            CatalogOp::UpdateItem(item) if has_new_dataflow(item) => Some(item.id),
+            _ => None,
+        });
+        Arc::make_mut(&mut session.txn.unreadable).extend(created);
+        for op in &ops {
+            if let CatalogOp::CreateItem(item) = op
+                && let Some(sequence) = item.sequence()
+            {
+                session.txn.sequences.start(item.id, sequence.beginning());
+            }
+        }
+    }
+    session.txn.catalog_ops.extend(ops);
+    Ok(())
+}
+
+/// Applies operations to the state that this transaction reads.
+fn show_ops(
+    context: &Context,
+    txn: &mut Transaction,
+    ops: &[CatalogOp],
+    point: &ReadPoint,
+) -> Result<()> {
+    let step = Txn {
+        catalog_ops: ops.to_vec(),
+        ..empty_txn(context)
+    };
+    apply_to_scratch(context, txn, point, step)
+}
+
+/// ON COMMIT DROP outside of a block: the table is gone as soon as it is there.
+pub(crate) fn is_dropped_at_once(txn: &Transaction, plan: &DdlPlan) -> bool {
+    let create = match plan {
+        DdlPlan::CreateTable(create) => create,
+        DdlPlan::CreateTableAs(create) => &create.create,
+        DdlPlan::CreateTableLike { table, .. } => table,
+        _ => return false,
+    };
+    txn.block == Block::Auto && create.temporary.on_commit == Some(OnCommit::Drop)
+}
+
+/// An item with what is made together with it, and what a temporary one needs.
+fn create_ops(context: &Context, create: &CreateItemPlan) -> Vec<CatalogOp> {
+    let mut ops = vec![];
+    if let Some(schema) = &create.temporary.schema {
+        ops.push(CatalogOp::CreateTemporarySchema {
+            schema: schema.clone(),
+            session: *context.session(),
+        });
+    }
+    let items = std::iter::once(&create.item).chain(&create.with);
+    ops.extend(items.map(|item| CatalogOp::CreateItem(Arc::new(item.clone()))));
+    if !create.rules.is_empty() {
+        ops.push(CatalogOp::SetRules {
+            table: create.item.id,
+            rules: create.rules.clone(),
+        });
+    }
+    if let Some(action) = create.temporary.on_commit {
+        ops.push(CatalogOp::OnCommit {
+            table: create.item.id,
+            action,
+        });
+    }
+    ops
+}
+
+fn catalog_ops(
+    session: &mut Session,
+    plan: &DdlPlan,
+    catalog: &Arc<Catalog>,
+) -> Result<Vec<CatalogOp>> {
+    match plan {
+        DdlPlan::CreateTable(create)
+        | DdlPlan::CreateView(create)
+        | DdlPlan::CreateSource(create)
+        | DdlPlan::CreateSequence(create) => {
+            session.messages.planner_notices(&create.notices);
+            match create.replaces {
+                Some(_) => {
+                    replace::replace_view(catalog, &create.item, &Maker::new(&session.cancel))
                 }
+                None => Ok(create_ops(&session.context, create)),
             }
-            DdlPlan::CreateTableAs(create) => Ok(self.create_ops(&create.create)),
-            DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, &self.cancel),
-            DdlPlan::CreateMaterializedView(create) => {
-                let types = create.desc.types.clone();
-                let item = plan_materialized_view(
-                    catalog,
-                    create.item.clone(),
-                    create.mir.clone(),
-                    types,
-                    &Maker::new(&self.cancel),
-                )?;
-                Ok(vec![CatalogOp::CreateItem(Arc::new(item))])
-            }
-            DdlPlan::CreateIndex(create) => {
-                self.messages.planner_notices(&create.notices);
-                let item = plan_index(
-                    catalog,
-                    create.item.clone(),
-                    create.on,
-                    &create.keys,
-                    &Maker::new(&self.cancel),
-                )?;
-                let mut ops = vec![CatalogOp::CreateItem(Arc::new(item))];
-                ops.extend(create.rules.iter().map(|rules| CatalogOp::SetRules {
-                    table: create.on,
-                    rules: rules.clone(),
-                }));
-                Ok(ops)
-            }
-            DdlPlan::Role(plan) => self.role_ops(plan, catalog),
-            DdlPlan::CreateSchema {
-                name,
-                owner,
-                notices,
-            } => {
-                self.messages.planner_notices(notices);
-                let database = self
-                    .context
-                    .with_view(catalog, |view| view.database().map(|database| database.id))?;
-                let schema = Schema {
-                    id: SchemaId(catalog.next_id),
-                    database,
+        }
+        DdlPlan::CreateTableAs(create) => Ok(create_ops(&session.context, &create.create)),
+        DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, &session.cancel),
+        DdlPlan::CreateMaterializedView(create) => {
+            let types = create.desc.types.clone();
+            let item = plan_materialized_view(
+                catalog,
+                create.item.clone(),
+                create.mir.clone(),
+                types,
+                &Maker::new(&session.cancel),
+            )?;
+            Ok(vec![CatalogOp::CreateItem(Arc::new(item))])
+        }
+        DdlPlan::CreateIndex(create) => {
+            session.messages.planner_notices(&create.notices);
+            let item = plan_index(
+                catalog,
+                create.item.clone(),
+                create.on,
+                &create.keys,
+                &Maker::new(&session.cancel),
+            )?;
+            let mut ops = vec![CatalogOp::CreateItem(Arc::new(item))];
+            ops.extend(create.rules.iter().map(|rules| CatalogOp::SetRules {
+                table: create.on,
+                rules: rules.clone(),
+            }));
+            Ok(ops)
+        }
+        DdlPlan::Role(plan) => role::role_ops(session, plan, catalog),
+        DdlPlan::CreateSchema {
+            name,
+            owner,
+            notices,
+        } => {
+            session.messages.planner_notices(notices);
+            let database = session
+                .context
+                .with_view(catalog, |view| view.database().map(|database| database.id))?;
+            let schema = Schema {
+                id: SchemaId(catalog.next_id),
+                database,
+                name: name.clone(),
+                owner: *owner,
+            };
+            Ok(vec![CatalogOp::CreateSchema(schema)])
+        }
+        DdlPlan::CreateDatabase { name, owner } => {
+            let owner = *owner;
+            let id = DatabaseId(catalog.next_id);
+            let public = Schema {
+                id: SchemaId(catalog.next_id + 1),
+                database: id,
+                name: "public".to_owned(),
+                // Stands for the owner of the database.
+                owner: DEFAULT_ROLE,
+            };
+            let mut ops = vec![
+                CatalogOp::CreateDatabase(Database {
+                    id,
                     name: name.clone(),
-                    owner: *owner,
-                };
-                Ok(vec![CatalogOp::CreateSchema(schema)])
+                }),
+                CatalogOp::CreateSchema(public),
+            ];
+            // Usually it is the first superuser's, and older nodes know nothing else.
+            if owner != DEFAULT_ROLE && catalog.level >= Level(1) {
+                let on = Subject::Database(id);
+                ops.push(CatalogOp::SetOwner { on, owner });
             }
-            DdlPlan::CreateDatabase { name, owner } => {
-                let owner = *owner;
-                let id = DatabaseId(catalog.next_id);
-                let public = Schema {
-                    id: SchemaId(catalog.next_id + 1),
-                    database: id,
-                    name: "public".to_owned(),
-                    // Stands for the owner of the database.
-                    owner: DEFAULT_ROLE,
-                };
-                let mut ops = vec![
-                    CatalogOp::CreateDatabase(Database {
-                        id,
-                        name: name.clone(),
-                    }),
-                    CatalogOp::CreateSchema(public),
-                ];
-                // Usually it is the first superuser's, and older nodes know nothing else.
-                if owner != DEFAULT_ROLE && catalog.level >= Level(1) {
-                    let on = Subject::Database(id);
-                    ops.push(CatalogOp::SetOwner { on, owner });
-                }
-                Ok(ops)
-            }
-            DdlPlan::CreateCluster(create) => self.create_cluster(create, catalog),
-            DdlPlan::AlterCluster(alter) => self.alter_cluster(alter, catalog),
-            DdlPlan::RenameCluster { id, name, updates } => {
-                cluster::rename(catalog, *id, name, updates)
-            }
-            DdlPlan::Drop(drop) => {
-                self.messages.planner_notices(&drop.notices);
-                // As in PostgreSQL.
-                if drop.kind == ObjectKind::Database {
-                    self.txn.check_alone("DROP DATABASE")?;
-                }
-                if drop.force {
-                    let databases = drop.databases.iter();
-                    let databases = databases.filter_map(|id| catalog.databases.get(id));
-                    databases.for_each(|d| self.adapter.sessions.end_in_database(&d.name));
-                } else {
-                    self.check_databases_unused(catalog, &drop.databases)?;
-                }
-                drop_ops(catalog, drop, &self.cancel)
-            }
-            DdlPlan::AlterSchema { schema, updates } => {
-                check_level(catalog, "ALTER SCHEMA")?;
-                let schema = CatalogOp::UpdateSchema(schema.clone());
-                let updates = updates.iter().cloned().map(Arc::new);
-                Ok(std::iter::once(schema)
-                    .chain(updates.map(CatalogOp::UpdateItem))
-                    .collect())
-            }
-            DdlPlan::AlterDatabase(database) => {
-                check_level(catalog, "ALTER DATABASE")?;
-                self.check_databases_unused(catalog, &[database.id])?;
-                Ok(vec![CatalogOp::UpdateDatabase(database.clone())])
-            }
-            DdlPlan::Comment { on, text } => {
-                check_level(catalog, "COMMENT")?;
-                Ok(vec![CatalogOp::Comment {
-                    on: *on,
-                    text: text.clone(),
-                }])
-            }
-            DdlPlan::CreateTableLike {
-                table,
-                indexes,
-                comments,
-            } => {
-                let mut after = Catalog::clone(catalog);
-                after.items.put(Arc::new(table.item.clone()));
-                let mut ops = self.create_ops(table);
-                for create in indexes {
-                    let maker = Maker::new(&self.cancel);
-                    let item = create.item.clone();
-                    let index = plan_index(&after, item, create.on, &create.keys, &maker)?;
-                    ops.push(CatalogOp::CreateItem(Arc::new(index)));
-                }
-                if !comments.is_empty() {
-                    check_level(catalog, "LIKE ... INCLUDING COMMENTS")?;
-                }
-                ops.extend(comments.iter().map(|(on, text)| CatalogOp::Comment {
-                    on: *on,
-                    text: Some(text.clone()),
-                }));
-                Ok(ops)
-            }
-            DdlPlan::Retain { id, for_us, .. } => Ok(vec![CatalogOp::Retain {
-                item: *id,
-                for_us: *for_us,
-            }]),
-            DdlPlan::Replan { id, kind } => want_replan(catalog, *id, *kind),
-            DdlPlan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
-            // `run_ddl` and `change_catalog` have done these.
-            DdlPlan::CreateTableFromPrepared { .. }
-            | DdlPlan::Alter(_)
-            | DdlPlan::CreateRetaining { .. }
-            | DdlPlan::Truncate { .. }
-            | DdlPlan::Lock { .. }
-            | DdlPlan::Type(_)
-            | DdlPlan::External(_)
-            | DdlPlan::Ingest(_)
-            | DdlPlan::CreateSink(_) => Err(SqlError::internal(format!(
-                "{plan:?} is more than operations on the catalog"
-            ))),
+            Ok(ops)
         }
-    }
-
-    /// As in PostgreSQL, a database can be dropped or renamed only while nobody is connected to it.
-    fn check_databases_unused(&self, catalog: &Catalog, databases: &[DatabaseId]) -> Result<()> {
-        let databases = databases.iter();
-        for database in databases.filter_map(|id| catalog.databases.get(id)) {
-            let sessions = self.adapter.sessions.known();
-            let inside = sessions
-                .iter()
-                .filter(|s| s.is_client && s.database == database.name);
-            let detail = match inside.count() {
-                0 => continue,
-                1 => "There is 1 other session using the database.".to_owned(),
-                n => format!("There are {n} other sessions using the database."),
-            };
-            let name = &database.name;
-            let message = format!("database \"{name}\" is being accessed by other users");
-            return Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail));
+        DdlPlan::CreateCluster(create) => cluster::create_cluster(session, create, catalog),
+        DdlPlan::AlterCluster(alter) => {
+            cluster::alter_cluster(&session.adapter, &mut session.messages, alter, catalog)
         }
-        Ok(())
+        DdlPlan::RenameCluster { id, name, updates } => {
+            cluster::rename(catalog, *id, name, updates)
+        }
+        DdlPlan::Drop(drop) => {
+            session.messages.planner_notices(&drop.notices);
+            // As in PostgreSQL.
+            if drop.kind == ObjectKind::Database {
+                session.txn.check_alone("DROP DATABASE")?;
+            }
+            if drop.force {
+                let databases = drop.databases.iter();
+                let databases = databases.filter_map(|id| catalog.databases.get(id));
+                databases.for_each(|d| session.adapter.sessions.end_in_database(&d.name));
+            } else {
+                check_databases_unused(&session.adapter, catalog, &drop.databases)?;
+            }
+            drop_ops(catalog, drop, &session.cancel)
+        }
+        DdlPlan::AlterSchema { schema, updates } => {
+            check_level(catalog, "ALTER SCHEMA")?;
+            let schema = CatalogOp::UpdateSchema(schema.clone());
+            let updates = updates.iter().cloned().map(Arc::new);
+            Ok(std::iter::once(schema)
+                .chain(updates.map(CatalogOp::UpdateItem))
+                .collect())
+        }
+        DdlPlan::AlterDatabase(database) => {
+            check_level(catalog, "ALTER DATABASE")?;
+            check_databases_unused(&session.adapter, catalog, &[database.id])?;
+            Ok(vec![CatalogOp::UpdateDatabase(database.clone())])
+        }
+        DdlPlan::Comment { on, text } => {
+            check_level(catalog, "COMMENT")?;
+            Ok(vec![CatalogOp::Comment {
+                on: *on,
+                text: text.clone(),
+            }])
+        }
+        DdlPlan::CreateTableLike {
+            table,
+            indexes,
+            comments,
+        } => {
+            let mut after = Catalog::clone(catalog);
+            after.items.put(Arc::new(table.item.clone()));
+            let mut ops = create_ops(&session.context, table);
+            for create in indexes {
+                let maker = Maker::new(&session.cancel);
+                let item = create.item.clone();
+                let index = plan_index(&after, item, create.on, &create.keys, &maker)?;
+                ops.push(CatalogOp::CreateItem(Arc::new(index)));
+            }
+            if !comments.is_empty() {
+                check_level(catalog, "LIKE ... INCLUDING COMMENTS")?;
+            }
+            ops.extend(comments.iter().map(|(on, text)| CatalogOp::Comment {
+                on: *on,
+                text: Some(text.clone()),
+            }));
+            Ok(ops)
+        }
+        DdlPlan::Retain { id, for_us, .. } => Ok(vec![CatalogOp::Retain {
+            item: *id,
+            for_us: *for_us,
+        }]),
+        DdlPlan::Replan { id, kind } => want_replan(catalog, *id, *kind),
+        DdlPlan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
+        // `run_ddl` and `change_catalog` have done these.
+        DdlPlan::CreateTableFromPrepared { .. }
+        | DdlPlan::Alter(_)
+        | DdlPlan::CreateRetaining { .. }
+        | DdlPlan::Truncate { .. }
+        | DdlPlan::Lock { .. }
+        | DdlPlan::Type(_)
+        | DdlPlan::External(_)
+        | DdlPlan::Ingest(_)
+        | DdlPlan::CreateSink(_) => Err(SqlError::internal(format!(
+            "{plan:?} is more than operations on the catalog"
+        ))),
     }
+}
 
-    /// Checks the new definition of a sequence against its value, and notes what happens to that.
-    async fn alter_sequence(&mut self, alter: &AlterSequencePlan) -> Result<()> {
-        let id = alter.item.id;
-        let Some(sequence) = alter.item.sequence() else {
-            return Ok(());
+/// As in PostgreSQL, a database can be dropped or renamed only while nobody is connected to it.
+fn check_databases_unused(
+    adapter: &Adapter,
+    catalog: &Catalog,
+    databases: &[DatabaseId],
+) -> Result<()> {
+    let databases = databases.iter();
+    for database in databases.filter_map(|id| catalog.databases.get(id)) {
+        let sessions = adapter.sessions.known();
+        let inside = sessions
+            .iter()
+            .filter(|s| s.is_client && s.database == database.name);
+        let detail = match inside.count() {
+            0 => continue,
+            1 => "There is 1 other session using the database.".to_owned(),
+            n => format!("There are {n} other sessions using the database."),
         };
-        if let Some(last_value) = alter.restart {
-            let position = SequencePosition {
-                last_value,
-                is_called: false,
-            };
-            self.txn.sequences.start(id, position);
-            return Ok(());
-        }
-        if !alter.redefined {
-            return Ok(());
-        }
-        // Numbers that are reserved but unused would be skipped.
-        if self.txn.sequences.position(id).is_none() {
-            self.adapter.sequences.give_back(id).await;
-        }
-        let position = self.sequence_position(id);
-        let position = position.ok_or_else(SqlError::conflict)?;
-        check_restart(sequence, position.last_value)?;
-        self.txn.sequences.redefine(id);
-        Ok(())
+        let name = &database.name;
+        let message = format!("database \"{name}\" is being accessed by other users");
+        return Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail));
     }
+    Ok(())
+}
 
-    /// There are no locks. The block cannot commit if somebody else has changed a table that it
-    /// wanted for itself.
-    fn lock(
-        &mut self,
-        tables: &[GlobalId],
-        excludes_writers: bool,
-        catalog: &Catalog,
-    ) -> Result<Output> {
-        if self.txn.block == Block::Auto {
-            let message = "LOCK TABLE can only be used in transaction blocks";
-            return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
-        }
-        if excludes_writers {
-            let tables = tables.iter().filter_map(|id| catalog.item(*id)?.shard());
-            self.txn.reads.shards.extend(tables);
-        }
-        Ok(Output::Complete("LOCK TABLE".to_owned()))
+/// Checks the new definition of a sequence against its value, and notes what happens to that.
+async fn alter_sequence(
+    adapter: &Adapter,
+    txn: &mut Transaction,
+    alter: &AlterSequencePlan,
+) -> Result<()> {
+    let id = alter.item.id;
+    let Some(sequence) = alter.item.sequence() else {
+        return Ok(());
+    };
+    if let Some(last_value) = alter.restart {
+        let position = SequencePosition {
+            last_value,
+            is_called: false,
+        };
+        txn.sequences.start(id, position);
+        return Ok(());
     }
+    if !alter.redefined {
+        return Ok(());
+    }
+    // Numbers that are reserved but unused would be skipped.
+    if txn.sequences.position(id).is_none() {
+        adapter.sequences.give_back(id).await;
+    }
+    let position = sequence_position(adapter, txn, id);
+    let position = position.ok_or_else(SqlError::conflict)?;
+    check_restart(sequence, position.last_value)?;
+    txn.sequences.redefine(id);
+    Ok(())
+}
 
-    fn truncate(
-        &mut self,
-        tables: &[GlobalId],
-        point: &ReadPoint,
-        catalog: &Arc<Catalog>,
-    ) -> Result<Output> {
-        for id in tables {
-            let item = catalog.item(*id).ok_or_else(SqlError::conflict)?;
-            let shard = item.shard().ok_or_else(|| {
-                SqlError::new(
-                    SqlState::WRONG_OBJECT_TYPE,
-                    format!("\"{}\" is not a table", item.name),
-                )
-            })?;
-            self.write(point, item, shard, vec![], true)?;
-        }
-        Ok(Output::Complete("TRUNCATE TABLE".to_owned()))
+/// There are no locks. The block cannot commit if somebody else has changed a table that it
+/// wanted for itself.
+fn lock(
+    txn: &mut Transaction,
+    tables: &[GlobalId],
+    excludes_writers: bool,
+    catalog: &Catalog,
+) -> Result<Output> {
+    if txn.block == Block::Auto {
+        let message = "LOCK TABLE can only be used in transaction blocks";
+        return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
     }
+    if excludes_writers {
+        let tables = tables.iter().filter_map(|id| catalog.item(*id)?.shard());
+        txn.reads.shards.extend(tables);
+    }
+    Ok(Output::Complete("LOCK TABLE".to_owned()))
+}
+
+fn truncate(
+    session: &mut Session,
+    tables: &[GlobalId],
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<Output> {
+    for id in tables {
+        let item = catalog.item(*id).ok_or_else(SqlError::conflict)?;
+        let shard = item.shard().ok_or_else(|| {
+            SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("\"{}\" is not a table", item.name),
+            )
+        })?;
+        scratch::write(session, point, item, shard, vec![], true)?;
+    }
+    Ok(Output::Complete("TRUNCATE TABLE".to_owned()))
 }
 
 /// Options for making a stored plan.

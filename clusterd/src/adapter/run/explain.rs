@@ -1,10 +1,15 @@
 //! EXPLAIN: plans as text, and EXPLAIN TIMESTAMP.
 
+use crate::adapter::prepare;
 use crate::adapter::prepare::compile::{Compiled, ViewDefinitions, plan_check};
 use crate::adapter::prepare::params::Params;
+use crate::adapter::run::introspection::sources::source_line;
 use crate::adapter::run::output::{Output, RowSet};
+use crate::adapter::run::query;
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
 use crate::adapter::transaction::Block;
+use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::lead::{describe, frontiers_of};
@@ -27,252 +32,258 @@ use std::fmt::Write;
 use std::sync::Arc;
 use syntax::ast::{ExplainFormat, ExplainStage};
 
-impl Session {
-    pub(crate) async fn explain(
-        &mut self,
-        explain: &ExplainPlan,
-        params: &Params,
-        point: &ReadPoint,
-    ) -> Result<Output, Failure> {
-        let text = match explain.stage {
-            ExplainStage::Raw => match &explain.raw {
-                Some(hir) => {
-                    let catalog = CatalogNames(point.state.catalog());
-                    planner::explain_hir::explain_hir(hir, &catalog)
-                }
-                None => {
-                    return Err(SqlError::unsupported(
-                        "EXPLAIN RAW PLAN of this statement",
-                        "EXPLAIN RAW PLAN of a query.",
-                    )
-                    .into());
-                }
-            },
-            ExplainStage::Decorrelated | ExplainStage::Optimized | ExplainStage::Physical => {
-                let text = || self.explain_statement(explain, point);
-                host::turn::block_in_place(|| self.planner().limited(text))??
+pub(crate) async fn explain(
+    session: &mut Session,
+    explain: &ExplainPlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let text = match explain.stage {
+        ExplainStage::Raw => match &explain.raw {
+            Some(hir) => {
+                let catalog = CatalogNames(point.state.catalog());
+                planner::explain_hir::explain_hir(hir, &catalog)
             }
-            ExplainStage::Timestamp => self.explain_timestamp(explain, params, point).await?,
-        };
-        let (text, ty) = match explain.format {
-            ExplainFormat::Text => (text, SqlType::Text),
-            ExplainFormat::Json => {
-                let lines: Vec<&str> = text.lines().collect();
-                let text = serde_json::json!([{ "Plan": lines }]).to_string();
-                (text, SqlType::Json)
+            None => {
+                return Err(SqlError::unsupported(
+                    "EXPLAIN RAW PLAN of this statement",
+                    "EXPLAIN RAW PLAN of a query.",
+                )
+                .into());
             }
-        };
-        let desc = RelationDesc::from_columns([("QUERY PLAN", repr::ColumnType::new(ty, false))]);
-        let rows = text
-            .lines()
-            .map(|line| Row::pack_slice(&[Datum::String(line)]))
-            .collect();
-        Ok(Output::Rows(
-            RowSet::new(Arc::new(desc), rows, "EXPLAIN").without_count(),
-        ))
-    }
-
-    fn compiled_query(&self, explain: &ExplainPlan, point: &ReadPoint) -> Result<Compiled> {
-        let (compiled, _) = self.planner().compile((*explain.target).clone(), point)?;
-        Ok(compiled)
-    }
-
-    /// The plans of all queries of a statement.
-    fn explain_statement(&self, explain: &ExplainPlan, point: &ReadPoint) -> Result<String> {
-        if let Plan::Write(WritePlan::With(with)) = &*explain.target {
-            return self.explain_with(explain, with, point);
+        },
+        ExplainStage::Decorrelated | ExplainStage::Optimized | ExplainStage::Physical => {
+            let text = || explain_statement(session, explain, point);
+            host::turn::block_in_place(|| prepare::planner(session).limited(text))??
         }
-        let mut text = self.explain_plan(explain, point)?;
-        if let Plan::Write(WritePlan::Insert(insert)) = &*explain.target
-            && let Some(conflict) = &insert.on_conflict
-        {
-            text += &self.explain_conflict(explain, insert.table, conflict, point)?;
+        ExplainStage::Timestamp => explain_timestamp(session, explain, params, point).await?,
+    };
+    let (text, ty) = match explain.format {
+        ExplainFormat::Text => (text, SqlType::Text),
+        ExplainFormat::Json => {
+            let lines: Vec<&str> = text.lines().collect();
+            let text = serde_json::json!([{ "Plan": lines }]).to_string();
+            (text, SqlType::Json)
         }
-        Ok(text)
-    }
+    };
+    let desc = RelationDesc::from_columns([("QUERY PLAN", repr::ColumnType::new(ty, false))]);
+    let rows = text
+        .lines()
+        .map(|line| Row::pack_slice(&[Datum::String(line)]))
+        .collect();
+    Ok(Output::Rows(
+        RowSet::new(Arc::new(desc), rows, "EXPLAIN").without_count(),
+    ))
+}
 
-    fn explain_with(
-        &self,
-        explain: &ExplainPlan,
-        with: &WithPlan,
-        point: &ReadPoint,
-    ) -> Result<String> {
-        let explain = |plan: &Plan| {
-            let explain = ExplainPlan {
-                target: Box::new(plan.clone()),
-                raw: None,
-                ..*explain
-            };
-            self.explain_statement(&explain, point)
-        };
-        let mut text = String::new();
-        for part in with.before.iter().chain(&with.after) {
-            let plan = indented(&explain(&part.plan)?);
-            let _ = write!(text, "With {} as {}\n{plan}", part.name, part.returned);
-        }
-        Ok(text + &explain(&with.main)?)
-    }
+fn compiled_query(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> Result<Compiled> {
+    let (compiled, _) = prepare::planner(session).compile((*explain.target).clone(), point)?;
+    Ok(compiled)
+}
 
-    fn explain_conflict(
-        &self,
-        explain: &ExplainPlan,
-        table: GlobalId,
-        conflict: &ConflictPlan,
-        point: &ReadPoint,
-    ) -> Result<String> {
-        let (state, _) = self.txn.view(point);
-        let keys = match state.catalog().item(table).map(|item| &item.kind) {
-            Some(ItemKind::Table(table)) => table.keys.as_slice(),
-            _ => &[],
-        };
-        let arbiters = conflict.arbiters.iter().filter_map(|key| keys.get(*key));
-        let arbiters: Vec<_> = arbiters.map(|key| key.name.as_str()).collect();
-        let head = format!("On conflict with {}", arbiters.join(", "));
-        let Some(update) = &conflict.update else {
-            return Ok(format!("{head}: do nothing\n"));
-        };
-        let update = SelectPlan {
-            finishing: Finishing::trivial(update.rows.arity()),
-            mir: update.rows.clone(),
-            limit: None,
-            offset: None,
-            desc: RelationDesc::empty(),
-            as_of: None,
-            effects: vec![],
-        };
+/// The plans of all queries of a statement.
+fn explain_statement(
+    session: &Session,
+    explain: &ExplainPlan,
+    point: &ReadPoint,
+) -> Result<String> {
+    if let Plan::Write(WritePlan::With(with)) = &*explain.target {
+        return explain_with(session, explain, with, point);
+    }
+    let mut text = explain_plan(session, explain, point)?;
+    if let Plan::Write(WritePlan::Insert(insert)) = &*explain.target
+        && let Some(conflict) = &insert.on_conflict
+    {
+        text += &explain_conflict(session, explain, insert.table, conflict, point)?;
+    }
+    Ok(text)
+}
+
+fn explain_with(
+    session: &Session,
+    explain: &ExplainPlan,
+    with: &WithPlan,
+    point: &ReadPoint,
+) -> Result<String> {
+    let explain = |plan: &Plan| {
         let explain = ExplainPlan {
-            target: Box::new(Plan::Query(QueryPlan::Select(update))),
+            target: Box::new(plan.clone()),
             raw: None,
             ..*explain
         };
-        let plan = self.explain_plan(&explain, point)?;
-        Ok(format!("{head}: update\n{}", indented(&plan)))
+        explain_statement(session, &explain, point)
+    };
+    let mut text = String::new();
+    for part in with.before.iter().chain(&with.after) {
+        let plan = indented(&explain(&part.plan)?);
+        let _ = write!(text, "With {} as {}\n{plan}", part.name, part.returned);
     }
+    Ok(text + &explain(&with.main)?)
+}
 
-    fn explain_plan(&self, explain: &ExplainPlan, point: &ReadPoint) -> Result<String> {
-        if explain.stage == ExplainStage::Decorrelated {
-            let names = CatalogNames(point.state.catalog());
-            let query = query_of(&explain.target);
-            let query = query.ok_or_else(|| not_explained(&explain.target))?;
-            return Ok(plan::explain::explain_mir(query, &names));
-        }
-        let catalog = Arc::clone(point.state.catalog());
-        let definitions = ViewDefinitions::default();
-        let built = self.adapter.clusters.built_indexes();
-        let mut oracle = CatalogOracle::new(&catalog, &definitions);
-        let check = plan_check(&self.cancel);
-        oracle.check = &check;
-        let names = CatalogNames(&catalog);
-        let cluster = self
-            .context
-            .with_view(&catalog, |view| view.cluster(None).map(|c| c.id))?;
-        if explain.stage == ExplainStage::Optimized
-            && let Some(mir) = query_of(&explain.target)
-        {
-            let finishing = match &*explain.target {
-                Plan::Query(QueryPlan::Select(select)) => Some(&select.finishing),
-                _ => None,
-            };
-            oracle.built = finishing.is_some().then_some(&built.indexes);
-            return Ok(explain_optimized(
-                mir.clone(),
-                finishing,
-                &oracle,
-                cluster,
-                &names,
-            )?);
-        }
-        if let Plan::Ddl(DdlPlan::CreateMaterializedView(create)) = &*explain.target {
-            let spec = optimizer::optimize::ExportSpec::MaterializedView {
-                id: create.item.id,
-                types: create.desc.types.clone(),
-                preferred_key: None,
-            };
-            let exec = optimizer::optimize::optimize_dataflow(
-                &create.item.name,
-                create.mir.clone(),
-                &spec,
-                &oracle,
-                cluster,
-            )?;
-            return Ok(explain_dataflow(&exec.dataflow, &names));
-        }
-        let compiled = self.compiled_query(explain, point)?;
-        let exec = match &compiled {
-            Compiled::Select(select) => &select.exec,
-            Compiled::Dml(dml) => &dml.exec,
-            Compiled::With(_) | Compiled::Plan(_) => return Err(not_explained(&explain.target)),
-        };
-        Ok(explain_physical(exec, &names))
+fn explain_conflict(
+    session: &Session,
+    explain: &ExplainPlan,
+    table: GlobalId,
+    conflict: &ConflictPlan,
+    point: &ReadPoint,
+) -> Result<String> {
+    let (state, _) = session.txn.view(point);
+    let keys = match state.catalog().item(table).map(|item| &item.kind) {
+        Some(ItemKind::Table(table)) => table.keys.as_slice(),
+        _ => &[],
+    };
+    let arbiters = conflict.arbiters.iter().filter_map(|key| keys.get(*key));
+    let arbiters: Vec<_> = arbiters.map(|key| key.name.as_str()).collect();
+    let head = format!("On conflict with {}", arbiters.join(", "));
+    let Some(update) = &conflict.update else {
+        return Ok(format!("{head}: do nothing\n"));
+    };
+    let update = SelectPlan {
+        finishing: Finishing::trivial(update.rows.arity()),
+        mir: update.rows.clone(),
+        limit: None,
+        offset: None,
+        desc: RelationDesc::empty(),
+        as_of: None,
+        effects: vec![],
+    };
+    let explain = ExplainPlan {
+        target: Box::new(Plan::Query(QueryPlan::Select(update))),
+        raw: None,
+        ..*explain
+    };
+    let plan = explain_plan(session, &explain, point)?;
+    Ok(format!("{head}: update\n{}", indented(&plan)))
+}
+
+fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> Result<String> {
+    if explain.stage == ExplainStage::Decorrelated {
+        let names = CatalogNames(point.state.catalog());
+        let query = query_of(&explain.target);
+        let query = query.ok_or_else(|| not_explained(&explain.target))?;
+        return Ok(plan::explain::explain_mir(query, &names));
     }
-
-    async fn explain_timestamp(
-        &self,
-        explain: &ExplainPlan,
-        params: &Params,
-        point: &ReadPoint,
-    ) -> Result<String> {
-        let compiled = self.compiled_query(explain, point)?;
-        let Compiled::Select(select) = &compiled else {
-            return Err(not_explained(&explain.target));
+    let catalog = Arc::clone(point.state.catalog());
+    let definitions = ViewDefinitions::default();
+    let built = session.adapter.clusters.built_indexes();
+    let mut oracle = CatalogOracle::new(&catalog, &definitions);
+    let check = plan_check(&session.cancel);
+    oracle.check = &check;
+    let names = CatalogNames(&catalog);
+    let cluster = session
+        .context
+        .with_view(&catalog, |view| view.cluster(None).map(|c| c.id))?;
+    if explain.stage == ExplainStage::Optimized
+        && let Some(mir) = query_of(&explain.target)
+    {
+        let finishing = match &*explain.target {
+            Plan::Query(QueryPlan::Select(select)) => Some(&select.finishing),
+            _ => None,
         };
-        let env = &self.adapter.env;
-        let mut text = String::new();
-        let (ts, mode) = match &select.as_of {
-            Some(as_of) => (self.as_of(as_of, params, point).await?, "AS OF"),
-            None => (point.ts, self.how_determined()),
-        };
-        let _ = writeln!(text, "                query timestamp: {ts}");
-        let _ = writeln!(text, "         how it was determined: {mode}");
-        let _ = writeln!(
-            text,
-            "                      gateway: node {}, incarnation {}",
-            self.adapter.gateway.node.0, self.adapter.gateway.incarnation
-        );
-        let _ = writeln!(
-            text,
-            "                   ENV leader: node {}, term {}, applied index {}",
-            env.leader().map_or(0, |n| n.0),
-            env.term(),
-            point.state.applied()
-        );
-        let _ = writeln!(
-            text,
-            "              catalog version: {}",
-            point.state.catalog().version
-        );
-        let info = match &select.exec.path {
-            SelectPath::Peek { cluster, .. } | SelectPath::Dataflow { cluster, .. } => {
-                self.adapter.clusters.info(*cluster).await
-            }
-            SelectPath::Constant { .. }
-            | SelectPath::Interpret { .. }
-            | SelectPath::Table { .. } => None,
-        };
-        explain_inputs(&select.exec, point, info.as_ref(), &mut text);
-        let items = point.state.catalog().items.values();
-        let is_read = |item: &&std::sync::Arc<catalog::Item>| {
-            item.shard()
-                .is_some_and(|shard| select.exec.shards.contains(&shard))
-        };
-        for table in items.filter(is_read) {
-            if let Some(line) = self.source_line(&point.state, table) {
-                let _ = writeln!(text, "                       upstream: {line}");
-            }
-        }
-        Ok(text)
+        oracle.built = finishing.is_some().then_some(&built.indexes);
+        return Ok(explain_optimized(
+            mir.clone(),
+            finishing,
+            &oracle,
+            cluster,
+            &names,
+        )?);
     }
+    if let Plan::Ddl(DdlPlan::CreateMaterializedView(create)) = &*explain.target {
+        let spec = optimizer::optimize::ExportSpec::MaterializedView {
+            id: create.item.id,
+            types: create.desc.types.clone(),
+            preferred_key: None,
+        };
+        let exec = optimizer::optimize::optimize_dataflow(
+            &create.item.name,
+            create.mir.clone(),
+            &spec,
+            &oracle,
+            cluster,
+        )?;
+        return Ok(explain_dataflow(&exec.dataflow, &names));
+    }
+    let compiled = compiled_query(session, explain, point)?;
+    let exec = match &compiled {
+        Compiled::Select(select) => &select.exec,
+        Compiled::Dml(dml) => &dml.exec,
+        Compiled::With(_) | Compiled::Plan(_) => return Err(not_explained(&explain.target)),
+    };
+    Ok(explain_physical(exec, &names))
+}
 
-    fn how_determined(&self) -> &'static str {
-        match (self.context.settings.relaxed_reads(), self.txn.block) {
-            (true, Block::Auto) => "newest local state, no read point",
-            (false, Block::Auto) => "read point: ReadIndex at ENV's leader",
-            (true, Block::Implicit | Block::Explicit) => {
-                "newest local state at the transaction's first read, no read point"
-            }
-            (false, Block::Implicit | Block::Explicit) => {
-                "the transaction's read point: ReadIndex at ENV's leader at its first read"
-            }
+async fn explain_timestamp(
+    session: &Session,
+    explain: &ExplainPlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<String> {
+    let compiled = compiled_query(session, explain, point)?;
+    let Compiled::Select(select) = &compiled else {
+        return Err(not_explained(&explain.target));
+    };
+    let env = &session.adapter.env;
+    let mut text = String::new();
+    let (ts, mode) = match &select.as_of {
+        Some(as_of) => (
+            query::as_of_timestamp(&session.adapter, &session.context, as_of, params, point)
+                .await?,
+            "AS OF",
+        ),
+        None => (point.ts, how_determined(&session.context, &session.txn)),
+    };
+    let _ = writeln!(text, "                query timestamp: {ts}");
+    let _ = writeln!(text, "         how it was determined: {mode}");
+    let _ = writeln!(
+        text,
+        "                      gateway: node {}, incarnation {}",
+        session.adapter.gateway.node.0, session.adapter.gateway.incarnation
+    );
+    let _ = writeln!(
+        text,
+        "                   ENV leader: node {}, term {}, applied index {}",
+        env.leader().map_or(0, |n| n.0),
+        env.term(),
+        point.state.applied()
+    );
+    let _ = writeln!(
+        text,
+        "              catalog version: {}",
+        point.state.catalog().version
+    );
+    let info = match &select.exec.path {
+        SelectPath::Peek { cluster, .. } | SelectPath::Dataflow { cluster, .. } => {
+            session.adapter.clusters.info(*cluster).await
+        }
+        SelectPath::Constant { .. } | SelectPath::Interpret { .. } | SelectPath::Table { .. } => {
+            None
+        }
+    };
+    explain_inputs(&select.exec, point, info.as_ref(), &mut text);
+    let items = point.state.catalog().items.values();
+    let is_read = |item: &&std::sync::Arc<catalog::Item>| {
+        item.shard()
+            .is_some_and(|shard| select.exec.shards.contains(&shard))
+    };
+    for table in items.filter(is_read) {
+        if let Some(line) = source_line(&session.adapter, &point.state, table) {
+            let _ = writeln!(text, "                       upstream: {line}");
+        }
+    }
+    Ok(text)
+}
+
+fn how_determined(context: &Context, txn: &Transaction) -> &'static str {
+    match (context.settings.relaxed_reads(), txn.block) {
+        (true, Block::Auto) => "newest local state, no read point",
+        (false, Block::Auto) => "read point: ReadIndex at ENV's leader",
+        (true, Block::Implicit | Block::Explicit) => {
+            "newest local state at the transaction's first read, no read point"
+        }
+        (false, Block::Implicit | Block::Explicit) => {
+            "the transaction's read point: ReadIndex at ENV's leader at its first read"
         }
     }
 }

@@ -6,10 +6,12 @@ mod draft;
 mod kafka;
 #[cfg(feature = "mysql")]
 mod mysql;
-mod postgres;
+pub(crate) mod postgres;
 
+use crate::adapter::run::ddl::add_ops;
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
+use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::upstream::{self, Options, refused};
 use catalog::external::External;
@@ -22,106 +24,137 @@ use repr::{GlobalId, SqlError, SqlState};
 use state::command::CatalogOp;
 use std::sync::Arc;
 
-impl Session {
-    pub(crate) async fn validate_connection(
-        &mut self,
-        connection: GlobalId,
-        point: &ReadPoint,
-    ) -> Result<Output> {
-        let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        let connection = catalog.externals.get(connection);
-        let connection = connection.ok_or_else(SqlError::conflict)?;
-        self.try_connection(point, connection).await?;
-        Ok(Output::Complete("VALIDATE CONNECTION".to_owned()))
-    }
+pub(crate) async fn validate_connection(
+    session: &mut Session,
+    connection: GlobalId,
+    point: &ReadPoint,
+) -> Result<Output> {
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let connection = catalog.externals.get(connection);
+    let connection = connection.ok_or_else(SqlError::conflict)?;
+    try_connection(session, point, connection).await?;
+    Ok(Output::Complete("VALIDATE CONNECTION".to_owned()))
+}
 
-    /// Logs in to the server of a connection.
-    pub(crate) async fn try_connection(
-        &self,
-        point: &ReadPoint,
-        connection: &External,
-    ) -> Result<()> {
-        let options = Options::of(self.adapter.outside(self.txn.view(point).0), connection)?;
-        self.ask(options.try_login(&self.adapter.host.clock)).await
-    }
+/// Logs in to the server of a connection.
+pub(crate) async fn try_connection(
+    session: &Session,
+    point: &ReadPoint,
+    connection: &External,
+) -> Result<()> {
+    let options = Options::of(
+        session.adapter.outside(session.txn.view(point).0),
+        connection,
+    )?;
+    ask(
+        &session.cancel,
+        options.try_login(&session.adapter.host.clock),
+    )
+    .await
+}
 
-    pub(crate) async fn ingest(&mut self, plan: &IngestPlan, point: &ReadPoint) -> Result<Output> {
-        let catalog = point.state.catalog();
-        let owner = catalog.role_by_name(self.context.role());
-        let mut draft = Draft::new(
-            plan,
-            catalog,
-            owner.ok_or_else(SqlError::conflict)?.id,
-            self.adapter.now(),
-        );
-        let (outside, clock) = (self.adapter.outside(&point.state), &self.adapter.host.clock);
-        match plan.source.origin() {
-            Some(Origin::Postgres(_)) => {
-                self.ask(postgres::add_tables(&mut draft, outside, clock))
-                    .await?
-            }
-            Some(Origin::Generator(generator)) => add_generated(&mut draft, generator)?,
-            #[cfg(feature = "mysql")]
-            Some(Origin::MySql { connection }) => {
-                self.ask(mysql::add_tables(&mut draft, outside, *connection, clock))
-                    .await?
-            }
-            #[cfg(not(feature = "mysql"))]
-            Some(Origin::MySql { .. }) => return Err(upstream::not_built("MySQL")),
-            #[cfg(feature = "kafka")]
-            Some(Origin::Kafka(origin)) => {
-                self.ask(kafka::add_tables(&mut draft, outside, origin))
-                    .await?;
-                if let Some(notice) = kafka::notice(plan) {
-                    self.messages.notice(notice);
-                }
-            }
-            #[cfg(not(feature = "kafka"))]
-            Some(Origin::Kafka(_)) => return Err(upstream::not_built("Kafka")),
-            Some(Origin::Counter { .. } | Origin::Webhook(_)) | None => {
-                return Err(SqlError::conflict());
-            }
+pub(crate) async fn ingest(
+    session: &mut Session,
+    plan: &IngestPlan,
+    point: &ReadPoint,
+) -> Result<Output> {
+    let catalog = point.state.catalog();
+    let owner = catalog.role_by_name(session.context.role());
+    let mut draft = Draft::new(
+        plan,
+        catalog,
+        owner.ok_or_else(SqlError::conflict)?.id,
+        session.adapter.now(),
+    );
+    let (outside, clock) = (
+        session.adapter.outside(&point.state),
+        &session.adapter.host.clock,
+    );
+    match plan.source.origin() {
+        Some(Origin::Postgres(_)) => {
+            ask(
+                &session.cancel,
+                postgres::add_tables(&mut draft, outside, clock),
+            )
+            .await?
         }
-        self.commit_asked(draft.ops, point, plan.tag)
-    }
-
-    pub(crate) async fn create_sink(&mut self, item: &Item, point: &ReadPoint) -> Result<Output> {
+        Some(Origin::Generator(generator)) => add_generated(&mut draft, generator)?,
+        #[cfg(feature = "mysql")]
+        Some(Origin::MySql { connection }) => {
+            ask(
+                &session.cancel,
+                mysql::add_tables(&mut draft, outside, *connection, clock),
+            )
+            .await?
+        }
+        #[cfg(not(feature = "mysql"))]
+        Some(Origin::MySql { .. }) => return Err(upstream::not_built("MySQL")),
         #[cfg(feature = "kafka")]
-        let checked = self
-            .ask(kafka::check_sink(self.adapter.outside(&point.state), item))
-            .await;
-        #[cfg(not(feature = "kafka"))]
-        let checked: Result<()> = Err(upstream::not_built("Kafka"));
-        checked?;
-        self.commit_asked(
-            vec![CatalogOp::CreateItem(Arc::new(item.clone()))],
-            point,
-            "CREATE SINK",
-        )
-    }
-
-    /// Adds operations that depend on the answers of another system to the transaction.
-    fn commit_asked(
-        &mut self,
-        ops: Vec<CatalogOp>,
-        point: &ReadPoint,
-        tag: &str,
-    ) -> Result<Output> {
-        self.txn.writing = true;
-        self.txn.reads.catalog = true;
-        // Planning it again would not show whether it makes the same tables.
-        self.txn.history.complete = false;
-        self.add_ops(ops, point, |_| false)?;
-        Ok(Output::Complete(tag.to_owned()))
-    }
-
-    /// Waits for another system, until the statement is cancelled.
-    async fn ask<T>(&self, question: impl Future<Output = Result<T>>) -> Result<T> {
-        tokio::select! {
-            biased;
-            error = self.cancel.ended_early() => Err(error),
-            answer = Box::pin(question) => answer,
+        Some(Origin::Kafka(origin)) => {
+            ask(
+                &session.cancel,
+                kafka::add_tables(&mut draft, outside, origin),
+            )
+            .await?;
+            if let Some(notice) = kafka::notice(plan) {
+                session.messages.notice(notice);
+            }
         }
+        #[cfg(not(feature = "kafka"))]
+        Some(Origin::Kafka(_)) => return Err(upstream::not_built("Kafka")),
+        Some(Origin::Counter { .. } | Origin::Webhook(_)) | None => {
+            return Err(SqlError::conflict());
+        }
+    }
+    commit_asked(session, draft.ops, point, plan.tag)
+}
+
+pub(crate) async fn create_sink(
+    session: &mut Session,
+    item: &Item,
+    point: &ReadPoint,
+) -> Result<Output> {
+    #[cfg(feature = "kafka")]
+    let checked = ask(
+        &session.cancel,
+        kafka::check_sink(session.adapter.outside(&point.state), item),
+    )
+    .await;
+    #[cfg(not(feature = "kafka"))]
+    let checked: Result<()> = Err(upstream::not_built("Kafka"));
+    checked?;
+    commit_asked(
+        session,
+        vec![CatalogOp::CreateItem(Arc::new(item.clone()))],
+        point,
+        "CREATE SINK",
+    )
+}
+
+/// Adds operations that depend on the answers of another system to the transaction.
+fn commit_asked(
+    session: &mut Session,
+    ops: Vec<CatalogOp>,
+    point: &ReadPoint,
+    tag: &str,
+) -> Result<Output> {
+    session.txn.writing = true;
+    session.txn.reads.catalog = true;
+    // Planning it again would not show whether it makes the same tables.
+    session.txn.history.complete = false;
+    add_ops(session, ops, point, |_| false)?;
+    Ok(Output::Complete(tag.to_owned()))
+}
+
+/// Waits for another system, until the statement is cancelled.
+async fn ask<T>(
+    cancel: &Arc<CancelHandle>,
+    question: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    tokio::select! {
+        biased;
+        error = cancel.ended_early() => Err(error),
+        answer = Box::pin(question) => answer,
     }
 }
 

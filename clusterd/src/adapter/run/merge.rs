@@ -1,7 +1,7 @@
 //! MERGE: the changes that its clauses make.
 
 use crate::adapter::prepare::compile::CompiledDml;
-use crate::adapter::run::dml::Changed;
+use crate::adapter::run::dml::{Changed, draw_defaults};
 use crate::adapter::session::Session;
 use crate::adapter::transaction::read_point::ReadPoint;
 use planner::plans::MergeKind;
@@ -11,62 +11,60 @@ use state::shard::Shard;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-impl Session {
-    /// Adds the changes that the rows of a MERGE stand for: see [`planner::statement::MergePlan`].
-    pub(super) fn merge_rows(
-        &self,
-        dml: &CompiledDml,
-        rows: Vec<(Row, Diff)>,
-        table: &Shard,
-        arity: usize,
-        point: &ReadPoint,
-        changed: &mut Changed,
-    ) -> Result<()> {
-        let (state, ts) = self.txn.view(point);
-        let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];
-        let mut hits: HashMap<Row, Diff> = HashMap::new();
-        for (row, diff) in rows {
-            let mut columns = row.iter();
-            let number = match columns.next() {
-                Some(Datum::Int32(number)) => usize::try_from(number).ok(),
-                _ => None,
-            };
-            let unknown = || SqlError::internal("MERGE returned an unknown clause");
-            let number = number.filter(|n| *n < dml.clauses.len());
-            let number = number.ok_or_else(unknown)?;
-            let old = columns.take_packed(arity).to_row();
-            let new = columns.take_packed(arity).to_row();
-            let kind = dml.clauses[number].kind;
-            if kind == MergeKind::Insert {
-                inserted[number].push((new, diff));
-                continue;
-            }
-            let hit = hits.entry(old.clone()).or_default();
-            *hit += diff;
-            let pending = self.txn.pending.as_ref();
-            if *hit > 1 && *hit > copies(table, ts, &old)
-                || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
-            {
-                return Err(affected_twice());
-            }
-            match kind {
-                MergeKind::Update => {
-                    let new = changed.new_rows.pass(new)?;
-                    changed.update(old, new, diff);
-                }
-                MergeKind::Delete => changed.delete(old, diff),
-                MergeKind::Insert | MergeKind::Nothing => return Err(unknown()),
-            }
+/// Adds the changes that the rows of a MERGE stand for: see [`planner::statement::MergePlan`].
+pub(super) fn merge_rows(
+    session: &Session,
+    dml: &CompiledDml,
+    rows: Vec<(Row, Diff)>,
+    table: &Shard,
+    arity: usize,
+    point: &ReadPoint,
+    changed: &mut Changed,
+) -> Result<()> {
+    let (state, ts) = session.txn.view(point);
+    let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];
+    let mut hits: HashMap<Row, Diff> = HashMap::new();
+    for (row, diff) in rows {
+        let mut columns = row.iter();
+        let number = match columns.next() {
+            Some(Datum::Int32(number)) => usize::try_from(number).ok(),
+            _ => None,
+        };
+        let unknown = || SqlError::internal("MERGE returned an unknown clause");
+        let number = number.filter(|n| *n < dml.clauses.len());
+        let number = number.ok_or_else(unknown)?;
+        let old = columns.take_packed(arity).to_row();
+        let new = columns.take_packed(arity).to_row();
+        let kind = dml.clauses[number].kind;
+        if kind == MergeKind::Insert {
+            inserted[number].push((new, diff));
+            continue;
         }
-        for (clause, rows) in dml.clauses.iter().zip(inserted) {
-            let catalog = Arc::clone(state.catalog());
-            for (row, diff) in self.draw_defaults(&clause.drawn, rows, point.ts, &catalog)? {
-                let row = changed.new_rows.pass(row)?;
-                changed.insert(row, diff);
-            }
+        let hit = hits.entry(old.clone()).or_default();
+        *hit += diff;
+        let pending = session.txn.pending.as_ref();
+        if *hit > 1 && *hit > copies(table, ts, &old)
+            || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
+        {
+            return Err(affected_twice());
         }
-        Ok(())
+        match kind {
+            MergeKind::Update => {
+                let new = changed.new_rows.pass(new)?;
+                changed.update(old, new, diff);
+            }
+            MergeKind::Delete => changed.delete(old, diff),
+            MergeKind::Insert | MergeKind::Nothing => return Err(unknown()),
+        }
     }
+    for (clause, rows) in dml.clauses.iter().zip(inserted) {
+        let catalog = Arc::clone(state.catalog());
+        for (row, diff) in draw_defaults(session, &clause.drawn, rows, point.ts, &catalog)? {
+            let row = changed.new_rows.pass(row)?;
+            changed.insert(row, diff);
+        }
+    }
+    Ok(())
 }
 
 /// How often the table has a row.

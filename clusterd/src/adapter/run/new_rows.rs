@@ -1,7 +1,9 @@
 //! What every new row of a table passes before it is written, whichever statement writes it: its
 //! generated columns are computed, and NOT NULL and CHECK constraints are checked.
 
+use crate::adapter::prepare;
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
 use crate::adapter::transaction::rejection::violated;
 use catalog::{Catalog, Item};
 use optimizer::optimize::looks_into_catalog;
@@ -20,42 +22,38 @@ pub(crate) struct NewRows {
     ctx: EvalCtx,
 }
 
-impl Session {
-    /// `rules` are those of the statement's plan.
-    pub(crate) fn new_rows(
-        &self,
-        rules: &Arc<RowRules>,
-        table: &Arc<Item>,
-        catalog: &Arc<Catalog>,
-    ) -> NewRows {
-        let ctx = match rules.exprs().any(looks_into_catalog) {
-            true => self.context.eval_context(catalog),
-            false => self.context.eval.clone(),
-        };
-        NewRows {
-            rules: Arc::clone(rules),
-            table: Arc::clone(table),
-            catalog: Arc::clone(catalog),
-            ctx,
-        }
+/// `rules` are those of the statement's plan.
+pub(crate) fn new_rows(
+    context: &Context,
+    rules: &Arc<RowRules>,
+    table: &Arc<Item>,
+    catalog: &Arc<Catalog>,
+) -> NewRows {
+    let ctx = match rules.exprs().any(looks_into_catalog) {
+        true => context.eval_context(catalog),
+        false => context.eval.clone(),
+    };
+    NewRows {
+        rules: Arc::clone(rules),
+        table: Arc::clone(table),
+        catalog: Arc::clone(catalog),
+        ctx,
     }
 }
 
-impl Session {
-    /// The same for rules that are not those of a compiled statement.
-    pub(crate) fn new_rows_by(
-        &self,
-        mut rules: RowRules,
-        table: &Arc<Item>,
-        catalog: &Arc<Catalog>,
-    ) -> NewRows {
-        self.planner().with_values(catalog, |values| {
-            for expr in rules.exprs_mut() {
-                values.put_into_scalar(expr);
-            }
-        });
-        self.new_rows(&Arc::new(rules), table, catalog)
-    }
+/// The same for rules that are not those of a compiled statement.
+pub(crate) fn new_rows_by(
+    session: &Session,
+    mut rules: RowRules,
+    table: &Arc<Item>,
+    catalog: &Arc<Catalog>,
+) -> NewRows {
+    prepare::planner(session).with_values(catalog, |values| {
+        for expr in rules.exprs_mut() {
+            values.put_into_scalar(expr);
+        }
+    });
+    new_rows(&session.context, &Arc::new(rules), table, catalog)
 }
 
 impl NewRows {

@@ -4,9 +4,13 @@
 
 mod departure;
 
+use crate::adapter::Adapter;
 use crate::adapter::run::nodes::departure::Departure;
 use crate::adapter::run::output::{Output, RowSet};
 use crate::adapter::session::Session;
+use crate::adapter::session::audit::audit_alone;
+use crate::adapter::session::messages::Messages;
+use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::transaction::read_point::ReadPoint;
 use bootstrap::Token;
 use catalog::Cluster;
@@ -23,216 +27,247 @@ use syntax::ast::{ChangeNode, NodeChange, RenewKeys};
 /// How long a new join token waits for a new authority.
 const AUTHORITY_WITHIN: Duration = Duration::from_secs(5);
 
-impl Session {
-    pub(crate) async fn change_node(
-        &mut self,
-        change: &ChangeNode,
-        point: &ReadPoint,
-    ) -> Result<Output> {
-        let ChangeNode { node, change } = change;
-        let (tag, status) = match change {
-            NodeChange::Drain => ("ALTER NODE", NodeStatus::Draining),
-            NodeChange::Undrain => ("ALTER NODE", NodeStatus::Active),
-            NodeChange::Drop { .. } => ("DROP NODE", NodeStatus::Removed),
-        };
-        let id = NodeId(*node);
-        let done = Ok(Output::Complete(tag.to_owned()));
-        let known = match (present(&point.state, id), change) {
-            (Ok(known), _) => known,
-            (Err(missing), NodeChange::Drop { if_exists: true }) => {
-                // The statement that removed the node may have ended before all groups had removed
-                // it.
-                if point.state.nodes().contains_key(&id) {
-                    let _waiting = self.cancel.commit();
-                    self.departure().await_departure(id).await?;
-                }
-                self.messages
-                    .notice(Notice::plain(format!("{}, skipping", missing.message)));
-                return done;
+pub(crate) async fn change_node(
+    session: &mut Session,
+    change: &ChangeNode,
+    point: &ReadPoint,
+) -> Result<Output> {
+    let ChangeNode { node, change } = change;
+    let (tag, status) = match change {
+        NodeChange::Drain => ("ALTER NODE", NodeStatus::Draining),
+        NodeChange::Undrain => ("ALTER NODE", NodeStatus::Active),
+        NodeChange::Drop { .. } => ("DROP NODE", NodeStatus::Removed),
+    };
+    let id = NodeId(*node);
+    let done = Ok(Output::Complete(tag.to_owned()));
+    let known = match (present(&point.state, id), change) {
+        (Ok(known), _) => known,
+        (Err(missing), NodeChange::Drop { if_exists: true }) => {
+            // The statement that removed the node may have ended before all groups had removed
+            // it.
+            if point.state.nodes().contains_key(&id) {
+                let _waiting = session.cancel.commit();
+                departure(session).await_departure(id).await?;
             }
-            (Err(missing), NodeChange::Drop { .. } | NodeChange::Drain | NodeChange::Undrain) => {
-                return Err(missing);
-            }
-        };
-        // A cancel or timeout must not drop this future: the waits below return a more detailed
-        // error.
-        let _waiting = self.cancel.commit();
-        match status {
-            NodeStatus::Removed => {
-                self.check_removable(known, &point.state)?;
-                self.departure().await_handover(id).await?;
-                // Check again: the wait may take minutes, and a PLACEMENT may have changed.
-                check_not_alone(&self.adapter.env.storage().view(), id)?;
-            }
-            NodeStatus::Draining => self.note_what_stays(&point.state, id),
-            NodeStatus::Active => {}
+            session
+                .messages
+                .notice(Notice::plain(format!("{}, skipping", missing.message)));
+            return done;
         }
-        self.change(NodeOp::SetStatus { node: id, status }).await?;
-        let (action, details) = match status {
-            NodeStatus::Removed => ("drop", ""),
-            NodeStatus::Draining => ("alter", "drain"),
-            NodeStatus::Active => ("alter", "undrain"),
-        };
-        self.audit_alone((action, "node", node.to_string(), details.to_owned()))
-            .await;
-        if status == NodeStatus::Removed {
-            self.departure().await_departure(id).await?;
+        (Err(missing), NodeChange::Drop { .. } | NodeChange::Drain | NodeChange::Undrain) => {
+            return Err(missing);
         }
-        done
+    };
+    // A cancel or timeout must not drop this future: the waits below return a more detailed
+    // error.
+    let _waiting = session.cancel.commit();
+    match status {
+        NodeStatus::Removed => {
+            check_removable(&session.adapter, &mut session.messages, known, &point.state)?;
+            departure(session).await_handover(id).await?;
+            // Check again: the wait may take minutes, and a PLACEMENT may have changed.
+            check_not_alone(&session.adapter.env.storage().view(), id)?;
+        }
+        NodeStatus::Draining => note_what_stays(session, &point.state, id),
+        NodeStatus::Active => {}
     }
-
-    fn departure(&self) -> Departure<'_> {
-        Departure {
-            adapter: &self.adapter,
-            cancel: &self.cancel,
-        }
+    change_nodes(
+        &session.adapter,
+        &session.cancel,
+        NodeOp::SetStatus { node: id, status },
+    )
+    .await?;
+    let (action, details) = match status {
+        NodeStatus::Removed => ("drop", ""),
+        NodeStatus::Draining => ("alter", "drain"),
+        NodeStatus::Active => ("alter", "undrain"),
+    };
+    audit_alone(
+        session,
+        (action, "node", node.to_string(), details.to_owned()),
+    )
+    .await;
+    if status == NodeStatus::Removed {
+        departure(session).await_departure(id).await?;
     }
+    done
+}
 
-    /// Tells the client which replicas stay on a drained node.
-    fn note_what_stays(&mut self, state: &State, id: NodeId) {
-        let stays = self.departure().stays_on(state, id);
-        if !stays.is_empty() {
-            self.messages.notice(Notice::plain(format!(
-                "node {} keeps its replicas of {}: no other node can take them over",
-                id.0,
-                stays.join(", ")
-            )));
-        }
+fn departure(session: &Session) -> Departure<'_> {
+    Departure {
+        adapter: &session.adapter,
+        cancel: &session.cancel,
     }
+}
 
-    /// Refuses to remove the node that this session is connected to, or the last node of a CLUSTER.
-    fn check_removable(&mut self, node: &Node, state: &State) -> Result<()> {
-        let id = node.id.0;
-        if node.id == self.adapter.gateway.node {
-            let message = format!("node {id} is the one that this session is connected to");
+/// Tells the client which replicas stay on a drained node.
+fn note_what_stays(session: &mut Session, state: &State, id: NodeId) {
+    let stays = departure(session).stays_on(state, id);
+    if !stays.is_empty() {
+        session.messages.notice(Notice::plain(format!(
+            "node {} keeps its replicas of {}: no other node can take them over",
+            id.0,
+            stays.join(", ")
+        )));
+    }
+}
+
+/// Refuses to remove the node that this session is connected to, or the last node of a CLUSTER.
+fn check_removable(
+    adapter: &Adapter,
+    messages: &mut Messages,
+    node: &Node,
+    state: &State,
+) -> Result<()> {
+    let id = node.id.0;
+    if node.id == adapter.gateway.node {
+        let message = format!("node {id} is the one that this session is connected to");
+        return Err(
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Connect to another node and drop it from there."),
+        );
+    }
+    check_not_alone(state, node.id)?;
+    if node.status == NodeStatus::Active && node.incarnation > 0 {
+        messages.notice(Notice::plain(format!(
+            "node {id} was not drained: its replicas have to be rebuilt on other nodes"
+        )));
+    }
+    Ok(())
+}
+
+pub(crate) async fn create_join_token(
+    session: &mut Session,
+    valid_for_us: u64,
+    plan: &AdminPlan,
+    point: &ReadPoint,
+) -> Result<Output> {
+    const STATEMENT: &str = "CREATE JOIN TOKEN";
+    let token = loop {
+        let Some((before, authority)) = authority(&session.adapter).await else {
+            let message = "the environment has no certificate authority yet";
             return Err(
                 SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                    .with_hint("Connect to another node and drop it from there."),
+                    .with_hint("It gets one when all nodes that have founded it have started."),
             );
-        }
-        check_not_alone(state, node.id)?;
-        if node.status == NodeStatus::Active && node.incarnation > 0 {
-            self.messages.notice(Notice::plain(format!(
-                "node {id} was not drained: its replicas have to be rebuilt on other nodes"
-            )));
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn create_join_token(
-        &mut self,
-        valid_for_us: u64,
-        plan: &AdminPlan,
-        point: &ReadPoint,
-    ) -> Result<Output> {
-        const STATEMENT: &str = "CREATE JOIN TOKEN";
-        let token = loop {
-            let Some((before, authority)) = self.authority().await else {
-                let message = "the environment has no certificate authority yet";
-                return Err(
-                    SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                        .with_hint("It gets one when all nodes that have founded it have started."),
-                );
-            };
-            let (token, hash) = Token::join(&self.adapter.host, &authority);
-            let now = point.state.time_by(self.adapter.env.wall_us());
-            let expires_us = now.saturating_add(valid_for_us);
-            self.change(NodeOp::Token { hash, expires_us }).await?;
-            // An open token delays a new authority, unless that was faster.
-            if self.adapter.env.storage().view().keys().newest_authority() == before {
-                break token;
-            }
         };
-        self.audit_alone(("create", "join token", String::new(), String::new()))
-            .await;
-        let desc = plan
-            .desc()
-            .ok_or_else(|| SqlError::internal("a token without a column"))?;
-        let row = Row::pack_slice(&[Datum::String(&token.to_string())]);
-        Ok(Output::Rows(
-            RowSet::new(Arc::new(desc), vec![row], STATEMENT).without_count(),
-        ))
-    }
-
-    /// The number of the newest authority, and the certificate of the one that nodes which join will
-    /// see. Waits a moment while it is being replaced: a token for the earlier one would be void soon.
-    async fn authority(&self) -> Option<(u32, Vec<u8>)> {
-        let (storage, clock) = (self.adapter.env.storage(), &self.adapter.host.clock);
-        let mut applied = storage.watch_applied();
-        let is_settled = |state: &State| {
-            let keys = state.keys();
-            let is_replaced = keys.authorities.len() > 1 || state.authority_is_due();
-            // After DROP NODE the key for secrets comes first.
-            let is_next =
-                keys.renew_authority && (keys.renew_secrets || keys.current != keys.newest());
-            state.authority_certificate().is_some() && !is_replaced && !is_next
-        };
-        let settled =
-            async { while !is_settled(&storage.view()) && applied.changed().await.is_ok() {} };
-        tokio::select! {
-            biased;
-            () = settled => {}
-            () = clock.sleep(AUTHORITY_WITHIN) => {}
+        let (token, hash) = Token::join(&session.adapter.host, &authority);
+        let now = point.state.time_by(session.adapter.env.wall_us());
+        let expires_us = now.saturating_add(valid_for_us);
+        change_nodes(
+            &session.adapter,
+            &session.cancel,
+            NodeOp::Token { hash, expires_us },
+        )
+        .await?;
+        // An open token delays a new authority, unless that was faster.
+        if session
+            .adapter
+            .env
+            .storage()
+            .view()
+            .keys()
+            .newest_authority()
+            == before
+        {
+            break token;
         }
-        let state = storage.view();
-        let certificate = state.authority_certificate()?.to_vec();
-        Some((state.keys().newest_authority(), certificate))
-    }
+    };
+    audit_alone(
+        session,
+        ("create", "join token", String::new(), String::new()),
+    )
+    .await;
+    let desc = plan
+        .desc()
+        .ok_or_else(|| SqlError::internal("a token without a column"))?;
+    let row = Row::pack_slice(&[Datum::String(&token.to_string())]);
+    Ok(Output::Rows(
+        RowSet::new(Arc::new(desc), vec![row], STATEMENT).without_count(),
+    ))
+}
 
-    /// Begins to replace a key. `mz_node_keys` shows how far the nodes are.
-    pub(crate) async fn renew_keys(
-        &mut self,
-        renew: RenewKeys,
-        point: &ReadPoint,
-    ) -> Result<Output> {
-        if point.state.keys().current == 0 {
-            let message = "the environment has no keys that could be replaced yet";
-            return Err(
-                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                    .with_hint("It gets them when all nodes run this release."),
-            );
+/// The number of the newest authority, and the certificate of the one that nodes which join will
+/// see. Waits a moment while it is being replaced: a token for the earlier one would be void soon.
+async fn authority(adapter: &Adapter) -> Option<(u32, Vec<u8>)> {
+    let (storage, clock) = (adapter.env.storage(), &adapter.host.clock);
+    let mut applied = storage.watch_applied();
+    let is_settled = |state: &State| {
+        let keys = state.keys();
+        let is_replaced = keys.authorities.len() > 1 || state.authority_is_due();
+        // After DROP NODE the key for secrets comes first.
+        let is_next = keys.renew_authority && (keys.renew_secrets || keys.current != keys.newest());
+        state.authority_certificate().is_some() && !is_replaced && !is_next
+    };
+    let settled =
+        async { while !is_settled(&storage.view()) && applied.changed().await.is_ok() {} };
+    tokio::select! {
+        biased;
+        () = settled => {}
+        () = clock.sleep(AUTHORITY_WITHIN) => {}
+    }
+    let state = storage.view();
+    let certificate = state.authority_certificate()?.to_vec();
+    Some((state.keys().newest_authority(), certificate))
+}
+
+/// Begins to replace a key. `mz_node_keys` shows how far the nodes are.
+pub(crate) async fn renew_keys(
+    session: &mut Session,
+    renew: RenewKeys,
+    point: &ReadPoint,
+) -> Result<Output> {
+    if point.state.keys().current == 0 {
+        let message = "the environment has no keys that could be replaced yet";
+        return Err(
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("It gets them when all nodes run this release."),
+        );
+    }
+    let _committing = session.cancel.commit();
+    let keys = session.adapter.keys.get().cloned();
+    let keys = keys.ok_or_else(|| SqlError::internal("a node without keys"))?;
+    let (what, replaced) = match renew {
+        RenewKeys::Secrets => {
+            let (secrets, authority) = (true, false);
+            command(
+                &session.adapter,
+                &session.cancel,
+                Command::Keys(KeyOp::Renew { secrets, authority }),
+            )
+            .await?;
+            ("secrets key", Ok(()))
         }
-        let _committing = self.cancel.commit();
-        let keys = self.adapter.keys.get().cloned();
-        let keys = keys.ok_or_else(|| SqlError::internal("a node without keys"))?;
-        let (what, replaced) = match renew {
-            RenewKeys::Secrets => {
-                let (secrets, authority) = (true, false);
-                self.command(Command::Keys(KeyOp::Renew { secrets, authority }))
-                    .await?;
-                ("secrets key", Ok(()))
-            }
-            RenewKeys::Authority => ("mesh authority", keys.replace_authority().await),
-            RenewKeys::ServerAuthority => {
-                ("server authority", keys.replace_server_authority().await)
-            }
-        };
-        replaced.map_err(|e| {
-            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, e.to_string())
-        })?;
-        self.audit_alone(("alter", "system", String::new(), format!("rotate {what}")))
-            .await;
-        Ok(Output::Complete("ALTER SYSTEM".to_owned()))
-    }
+        RenewKeys::Authority => ("mesh authority", keys.replace_authority().await),
+        RenewKeys::ServerAuthority => ("server authority", keys.replace_server_authority().await),
+    };
+    replaced
+        .map_err(|e| SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, e.to_string()))?;
+    audit_alone(
+        session,
+        ("alter", "system", String::new(), format!("rotate {what}")),
+    )
+    .await;
+    Ok(Output::Complete("ALTER SYSTEM".to_owned()))
+}
 
-    async fn change(&mut self, op: NodeOp) -> Result<()> {
-        self.command(Command::Node(op)).await
-    }
+async fn change_nodes(adapter: &Adapter, cancel: &Arc<CancelHandle>, op: NodeOp) -> Result<()> {
+    command(adapter, cancel, Command::Node(op)).await
+}
 
-    async fn command(&mut self, command: Command) -> Result<()> {
-        // From here on the statement can no longer be cancelled: the log decides its outcome.
-        let _committing = self.cancel.commit();
-        let outcomes = self.adapter.env.propose(&command).await?;
-        match outcomes.into_iter().next() {
-            Some(Outcome::Committed { .. }) => Ok(()),
-            Some(Outcome::Invalid { reason }) => Err(SqlError::new(
-                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
-                reason,
-            )),
-            other => Err(SqlError::internal(format!(
-                "unexpected outcome of a change of nodes: {other:?}"
-            ))),
-        }
+async fn command(adapter: &Adapter, cancel: &Arc<CancelHandle>, command: Command) -> Result<()> {
+    // From here on the statement can no longer be cancelled: the log decides its outcome.
+    let _committing = cancel.commit();
+    let outcomes = adapter.env.propose(&command).await?;
+    match outcomes.into_iter().next() {
+        Some(Outcome::Committed { .. }) => Ok(()),
+        Some(Outcome::Invalid { reason }) => Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            reason,
+        )),
+        other => Err(SqlError::internal(format!(
+            "unexpected outcome of a change of nodes: {other:?}"
+        ))),
     }
 }
 

@@ -4,13 +4,12 @@ use crate::adapter::run::backup::Backup;
 use crate::adapter::run::copy::{CopyIn, CopyOut};
 use crate::adapter::run::query::read::gather;
 use crate::adapter::run::subscribe::Subscription;
-use crate::adapter::session::Session;
+use crate::adapter::session::messages::Messages;
 use crate::adapter::session::registry::CancelHandle;
 use plan::memory::{Pool, Share};
 use plan::scalar::catalog_fns::CatalogFns;
-use repr::Notice;
 use repr::error::Result;
-use repr::{RelationDesc, Row};
+use repr::{Notice, RelationDesc, Row};
 use std::sync::Arc;
 
 /// The result of a statement.
@@ -179,10 +178,8 @@ impl RowSet {
     }
 }
 
-impl Session {
-    /// The answer of a statement that has nothing to do.
-    pub(crate) fn skip(&mut self, tag: &str, notices: &[Notice]) -> Output {
-        self.messages.planner_notices(notices);
-        Output::Complete(tag.to_owned())
-    }
+/// The answer of a statement that has nothing to do.
+pub(crate) fn no_op(messages: &mut Messages, tag: &str, notices: &[Notice]) -> Output {
+    messages.planner_notices(notices);
+    Output::Complete(tag.to_owned())
 }

@@ -1,8 +1,11 @@
 //! RETAIN HISTORY: statements that set it, and reads of the history that it keeps.
 
+use crate::adapter::prepare;
 use crate::adapter::prepare::compile::{Compiled, CompiledSelect};
-use crate::adapter::run::ddl::has_other_dataflow;
+use crate::adapter::run::ddl::{add_ops, has_other_dataflow};
 use crate::adapter::session::Session;
+use crate::adapter::session::messages::Messages;
+use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
 use catalog::{Catalog, Item};
 use optimizer::optimize::SelectPath;
@@ -13,57 +16,53 @@ use state::command::CatalogOp;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-impl Session {
-    /// Lets what the transaction's operations from `first` on have created retain history.
-    pub(crate) fn retain_created(
-        &mut self,
-        first: usize,
-        for_us: u64,
-        point: &ReadPoint,
-    ) -> Result<()> {
-        let retain = |op: &CatalogOp| match op {
-            CatalogOp::CreateItem(item) if can_retain(item) => Some(CatalogOp::Retain {
-                item: item.id,
-                for_us: Some(for_us),
-            }),
-            _ => None,
-        };
-        let ops = self.txn.catalog_ops.iter().skip(first);
-        let ops = ops.filter_map(retain).collect();
-        // COMMIT could plan only the CREATE again.
-        self.txn.history.complete = false;
-        self.add_ops(ops, point, |_| false)
-    }
+/// Lets what the transaction's operations from `first` on have created retain history.
+pub(crate) fn retain_created(
+    session: &mut Session,
+    first: usize,
+    for_us: u64,
+    point: &ReadPoint,
+) -> Result<()> {
+    let retain = |op: &CatalogOp| match op {
+        CatalogOp::CreateItem(item) if can_retain(item) => Some(CatalogOp::Retain {
+            item: item.id,
+            for_us: Some(for_us),
+        }),
+        _ => None,
+    };
+    let ops = session.txn.catalog_ops.iter().skip(first);
+    let ops = ops.filter_map(retain).collect();
+    // COMMIT could plan only the CREATE again.
+    session.txn.history.complete = false;
+    add_ops(session, ops, point, |_| false)
+}
 
-    /// Another plan for a query at `ts`, if its own reads an index that has less history than the
-    /// tables.
-    pub(crate) fn plan_for_past(
-        &self,
-        select: &CompiledSelect,
-        ts: Timestamp,
-        point: &ReadPoint,
-    ) -> Result<Option<Arc<CompiledSelect>>> {
-        let read: Vec<GlobalId> = match &select.exec.path {
-            SelectPath::Peek { export, .. } => vec![*export],
-            SelectPath::Dataflow { dataflow, .. } => dataflow.indexes.keys().copied().collect(),
-            SelectPath::Constant { .. }
-            | SelectPath::Table { .. }
-            | SelectPath::Interpret { .. } => {
-                return Ok(None);
-            }
-        };
-        let skipped = indexes_to_skip(point, ts);
-        match &select.unoptimized {
-            Some(plan) if read.iter().any(|id| skipped.contains(id)) => {
-                match self.planner().compile_without(plan, &skipped, point)? {
-                    Compiled::Select(select) => Ok(Some(select)),
-                    Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => {
-                        Err(SqlError::internal("a query was not compiled"))
-                    }
+/// Another plan for a query at `ts`, if its own reads an index that has less history than the
+/// tables.
+pub(crate) fn plan_for_past(
+    session: &Session,
+    select: &CompiledSelect,
+    ts: Timestamp,
+    point: &ReadPoint,
+) -> Result<Option<Arc<CompiledSelect>>> {
+    let read: Vec<GlobalId> = match &select.exec.path {
+        SelectPath::Peek { export, .. } => vec![*export],
+        SelectPath::Dataflow { dataflow, .. } => dataflow.indexes.keys().copied().collect(),
+        SelectPath::Constant { .. } | SelectPath::Table { .. } | SelectPath::Interpret { .. } => {
+            return Ok(None);
+        }
+    };
+    let skipped = indexes_to_skip(point, ts);
+    match &select.unoptimized {
+        Some(plan) if read.iter().any(|id| skipped.contains(id)) => {
+            match prepare::planner(session).compile_without(plan, &skipped, point)? {
+                Compiled::Select(select) => Ok(Some(select)),
+                Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => {
+                    Err(SqlError::internal("a query was not compiled"))
                 }
             }
-            Some(_) | None => Ok(None),
         }
+        Some(_) | None => Ok(None),
     }
 }
 
@@ -75,51 +74,53 @@ pub(crate) fn indexes_to_skip(point: &ReadPoint, ts: Timestamp) -> BTreeSet<Glob
     }
 }
 
-impl Session {
-    /// Refuses to give an object with retained history a new dataflow, which begins without history.
-    /// `change` says what the statement does to the object with this name.
-    pub(super) fn check_keeps_history(
-        &self,
-        ops: &[CatalogOp],
-        point: &ReadPoint,
-        change: impl Fn(&str) -> String,
-    ) -> Result<()> {
-        let catalog = self.txn.view(point).0.catalog();
-        check_keeps_sinks(catalog, ops)?;
-        match self.losing_history(ops, catalog).first() {
-            None => Ok(()),
-            Some(Item { name, .. }) => {
-                let message = format!("cannot {}: its history would be lost", change(name));
-                let hint = format!("First RESET (RETAIN HISTORY) of \"{name}\".");
-                Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(hint))
-            }
+/// Refuses to give an object with retained history a new dataflow, which begins without history.
+/// `change` says what the statement does to the object with this name.
+pub(super) fn check_keeps_history(
+    txn: &Transaction,
+    ops: &[CatalogOp],
+    point: &ReadPoint,
+    change: impl Fn(&str) -> String,
+) -> Result<()> {
+    let catalog = txn.view(point).0.catalog();
+    check_keeps_sinks(catalog, ops)?;
+    match losing_history(txn, ops, catalog).first() {
+        None => Ok(()),
+        Some(Item { name, .. }) => {
+            let message = format!("cannot {}: its history would be lost", change(name));
+            let hint = format!("First RESET (RETAIN HISTORY) of \"{name}\".");
+            Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(hint))
         }
     }
+}
 
-    /// Warns of the retained history that a statement ends because it asks for other rows.
-    pub(super) fn warn_of_lost_history(&mut self, ops: &[CatalogOp], point: &ReadPoint) {
-        let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        for Item { name, .. } in self.losing_history(ops, &catalog) {
-            let message = format!("the retained history of \"{name}\" begins again");
-            self.messages
-                .notice(Notice::warning(SqlState::WARNING, message));
-        }
+/// Warns of the retained history that a statement ends because it asks for other rows.
+pub(super) fn warn_of_lost_history(
+    txn: &Transaction,
+    messages: &mut Messages,
+    ops: &[CatalogOp],
+    point: &ReadPoint,
+) {
+    let catalog = Arc::clone(txn.view(point).0.catalog());
+    for Item { name, .. } in losing_history(txn, ops, &catalog) {
+        let message = format!("the retained history of \"{name}\" begins again");
+        messages.notice(Notice::warning(SqlState::WARNING, message));
     }
+}
 
-    /// The objects with RETAIN HISTORY that cannot be read at earlier times after these operations.
-    fn losing_history<'a>(&self, ops: &[CatalogOp], catalog: &'a Catalog) -> Vec<&'a Item> {
-        let ends_any =
-            |op: &CatalogOp| matches!(op, CatalogOp::UpdateItem(_) | CatalogOp::ChangeTable { .. });
-        if !ops.iter().any(ends_any) {
-            return vec![];
-        }
-        // A dataflow that this transaction has made has no history yet.
-        let retaining = catalog.retentions.keys();
-        let retaining = retaining.filter(|id| !self.txn.unreadable.contains(*id));
-        let items = retaining.filter_map(|id| catalog.item(*id));
-        let items = items.filter(|item| ops.iter().any(|op| ends_history(catalog, op, item)));
-        items.map(|item| &**item).collect()
+/// The objects with RETAIN HISTORY that cannot be read at earlier times after these operations.
+fn losing_history<'a>(txn: &Transaction, ops: &[CatalogOp], catalog: &'a Catalog) -> Vec<&'a Item> {
+    let ends_any =
+        |op: &CatalogOp| matches!(op, CatalogOp::UpdateItem(_) | CatalogOp::ChangeTable { .. });
+    if !ops.iter().any(ends_any) {
+        return vec![];
     }
+    // A dataflow that this transaction has made has no history yet.
+    let retaining = catalog.retentions.keys();
+    let retaining = retaining.filter(|id| !txn.unreadable.contains(*id));
+    let items = retaining.filter_map(|id| catalog.item(*id));
+    let items = items.filter(|item| ops.iter().any(|op| ends_history(catalog, op, item)));
+    items.map(|item| &**item).collect()
 }
 
 /// Whether an operation gives an object a new dataflow, which begins without the old one's rows, or

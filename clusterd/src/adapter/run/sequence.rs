@@ -4,13 +4,23 @@
 //! A plan has no value in the columns that call them, and says how to compute it ([`SequenceCalls`]).
 //! Here the values are computed when the rows are there, for one row after another.
 
+use crate::adapter::Adapter;
 use crate::adapter::prepare::params::Params;
+use crate::adapter::run::advisory::{advisory_lock, unlock_all};
+use crate::adapter::run::notify;
 use crate::adapter::sequences::{Refused, Taken};
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
+use crate::adapter::session::numbers::SessionNumbers;
 use crate::adapter::session::numbers::{CURRENT, NEXT};
-use crate::adapter::transaction::Block;
+use crate::adapter::session::rights::{check_cancels, check_sequence};
+use crate::adapter::transaction::Transaction;
+use crate::adapter::transaction::commit::next_token;
 use crate::adapter::transaction::failure::Failure;
+use crate::adapter::transaction::locks::locks_held;
 use crate::adapter::transaction::read_point::ReadPoint;
+use crate::adapter::transaction::scratch::empty_txn;
+use crate::adapter::transaction::{Block, rejection};
 use catalog::grants::Privileges;
 use catalog::{Catalog, Item, Sequence, SequencePosition};
 use plan::memory::Share;
@@ -47,442 +57,458 @@ enum Value {
     Packed(Row),
 }
 
-impl Session {
-    /// Completes the rows of a DML statement, in the order in which PostgreSQL would.
-    pub(crate) async fn written_numbers(
-        &mut self,
-        calls: &SequenceCalls,
-        rows: Vec<(Row, Diff)>,
-        table: GlobalId,
-        params: &Params,
-        point: &ReadPoint,
-    ) -> Result<Vec<(Row, Diff)>, Failure> {
-        let finishing = Finishing::trivial(rows.first().map_or(0, |(row, _)| row.arity()));
-        let rows = finishing.finish_in_order(rows)?;
-        let rows = super::query::read::gather(rows.map(Ok), &self.cancel, &self.memory)?;
-        let rows = self
-            .complete(calls, rows, Some(table), params, point)
-            .await?;
-        if !self.is_only_node() {
-            // Another node may have set the sequence, which this one has not heard of yet.
-            self.txn.sequences.rely_on(self.numbers.relied_on());
-        }
-        Ok(rows.into_iter().map(|row| (row, 1)).collect())
+/// Completes the rows of a DML statement, in the order in which PostgreSQL would.
+pub(crate) async fn written_numbers(
+    session: &mut Session,
+    calls: &SequenceCalls,
+    rows: Vec<(Row, Diff)>,
+    table: GlobalId,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<(Row, Diff)>, Failure> {
+    let finishing = Finishing::trivial(rows.first().map_or(0, |(row, _)| row.arity()));
+    let rows = finishing.finish_in_order(rows)?;
+    let rows = super::query::read::gather(rows.map(Ok), &session.cancel, &session.memory)?;
+    let rows = complete(session, calls, rows, Some(table), params, point).await?;
+    if !is_only_node(&session.adapter) {
+        // Another node may have set the sequence, which this one has not heard of yet.
+        session.txn.sequences.rely_on(session.numbers.relied_on());
     }
+    Ok(rows.into_iter().map(|row| (row, 1)).collect())
+}
 
-    /// Completes the rows of an answer. No commit checks their numbers.
-    pub(crate) async fn answered_numbers(
-        &mut self,
-        calls: &SequenceCalls,
-        rows: Vec<Row>,
-        params: &Params,
-        point: &ReadPoint,
-    ) -> Result<Vec<Row>, Failure> {
-        self.hear_of_others().await?;
-        self.complete(calls, rows, None, params, point).await
+/// Completes the rows of an answer. No commit checks their numbers.
+pub(crate) async fn answered_numbers(
+    session: &mut Session,
+    calls: &SequenceCalls,
+    rows: Vec<Row>,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    hear_of_others(session).await?;
+    complete(session, calls, rows, None, params, point).await
+}
+
+/// Lets this node apply everything that was committed before the statement began.
+pub(super) async fn hear_of_others(session: &mut Session) -> Result<(), Failure> {
+    // Outside of a block, the statement has just requested its read point.
+    let is_new = session.txn.block == Block::Auto && !session.context.settings.relaxed_reads();
+    if !is_new && !is_only_node(&session.adapter) {
+        session.adapter.read_points.join().await?;
     }
+    session.locks.are_known = true;
+    Ok(())
+}
 
-    /// Lets this node apply everything that was committed before the statement began.
-    pub(super) async fn hear_of_others(&mut self) -> Result<(), Failure> {
-        // Outside of a block, the statement has just requested its read point.
-        let is_new = self.txn.block == Block::Auto && !self.context.settings.relaxed_reads();
-        if !is_new && !self.is_only_node() {
-            self.adapter.read_points.join().await?;
-        }
-        self.locks.are_known = true;
-        Ok(())
+/// Completes the rows of a COPY FROM. It cannot run again, so its numbers are not checked later
+/// either.
+pub(crate) async fn copied_rows(
+    session: &mut Session,
+    calls: &SequenceCalls,
+    rows: Vec<Row>,
+    table: GlobalId,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    if !is_only_node(&session.adapter) {
+        session.adapter.read_points.join().await?;
     }
+    complete(session, calls, rows, Some(table), params, point).await
+}
 
-    /// Completes the rows of a COPY FROM. It cannot run again, so its numbers are not checked later
-    /// either.
-    pub(crate) async fn copied_rows(
-        &mut self,
-        calls: &SequenceCalls,
-        rows: Vec<Row>,
-        table: GlobalId,
-        params: &Params,
-        point: &ReadPoint,
-    ) -> Result<Vec<Row>, Failure> {
-        if !self.is_only_node() {
-            self.adapter.read_points.join().await?;
-        }
-        self.complete(calls, rows, Some(table), params, point).await
+/// Whether this is the only member of ENV's group: then nothing happens that it has not applied.
+fn is_only_node(adapter: &Adapter) -> bool {
+    let status = adapter.env.group().status();
+    let status = status.borrow();
+    status.voters.len() == 1 && status.members.len() <= 1
+}
+
+/// `written`: the table that gets the rows.
+async fn complete(
+    session: &mut Session,
+    calls: &SequenceCalls,
+    rows: Vec<Row>,
+    written: Option<GlobalId>,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    let calls = Calls {
+        written,
+        ..prepare_calls(&session.context, &session.txn, calls, params, point)
+    };
+    let plain = calls.of.columns.iter().flat_map(|column| &column.values);
+    let plain: BTreeSet<GlobalId> = plain
+        .filter_map(|value| match value {
+            CalledValue::Next { sequence, .. } => Some(*sequence),
+            CalledValue::Expr(_) => None,
+        })
+        .collect();
+    for sequence in plain {
+        check_sequence(session, sequence, NEXT, &calls.catalog, written)?;
     }
-
-    /// Whether this is the only member of ENV's group: then nothing happens that it has not applied.
-    fn is_only_node(&self) -> bool {
-        let status = self.adapter.env.group().status();
-        let status = status.borrow();
-        status.voters.len() == 1 && status.members.len() <= 1
+    {
+        let view = session.adapter.env.storage().view();
+        session
+            .numbers
+            .forget_before(|id| view.sequence(id).map(|value| value.set_at));
     }
-
-    /// `written`: the table that gets the rows.
-    async fn complete(
-        &mut self,
-        calls: &SequenceCalls,
-        rows: Vec<Row>,
-        written: Option<GlobalId>,
-        params: &Params,
-        point: &ReadPoint,
-    ) -> Result<Vec<Row>, Failure> {
-        let calls = Calls {
-            written,
-            ..self.prepare_calls(calls, params, point)
-        };
-        let plain = calls.of.columns.iter().flat_map(|column| &column.values);
-        let plain: BTreeSet<GlobalId> = plain
-            .filter_map(|value| match value {
-                CalledValue::Next { sequence, .. } => Some(*sequence),
-                CalledValue::Expr(_) => None,
-            })
-            .collect();
-        for sequence in plain {
-            self.check_sequence(sequence, NEXT, &calls.catalog, written)?;
+    let count = rows.len();
+    let (mut completed, mut bytes) = (Vec::with_capacity(count), 0);
+    let mut share: Option<Share> = None;
+    let mut values = vec![];
+    for (i, row) in rows.into_iter().enumerate() {
+        if i % PIECE_ROWS == PIECE_ROWS - 1 {
+            session.memory.hold(&mut share, bytes)?;
+            session.cancel.check()?;
+            tokio::task::yield_now().await;
         }
-        {
-            let view = self.adapter.env.storage().view();
-            self.numbers
-                .forget_before(|id| view.sequence(id).map(|value| value.set_at));
-        }
-        let count = rows.len();
-        let (mut completed, mut bytes) = (Vec::with_capacity(count), 0);
-        let mut share: Option<Share> = None;
-        let mut values = vec![];
-        for (i, row) in rows.into_iter().enumerate() {
-            if i % PIECE_ROWS == PIECE_ROWS - 1 {
-                self.memory.hold(&mut share, bytes)?;
-                self.cancel.check()?;
-                tokio::task::yield_now().await;
-            }
-            for column in &calls.of.columns {
-                let value = match column.value_for(&row) {
-                    None => continue,
-                    Some(CalledValue::Next { sequence, ty }) => {
-                        let wanted = calls.by_row.get(sequence).map_or(1, |_| count - i);
-                        let next = self.next_number(*sequence, wanted, &calls.catalog);
-                        Value::Plain(integer(next.await?, ty)?)
-                    }
-                    Some(CalledValue::Expr(expr)) => self.evaluate(expr, &row, &calls).await?,
-                };
-                values.push((column.column, value));
-            }
-            let row = with_values(&row, calls.of.arity, &values);
-            values.clear();
-            bytes += row.byte_len() + size_of::<Row>();
-            completed.push(row);
-        }
-        Ok(completed)
-    }
-
-    fn prepare_calls<'a>(
-        &self,
-        calls: &'a SequenceCalls,
-        params: &Params,
-        point: &ReadPoint,
-    ) -> Calls<'a> {
-        let mut by_row: BTreeMap<GlobalId, u64> = BTreeMap::new();
-        for column in &calls.columns {
-            if let (None, [CalledValue::Next { sequence, .. }]) = (column.which, &*column.values) {
-                *by_row.entry(*sequence).or_default() += 1;
-            }
-        }
-        by_row.retain(|_, columns| *columns == 1);
-        let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        let answers = Arc::new(SequenceAnswers::default());
-        // Most defaults are nothing but `nextval`.
-        let (of, ctx) = match calls.exprs().next() {
-            None => (Cow::Borrowed(calls), self.context.eval.clone()),
-            Some(_) => {
-                let mut of = calls.clone();
-                for expr in of.exprs_mut() {
-                    expr.bind(params);
-                    expr.fix_time(point.ts);
+        for column in &calls.of.columns {
+            let value = match column.value_for(&row) {
+                None => continue,
+                Some(CalledValue::Next { sequence, ty }) => {
+                    let wanted = calls.by_row.get(sequence).map_or(1, |_| count - i);
+                    let next = next_number(session, *sequence, wanted, &calls.catalog);
+                    Value::Plain(integer(next.await?, ty)?)
                 }
-                (Cow::Owned(of), self.context.eval_context(&catalog))
-            }
-        };
-        let ctx = EvalCtx {
-            sequences: Some(Arc::clone(&answers)),
-            ..ctx
-        };
-        Calls {
-            of,
-            catalog,
-            ctx,
-            answers,
-            by_row,
-            written: None,
+                Some(CalledValue::Expr(expr)) => evaluate(session, expr, &row, &calls).await?,
+            };
+            values.push((column.column, value));
+        }
+        let row = with_values(&row, calls.of.arity, &values);
+        values.clear();
+        bytes += row.byte_len() + size_of::<Row>();
+        completed.push(row);
+    }
+    Ok(completed)
+}
+
+fn prepare_calls<'a>(
+    context: &Context,
+    txn: &Transaction,
+    calls: &'a SequenceCalls,
+    params: &Params,
+    point: &ReadPoint,
+) -> Calls<'a> {
+    let mut by_row: BTreeMap<GlobalId, u64> = BTreeMap::new();
+    for column in &calls.columns {
+        if let (None, [CalledValue::Next { sequence, .. }]) = (column.which, &*column.values) {
+            *by_row.entry(*sequence).or_default() += 1;
         }
     }
+    by_row.retain(|_, columns| *columns == 1);
+    let catalog = Arc::clone(txn.view(point).0.catalog());
+    let answers = Arc::new(SequenceAnswers::default());
+    // Most defaults are nothing but `nextval`.
+    let (of, ctx) = match calls.exprs().next() {
+        None => (Cow::Borrowed(calls), context.eval.clone()),
+        Some(_) => {
+            let mut of = calls.clone();
+            for expr in of.exprs_mut() {
+                expr.bind(params);
+                expr.fix_time(point.ts);
+            }
+            (Cow::Owned(of), context.eval_context(&catalog))
+        }
+    };
+    let ctx = EvalCtx {
+        sequences: Some(Arc::clone(&answers)),
+        ..ctx
+    };
+    Calls {
+        of,
+        catalog,
+        ctx,
+        answers,
+        by_row,
+        written: None,
+    }
+}
 
-    /// For expressions that call such functions without being columns of an answer.
-    pub(super) fn calls_at(&self, point: &ReadPoint) -> Calls<'static> {
-        let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        let answers = Arc::new(SequenceAnswers::default());
-        let ctx = EvalCtx {
-            sequences: Some(Arc::clone(&answers)),
-            ..self.context.eval_context(&catalog)
-        };
-        let none = SequenceCalls {
-            arity: 0,
-            columns: vec![],
-        };
-        Calls {
-            of: Cow::Owned(none),
-            catalog,
-            ctx,
-            answers,
-            by_row: BTreeMap::new(),
-            written: None,
+/// For expressions that call such functions without being columns of an answer.
+pub(super) fn calls_at(context: &Context, txn: &Transaction, point: &ReadPoint) -> Calls<'static> {
+    let catalog = Arc::clone(txn.view(point).0.catalog());
+    let answers = Arc::new(SequenceAnswers::default());
+    let ctx = EvalCtx {
+        sequences: Some(Arc::clone(&answers)),
+        ..context.eval_context(&catalog)
+    };
+    let none = SequenceCalls {
+        arity: 0,
+        columns: vec![],
+    };
+    Calls {
+        of: Cow::Owned(none),
+        catalog,
+        ctx,
+        answers,
+        by_row: BTreeMap::new(),
+        written: None,
+    }
+}
+
+/// The value of an expression over one row, as a row of one column.
+pub(super) async fn value(
+    session: &mut Session,
+    expr: &ScalarExpr,
+    row: &Row,
+    calls: &Calls<'_>,
+) -> Result<Row, Failure> {
+    match evaluate(session, expr, row, calls).await? {
+        Value::Plain(datum) => Ok(Row::pack_slice(&[datum])),
+        Value::Packed(value) => Ok(value),
+    }
+}
+
+async fn evaluate(
+    session: &mut Session,
+    expr: &ScalarExpr,
+    row: &Row,
+    calls: &Calls<'_>,
+) -> Result<Value, Failure> {
+    calls.answers.begin();
+    loop {
+        let value = calls.answers.evaluate(|| value_of(expr, row, &calls.ctx));
+        match value {
+            Ok(value) => return Ok(Value::Packed(value?)),
+            Err(call) => {
+                let answer = answer(session, call, &calls.catalog, calls.written).await?;
+                calls.answers.answer(answer);
+            }
         }
     }
+}
 
-    /// The value of an expression over one row, as a row of one column.
-    pub(super) async fn value(
-        &mut self,
-        expr: &ScalarExpr,
-        row: &Row,
-        calls: &Calls<'_>,
-    ) -> Result<Row, Failure> {
-        match self.evaluate(expr, row, calls).await? {
-            Value::Plain(datum) => Ok(Row::pack_slice(&[datum])),
-            Value::Packed(value) => Ok(value),
+async fn answer(
+    session: &mut Session,
+    call: SequenceCall,
+    catalog: &Catalog,
+    written: Option<GlobalId>,
+) -> Result<Option<i64>, Failure> {
+    let id = |oid: u32| GlobalId(u64::from(oid));
+    let needed = match &call {
+        SequenceCall::Next { sequence } => Some((id(*sequence), NEXT, written)),
+        SequenceCall::Current { sequence } | SequenceCall::Reached { sequence } => {
+            Some((id(*sequence), CURRENT, None))
         }
+        SequenceCall::Set { sequence, .. } => Some((id(*sequence), Privileges::UPDATE, None)),
+        SequenceCall::Last => session
+            .numbers
+            .last_sequence()
+            .map(|of| (of, CURRENT, None)),
+        SequenceCall::Lock(_)
+        | SequenceCall::UnlockAll
+        | SequenceCall::Notify { .. }
+        | SequenceCall::Stop { .. } => None,
+    };
+    if let Some((sequence, enough, written)) = needed {
+        check_sequence(session, sequence, enough, catalog, written)?;
     }
-
-    async fn evaluate(
-        &mut self,
-        expr: &ScalarExpr,
-        row: &Row,
-        calls: &Calls<'_>,
-    ) -> Result<Value, Failure> {
-        calls.answers.begin();
-        loop {
-            let value = calls.answers.evaluate(|| value_of(expr, row, &calls.ctx));
-            match value {
-                Ok(value) => return Ok(Value::Packed(value?)),
-                Err(call) => {
-                    let answer = self.answer(call, &calls.catalog, calls.written).await?;
-                    calls.answers.answer(answer);
-                }
-            }
+    match call {
+        SequenceCall::Next { sequence } => {
+            Ok(Some(next_number(session, id(sequence), 1, catalog).await?))
         }
-    }
-
-    async fn answer(
-        &mut self,
-        call: SequenceCall,
-        catalog: &Catalog,
-        written: Option<GlobalId>,
-    ) -> Result<Option<i64>, Failure> {
-        let id = |oid: u32| GlobalId(u64::from(oid));
-        let needed = match &call {
-            SequenceCall::Next { sequence } => Some((id(*sequence), NEXT, written)),
-            SequenceCall::Current { sequence } | SequenceCall::Reached { sequence } => {
-                Some((id(*sequence), CURRENT, None))
-            }
-            SequenceCall::Set { sequence, .. } => Some((id(*sequence), Privileges::UPDATE, None)),
-            SequenceCall::Last => self.numbers.last_sequence().map(|of| (of, CURRENT, None)),
-            SequenceCall::Lock(_)
-            | SequenceCall::UnlockAll
-            | SequenceCall::Notify { .. }
-            | SequenceCall::Stop { .. } => None,
-        };
-        if let Some((sequence, enough, written)) = needed {
-            self.check_sequence(sequence, enough, catalog, written)?;
+        SequenceCall::Current { sequence } => {
+            found(catalog, id(sequence))?;
+            Ok(Some(session.numbers.current(id(sequence), catalog)?))
         }
-        match call {
-            SequenceCall::Next { sequence } => {
-                Ok(Some(self.next_number(id(sequence), 1, catalog).await?))
-            }
-            SequenceCall::Current { sequence } => {
-                found(catalog, id(sequence))?;
-                Ok(Some(self.numbers.current(id(sequence), catalog)?))
-            }
-            SequenceCall::Last => Ok(Some(self.numbers.last(catalog)?)),
-            SequenceCall::Set {
-                sequence,
-                value,
+        SequenceCall::Last => Ok(Some(session.numbers.last(catalog)?)),
+        SequenceCall::Set {
+            sequence,
+            value,
+            is_called,
+        } => {
+            let to = SequencePosition {
+                last_value: value,
                 is_called,
-            } => {
-                let to = SequencePosition {
-                    last_value: value,
-                    is_called,
-                };
-                self.set_sequence(id(sequence), to, catalog).await?;
-                Ok(Some(value))
+            };
+            set_sequence(session, id(sequence), to, catalog).await?;
+            Ok(Some(value))
+        }
+        SequenceCall::Reached { sequence } => {
+            found(catalog, id(sequence))?;
+            let position = sequence_position(&session.adapter, &session.txn, id(sequence));
+            let position = position.filter(|position| position.is_called);
+            Ok(position.map(|position| position.last_value))
+        }
+        SequenceCall::Lock(call) => Box::pin(advisory_lock(session, call)).await,
+        SequenceCall::UnlockAll => {
+            Box::pin(unlock_all(session)).await?;
+            Ok(None)
+        }
+        SequenceCall::Notify { channel, payload } => {
+            notify::notify(session, channel, payload)?;
+            Ok(None)
+        }
+        SequenceCall::Stop { pid, terminate } => {
+            check_cancels(&session.adapter, &session.context, pid, terminate)?;
+            let found = match terminate {
+                true => session.adapter.sessions.end_by_pid(pid),
+                false => session.adapter.sessions.cancel_by_pid(pid),
+            };
+            if !found {
+                let message = format!("PID {pid} is not a PostgreSQL server process");
+                session
+                    .messages
+                    .notice(Notice::warning(SqlState::WARNING, message));
             }
-            SequenceCall::Reached { sequence } => {
-                found(catalog, id(sequence))?;
-                let position = self.sequence_position(id(sequence));
-                let position = position.filter(|position| position.is_called);
-                Ok(position.map(|position| position.last_value))
-            }
-            SequenceCall::Lock(call) => Box::pin(self.advisory_lock(call)).await,
-            SequenceCall::UnlockAll => {
-                Box::pin(self.unlock_all()).await?;
-                Ok(None)
-            }
-            SequenceCall::Notify { channel, payload } => {
-                self.notify(channel, payload)?;
-                Ok(None)
-            }
-            SequenceCall::Stop { pid, terminate } => {
-                self.check_cancels(pid, terminate)?;
-                let found = match terminate {
-                    true => self.adapter.sessions.end_by_pid(pid),
-                    false => self.adapter.sessions.cancel_by_pid(pid),
-                };
-                if !found {
-                    let message = format!("PID {pid} is not a PostgreSQL server process");
-                    self.messages
-                        .notice(Notice::warning(SqlState::WARNING, message));
-                }
-                Ok(Some(found.into()))
-            }
+            Ok(Some(found.into()))
         }
     }
+}
 
-    /// The next number of a sequence. If the statement has none left, it takes up to `wanted`.
-    async fn next_number(
-        &mut self,
-        id: GlobalId,
-        wanted: usize,
-        catalog: &Catalog,
-    ) -> Result<i64, Failure> {
-        if self.txn.sequences.position(id).is_some() {
-            self.txn.check_writable("nextval()")?;
-            let (item, sequence) = found(catalog, id)?;
-            let next = self.txn.sequences.next(id, sequence);
-            let number = next.ok_or_else(|| ended(item, sequence))?;
-            self.numbers.got(id, number);
-            self.note_uncommitted(id);
+/// The next number of a sequence. If the statement has none left, it takes up to `wanted`.
+async fn next_number(
+    session: &mut Session,
+    id: GlobalId,
+    wanted: usize,
+    catalog: &Catalog,
+) -> Result<i64, Failure> {
+    if session.txn.sequences.position(id).is_some() {
+        session.txn.check_writable("nextval()")?;
+        let (item, sequence) = found(catalog, id)?;
+        let next = session.txn.sequences.next(id, sequence);
+        let number = next.ok_or_else(|| ended(item, sequence))?;
+        session.numbers.got(id, number);
+        note_uncommitted(&session.txn, &mut session.numbers, id);
+        return Ok(number);
+    }
+    loop {
+        if let Some(number) = session.numbers.next(id) {
             return Ok(number);
         }
-        loop {
-            if let Some(number) = self.numbers.next(id) {
-                return Ok(number);
-            }
-            self.take_numbers(id, wanted, catalog).await?;
-        }
+        take_numbers(session, id, wanted, catalog).await?;
     }
+}
 
-    async fn take_numbers(
-        &mut self,
-        id: GlobalId,
-        wanted: usize,
-        catalog: &Catalog,
-    ) -> Result<(), Failure> {
-        self.txn.check_writable("nextval()")?;
-        let (item, sequence) = found(catalog, id)?;
-        self.check_decided(id)?;
-        match self.adapter.sequences.take(id, wanted as u64) {
-            Taken::Numbers(numbers) => self.numbers.add(id, numbers),
-            Taken::Soon(reservation) => match reservation.done().await {
-                Ok(reserved) if reserved.count == 0 => return Err(ended(item, sequence).into()),
-                Ok(_) => {}
-                Err(Refused::Dropped) => return Err(Failure::CatalogMoved),
-                Err(Refused::Failed(error)) => return Err(error.into()),
-            },
-            Taken::Dropped => return Err(Failure::CatalogMoved),
-        }
-        Ok(())
+async fn take_numbers(
+    session: &mut Session,
+    id: GlobalId,
+    wanted: usize,
+    catalog: &Catalog,
+) -> Result<(), Failure> {
+    session.txn.check_writable("nextval()")?;
+    let (item, sequence) = found(catalog, id)?;
+    check_decided(&session.txn, id)?;
+    match session.adapter.sequences.take(id, wanted as u64) {
+        Taken::Numbers(numbers) => session.numbers.add(id, numbers),
+        Taken::Soon(reservation) => match reservation.done().await {
+            Ok(reserved) if reserved.count == 0 => return Err(ended(item, sequence).into()),
+            Ok(_) => {}
+            Err(Refused::Dropped) => return Err(Failure::CatalogMoved),
+            Err(Refused::Failed(error)) => return Err(error.into()),
+        },
+        Taken::Dropped => return Err(Failure::CatalogMoved),
     }
+    Ok(())
+}
 
-    /// Refuses to use a sequence whose definition this transaction has changed. Others still use the
-    /// old one.
-    fn check_decided(&self, id: GlobalId) -> Result<()> {
-        match self.txn.sequences.is_undecided(id) {
-            true => Err(SqlError::unsupported(
-                "using a sequence in the transaction that alters it",
-                "COMMIT first, or add RESTART to ALTER SEQUENCE.",
-            )),
-            false => Ok(()),
-        }
+/// Refuses to use a sequence whose definition this transaction has changed. Others still use the
+/// old one.
+fn check_decided(txn: &Transaction, id: GlobalId) -> Result<()> {
+    match txn.sequences.is_undecided(id) {
+        true => Err(SqlError::unsupported(
+            "using a sequence in the transaction that alters it",
+            "COMMIT first, or add RESTART to ALTER SEQUENCE.",
+        )),
+        false => Ok(()),
     }
+}
 
-    /// `setval`. When this returns, no node gives out numbers that were reserved before.
-    async fn set_sequence(
-        &mut self,
-        id: GlobalId,
-        to: SequencePosition,
-        catalog: &Catalog,
-    ) -> Result<(), Failure> {
-        self.txn.check_writable("setval()")?;
-        let (item, sequence) = found(catalog, id)?;
-        let Sequence { min, max, .. } = *sequence;
-        if !(min..=max).contains(&to.last_value) {
-            let message = format!(
-                "setval: value {} is out of bounds for sequence \"{}\" ({min}..{max})",
-                to.last_value, item.name
-            );
-            return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
-        }
-        if self.txn.sequences.position(id).is_some() {
-            self.txn.sequences.start(id, to);
-        } else {
-            self.check_decided(id)?;
-            self.commit_position(item, to).await?;
-        }
-        if to.is_called {
-            self.numbers.set(id, to.last_value);
-            self.note_uncommitted(id);
-        }
-        Ok(())
+/// `setval`. When this returns, no node gives out numbers that were reserved before.
+async fn set_sequence(
+    session: &mut Session,
+    id: GlobalId,
+    to: SequencePosition,
+    catalog: &Catalog,
+) -> Result<(), Failure> {
+    session.txn.check_writable("setval()")?;
+    let (item, sequence) = found(catalog, id)?;
+    let Sequence { min, max, .. } = *sequence;
+    if !(min..=max).contains(&to.last_value) {
+        let message = format!(
+            "setval: value {} is out of bounds for sequence \"{}\" ({min}..{max})",
+            to.last_value, item.name
+        );
+        return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
     }
+    if session.txn.sequences.position(id).is_some() {
+        session.txn.sequences.start(id, to);
+    } else {
+        check_decided(&session.txn, id)?;
+        commit_position(session, item, to).await?;
+    }
+    if to.is_called {
+        session.numbers.set(id, to.last_value);
+        note_uncommitted(&session.txn, &mut session.numbers, id);
+    }
+    Ok(())
+}
 
-    /// A sequence that this transaction has created is forgotten if it is rolled back.
-    fn note_uncommitted(&mut self, id: GlobalId) {
-        let before = self.txn.read_point.as_ref();
-        if before.is_some_and(|point| point.state.catalog().item(id).is_none()) {
-            self.numbers.mark_uncommitted(id);
-        }
+/// A sequence that this transaction has created is forgotten if it is rolled back.
+fn note_uncommitted(txn: &Transaction, numbers: &mut SessionNumbers, id: GlobalId) {
+    let before = txn.read_point.as_ref();
+    if before.is_some_and(|point| point.state.catalog().item(id).is_none()) {
+        numbers.mark_uncommitted(id);
     }
+}
 
-    /// Sets a sequence at once, whatever becomes of the transaction.
-    async fn commit_position(&mut self, item: &Item, to: SequencePosition) -> Result<(), Failure> {
-        let txn = Txn {
-            token: self.next_token(),
-            // The numbers that the transaction has got so far are valid until now.
-            checks: Vec::from_iter(
-                self.txn
-                    .sequences
-                    .take_check(item.id)
-                    .into_iter()
-                    .chain(self.locks_held()),
-            ),
-            catalog_ops: vec![CatalogOp::SetSequence {
-                sequence: item.id,
-                to: Some(to),
-            }],
-            ..self.empty_txn()
-        };
-        // Its outcome is decided by the log, so it cannot be cancelled.
-        let committing = self.cancel.commit();
-        let outcome = self.adapter.committer.commit(txn).await;
-        drop(committing);
-        match outcome.map_err(Failure::Final)? {
-            Outcome::Committed { ts } => {
-                self.last_commit = ts;
-                Ok(())
-            }
-            Outcome::CatalogMoved | Outcome::SequenceMoved { .. } => Err(Failure::CatalogMoved),
-            other => {
-                let state = self.adapter.env.storage().view();
-                Err(Failure::Rejected(self.rejection(other, &state)))
-            }
+/// Sets a sequence at once, whatever becomes of the transaction.
+async fn commit_position(
+    session: &mut Session,
+    item: &Item,
+    to: SequencePosition,
+) -> Result<(), Failure> {
+    let txn = Txn {
+        token: next_token(session),
+        // The numbers that the transaction has got so far are valid until now.
+        checks: Vec::from_iter(
+            session
+                .txn
+                .sequences
+                .take_check(item.id)
+                .into_iter()
+                .chain(locks_held(session)),
+        ),
+        catalog_ops: vec![CatalogOp::SetSequence {
+            sequence: item.id,
+            to: Some(to),
+        }],
+        ..empty_txn(&session.context)
+    };
+    // Its outcome is decided by the log, so it cannot be cancelled.
+    let committing = session.cancel.commit();
+    let outcome = session.adapter.committer.commit(txn).await;
+    drop(committing);
+    match outcome.map_err(Failure::Final)? {
+        Outcome::Committed { ts } => {
+            session.last_commit = ts;
+            Ok(())
+        }
+        Outcome::CatalogMoved | Outcome::SequenceMoved { .. } => Err(Failure::CatalogMoved),
+        other => {
+            let state = session.adapter.env.storage().view();
+            Err(Failure::Rejected(rejection::rejection(
+                &session.context,
+                &session.txn,
+                other,
+                &state,
+            )))
         }
     }
+}
 
-    /// How far a sequence has come, as this session sees it.
-    pub(crate) fn sequence_position(&self, id: GlobalId) -> Option<SequencePosition> {
-        if let Some(own) = self.txn.sequences.position(id) {
-            return Some(own);
-        }
-        let view = self.adapter.env.storage().view();
-        let value = view.sequence(id)?;
-        Some(self.adapter.sequences.position(id, value))
+/// How far a sequence has come, as this session sees it.
+pub(crate) fn sequence_position(
+    adapter: &Adapter,
+    txn: &Transaction,
+    id: GlobalId,
+) -> Option<SequencePosition> {
+    if let Some(own) = txn.sequences.position(id) {
+        return Some(own);
     }
+    let view = adapter.env.storage().view();
+    let value = view.sequence(id)?;
+    Some(adapter.sequences.position(id, value))
 }
 
 fn value_of(expr: &ScalarExpr, row: &Row, ctx: &EvalCtx) -> Result<Row, SqlError> {

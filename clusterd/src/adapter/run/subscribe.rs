@@ -4,15 +4,16 @@ mod basis;
 mod query;
 mod start;
 
-use crate::adapter::Adapter;
 use crate::adapter::prepare::authorize::check_usage;
 use crate::adapter::prepare::params::Params;
+use crate::adapter::run::query::{as_of_time, chosen_view};
 use crate::adapter::run::retain::indexes_to_skip;
 use crate::adapter::session::Session;
-use crate::adapter::session::rights::Admission;
+use crate::adapter::session::rights::{self, Admission};
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::lease::SubscriptionLease;
 use crate::adapter::transaction::read_point::ReadPoint;
+use crate::adapter::{Adapter, prepare};
 use crate::lead::SubscribeHandle;
 use basis::{Basis, is_plain};
 use controller::desired::name_imports;
@@ -123,145 +124,145 @@ impl Shape {
     }
 }
 
-impl Session {
-    pub(crate) async fn subscribe(
-        &mut self,
-        plan: &SubscribePlan,
-        params: &Params,
-        point: &ReadPoint,
-        _limit: Option<usize>,
-    ) -> Result<Subscription, Failure> {
-        if self.txn.has_effects() {
-            return Err(SqlError::unsupported(
-                "SUBSCRIBE in a transaction that has written",
-                "COMMIT first.",
-            )
-            .into());
-        }
-        let catalog = Arc::clone(point.state.catalog());
-        let admission = self.admission(plan.mir.depends_on(), point)?;
-        let (named, is_plain) = (plan.mir.depends_on(), is_plain(&plan.mir, &catalog));
-        let mut plan = plan.clone();
-        let (_, looked_up) = self.planner().with_values(&catalog, |values| {
-            values.put_into(&mut plan.mir);
-            let times = plan.as_of.iter_mut().map(|as_of| &mut as_of.time);
-            times.chain(&mut plan.up_to).for_each(|time| {
-                values.put_into_scalar(time);
-            });
-        });
-        self.txn.reads.catalog |= looked_up;
-        let as_of = match &plan.as_of {
-            Some(as_of) => self.as_of_time(as_of, params, point)?,
-            None => point.ts,
-        };
-        let up_to = match &plan.up_to {
-            None => None,
-            Some(expr) => {
-                let up_to = self.time(expr, params, point, "UP TO")?;
-                if up_to < as_of {
-                    return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("subscription lower bound (`AS OF`) is greater than its upper bound (`UP TO`): {as_of} > {up_to}")).into());
-                }
-                Some(up_to)
-            }
-        };
-        let mut subscription = Subscription {
-            start: None,
-            as_of,
-            begin: as_of,
-            batch: None,
-            changes: None,
-            desc: Arc::new(plan.output_desc()),
-            up_to,
-            clock: Arc::clone(&self.adapter.host.clock),
-            ready: VecDeque::new(),
-            ready_bytes: 0,
-            ended: false,
-            failed: None,
-            shape: Shape {
-                progress: plan.progress,
-                arity: plan.desc.types.len(),
-                packer: RowPacker::new(),
-            },
-        };
-        if up_to == Some(as_of) {
-            self.messages.notice(Notice::plain(format!(
-                "the subscription is empty: AS OF and UP TO are the same time, {as_of}"
-            )));
-            subscription.batch = Some(Batch {
-                updates: vec![].into_iter(),
-                upper: up_to,
-            });
-            return Ok(subscription);
-        }
-        self.adapter.env.wait_for_named_time(as_of).await?;
-        let cluster = self.context.with_view(&catalog, |view| {
-            let cluster = view.cluster(None)?.id;
-            check_usage(cluster, view).map(|()| cluster)
-        })?;
-        let mir = Arc::unwrap_or_clone(bind_mir(&Arc::new(plan.mir), params));
-        let query = Query {
-            mir,
-            export: ExportSpec::Subscribe {
-                id: self.adapter.transient_id(),
-                types: plan.desc.types.clone(),
-                with_snapshot: plan.snapshot,
-            },
-            cluster,
-            skipped: indexes_to_skip(point, as_of),
-            any_time: plan.as_of.is_some(),
-            is_past: up_to.is_some_and(|up_to| up_to <= point.ts),
-        };
-        let (planned, looked_up) = self.planner().with_values(&catalog, |values| {
-            host::turn::block_in_place(|| self.planner().limited(|| query.plan(values)))
-        });
-        self.txn.reads.catalog |= looked_up;
-        let planned = planned??;
-        let begin = planned.begin(as_of, point);
-        subscription.begin = begin;
-        let mut exec = planned.exec;
-        self.chosen_view(&exec.shards, begin, point)?;
-        // Fixes the settings that affect the result: later changes in the session have no effect.
-        bind_dataflow_settings(&mut exec.dataflow, &self.context.eval.format);
-        // Taken before the tables are read, so that their history is not compacted in the meantime.
-        let lease = self.adapter.leases.subscribe(begin);
-        if plan.snapshot
-            && let Some(kept) = Kept::find(&exec)
-        {
-            // A time chosen with AS OF may be later than the read point, so it needs the newest
-            // state. For the read point itself its own state is used, because the newest one may
-            // have compacted it.
-            let state = match plan.as_of {
-                Some(_) => self.adapter.env.storage().view(),
-                None => Arc::clone(&point.state),
-            };
-            subscription.start = kept.read(&state, &self.adapter, cluster, begin);
-        }
-        let basis = (!exec.shards.is_empty())
-            .then(|| Basis::new(named, is_plain, &exec.dataflow, &catalog));
-        let mut dataflow = exec.dataflow;
-        if subscription.start.is_some() {
-            leave_out_start(&mut dataflow);
-        }
-        name_imports(&mut dataflow, |item| catalog.dataflow_of(item));
-        dataflow.as_of = Some(begin);
-        dataflow.until = up_to;
-        let handle = self
-            .adapter
-            .clusters
-            .subscribe(cluster, dataflow, catalog.version)
-            .await?;
-        subscription.changes = Some(Changes {
-            handle,
-            lease,
-            early: None,
-            early_bytes: 0,
-            basis,
-            unchecked: None,
-            adapter: Arc::clone(&self.adapter),
-            admission,
-        });
-        Ok(subscription)
+pub(crate) async fn subscribe(
+    session: &mut Session,
+    plan: &SubscribePlan,
+    params: &Params,
+    point: &ReadPoint,
+    _limit: Option<usize>,
+) -> Result<Subscription, Failure> {
+    if session.txn.has_effects() {
+        return Err(SqlError::unsupported(
+            "SUBSCRIBE in a transaction that has written",
+            "COMMIT first.",
+        )
+        .into());
     }
+    let catalog = Arc::clone(point.state.catalog());
+    let admission =
+        rights::admission(&session.context, &session.txn, plan.mir.depends_on(), point)?;
+    let (named, is_plain) = (plan.mir.depends_on(), is_plain(&plan.mir, &catalog));
+    let mut plan = plan.clone();
+    let (_, looked_up) = prepare::planner(session).with_values(&catalog, |values| {
+        values.put_into(&mut plan.mir);
+        let times = plan.as_of.iter_mut().map(|as_of| &mut as_of.time);
+        times.chain(&mut plan.up_to).for_each(|time| {
+            values.put_into_scalar(time);
+        });
+    });
+    session.txn.reads.catalog |= looked_up;
+    let as_of = match &plan.as_of {
+        Some(as_of) => as_of_time(&session.context, as_of, params, point)?,
+        None => point.ts,
+    };
+    let up_to = match &plan.up_to {
+        None => None,
+        Some(expr) => {
+            let up_to =
+                crate::adapter::run::query::time(&session.context, expr, params, point, "UP TO")?;
+            if up_to < as_of {
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("subscription lower bound (`AS OF`) is greater than its upper bound (`UP TO`): {as_of} > {up_to}")).into());
+            }
+            Some(up_to)
+        }
+    };
+    let mut subscription = Subscription {
+        start: None,
+        as_of,
+        begin: as_of,
+        batch: None,
+        changes: None,
+        desc: Arc::new(plan.output_desc()),
+        up_to,
+        clock: Arc::clone(&session.adapter.host.clock),
+        ready: VecDeque::new(),
+        ready_bytes: 0,
+        ended: false,
+        failed: None,
+        shape: Shape {
+            progress: plan.progress,
+            arity: plan.desc.types.len(),
+            packer: RowPacker::new(),
+        },
+    };
+    if up_to == Some(as_of) {
+        session.messages.notice(Notice::plain(format!(
+            "the subscription is empty: AS OF and UP TO are the same time, {as_of}"
+        )));
+        subscription.batch = Some(Batch {
+            updates: vec![].into_iter(),
+            upper: up_to,
+        });
+        return Ok(subscription);
+    }
+    session.adapter.env.wait_for_named_time(as_of).await?;
+    let cluster = session.context.with_view(&catalog, |view| {
+        let cluster = view.cluster(None)?.id;
+        check_usage(cluster, view).map(|()| cluster)
+    })?;
+    let mir = Arc::unwrap_or_clone(bind_mir(&Arc::new(plan.mir), params));
+    let query = Query {
+        mir,
+        export: ExportSpec::Subscribe {
+            id: session.adapter.transient_id(),
+            types: plan.desc.types.clone(),
+            with_snapshot: plan.snapshot,
+        },
+        cluster,
+        skipped: indexes_to_skip(point, as_of),
+        any_time: plan.as_of.is_some(),
+        is_past: up_to.is_some_and(|up_to| up_to <= point.ts),
+    };
+    let (planned, looked_up) = prepare::planner(session).with_values(&catalog, |values| {
+        host::turn::block_in_place(|| prepare::planner(session).limited(|| query.plan(values)))
+    });
+    session.txn.reads.catalog |= looked_up;
+    let planned = planned??;
+    let begin = planned.begin(as_of, point);
+    subscription.begin = begin;
+    let mut exec = planned.exec;
+    chosen_view(&session.adapter, &session.txn, &exec.shards, begin, point)?;
+    // Fixes the settings that affect the result: later changes in the session have no effect.
+    bind_dataflow_settings(&mut exec.dataflow, &session.context.eval.format);
+    // Taken before the tables are read, so that their history is not compacted in the meantime.
+    let lease = session.adapter.leases.subscribe(begin);
+    if plan.snapshot
+        && let Some(kept) = Kept::find(&exec)
+    {
+        // A time chosen with AS OF may be later than the read point, so it needs the newest
+        // state. For the read point itself its own state is used, because the newest one may
+        // have compacted it.
+        let state = match plan.as_of {
+            Some(_) => session.adapter.env.storage().view(),
+            None => Arc::clone(&point.state),
+        };
+        subscription.start = kept.read(&state, &session.adapter, cluster, begin);
+    }
+    let basis =
+        (!exec.shards.is_empty()).then(|| Basis::new(named, is_plain, &exec.dataflow, &catalog));
+    let mut dataflow = exec.dataflow;
+    if subscription.start.is_some() {
+        leave_out_start(&mut dataflow);
+    }
+    name_imports(&mut dataflow, |item| catalog.dataflow_of(item));
+    dataflow.as_of = Some(begin);
+    dataflow.until = up_to;
+    let handle = session
+        .adapter
+        .clusters
+        .subscribe(cluster, dataflow, catalog.version)
+        .await?;
+    subscription.changes = Some(Changes {
+        handle,
+        lease,
+        early: None,
+        early_bytes: 0,
+        basis,
+        unchecked: None,
+        adapter: Arc::clone(&session.adapter),
+        admission,
+    });
+    Ok(subscription)
 }
 
 fn leave_out_start(dataflow: &mut Dataflow) {

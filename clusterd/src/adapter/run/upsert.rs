@@ -9,7 +9,10 @@ use crate::adapter::prepare::block_in_place_if;
 use crate::adapter::prepare::compile::{CompiledConflict, UpdatedRows};
 use crate::adapter::prepare::params::Params;
 use crate::adapter::run::dml::Changed;
+use crate::adapter::run::query::{self, check_queues, prepared_block};
 use crate::adapter::session::Session;
+use crate::adapter::session::registry::CancelHandle;
+use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
 use optimizer::access::lookup::KEYS_MAX;
@@ -57,124 +60,129 @@ enum Found {
     Own,
 }
 
-impl Session {
-    /// Adds the changes that an INSERT ... ON CONFLICT makes to its table.
-    pub(super) async fn resolve_conflicts(
-        &mut self,
-        conflict: &CompiledConflict,
-        rows: Vec<(Row, Diff)>,
-        shard: ShardId,
-        params: &Params,
-        point: &ReadPoint,
-        changed: &mut Changed,
-    ) -> Result<(), Failure> {
-        let (state, ts) = self.txn.view(point);
-        let state = Arc::clone(state);
-        let table = state.shard(shard).ok_or(Failure::CatalogMoved)?;
-        let mut touched = HashMap::new();
-        if let Some(pending) = &self.txn.pending {
-            let updates = pending.updates(shard);
-            touch_all(&mut touched, &conflict.arbiters, table, updates);
-        }
-        let mut rows = block_in_place_if(rows.len() > INLINE_ROWS_MAX, || {
-            self.look_up(&conflict.arbiters, rows, table, ts, &touched)
-        })?;
-        self.remember_keys(shard, &rows);
-        self.check_queues()?;
-        if let Some(update) = &conflict.update {
-            self.update_stored(update, &mut rows, params, point).await?;
-        }
-        let writer = Writer {
+/// Adds the changes that an INSERT ... ON CONFLICT makes to its table.
+pub(super) async fn resolve_conflicts(
+    session: &mut Session,
+    conflict: &CompiledConflict,
+    rows: Vec<(Row, Diff)>,
+    shard: ShardId,
+    params: &Params,
+    point: &ReadPoint,
+    changed: &mut Changed,
+) -> Result<(), Failure> {
+    let (state, ts) = session.txn.view(point);
+    let state = Arc::clone(state);
+    let table = state.shard(shard).ok_or(Failure::CatalogMoved)?;
+    let mut touched = HashMap::new();
+    if let Some(pending) = &session.txn.pending {
+        let updates = pending.updates(shard);
+        touch_all(&mut touched, &conflict.arbiters, table, updates);
+    }
+    let mut rows = block_in_place_if(rows.len() > INLINE_ROWS_MAX, || {
+        look_up(
+            &session.cancel,
+            &conflict.arbiters,
+            rows,
             table,
-            conflict,
-            touched,
-            changed,
-        };
-        Ok(writer.write(rows)?)
+            ts,
+            &touched,
+        )
+    })?;
+    remember_keys(&mut session.txn, shard, &rows);
+    check_queues(&session.adapter, &session.txn)?;
+    if let Some(update) = &conflict.update {
+        update_stored(session, update, &mut rows, params, point).await?;
     }
+    let writer = Writer {
+        table,
+        conflict,
+        touched,
+        changed,
+    };
+    Ok(writer.write(rows)?)
+}
 
-    fn look_up(
-        &self,
-        arbiters: &[u32],
-        rows: Vec<(Row, Diff)>,
-        table: &Shard,
-        ts: Timestamp,
-        touched: &HashMap<Key, Touched>,
-    ) -> Result<Vec<Proposed>> {
-        let mut proposed = Vec::with_capacity(rows.len());
-        let each = rows.into_iter().flat_map(|(row, count)| {
-            std::iter::repeat_n(row, usize::try_from(count).unwrap_or_default())
-        });
-        for row in each {
-            proposed.push(Proposed::find(row, arbiters, table, ts, touched));
-            if proposed.len() % INLINE_ROWS_MAX == 0 {
-                self.cancel.check()?;
+fn look_up(
+    cancel: &Arc<CancelHandle>,
+    arbiters: &[u32],
+    rows: Vec<(Row, Diff)>,
+    table: &Shard,
+    ts: Timestamp,
+    touched: &HashMap<Key, Touched>,
+) -> Result<Vec<Proposed>> {
+    let mut proposed = Vec::with_capacity(rows.len());
+    let each = rows.into_iter().flat_map(|(row, count)| {
+        std::iter::repeat_n(row, usize::try_from(count).unwrap_or_default())
+    });
+    for row in each {
+        proposed.push(Proposed::find(row, arbiters, table, ts, touched));
+        if proposed.len() % INLINE_ROWS_MAX == 0 {
+            cancel.check()?;
+        }
+    }
+    Ok(proposed)
+}
+
+/// Makes the keys that were looked up conditions of the commit. If they are many, the whole
+/// table is a condition instead: checking each key would take too long.
+fn remember_keys(txn: &mut Transaction, shard: ShardId, rows: &[Proposed]) {
+    let keys = rows.iter().flat_map(|row| &row.keys);
+    let reads = &mut txn.reads;
+    if keys.clone().take(KEYS_MAX + 1).count() > KEYS_MAX {
+        reads.shards.insert(shard);
+        return;
+    }
+    let keys = keys.map(|(space, key)| (shard, *space, key.clone()));
+    reads.keys.extend(keys);
+}
+
+/// Computes the new versions of the stored rows.
+async fn update_stored(
+    session: &mut Session,
+    update: &UpdatedRows,
+    rows: &mut [Proposed],
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<(), Failure> {
+    if rows.iter().all(|row| row.stored.is_none()) {
+        return Ok(());
+    }
+    let numbered = (0i64..).zip(rows.iter_mut());
+    let taken = numbered.filter(|(_, row)| row.stored.is_some());
+    match update {
+        UpdatedRows::Block(block) => {
+            let block = prepared_block(session, &bind_block(block, params, point.ts));
+            let mut scratch = MfpScratch::new();
+            for (number, row) in taken {
+                let number = Row::pack_slice(&[Datum::Int64(number)]);
+                let stored = row.stored.iter().map(Row::as_ref);
+                let pair: Vec<_> = stored.chain([row.row.as_ref(), number.as_ref()]).collect();
+                row.new = block.evaluate_parts(&pair, &mut scratch)?;
             }
         }
-        Ok(proposed)
-    }
-
-    /// Makes the keys that were looked up conditions of the commit. If they are many, the whole
-    /// table is a condition instead: checking each key would take too long.
-    fn remember_keys(&mut self, shard: ShardId, rows: &[Proposed]) {
-        let keys = rows.iter().flat_map(|row| &row.keys);
-        let reads = &mut self.txn.reads;
-        if keys.clone().take(KEYS_MAX + 1).count() > KEYS_MAX {
-            reads.shards.insert(shard);
-            return;
-        }
-        let keys = keys.map(|(space, key)| (shard, *space, key.clone()));
-        reads.keys.extend(keys);
-    }
-
-    /// Computes the new versions of the stored rows.
-    async fn update_stored(
-        &mut self,
-        update: &UpdatedRows,
-        rows: &mut [Proposed],
-        params: &Params,
-        point: &ReadPoint,
-    ) -> Result<(), Failure> {
-        if rows.iter().all(|row| row.stored.is_none()) {
-            return Ok(());
-        }
-        let numbered = (0i64..).zip(rows.iter_mut());
-        let taken = numbered.filter(|(_, row)| row.stored.is_some());
-        match update {
-            UpdatedRows::Block(block) => {
-                let block = self.prepared_block(&bind_block(block, params, point.ts));
-                let mut scratch = MfpScratch::new();
-                for (number, row) in taken {
-                    let number = Row::pack_slice(&[Datum::Int64(number)]);
-                    let stored = row.stored.iter().map(Row::as_ref);
-                    let pair: Vec<_> = stored.chain([row.row.as_ref(), number.as_ref()]).collect();
-                    row.new = block.evaluate_parts(&pair, &mut scratch)?;
-                }
-            }
-            UpdatedRows::Query(query) => {
-                let pair = |(number, row): (i64, &mut Proposed)| {
-                    let stored = row.stored.iter().flatten();
-                    let columns = stored.chain(&row.row).chain([Datum::Int64(number)]);
-                    (Row::pack(columns), 1)
-                };
-                let pairs = taken.map(pair).collect();
-                self.txn.given.insert(PAIRS, Arc::new(pairs));
-                let new = self.rows(query, params, point, None).await;
-                self.txn.given.remove(&PAIRS);
-                for (new, _) in new? {
-                    let mut columns = new.unpack();
-                    let number = columns.pop().and_then(|n| match n {
-                        Datum::Int64(n) => usize::try_from(n).ok(),
-                        _ => None,
-                    });
-                    let row = number.and_then(|n| rows.get_mut(n));
-                    let unknown = || SqlError::internal("DO UPDATE returned an unknown row");
-                    row.ok_or_else(unknown)?.new = Some(Row::pack_slice(&columns));
-                }
+        UpdatedRows::Query(query) => {
+            let pair = |(number, row): (i64, &mut Proposed)| {
+                let stored = row.stored.iter().flatten();
+                let columns = stored.chain(&row.row).chain([Datum::Int64(number)]);
+                (Row::pack(columns), 1)
+            };
+            let pairs = taken.map(pair).collect();
+            session.txn.given.insert(PAIRS, Arc::new(pairs));
+            let new = query::rows(session, query, params, point, None).await;
+            session.txn.given.remove(&PAIRS);
+            for (new, _) in new? {
+                let mut columns = new.unpack();
+                let number = columns.pop().and_then(|n| match n {
+                    Datum::Int64(n) => usize::try_from(n).ok(),
+                    _ => None,
+                });
+                let row = number.and_then(|n| rows.get_mut(n));
+                let unknown = || SqlError::internal("DO UPDATE returned an unknown row");
+                row.ok_or_else(unknown)?.new = Some(Row::pack_slice(&columns));
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 impl Proposed {

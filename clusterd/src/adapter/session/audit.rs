@@ -23,42 +23,40 @@ const TEXT_BYTES_MAX: usize = 1024;
 /// What was done, to which kind of object, its name, and details.
 pub(crate) type Deed = (&'static str, &'static str, String, String);
 
-impl Session {
-    /// Notes who changes the catalog, beside the changes of a transaction.
-    pub(crate) fn audited(&self, ops: &[CatalogOp]) -> Option<CatalogOp> {
-        let point = self.txn.read_point.as_ref()?;
-        let catalog = point.state.catalog();
-        if catalog.level < Level(1) || !ops.iter().any(CatalogOp::changes_catalog) {
-            return None;
-        }
-        let names = Names { catalog, ops };
-        let mut deeds: Vec<Deed> = ops.iter().flat_map(|op| names.deeds(op)).collect();
-        deeds.dedup();
-        let more = deeds.len().saturating_sub(EVENTS_MAX);
-        deeds.truncate(EVENTS_MAX);
-        if more > 0 {
-            deeds.push(("alter", "object", String::new(), format!("{more} more")));
-        }
-        let events: Vec<AuditEvent> = deeds.into_iter().map(|deed| self.event(deed)).collect();
-        (!events.is_empty()).then_some(CatalogOp::Audit(events))
+/// Notes who changes the catalog, beside the changes of a transaction.
+pub(crate) fn audited(session: &Session, ops: &[CatalogOp]) -> Option<CatalogOp> {
+    let point = session.txn.read_point.as_ref()?;
+    let catalog = point.state.catalog();
+    if catalog.level < Level(1) || !ops.iter().any(CatalogOp::changes_catalog) {
+        return None;
     }
-
-    /// Notes a change of nodes or keys, which is no part of a transaction.
-    pub(crate) async fn audit_alone(&mut self, deed: Deed) {
-        let events = vec![self.event(deed)];
-        log(&events);
-        self.adapter.note_events(events).await;
+    let names = Names { catalog, ops };
+    let mut deeds: Vec<Deed> = ops.iter().flat_map(|op| names.deeds(op)).collect();
+    deeds.dedup();
+    let more = deeds.len().saturating_sub(EVENTS_MAX);
+    deeds.truncate(EVENTS_MAX);
+    if more > 0 {
+        deeds.push(("alter", "object", String::new(), format!("{more} more")));
     }
+    let events: Vec<AuditEvent> = deeds.into_iter().map(|deed| event(session, deed)).collect();
+    (!events.is_empty()).then_some(CatalogOp::Audit(events))
+}
 
-    fn event(&self, (action, kind, object, details): Deed) -> AuditEvent {
-        AuditEvent {
-            role: self.context.user.clone(),
-            client: self.client.clone(),
-            action: action.to_owned(),
-            kind: kind.to_owned(),
-            object: cut(object),
-            details: cut(details),
-        }
+/// Notes a change of nodes or keys, which is no part of a transaction.
+pub(crate) async fn audit_alone(session: &mut Session, deed: Deed) {
+    let events = vec![event(session, deed)];
+    log(&events);
+    session.adapter.note_events(events).await;
+}
+
+fn event(session: &Session, (action, kind, object, details): Deed) -> AuditEvent {
+    AuditEvent {
+        role: session.context.user.clone(),
+        client: session.client.clone(),
+        action: action.to_owned(),
+        kind: kind.to_owned(),
+        object: cut(object),
+        details: cut(details),
     }
 }
 

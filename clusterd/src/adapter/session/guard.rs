@@ -4,6 +4,7 @@ use crate::adapter::run::output::RowSet;
 use crate::adapter::session::Session;
 use crate::adapter::session::registry::{CancelHandle, Running};
 use crate::adapter::transaction::Block;
+use crate::adapter::transaction::Transaction;
 use repr::error::Result;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -48,32 +49,30 @@ impl Guard {
     }
 }
 
-impl Session {
-    pub(crate) fn guard(&self) -> Guard {
-        Guard {
-            cancel: Arc::clone(&self.cancel),
-            timeout: self.context.settings.statement_timeout(),
-        }
+pub(crate) fn guard(session: &Session) -> Guard {
+    Guard {
+        cancel: Arc::clone(&session.cancel),
+        timeout: session.context.settings.statement_timeout(),
     }
+}
 
-    /// Starts the statement timeout, for a new statement or for the next part of its rows, and sets
-    /// what it may hold.
-    pub(crate) fn start_clock(&mut self) {
-        let settings = &self.context.settings;
-        let limit = settings.statement_timeout();
-        self.ends_at = limit.map(|limit| self.adapter.host.clock.now() + limit);
-        let memory = settings.memory_bytes_max();
-        self.memory.set_bytes_max(memory.unwrap_or(usize::MAX));
-    }
+/// Starts the statement timeout, for a new statement or for the next part of its rows, and sets
+/// what it may hold.
+pub(crate) fn start_clock(session: &mut Session) {
+    let settings = &session.context.settings;
+    let limit = settings.statement_timeout();
+    session.ends_at = limit.map(|limit| session.adapter.host.clock.now() + limit);
+    let memory = settings.memory_bytes_max();
+    session.memory.set_bytes_max(memory.unwrap_or(usize::MAX));
+}
 
-    /// Marks the statement as running while its rows are sent, for the rest of its timeout.
-    pub(crate) fn sending(&self) -> Running {
-        self.cancel.running_until(self.ends_at)
-    }
+/// Marks the statement as running while its rows are sent, for the rest of its timeout.
+pub(crate) fn sending(session: &Session) -> Running {
+    session.cancel.running_until(session.ends_at)
+}
 
-    /// Whether the statement can still fail while its rows are sent. A write that has already been
-    /// committed cannot.
-    pub(crate) fn may_still_fail(&self, rows: &RowSet) -> bool {
-        self.txn.block != Block::Auto || !rows.is_of_write()
-    }
+/// Whether the statement can still fail while its rows are sent. A write that has already been
+/// committed cannot.
+pub(crate) fn may_still_fail(txn: &Transaction, rows: &RowSet) -> bool {
+    txn.block != Block::Auto || !rows.is_of_write()
 }

@@ -9,11 +9,18 @@
 //! the lock.
 
 use crate::adapter::mail::{Inbox, lost_locks};
-use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
+use crate::adapter::session::locks::OwnLocks;
+use crate::adapter::session::{Session, guard};
+use crate::adapter::transaction::Transaction;
+use crate::adapter::transaction::block::reset_transaction;
+use crate::adapter::transaction::commit::next_token;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::fair::Contended;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::adapter::transaction::{Block, Queued, consolidate};
+use crate::adapter::transaction::scratch::{apply_to_scratch, empty_txn};
+use crate::adapter::transaction::snapshot::{fix_read_point, latest_state};
+use crate::adapter::transaction::{Block, Queued, consolidate, rejection};
 use crate::error::unknown_outcome;
 use catalog::lock_mode::LockMode;
 use repr::error::Result;
@@ -50,362 +57,369 @@ pub(crate) enum Unlocked {
     Missed,
 }
 
-impl Session {
-    /// The name of this session in ENV's state.
-    pub(crate) fn identity(&self) -> catalog::session::Session {
-        catalog::session::Session {
-            gateway: self.adapter.gateway,
-            number: self.key.number,
+/// The name of this session in ENV's state.
+pub(crate) fn identity(session: &Session) -> catalog::session::Session {
+    catalog::session::Session {
+        gateway: session.adapter.gateway,
+        number: session.key.number,
+    }
+}
+
+pub(crate) fn inbox(session: &mut Session) -> Arc<Inbox> {
+    let number = session.key.number;
+    let inbox = &mut session.inbox;
+    Arc::clone(inbox.get_or_insert_with(|| session.adapter.mail.inbox(number)))
+}
+
+/// Fails if others may have got this session's locks before the state that a statement reads.
+pub(crate) fn check_locks(session: &Session, state: &State) -> Result<()> {
+    let Some(since) = session.locks.since else {
+        return Ok(());
+    };
+    let held = state.locks().since(&identity(session));
+    match state.applied() >= since && held != Some(since) {
+        true => Err(lost_locks()),
+        false => Ok(()),
+    }
+}
+
+/// The condition for commits of a session with locks.
+pub(crate) fn locks_held(session: &Session) -> Option<Check> {
+    let since = session.locks.since?;
+    Some(Check::LocksHeld {
+        session: identity(session),
+        since,
+    })
+}
+
+/// Commits changes of the session's locks.
+async fn change_locks(
+    session: &mut Session,
+    ops: Vec<CatalogOp>,
+    checks: Vec<Check>,
+) -> Result<Outcome> {
+    let txn = Txn {
+        token: next_token(session),
+        catalog_ops: ops,
+        checks,
+        ..empty_txn(&session.context)
+    };
+    // Its outcome is decided by the log, so it cannot be cancelled.
+    let committing = session.cancel.commit();
+    let outcome = session.adapter.committer.commit(txn).await;
+    drop(committing);
+    match outcome? {
+        Outcome::NotLocked(NotLocked::Lost) => Err(lost_locks()),
+        Outcome::TokenExpired => Err(unknown_outcome().into_fatal()),
+        outcome => Ok(outcome),
+    }
+}
+
+pub(crate) async fn ask_for_locks(session: &mut Session, request: LockRequest) -> Result<Asked> {
+    inbox(session);
+    match request.scope {
+        LockScope::Transaction => session.locks.asked_in_transaction = true,
+        LockScope::Session => {
+            let target = request.choices.iter().flatten().next();
+            session.locks.asked = target.map(|target| (target.object, target.mode));
         }
     }
-
-    pub(crate) fn inbox(&mut self) -> Arc<Inbox> {
-        let number = self.key.number;
-        let inbox = &mut self.inbox;
-        Arc::clone(inbox.get_or_insert_with(|| self.adapter.mail.inbox(number)))
-    }
-
-    /// Fails if others may have got this session's locks before the state that a statement reads.
-    pub(crate) fn check_locks(&self, state: &State) -> Result<()> {
-        let Some(since) = self.locks.since else {
-            return Ok(());
-        };
-        let held = state.locks().since(&self.identity());
-        match state.applied() >= since && held != Some(since) {
-            true => Err(lost_locks()),
-            false => Ok(()),
+    let request = vec![CatalogOp::Lock(Box::new(request))];
+    let checks = Vec::from_iter(locks_held(session));
+    let ts = match change_locks(session, request, checks).await? {
+        Outcome::Committed { ts } => ts,
+        Outcome::NotLocked(why) => {
+            session.locks.asked = None;
+            return Ok(Asked::Refused(why));
         }
-    }
-
-    /// The condition for commits of a session with locks.
-    pub(crate) fn locks_held(&self) -> Option<Check> {
-        let since = self.locks.since?;
-        Some(Check::LocksHeld {
-            session: self.identity(),
-            since,
-        })
-    }
-
-    /// Commits changes of the session's locks.
-    async fn change_locks(&mut self, ops: Vec<CatalogOp>, checks: Vec<Check>) -> Result<Outcome> {
-        let txn = Txn {
-            token: self.next_token(),
-            catalog_ops: ops,
-            checks,
-            ..self.empty_txn()
-        };
-        // Its outcome is decided by the log, so it cannot be cancelled.
-        let committing = self.cancel.commit();
-        let outcome = self.adapter.committer.commit(txn).await;
-        drop(committing);
-        match outcome? {
-            Outcome::NotLocked(NotLocked::Lost) => Err(lost_locks()),
-            Outcome::TokenExpired => Err(unknown_outcome().into_fatal()),
-            outcome => Ok(outcome),
+        other => {
+            let state = session.adapter.env.storage().view();
+            return Err(rejection::rejection(
+                &session.context,
+                &session.txn,
+                other,
+                &state,
+            ));
         }
+    };
+    session.adapter.env.wait_for_time(ts).await?;
+    let waits = {
+        let view = session.adapter.env.storage().view();
+        view.locks().is_waiting(&identity(session))
+    };
+    if waits {
+        session.locks.waits = true;
+        return Ok(Asked::Waits);
     }
+    see_locks(session)?;
+    Ok(Asked::Locked)
+}
 
-    pub(crate) async fn ask_for_locks(&mut self, request: LockRequest) -> Result<Asked> {
-        self.inbox();
-        match request.scope {
-            LockScope::Transaction => self.locks.asked_in_transaction = true,
-            LockScope::Session => {
-                let target = request.choices.iter().flatten().next();
-                self.locks.asked = target.map(|target| (target.object, target.mode));
-            }
+/// Learns from ENV's state which locks the session has.
+fn see_locks(session: &mut Session) -> Result<()> {
+    let view = session.adapter.env.storage().view();
+    let (locks, me) = (view.locks(), identity(session));
+    let since = locks.since(&me);
+    if since.is_none() && session.locks.since.is_some() && !session.locks.counts.is_empty() {
+        return Err(lost_locks());
+    }
+    session.locks.since = since;
+    session.locks.in_transaction = locks.holds_for_transaction(&me);
+    Ok(())
+}
+
+/// Waits until the session has the locks that it has asked for.
+pub(crate) async fn wait_for_locks(session: &mut Session) -> Result<()> {
+    let (inbox, me) = (inbox(session), identity(session));
+    let clock = Arc::clone(&session.adapter.host.clock);
+    let limit = session.context.settings.lock_timeout();
+    let deadline = limit.map(|limit| clock.now() + limit);
+    let late = async {
+        match deadline {
+            Some(deadline) => clock.sleep_until(deadline).await,
+            None => std::future::pending().await,
         }
-        let request = vec![CatalogOp::Lock(Box::new(request))];
-        let checks = Vec::from_iter(self.locks_held());
-        let ts = match self.change_locks(request, checks).await? {
-            Outcome::Committed { ts } => ts,
-            Outcome::NotLocked(why) => {
-                self.locks.asked = None;
-                return Ok(Asked::Refused(why));
-            }
-            other => {
-                let state = self.adapter.env.storage().view();
-                return Err(self.rejection(other, &state));
-            }
-        };
-        self.adapter.env.wait_for_time(ts).await?;
+    };
+    let mut late = std::pin::pin!(late);
+    loop {
         let waits = {
-            let view = self.adapter.env.storage().view();
-            view.locks().is_waiting(&self.identity())
+            let view = session.adapter.env.storage().view();
+            view.locks().is_waiting(&me)
         };
-        if waits {
-            self.locks.waits = true;
-            return Ok(Asked::Waits);
+        if !waits {
+            break;
         }
-        self.see_locks()?;
-        Ok(Asked::Locked)
-    }
-
-    /// Learns from ENV's state which locks the session has.
-    fn see_locks(&mut self) -> Result<()> {
-        let view = self.adapter.env.storage().view();
-        let (locks, me) = (view.locks(), self.identity());
-        let since = locks.since(&me);
-        if since.is_none() && self.locks.since.is_some() && !self.locks.counts.is_empty() {
-            return Err(lost_locks());
-        }
-        self.locks.since = since;
-        self.locks.in_transaction = locks.holds_for_transaction(&me);
-        Ok(())
-    }
-
-    /// Waits until the session has the locks that it has asked for.
-    pub(crate) async fn wait_for_locks(&mut self) -> Result<()> {
-        let (inbox, me) = (self.inbox(), self.identity());
-        let clock = Arc::clone(&self.adapter.host.clock);
-        let limit = self.context.settings.lock_timeout();
-        let deadline = limit.map(|limit| clock.now() + limit);
-        let late = async {
-            match deadline {
-                Some(deadline) => clock.sleep_until(deadline).await,
-                None => std::future::pending().await,
-            }
-        };
-        let mut late = std::pin::pin!(late);
-        loop {
-            let waits = {
-                let view = self.adapter.env.storage().view();
-                view.locks().is_waiting(&me)
-            };
-            if !waits {
-                break;
-            }
-            tokio::select! {
-                biased;
-                error = self.cancel.ended_early() => return Err(error),
-                () = inbox.news() => {}
-                () = &mut late => return Err(SqlError::new(
-                    SqlState::LOCK_NOT_AVAILABLE,
-                    "canceling statement due to lock timeout",
-                )),
-                () = clock.sleep(CONTACT_EVERY) => {
-                    if let Some(error) = self.adapter.env.cut_off().await {
-                        return Err(error);
-                    }
+        tokio::select! {
+            biased;
+            error = session.cancel.ended_early() => return Err(error),
+            () = inbox.news() => {}
+            () = &mut late => return Err(SqlError::new(
+                SqlState::LOCK_NOT_AVAILABLE,
+                "canceling statement due to lock timeout",
+            )),
+            () = clock.sleep(CONTACT_EVERY) => {
+                if let Some(error) = session.adapter.env.cut_off().await {
+                    return Err(error);
                 }
             }
         }
-        self.locks.waits = false;
-        self.see_locks()?;
-        match self.locks.since {
-            Some(_) => Ok(()),
-            None => Err(lost_locks()),
-        }
     }
-
-    /// Prepares the next attempt at a statement that did not get its locks.
-    pub(crate) async fn try_again(&mut self, why: Unlocked) -> Result<()> {
-        self.numbers.use_again();
-        self.locks.use_again();
-        if self.txn.block == Block::Auto {
-            // The snapshot would keep old rows in memory for as long as the session waits.
-            let (effects_done, queued) = (self.txn.effects_done, self.txn.queued);
-            self.reset_transaction(Block::Auto);
-            (self.txn.effects_done, self.txn.queued) = (effects_done, queued);
-        }
-        match why {
-            Unlocked::Waits => self.wait_for_locks().await?,
-            Unlocked::Missed => {
-                self.locks.misses += 1;
-                // This node may not know yet who has locked the rows.
-                self.adapter.read_points.join().await?;
-            }
-            Unlocked::Changed => {}
-        }
-        let moved = self.renew_read_point();
-        match why {
-            Unlocked::Changed if !moved => Err(SqlError::conflict()),
-            Unlocked::Changed | Unlocked::Waits | Unlocked::Missed => Ok(()),
-        }
+    session.locks.waits = false;
+    see_locks(session)?;
+    match session.locks.since {
+        Some(_) => Ok(()),
+        None => Err(lost_locks()),
     }
+}
 
-    /// Lets a block that has got a lock see what others have committed before they gave it back.
-    /// Returns false if the block has read something that has changed since: then it keeps its read
-    /// point.
-    pub(crate) fn renew_read_point(&mut self) -> bool {
-        self.locks.is_newer = false;
-        let Some(old) = self.txn.read_point.clone() else {
-            return true;
-        };
-        let new = self.latest_state();
-        let is_same = new.state.catalog().version == old.state.catalog().version;
-        let keeps_catalog = self.txn.catalog_ops.is_empty()
-            && (is_same || !self.txn.reads.catalog && self.txn.history.use_nothing());
-        let savepoints_see_writes = self.txn.savepoints.are_open() && self.txn.scratch.is_some();
-        if new.ts <= old.ts {
-            return false;
-        }
-        let mut writes = self.txn.writes.values();
-        if !keeps_catalog
-            || savepoints_see_writes
-            || writes.any(|writes| writes.bulk.is_some())
-            || !self.txn.may_write()
-            || self.txn.write_bytes > MOVED_BYTES_MAX
-        {
-            return false;
-        }
-        let conditions = Txn {
-            schema: self.txn.schema.iter().map(|(id, v)| (*id, *v)).collect(),
-            checks: self.txn.checks(),
-            ..self.empty_txn()
-        };
-        if !new.state.accepts(&conditions) {
-            return false;
-        }
-        let scratch = self.txn.scratch.take();
-        if scratch.is_some() && self.write_again(&new).is_err() {
-            self.txn.scratch = scratch;
-            return false;
-        }
-        self.fix_read_point(new);
-        true
+/// Prepares the next attempt at a statement that did not get its locks.
+pub(crate) async fn try_again(session: &mut Session, why: Unlocked) -> Result<()> {
+    session.numbers.use_again();
+    session.locks.use_again();
+    if session.txn.block == Block::Auto {
+        // The snapshot would keep old rows in memory for as long as the session waits.
+        let (effects_done, queued) = (session.txn.effects_done, session.txn.queued);
+        reset_transaction(session, Block::Auto);
+        (session.txn.effects_done, session.txn.queued) = (effects_done, queued);
     }
-
-    /// Applies the transaction's writes to another state.
-    fn write_again(&mut self, point: &ReadPoint) -> Result<()> {
-        let writes = self.txn.writes.iter().map(|(shard, writes)| Write {
-            shard: *shard,
-            updates: consolidate(writes.updates.clone()),
-            truncate: writes.truncate,
-        });
-        let step = Txn {
-            writes: writes.collect(),
-            ..self.empty_txn()
-        };
-        let done = self.apply_to_scratch(point, step);
-        if done.is_err() {
-            self.txn.scratch = None;
+    match why {
+        Unlocked::Waits => wait_for_locks(session).await?,
+        Unlocked::Missed => {
+            session.locks.misses += 1;
+            // This node may not know yet who has locked the rows.
+            session.adapter.read_points.join().await?;
         }
-        done
+        Unlocked::Changed => {}
     }
-
-    /// Waits for sessions that have locked rows which this transaction changes.
-    pub(crate) async fn wait_for_written_rows(&mut self) -> Result<(), Failure> {
-        loop {
-            let rows: BTreeSet<LockObject> = {
-                let view = self.adapter.env.storage().view();
-                let me = self.identity();
-                let writes = self.txn.writes.iter();
-                let locked = writes.flat_map(|(shard, writes)| {
-                    let changes_many = writes.truncate || writes.bulk.is_some();
-                    view.locks_in_the_way(&me, *shard, changes_many, &writes.updates)
-                });
-                locked.collect()
-            };
-            if rows.is_empty() {
-                return Ok(());
-            }
-            // The others in a round must not wait for this one.
-            if matches!(self.txn.queued, Queued::InRound { .. }) {
-                let table = self.txn.writes.keys().next();
-                let of = table.map_or(Contended::CATALOG, |table| Contended::writes(*table));
-                return Err(Failure::Apart(of));
-            }
-            // The end of a pipeline does not run under a guard.
-            let _running = (!self.cancel.is_running()).then(|| self.sending());
-            if self.ask_for_rows(rows).await? == Asked::Waits {
-                // Whoever has the locks may wait for this statement's turn.
-                if self.txn.queued != Queued::No {
-                    return Err(Failure::Unlocked(Unlocked::Waits));
-                }
-                self.wait_for_locks().await?;
-            }
-        }
+    let moved = renew_read_point(session);
+    match why {
+        Unlocked::Changed if !moved => Err(SqlError::conflict()),
+        Unlocked::Changed | Unlocked::Waits | Unlocked::Missed => Ok(()),
     }
+}
 
-    /// Waits in a block for sessions that have locked rows which its statement is about to change.
-    ///
-    /// # Errors
-    /// After that, the statement runs again, to see what the others have made of the rows.
-    pub(crate) async fn lock_changed_rows(
-        &mut self,
-        table: ShardId,
-        updates: &[(Row, Diff)],
-    ) -> Result<(), Failure> {
-        let rows = {
-            let view = self.adapter.env.storage().view();
-            view.locks_in_the_way(&self.identity(), table, false, updates)
+/// Lets a block that has got a lock see what others have committed before they gave it back.
+/// Returns false if the block has read something that has changed since: then it keeps its read
+/// point.
+pub(crate) fn renew_read_point(session: &mut Session) -> bool {
+    session.locks.is_newer = false;
+    let Some(old) = session.txn.read_point.clone() else {
+        return true;
+    };
+    let new = latest_state(&session.adapter);
+    let is_same = new.state.catalog().version == old.state.catalog().version;
+    let keeps_catalog = session.txn.catalog_ops.is_empty()
+        && (is_same || !session.txn.reads.catalog && session.txn.history.use_nothing());
+    let savepoints_see_writes = session.txn.savepoints.are_open() && session.txn.scratch.is_some();
+    if new.ts <= old.ts {
+        return false;
+    }
+    let mut writes = session.txn.writes.values();
+    if !keeps_catalog
+        || savepoints_see_writes
+        || writes.any(|writes| writes.bulk.is_some())
+        || !session.txn.may_write()
+        || session.txn.write_bytes > MOVED_BYTES_MAX
+    {
+        return false;
+    }
+    let conditions = Txn {
+        schema: session.txn.schema.iter().map(|(id, v)| (*id, *v)).collect(),
+        checks: session.txn.checks(),
+        ..empty_txn(&session.context)
+    };
+    if !new.state.accepts(&conditions) {
+        return false;
+    }
+    let scratch = session.txn.scratch.take();
+    if scratch.is_some() && write_again(&session.context, &mut session.txn, &new).is_err() {
+        session.txn.scratch = scratch;
+        return false;
+    }
+    fix_read_point(session, new);
+    true
+}
+
+/// Applies the transaction's writes to another state.
+fn write_again(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
+    let writes = txn.writes.iter().map(|(shard, writes)| Write {
+        shard: *shard,
+        updates: consolidate(writes.updates.clone()),
+        truncate: writes.truncate,
+    });
+    let step = Txn {
+        writes: writes.collect(),
+        ..empty_txn(context)
+    };
+    let done = apply_to_scratch(context, txn, point, step);
+    if done.is_err() {
+        txn.scratch = None;
+    }
+    done
+}
+
+/// Waits for sessions that have locked rows which this transaction changes.
+pub(crate) async fn wait_for_written_rows(session: &mut Session) -> Result<(), Failure> {
+    loop {
+        let rows: BTreeSet<LockObject> = {
+            let view = session.adapter.env.storage().view();
+            let me = identity(session);
+            let writes = session.txn.writes.iter();
+            let locked = writes.flat_map(|(shard, writes)| {
+                let changes_many = writes.truncate || writes.bulk.is_some();
+                view.locks_in_the_way(&me, *shard, changes_many, &writes.updates)
+            });
+            locked.collect()
         };
         if rows.is_empty() {
             return Ok(());
         }
-        Err(Failure::Unlocked(match self.ask_for_rows(rows).await? {
+        // The others in a round must not wait for this one.
+        if matches!(session.txn.queued, Queued::InRound { .. }) {
+            let table = session.txn.writes.keys().next();
+            let of = table.map_or(Contended::CATALOG, |table| Contended::writes(*table));
+            return Err(Failure::Apart(of));
+        }
+        // The end of a pipeline does not run under a guard.
+        let _running = (!session.cancel.is_running()).then(|| guard::sending(session));
+        if ask_for_rows(session, rows).await? == Asked::Waits {
+            // Whoever has the locks may wait for this statement's turn.
+            if session.txn.queued != Queued::No {
+                return Err(Failure::Unlocked(Unlocked::Waits));
+            }
+            wait_for_locks(session).await?;
+        }
+    }
+}
+
+/// Waits in a block for sessions that have locked rows which its statement is about to change.
+///
+/// # Errors
+/// After that, the statement runs again, to see what the others have made of the rows.
+pub(crate) async fn lock_changed_rows(
+    session: &mut Session,
+    table: ShardId,
+    updates: &[(Row, Diff)],
+) -> Result<(), Failure> {
+    let rows = {
+        let view = session.adapter.env.storage().view();
+        view.locks_in_the_way(&identity(session), table, false, updates)
+    };
+    if rows.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Unlocked(
+        match ask_for_rows(session, rows).await? {
             Asked::Waits => Unlocked::Waits,
             Asked::Locked | Asked::Refused(_) => Unlocked::Missed,
-        }))
-    }
+        },
+    ))
+}
 
-    async fn ask_for_rows(&mut self, rows: BTreeSet<LockObject>) -> Result<Asked> {
-        let target = |object| LockTarget {
-            object,
-            mode: LockMode::Update,
-            read: None,
-        };
-        let request = LockRequest {
-            pid: self.key.pid,
-            scope: LockScope::Transaction,
-            choices: vec![rows.into_iter().map(target).collect()],
-            otherwise: Otherwise::Wait,
-        };
-        match self.ask_for_locks(request).await? {
-            Asked::Refused(why) => Err(refused(why)),
-            asked => Ok(asked),
-        }
+async fn ask_for_rows(session: &mut Session, rows: BTreeSet<LockObject>) -> Result<Asked> {
+    let target = |object| LockTarget {
+        object,
+        mode: LockMode::Update,
+        read: None,
+    };
+    let request = LockRequest {
+        pid: session.key.pid,
+        scope: LockScope::Transaction,
+        choices: vec![rows.into_iter().map(target).collect()],
+        otherwise: Otherwise::Wait,
+    };
+    match ask_for_locks(session, request).await? {
+        Asked::Refused(why) => Err(refused(why)),
+        asked => Ok(asked),
     }
+}
 
-    /// Whether the locks of the transaction end now: also when it has failed for good.
-    fn has_ended_locks(&self) -> bool {
-        let is_lost = self.txn.failed && !self.txn.savepoints.are_open();
-        self.locks.asked_in_transaction && (self.txn.block == Block::Auto || is_lost)
-    }
+/// Whether the locks of the transaction end now: also when it has failed for good.
+fn has_ended_locks(txn: &Transaction, locks: &OwnLocks) -> bool {
+    let is_lost = txn.failed && !txn.savepoints.are_open();
+    locks.asked_in_transaction && (txn.block == Block::Auto || is_lost)
+}
 
-    /// Gives back the locks of a transaction that has ended, and ends requests of statements that have
-    /// failed.
-    ///
-    /// # Errors
-    /// Fatal ones: ENV cannot be told, so only the end of the session ends its locks.
-    pub(crate) async fn settle_locks(&mut self) -> Result<()> {
-        let ends = self.has_ended_locks();
-        let mut back = vec![];
-        if self.locks.waits {
-            back.push(Unlock::Request);
-        }
-        if ends {
-            back.push(Unlock::Transaction);
-        }
-        if let Some((object, mode)) = self.locks.asked {
-            back.push(Unlock::One(object, mode));
-        }
-        if back.is_empty() {
-            return Ok(());
-        }
-        let back = back.into_iter().map(CatalogOp::Unlock).collect();
-        let done = Box::pin(self.change_locks(back, vec![])).await;
-        done.map_err(|error| error.into_fatal())?;
-        (self.locks.asked, self.locks.waits) = (None, false);
-        match ends {
-            true => self.locks.end_transaction(),
-            false => self.locks.forget_since(),
-        }
-        Ok(())
+/// Gives back the locks of a transaction that has ended, and ends requests of statements that have
+/// failed.
+///
+/// # Errors
+/// Fatal ones: ENV cannot be told, so only the end of the session ends its locks.
+pub(crate) async fn settle_locks(session: &mut Session) -> Result<()> {
+    let ends = has_ended_locks(&session.txn, &session.locks);
+    let mut back = vec![];
+    if session.locks.waits {
+        back.push(Unlock::Request);
     }
+    if ends {
+        back.push(Unlock::Transaction);
+    }
+    if let Some((object, mode)) = session.locks.asked {
+        back.push(Unlock::One(object, mode));
+    }
+    if back.is_empty() {
+        return Ok(());
+    }
+    let back = back.into_iter().map(CatalogOp::Unlock).collect();
+    let done = Box::pin(change_locks(session, back, vec![])).await;
+    done.map_err(|error| error.into_fatal())?;
+    (session.locks.asked, session.locks.waits) = (None, false);
+    match ends {
+        true => session.locks.end_transaction(),
+        false => session.locks.forget_since(),
+    }
+    Ok(())
+}
 
-    /// Gives back locks that do not end with the transaction.
-    ///
-    /// # Errors
-    /// As [`Session::settle_locks`].
-    pub(crate) async fn give_back(&mut self, what: Unlock) -> Result<()> {
-        let done = self
-            .change_locks(vec![CatalogOp::Unlock(what)], vec![])
-            .await;
-        done.map_err(|error| error.into_fatal())?;
-        self.locks.forget_since();
-        Ok(())
-    }
+/// Gives back locks that do not end with the transaction.
+///
+/// # Errors
+/// As [`Session::settle_locks`].
+pub(crate) async fn give_back(session: &mut Session, what: Unlock) -> Result<()> {
+    let done = change_locks(session, vec![CatalogOp::Unlock(what)], vec![]).await;
+    done.map_err(|error| error.into_fatal())?;
+    session.locks.forget_since();
+    Ok(())
 }
 
 /// The error for a request that was refused for another reason than that others have the lock.

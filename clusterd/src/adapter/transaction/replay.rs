@@ -18,19 +18,25 @@ mod tables;
 
 pub(crate) use tables::keeps_labels;
 
-use crate::adapter::prepare::Sources;
+use crate::adapter::Adapter;
 use crate::adapter::prepare::authorize::{Access, Occasion};
 use crate::adapter::prepare::compile::{Compiled, CompiledSelect};
 use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::{Prepared, Source};
+use crate::adapter::prepare::{self, Sources, current_plan};
+use crate::adapter::run::ddl::change_catalog;
 use crate::adapter::run::needs_read_point;
-use crate::adapter::run::output::Output;
+use crate::adapter::run::output::{Output, no_op};
+use crate::adapter::run::query::{rows_before_calls, select_rows};
 use crate::adapter::session::Session;
+use crate::adapter::session::registry::CancelHandle;
+use crate::adapter::transaction::commit::send_transaction;
 use crate::adapter::transaction::failure::{Failure, Lost};
 use crate::adapter::transaction::fair::{Contended, Turn};
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::savepoint::OwnCatalog;
 use crate::adapter::transaction::sequences::OwnSequences;
+use crate::adapter::transaction::snapshot::{known_point, latest_state};
 use crate::adapter::transaction::{ShardWrites, Transaction};
 use catalog::{Catalog, Item, ItemKind};
 use host::BoxFuture;
@@ -186,335 +192,339 @@ impl PlannedStep {
     }
 }
 
-impl Session {
-    /// Records a statement of a block after it has run.
-    pub(crate) fn remember_step(
-        &mut self,
-        prepared: &Arc<Prepared>,
-        params: &Params,
-        point: &ReadPoint,
-        output: &Output,
-        notices: usize,
-    ) {
-        if !self.txn.history.complete {
-            return;
+/// Records a statement of a block after it has run.
+pub(crate) fn remember_step(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+    point: &ReadPoint,
+    output: &Output,
+    notices: usize,
+) {
+    if !session.txn.history.complete {
+        return;
+    }
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let locked = session.txn.history.locked.take();
+    let answer = match (locked, locks_of(&prepared.compiled), output) {
+        (Some(hash), Some(_), Output::Rows(rows)) if rows.names.is_none() => {
+            let params = params.clone();
+            Some(Answer::Locked { params, hash })
         }
-        let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        let locked = self.txn.history.locked.take();
-        let answer = match (locked, locks_of(&prepared.compiled), output) {
-            (Some(hash), Some(_), Output::Rows(rows)) if rows.names.is_none() => {
-                let params = params.clone();
-                Some(Answer::Locked { params, hash })
-            }
-            (_, _, _) => self.answer_of(prepared, params, &catalog, output, notices),
-        };
-        self.txn.history.ops = self.txn.catalog_ops.len();
-        match answer {
-            Some(answer) => self.txn.history.push(Step::Planned(PlannedStep {
-                prepared: Arc::clone(prepared),
+        (_, _, _) => answer_of(session, prepared, params, &catalog, output, notices),
+    };
+    session.txn.history.ops = session.txn.catalog_ops.len();
+    match answer {
+        Some(answer) => session.txn.history.push(Step::Planned(PlannedStep {
+            prepared: Arc::clone(prepared),
+            catalog,
+            answer,
+        })),
+        None => session.txn.history.give_up(),
+    }
+}
+
+/// Records what a failed statement of a block has told the client about the catalog, if
+/// ROLLBACK TO can bring the block back.
+pub(crate) fn remember_failure(session: &mut Session, prepared: &Arc<Prepared>, failure: &Failure) {
+    let Some(point) = survivor(&session.txn, failure.error()) else {
+        return;
+    };
+    if !needs_read_point(&prepared.source.statement) {
+        return;
+    }
+    let current = match current_plan(session, prepared, &point) {
+        Ok(current) => current,
+        Err(error) => return remember_refusal(session, &prepared.source, &error),
+    };
+    let catalog = Arc::clone(session.txn.view(&point).0.catalog());
+    match uses(&current.compiled, &catalog).filter(|_| !current.reads_catalog) {
+        Some(used) => {
+            used.iter()
+                .for_each(|(id, _)| session.txn.rely_on(&point, *id));
+            session.txn.history.push(Step::Planned(PlannedStep {
+                prepared: current,
                 catalog,
-                answer,
-            })),
-            None => self.txn.history.give_up(),
+                answer: Answer::OfRows,
+            }));
+        }
+        None => {
+            session.txn.reads.catalog = true;
+            session.txn.history.give_up();
         }
     }
+}
 
-    /// Records what a failed statement of a block has told the client about the catalog, if
-    /// ROLLBACK TO can bring the block back.
-    pub(crate) fn remember_failure(&mut self, prepared: &Arc<Prepared>, failure: &Failure) {
-        let Some(point) = self.survivor(failure.error()) else {
-            return;
-        };
-        if !needs_read_point(&prepared.source.statement) {
-            return;
-        }
-        let current = match self.current_plan(prepared, &point) {
-            Ok(current) => current,
-            Err(error) => return self.remember_refusal(&prepared.source, &error),
-        };
-        let catalog = Arc::clone(self.txn.view(&point).0.catalog());
-        match uses(&current.compiled, &catalog).filter(|_| !current.reads_catalog) {
-            Some(used) => {
-                used.iter()
-                    .for_each(|(id, _)| self.txn.rely_on(&point, *id));
-                self.txn.history.push(Step::Planned(PlannedStep {
-                    prepared: current,
-                    catalog,
-                    answer: Answer::OfRows,
-                }));
+/// The same for a statement that could not be planned.
+pub(crate) fn remember_refusal(session: &mut Session, source: &Source, error: &SqlError) {
+    if survivor(&session.txn, Some(error)).is_some() {
+        session.txn.reads.catalog = true;
+        session.txn.history.push(Step::Refused {
+            source: source.clone(),
+            context: session.context.hash,
+            error: error.clone(),
+        });
+    }
+}
+
+/// The read point of a transaction that can go on after this error; `None` if it cannot, or if
+/// the client learns nothing from the error.
+fn survivor(txn: &Transaction, error: Option<&SqlError>) -> Option<ReadPoint> {
+    let says_nothing = error.is_some_and(|error| error.kind().is_intervention());
+    let can_go_on = txn.savepoints.are_open() && !txn.failed && !says_nothing;
+    txn.read_point.clone().filter(|_| can_go_on)
+}
+
+/// `None` if the statement cannot be checked later.
+fn answer_of(
+    session: &Session,
+    prepared: &Prepared,
+    params: &Params,
+    catalog: &Catalog,
+    output: &Output,
+    notices: usize,
+) -> Option<Answer> {
+    let compiled = &prepared.compiled;
+    match output {
+        Output::Complete(tag) if changes_catalog(compiled) => {
+            let mut tag = tag.clone();
+            if let Some(create) = table_with_rows(compiled) {
+                // Its rows are kept, so planning it again must find the same relations.
+                uses(compiled, catalog).filter(|_| !prepared.reads_catalog)?;
+                create.tag.clone_into(&mut tag);
             }
-            None => {
-                self.txn.reads.catalog = true;
-                self.txn.history.give_up();
+            Some(Answer::Changed {
+                tag,
+                notices: session.messages.notices_since(notices),
+                ops: session.txn.ops_since(session.txn.history.ops),
+            })
+        }
+        // Object names in these rows are looked up only when the rows are sent.
+        Output::Rows(rows) if rows.names.is_some() => None,
+        Output::Rows(rows) if reads_only_catalog(compiled) => Some(Answer::OfCatalog {
+            params: params.clone(),
+            hash: hash_of(rows.remaining()),
+        }),
+        _ if prepared.reads_catalog => None,
+        _ => uses(compiled, catalog).map(|_| Answer::OfRows),
+    }
+}
+
+/// Commits a block that depends on the whole catalog.
+pub(crate) fn commit_with_catalog(session: &mut Session) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(replay_until_committed(session))
+}
+
+async fn replay_until_committed(session: &mut Session) -> Result<(), Failure> {
+    let mut turn = None;
+    for _ in 0..REPLAYS_MAX {
+        if turn.is_none() && session.adapter.fair.is_queued(Contended::CATALOG) {
+            turn = Some(catalog_turn(&session.adapter, &session.cancel).await?);
+        }
+        let planned_at = session.txn.catalog_version();
+        if latest_state(&session.adapter).state.catalog().version != planned_at {
+            plan_again(session).await?;
+        }
+        let kept = session.txn.keep();
+        match (send_transaction(session).await, kept) {
+            (Err(Failure::Conflict(lost)), Some(kept)) if lost.of == Contended::CATALOG => {
+                session.txn = kept;
             }
+            (done, _) => return done,
         }
-    }
-
-    /// The same for a statement that could not be planned.
-    pub(crate) fn remember_refusal(&mut self, source: &Source, error: &SqlError) {
-        if self.survivor(Some(error)).is_some() {
-            self.txn.reads.catalog = true;
-            self.txn.history.push(Step::Refused {
-                source: source.clone(),
-                context: self.context.hash,
-                error: error.clone(),
-            });
+        session.adapter.metrics.retries.inc();
+        if turn.is_none() {
+            turn = Some(catalog_turn(&session.adapter, &session.cancel).await?);
         }
+        plan_again(session).await?;
     }
+    Err(Failure::Conflict(Lost::CATALOG))
+}
 
-    /// The read point of a transaction that can go on after this error; `None` if it cannot, or if
-    /// the client learns nothing from the error.
-    fn survivor(&self, error: Option<&SqlError>) -> Option<ReadPoint> {
-        let says_nothing = error.is_some_and(|error| error.kind().is_intervention());
-        let can_go_on = self.txn.savepoints.are_open() && !self.txn.failed && !says_nothing;
-        self.txn.read_point.clone().filter(|_| can_go_on)
+/// Waits for the turn to change the catalog. Cancellation is checked here, because a commit at
+/// the end of a pipeline does not run under a guard.
+async fn catalog_turn(adapter: &Arc<Adapter>, cancel: &Arc<CancelHandle>) -> Result<Turn> {
+    tokio::select! {
+        biased;
+        turn = adapter.turn(Contended::CATALOG) => Ok(turn),
+        error = cancel.ended_early() => Err(error),
     }
+}
 
-    /// `None` if the statement cannot be checked later.
-    fn answer_of(
-        &self,
-        prepared: &Prepared,
-        params: &Params,
-        catalog: &Catalog,
-        output: &Output,
-        notices: usize,
-    ) -> Option<Answer> {
-        let compiled = &prepared.compiled;
-        match output {
-            Output::Complete(tag) if changes_catalog(compiled) => {
-                let mut tag = tag.clone();
-                if let Some(create) = table_with_rows(compiled) {
-                    // Its rows are kept, so planning it again must find the same relations.
-                    uses(compiled, catalog).filter(|_| !prepared.reads_catalog)?;
-                    create.tag.clone_into(&mut tag);
+/// Plans the block's statements again with the newest catalog.
+///
+/// # Errors
+/// 40001 if one of them would have had another answer.
+async fn plan_again(session: &mut Session) -> Result<(), Failure> {
+    let mut history = std::mem::take(&mut session.txn.history);
+    if !history.complete {
+        return Err(Failure::Conflict(Lost::CATALOG));
+    }
+    let point = session.adapter.read_points.join().await?;
+    let old = Arc::clone(
+        session
+            .txn
+            .view(&known_point(&session.adapter, &session.txn))
+            .0
+            .catalog(),
+    );
+    let tables = session.txn.tables_with_rows(&old);
+    let before = session.txn.forget_catalog_changes();
+    // Planning the statements again does not show the tables that their foreign keys refer to.
+    let same = |(id, version): (&GlobalId, &u64)| {
+        let item = point.state.catalog().item(*id);
+        item.is_some_and(|item| item.version == *version)
+    };
+    let has_links = session.txn.references.tables().next().is_some();
+    if has_links && !before.schema.iter().all(same) {
+        return Err(Failure::Conflict(Lost::CATALOG));
+    }
+    let mut made = Made::default();
+    let mut seen = history.seen_again();
+    for (index, step) in history.steps.iter_mut().enumerate() {
+        if let Some(seen) = seen.get_mut(&index) {
+            *seen = Some((session.txn.own_catalog(), made.clone()));
+        }
+        let notices = session.messages.notice_count();
+        let same = match step {
+            Step::Planned(step) => step_again(session, step, &point, &mut made).await,
+            Step::Refused {
+                source,
+                context,
+                error,
+            } => refused_again(session, source, *context, error, &point),
+            Step::Undo { to } => {
+                if let Some(Some((catalog, then))) = seen.get(to).cloned() {
+                    session.txn.restore_catalog(catalog);
+                    made = then;
                 }
-                Some(Answer::Changed {
-                    tag,
-                    notices: self.messages.notices_since(notices),
-                    ops: self.txn.ops_since(self.txn.history.ops),
-                })
+                Ok(true)
             }
-            // Object names in these rows are looked up only when the rows are sent.
-            Output::Rows(rows) if rows.names.is_some() => None,
-            Output::Rows(rows) if reads_only_catalog(compiled) => Some(Answer::OfCatalog {
-                params: params.clone(),
-                hash: hash_of(rows.remaining()),
-            }),
-            _ if prepared.reads_catalog => None,
-            _ => uses(compiled, catalog).map(|_| Answer::OfRows),
-        }
-    }
-
-    /// Commits a block that depends on the whole catalog.
-    pub(crate) fn commit_with_catalog(&mut self) -> BoxFuture<'_, Result<(), Failure>> {
-        Box::pin(self.replay_until_committed())
-    }
-
-    async fn replay_until_committed(&mut self) -> Result<(), Failure> {
-        let mut turn = None;
-        for _ in 0..REPLAYS_MAX {
-            if turn.is_none() && self.adapter.fair.is_queued(Contended::CATALOG) {
-                turn = Some(self.catalog_turn().await?);
-            }
-            let planned_at = self.txn.catalog_version();
-            if self.latest_state().state.catalog().version != planned_at {
-                self.plan_again().await?;
-            }
-            let kept = self.txn.keep();
-            match (self.send_transaction().await, kept) {
-                (Err(Failure::Conflict(lost)), Some(kept)) if lost.of == Contended::CATALOG => {
-                    self.txn = kept;
-                }
-                (done, _) => return done,
-            }
-            self.adapter.metrics.retries.inc();
-            if turn.is_none() {
-                turn = Some(self.catalog_turn().await?);
-            }
-            self.plan_again().await?;
-        }
-        Err(Failure::Conflict(Lost::CATALOG))
-    }
-
-    /// Waits for the turn to change the catalog. Cancellation is checked here, because a commit at
-    /// the end of a pipeline does not run under a guard.
-    async fn catalog_turn(&self) -> Result<Turn> {
-        tokio::select! {
-            biased;
-            turn = self.adapter.turn(Contended::CATALOG) => Ok(turn),
-            error = self.cancel.ended_early() => Err(error),
-        }
-    }
-
-    /// Plans the block's statements again with the newest catalog.
-    ///
-    /// # Errors
-    /// 40001 if one of them would have had another answer.
-    async fn plan_again(&mut self) -> Result<(), Failure> {
-        let mut history = std::mem::take(&mut self.txn.history);
-        if !history.complete {
-            return Err(Failure::Conflict(Lost::CATALOG));
-        }
-        let point = self.adapter.read_points.join().await?;
-        let old = Arc::clone(self.txn.view(&self.known_point()).0.catalog());
-        let tables = self.txn.tables_with_rows(&old);
-        let before = self.txn.forget_catalog_changes();
-        // Planning the statements again does not show the tables that their foreign keys refer to.
-        let same = |(id, version): (&GlobalId, &u64)| {
-            let item = point.state.catalog().item(*id);
-            item.is_some_and(|item| item.version == *version)
         };
-        let has_links = self.txn.references.tables().next().is_some();
-        if has_links && !before.schema.iter().all(same) {
-            return Err(Failure::Conflict(Lost::CATALOG));
-        }
-        let mut made = Made::default();
-        let mut seen = history.seen_again();
-        for (index, step) in history.steps.iter_mut().enumerate() {
-            if let Some(seen) = seen.get_mut(&index) {
-                *seen = Some((self.txn.own_catalog(), made.clone()));
+        // The client has received these notices when the statement ran.
+        session.messages.forget_notices(notices);
+        let reason = match same {
+            Ok(true) => continue,
+            Ok(false) => "its meaning or its answer is different".to_owned(),
+            // Cancelled, timed out, or no leader: this says nothing about the statement.
+            Err(Failure::Sql(error)) if error.kind().is_intervention() => {
+                return Err(error.into());
             }
-            let notices = self.messages.notice_count();
-            let same = match step {
-                Step::Planned(step) => self.step_again(step, &point, &mut made).await,
-                Step::Refused {
-                    source,
-                    context,
-                    error,
-                } => self.refused_again(source, *context, error, &point),
-                Step::Undo { to } => {
-                    if let Some(Some((catalog, then))) = seen.get(to).cloned() {
-                        self.txn.restore_catalog(catalog);
-                        made = then;
-                    }
-                    Ok(true)
+            Err(failure) => failure.into_error().message.clone(),
+        };
+        return Err(outdated(step.text(), &reason).into());
+    }
+    let catalogs = Catalogs {
+        old: &old,
+        new: session.txn.view(&point).0.catalog(),
+        ids: &made.ids,
+    };
+    if !tables.into_iter().all(|table| catalogs.keep_rows_of(table)) {
+        return Err(Failure::Conflict(Lost::CATALOG));
+    }
+    let writes = made.translate(before.writes);
+    session.txn.reads.shards = made.shards_now(&session.txn.reads.shards);
+    session
+        .txn
+        .restore(writes, before.schema, before.write_bytes);
+    session.txn.sequences = before.sequences.renumbered(&made.ids);
+    session.numbers.renumber(&made.ids);
+    session.txn.planned_at = Some(point.state.catalog().version);
+    session.txn.history = history;
+    Ok(())
+}
+
+/// Returns whether a statement that could not be planned still gives the same error.
+fn refused_again(
+    session: &Session,
+    source: &Source,
+    context: u64,
+    error: &SqlError,
+    point: &ReadPoint,
+) -> Result<bool, Failure> {
+    match prepare::planner(session).plan(point, source.clone(), Sources::Any) {
+        Ok(_) => Ok(false),
+        Err(now) if now.kind().is_intervention() => Err(now.into()),
+        Err(now) => Ok(session.context.hash == context
+            && (now.sqlstate, &now.message) == (error.sqlstate, &error.message)),
+    }
+}
+
+/// Plans a statement again. Returns whether its meaning and its answer are still the same.
+async fn step_again(
+    session: &mut Session,
+    step: &mut PlannedStep,
+    point: &ReadPoint,
+    made: &mut Made,
+) -> Result<bool, Failure> {
+    let old = &step.prepared;
+    let (again, _) = prepare::planner(session).plan(point, old.source.clone(), Sources::Any)?;
+    // Names are resolved according to the settings, which the block may have changed since.
+    let names_nothing = matches!(
+        &again.compiled,
+        Compiled::Plan(plan) if matches!(**plan, Plan::Ddl(DdlPlan::CreateSchema { .. }))
+    );
+    let means_the_same = old.context == again.context || names_nothing;
+    if !means_the_same || old.param_types != again.param_types {
+        return Ok(false);
+    }
+    let planner = prepare::planner(session);
+    planner.authorize(&again.compiled, &[], point, Occasion::Commit)?;
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let same = match &mut step.answer {
+        Answer::OfRows => {
+            let used = uses(&old.compiled, &step.catalog).map(|used| made.renumber(used));
+            let same = used == uses(&again.compiled, &catalog) && same_columns(old, &again);
+            same || planted::is("h12b")
+        }
+        Answer::OfCatalog { params, hash } => {
+            let Compiled::Select(select) = &again.compiled else {
+                return Ok(false);
+            };
+            let rows = select_rows(session, select, params, point).await?;
+            hash_of(&rows) == *hash
+        }
+        Answer::Locked { params, hash } => {
+            let Compiled::Select(select) = &again.compiled else {
+                return Ok(false);
+            };
+            locks_of(&old.compiled) == locks_by_catalog(select)
+                && hash_of(&rows_before_calls(session, select, params, point).await?) == *hash
+        }
+        Answer::Changed { tag, notices, ops } => {
+            let Compiled::Plan(plan) = &again.compiled else {
+                return Ok(false);
+            };
+            let used = uses(&old.compiled, &step.catalog).map(|used| made.renumber(used));
+            if used != uses(&again.compiled, &catalog) {
+                return Ok(false);
+            }
+            let count = session.messages.notice_count();
+            let first = session.txn.catalog_ops.len();
+            session.txn.replaying = Some(ops.clone());
+            let output = match &**plan {
+                Plan::Ddl(plan) => Box::pin(change_catalog(session, plan, point)).await,
+                Plan::NoOp { tag, notices } => Ok(no_op(&mut session.messages, tag, notices)),
+                Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_) => {
+                    Err(SqlError::internal("a statement was taken for DDL").into())
                 }
             };
-            // The client has received these notices when the statement ran.
-            self.messages.forget_notices(notices);
-            let reason = match same {
-                Ok(true) => continue,
-                Ok(false) => "its meaning or its answer is different".to_owned(),
-                // Cancelled, timed out, or no leader: this says nothing about the statement.
-                Err(Failure::Sql(error)) if error.kind().is_intervention() => {
-                    return Err(error.into());
-                }
-                Err(failure) => failure.into_error().message.clone(),
-            };
-            return Err(outdated(step.text(), &reason).into());
+            session.txn.replaying = None;
+            let output = output?;
+            let before = std::mem::replace(ops, session.txn.ops_since(first));
+            let same = matches!(output, Output::Complete(now) if now == *tag)
+                && session.messages.notices_since(count) == *notices;
+            // An ALTER has checked the rows of the tables as they were.
+            let now = session.txn.view(point).0.catalog();
+            let altered = altered_by(&old.compiled, &step.catalog);
+            let same = same && made.renumber(altered) == altered_by(&again.compiled, now);
+            same && made.follow(&before, ops)
         }
-        let catalogs = Catalogs {
-            old: &old,
-            new: self.txn.view(&point).0.catalog(),
-            ids: &made.ids,
-        };
-        if !tables.into_iter().all(|table| catalogs.keep_rows_of(table)) {
-            return Err(Failure::Conflict(Lost::CATALOG));
-        }
-        let writes = made.translate(before.writes);
-        self.txn.reads.shards = made.shards_now(&self.txn.reads.shards);
-        self.txn.restore(writes, before.schema, before.write_bytes);
-        self.txn.sequences = before.sequences.renumbered(&made.ids);
-        self.numbers.renumber(&made.ids);
-        self.txn.planned_at = Some(point.state.catalog().version);
-        self.txn.history = history;
-        Ok(())
-    }
-
-    /// Returns whether a statement that could not be planned still gives the same error.
-    fn refused_again(
-        &self,
-        source: &Source,
-        context: u64,
-        error: &SqlError,
-        point: &ReadPoint,
-    ) -> Result<bool, Failure> {
-        match self.planner().plan(point, source.clone(), Sources::Any) {
-            Ok(_) => Ok(false),
-            Err(now) if now.kind().is_intervention() => Err(now.into()),
-            Err(now) => Ok(self.context.hash == context
-                && (now.sqlstate, &now.message) == (error.sqlstate, &error.message)),
-        }
-    }
-
-    /// Plans a statement again. Returns whether its meaning and its answer are still the same.
-    async fn step_again(
-        &mut self,
-        step: &mut PlannedStep,
-        point: &ReadPoint,
-        made: &mut Made,
-    ) -> Result<bool, Failure> {
-        let old = &step.prepared;
-        let (again, _) = self
-            .planner()
-            .plan(point, old.source.clone(), Sources::Any)?;
-        // Names are resolved according to the settings, which the block may have changed since.
-        let names_nothing = matches!(
-            &again.compiled,
-            Compiled::Plan(plan) if matches!(**plan, Plan::Ddl(DdlPlan::CreateSchema { .. }))
-        );
-        let means_the_same = old.context == again.context || names_nothing;
-        if !means_the_same || old.param_types != again.param_types {
-            return Ok(false);
-        }
-        let planner = self.planner();
-        planner.authorize(&again.compiled, &[], point, Occasion::Commit)?;
-        let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        let same = match &mut step.answer {
-            Answer::OfRows => {
-                let used = uses(&old.compiled, &step.catalog).map(|used| made.renumber(used));
-                let same = used == uses(&again.compiled, &catalog) && same_columns(old, &again);
-                same || planted::is("h12b")
-            }
-            Answer::OfCatalog { params, hash } => {
-                let Compiled::Select(select) = &again.compiled else {
-                    return Ok(false);
-                };
-                let rows = self.select_rows(select, params, point).await?;
-                hash_of(&rows) == *hash
-            }
-            Answer::Locked { params, hash } => {
-                let Compiled::Select(select) = &again.compiled else {
-                    return Ok(false);
-                };
-                locks_of(&old.compiled) == locks_by_catalog(select)
-                    && hash_of(&self.rows_before_calls(select, params, point).await?) == *hash
-            }
-            Answer::Changed { tag, notices, ops } => {
-                let Compiled::Plan(plan) = &again.compiled else {
-                    return Ok(false);
-                };
-                let used = uses(&old.compiled, &step.catalog).map(|used| made.renumber(used));
-                if used != uses(&again.compiled, &catalog) {
-                    return Ok(false);
-                }
-                let count = self.messages.notice_count();
-                let first = self.txn.catalog_ops.len();
-                self.txn.replaying = Some(ops.clone());
-                let output = match &**plan {
-                    Plan::Ddl(plan) => Box::pin(self.change_catalog(plan, point)).await,
-                    Plan::NoOp { tag, notices } => Ok(self.skip(tag, notices)),
-                    Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_) => {
-                        Err(SqlError::internal("a statement was taken for DDL").into())
-                    }
-                };
-                self.txn.replaying = None;
-                let output = output?;
-                let before = std::mem::replace(ops, self.txn.ops_since(first));
-                let same = matches!(output, Output::Complete(now) if now == *tag)
-                    && self.messages.notices_since(count) == *notices;
-                // An ALTER has checked the rows of the tables as they were.
-                let now = self.txn.view(point).0.catalog();
-                let altered = altered_by(&old.compiled, &step.catalog);
-                let same = same && made.renumber(altered) == altered_by(&again.compiled, now);
-                same && made.follow(&before, ops)
-            }
-        };
-        // If the catalog changes once more, the next comparison is with this plan.
-        step.prepared = Arc::new(again);
-        step.catalog = Arc::clone(self.txn.view(point).0.catalog());
-        Ok(same)
-    }
+    };
+    // If the catalog changes once more, the next comparison is with this plan.
+    step.prepared = Arc::new(again);
+    step.catalog = Arc::clone(session.txn.view(point).0.catalog());
+    Ok(same)
 }
 
 impl Steps {

@@ -10,11 +10,14 @@
 
 use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::Prepared;
+use crate::adapter::run;
+use crate::adapter::run::bulk::walks_large_table;
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
 use crate::adapter::transaction::failure::{Failure, Lost};
 use crate::adapter::transaction::fair::{Place, Turn};
-use crate::adapter::transaction::{Block, Queued, Transaction};
+use crate::adapter::transaction::{Block, Queued, Transaction, commit};
 use crate::error::unknown_outcome;
 use host::{BoxFuture, Instant};
 use repr::error::Result;
@@ -88,106 +91,104 @@ impl Round {
     }
 }
 
-impl Session {
-    /// Whether the statement may share a transaction with those of other sessions: it depends only
-    /// on rows of one table, and is fast.
-    pub(crate) fn joins_rounds(&self, prepared: &Prepared, params: &Params) -> bool {
-        prepared.compiled.is_small_write()
+/// Whether the statement may share a transaction with those of other sessions: it depends only
+/// on rows of one table, and is fast.
+pub(crate) fn joins_rounds(session: &Session, prepared: &Prepared, params: &Params) -> bool {
+    prepared.compiled.is_small_write()
             && !prepared.reads_catalog
             && params.names.is_empty()
-            && !self.context.settings.relaxed_reads()
+            && !session.context.settings.relaxed_reads()
             // The commit depends on the locks of one session.
-            && !self.locks.any()
-            && !self.walks_large_table(&prepared.compiled)
-    }
+            && !session.locks.any()
+            && !walks_large_table(&session.adapter, &prepared.compiled)
+}
 
-    /// Runs one attempt of a statement in the round that it begins or was called into.
-    pub(crate) fn attempt_in_round<'a>(
-        &'a mut self,
-        prepared: &'a Arc<Prepared>,
-        params: &'a Params,
-        place: Place,
-    ) -> BoxFuture<'a, Result<Output, Failure>> {
-        Box::pin(self.take_part(prepared, params, place))
-    }
+/// Runs one attempt of a statement in the round that it begins or was called into.
+pub(crate) fn attempt_in_round<'a>(
+    session: &'a mut Session,
+    prepared: &'a Arc<Prepared>,
+    params: &'a Params,
+    place: Place,
+) -> BoxFuture<'a, Result<Output, Failure>> {
+    Box::pin(take_part(session, prepared, params, place))
+}
 
-    async fn take_part(
-        &mut self,
-        prepared: &Arc<Prepared>,
-        params: &Params,
-        place: Place,
-    ) -> Result<Output, Failure> {
-        let clock = Arc::clone(&self.adapter.host.clock);
-        let mut round = match place {
-            Place::First(turn) => Box::new(Round::begin(turn, clock.now())),
-            Place::Next(round) => round,
-        };
-        let of = round.turn.of();
-        round.statements += 1;
-        let shared = round.statements > 1 || round.turn.has_next();
-        let empty = Transaction::new(Block::Auto, false);
-        self.txn = std::mem::replace(&mut round.txn, empty);
-        self.txn.queued = Queued::InRound { shared };
-        let done = self.attempt(prepared, params, false).await;
-        let mut fate = round.fate.subscribe();
-        // From here on other sessions may commit its writes, so it can no longer be cancelled.
-        let committing = self.cancel.commit();
-        round.txn = self.take_transaction();
-        if let Some(last) = round.hand_on(clock.now()) {
-            self.commit_round(last).await;
+async fn take_part(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+    place: Place,
+) -> Result<Output, Failure> {
+    let clock = Arc::clone(&session.adapter.host.clock);
+    let mut round = match place {
+        Place::First(turn) => Box::new(Round::begin(turn, clock.now())),
+        Place::Next(round) => round,
+    };
+    let of = round.turn.of();
+    round.statements += 1;
+    let shared = round.statements > 1 || round.turn.has_next();
+    let empty = Transaction::new(Block::Auto, false);
+    session.txn = std::mem::replace(&mut round.txn, empty);
+    session.txn.queued = Queued::InRound { shared };
+    let done = run::attempt(session, prepared, params, false).await;
+    let mut fate = round.fate.subscribe();
+    // From here on other sessions may commit its writes, so it can no longer be cancelled.
+    let committing = session.cancel.commit();
+    round.txn = take_transaction(&session.context, &mut session.txn);
+    if let Some(last) = round.hand_on(clock.now()) {
+        commit_round(session, last).await;
+    }
+    // If the sender was dropped, the last value is final.
+    let decided = |fate: &Fate| !matches!(fate, Fate::Open | Fate::Sent);
+    let _ = fate.wait_for(decided).await;
+    drop(committing);
+    let fate = fate.borrow().clone();
+    match (fate, done) {
+        (Fate::Committed(ts), done) => {
+            session.last_commit = session.last_commit.max(ts);
+            done
         }
-        // If the sender was dropped, the last value is final.
-        let decided = |fate: &Fate| !matches!(fate, Fate::Open | Fate::Sent);
-        let _ = fate.wait_for(decided).await;
-        drop(committing);
-        let fate = fate.borrow().clone();
-        match (fate, done) {
-            (Fate::Committed(ts), done) => {
-                self.last_commit = self.last_commit.max(ts);
-                done
-            }
-            (Fate::Failed(error), _) => Err(Failure::Final(error)),
-            (Fate::Refused, _) => Err(Failure::Apart(of)),
-            (Fate::Conflict(table), _) => Err(Failure::Conflict(Lost { of, table })),
-            (Fate::Sent, Ok(_)) => Err(Failure::Final(unknown_outcome())),
-            // Nothing was written, or at least not by this statement.
-            (Fate::Open, _) | (Fate::Sent, Err(_)) => Err(Failure::Queued(of)),
+        (Fate::Failed(error), _) => Err(Failure::Final(error)),
+        (Fate::Refused, _) => Err(Failure::Apart(of)),
+        (Fate::Conflict(table), _) => Err(Failure::Conflict(Lost { of, table })),
+        (Fate::Sent, Ok(_)) => Err(Failure::Final(unknown_outcome())),
+        // Nothing was written, or at least not by this statement.
+        (Fate::Open, _) | (Fate::Sent, Err(_)) => Err(Failure::Queued(of)),
+    }
+}
+
+fn take_transaction(context: &Context, txn: &mut Transaction) -> Transaction {
+    let empty = Transaction::new(Block::Auto, context.settings.read_only_by_default());
+    std::mem::replace(txn, empty)
+}
+
+async fn commit_round(session: &mut Session, round: Box<Round>) {
+    let Round {
+        txn,
+        statements,
+        begun: _,
+        fate,
+        turn,
+    } = *round;
+    let read_at = txn.ts().unwrap_or_default();
+    session.txn = txn;
+    fate.send_replace(Fate::Sent);
+    let committed = match session.txn.has_effects() {
+        true => commit::commit(session).await.map(|()| session.last_commit),
+        false => Ok(read_at),
+    };
+    // The next round may begin before the clients of this one are answered.
+    drop(turn);
+    fate.send_replace(match committed {
+        Ok(ts) => Fate::Committed(ts),
+        Err(Failure::Final(error)) => Fate::Failed(error),
+        Err(Failure::Rejected(error) | Failure::Sql(error)) if statements == 1 => {
+            Fate::Failed(error)
         }
-    }
-
-    fn take_transaction(&mut self) -> Transaction {
-        let empty = Transaction::new(Block::Auto, self.context.settings.read_only_by_default());
-        std::mem::replace(&mut self.txn, empty)
-    }
-
-    async fn commit_round(&mut self, round: Box<Round>) {
-        let Round {
-            txn,
-            statements,
-            begun: _,
-            fate,
-            turn,
-        } = *round;
-        let read_at = txn.ts().unwrap_or_default();
-        self.txn = txn;
-        fate.send_replace(Fate::Sent);
-        let committed = match self.txn.has_effects() {
-            true => self.commit().await.map(|()| self.last_commit),
-            false => Ok(read_at),
-        };
-        // The next round may begin before the clients of this one are answered.
-        drop(turn);
-        fate.send_replace(match committed {
-            Ok(ts) => Fate::Committed(ts),
-            Err(Failure::Final(error)) => Fate::Failed(error),
-            Err(Failure::Rejected(error) | Failure::Sql(error)) if statements == 1 => {
-                Fate::Failed(error)
-            }
-            Err(Failure::Rejected(_) | Failure::Sql(_) | Failure::Apart(_)) => Fate::Refused,
-            Err(Failure::Conflict(lost)) => Fate::Conflict(lost.table),
-            Err(_) => Fate::Conflict(None),
-        });
-        // A round without effects has not been committed, which would have reset the transaction.
-        drop(self.take_transaction());
-    }
+        Err(Failure::Rejected(_) | Failure::Sql(_) | Failure::Apart(_)) => Fate::Refused,
+        Err(Failure::Conflict(lost)) => Fate::Conflict(lost.table),
+        Err(_) => Fate::Conflict(None),
+    });
+    // A round without effects has not been committed, which would have reset the transaction.
+    drop(take_transaction(&session.context, &mut session.txn));
 }

@@ -23,7 +23,9 @@
 
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
 use crate::adapter::session::settings::SavedSettings;
+use crate::adapter::transaction::block::store_read_only;
 use crate::adapter::transaction::references::Modes;
 use crate::adapter::transaction::sequences::OwnSequences;
 use crate::adapter::transaction::{Block, ShardWrites, Transaction};
@@ -327,59 +329,66 @@ impl Transaction {
     }
 }
 
-impl Session {
-    pub(crate) fn set_savepoint(&mut self, name: &str) -> Result<Output> {
-        self.txn.check_block("SAVEPOINT")?;
-        self.begin_subtransaction(name)?;
-        Ok(Output::Complete("SAVEPOINT".to_owned()))
-    }
+pub(crate) fn set_savepoint(session: &mut Session, name: &str) -> Result<Output> {
+    session.txn.check_block("SAVEPOINT")?;
+    begin_subtransaction(session, name)?;
+    Ok(Output::Complete("SAVEPOINT".to_owned()))
+}
 
-    /// Sets a savepoint in any kind of block.
-    pub(crate) fn begin_subtransaction(&mut self, name: &str) -> Result<()> {
-        let settings = self.context.settings.save();
-        let bytes = self.txn.held_bytes(self.txn.write_bytes) + self.txn.savepoint_bytes(&settings);
-        self.memory.hold(&mut self.txn.memory, bytes)?;
-        self.txn.set_savepoint(name, settings);
-        Ok(())
-    }
+/// Sets a savepoint in any kind of block.
+pub(crate) fn begin_subtransaction(session: &mut Session, name: &str) -> Result<()> {
+    let settings = session.context.settings.save();
+    let bytes =
+        session.txn.held_bytes(session.txn.write_bytes) + session.txn.savepoint_bytes(&settings);
+    session.memory.hold(&mut session.txn.memory, bytes)?;
+    session.txn.set_savepoint(name, settings);
+    Ok(())
+}
 
-    pub(crate) fn release_savepoint(&mut self, name: &str) -> Result<Output> {
-        self.txn.check_block("RELEASE SAVEPOINT")?;
-        self.end_subtransaction(name)?;
-        Ok(Output::Complete("RELEASE".to_owned()))
-    }
+pub(crate) fn release_savepoint(
+    context: &mut Context,
+    txn: &mut Transaction,
+    name: &str,
+) -> Result<Output> {
+    txn.check_block("RELEASE SAVEPOINT")?;
+    end_subtransaction(context, txn, name)?;
+    Ok(Output::Complete("RELEASE".to_owned()))
+}
 
-    pub(crate) fn end_subtransaction(&mut self, name: &str) -> Result<()> {
-        let at = self.txn.savepoints.find(name)?;
-        let read_only = self.txn.savepoints.open[at].read_only;
-        self.txn.release(at);
-        self.txn.shrink();
-        // SET TRANSACTION READ ONLY ends with the savepoint, unlike other SET statements.
-        if self.txn.read_only != read_only {
-            self.store_read_only(read_only)?;
-        }
-        Ok(())
+pub(crate) fn end_subtransaction(
+    context: &mut Context,
+    txn: &mut Transaction,
+    name: &str,
+) -> Result<()> {
+    let at = txn.savepoints.find(name)?;
+    let read_only = txn.savepoints.open[at].read_only;
+    txn.release(at);
+    txn.shrink();
+    // SET TRANSACTION READ ONLY ends with the savepoint, unlike other SET statements.
+    if txn.read_only != read_only {
+        store_read_only(context, txn, read_only)?;
     }
+    Ok(())
+}
 
-    pub(crate) fn roll_back_to(&mut self, name: &str) -> Result<Output> {
-        self.txn.check_block("ROLLBACK TO SAVEPOINT")?;
-        self.undo_subtransaction(name)?;
-        Ok(Output::Complete("ROLLBACK".to_owned()))
-    }
+pub(crate) fn roll_back_to(session: &mut Session, name: &str) -> Result<Output> {
+    session.txn.check_block("ROLLBACK TO SAVEPOINT")?;
+    undo_subtransaction(session, name)?;
+    Ok(Output::Complete("ROLLBACK".to_owned()))
+}
 
-    pub(crate) fn undo_subtransaction(&mut self, name: &str) -> Result<()> {
-        let at = self.txn.savepoints.find(name)?;
-        let (number, settings) = self.txn.undo(at);
-        self.txn.shrink();
-        if self.context.settings.differ_from(&settings) {
-            let before = self.context.settings.reported();
-            self.context.settings.restore(settings);
-            self.report_changes(&before);
-        }
-        self.portals.close_since(number);
-        self.cursors.close_since(number);
-        Ok(())
+pub(crate) fn undo_subtransaction(session: &mut Session, name: &str) -> Result<()> {
+    let at = session.txn.savepoints.find(name)?;
+    let (number, settings) = session.txn.undo(at);
+    session.txn.shrink();
+    if session.context.settings.differ_from(&settings) {
+        let before = session.context.settings.reported();
+        session.context.settings.restore(settings);
+        session.report_changes(&before);
     }
+    session.portals.close_since(number);
+    session.cursors.close_since(number);
+    Ok(())
 }
 
 #[cfg(test)]

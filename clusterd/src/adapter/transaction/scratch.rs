@@ -1,9 +1,11 @@
 //! A transaction's own writes, and its scratch state, which its later statements read.
 
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
+use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::{
-    Block, TRANSACTION_BYTES_MAX, consolidate, transaction_too_large,
+    Block, TRANSACTION_BYTES_MAX, consolidate, rejection, transaction_too_large,
 };
 use catalog::Item;
 use repr::error::Result;
@@ -26,155 +28,160 @@ pub(crate) fn gap() -> (Row, Diff) {
     (Row::empty(), 0)
 }
 
-impl Session {
-    /// Adds changes to the transaction. If later statements can read them, they are also applied to
-    /// the scratch state: then the statement that violates a key is the one that fails.
-    ///
-    /// For an updated row, `updates` has the old version directly followed by the new one, as often
-    /// as the old one: that is how foreign keys tell an update from a deletion. So a [`gap`] stands
-    /// between a deletion and an insertion.
-    pub(crate) fn write(
-        &mut self,
-        point: &ReadPoint,
-        item: &Item,
-        shard: ShardId,
-        updates: Vec<(Row, Diff)>,
-        truncate: bool,
-    ) -> Result<()> {
-        if updates.is_empty() && !truncate {
-            return Ok(());
-        }
-        if let Some(pending) = &mut self.txn.pending {
-            pending.add(item, shard, updates);
-            return Ok(());
-        }
-        let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        self.txn
-            .note_references(&catalog, item, &updates, truncate)?;
-        self.write_unlinked(point, item, shard, updates, truncate)
+/// Adds changes to the transaction. If later statements can read them, they are also applied to
+/// the scratch state: then the statement that violates a key is the one that fails.
+///
+/// For an updated row, `updates` has the old version directly followed by the new one, as often
+/// as the old one: that is how foreign keys tell an update from a deletion. So a [`gap`] stands
+/// between a deletion and an insertion.
+pub(crate) fn write(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    shard: ShardId,
+    updates: Vec<(Row, Diff)>,
+    truncate: bool,
+) -> Result<()> {
+    if updates.is_empty() && !truncate {
+        return Ok(());
     }
-
-    /// The same for changes that foreign keys do not depend on.
-    pub(crate) fn write_unlinked(
-        &mut self,
-        point: &ReadPoint,
-        item: &Item,
-        shard: ShardId,
-        updates: Vec<(Row, Diff)>,
-        truncate: bool,
-    ) -> Result<()> {
-        check_level(point, updates.iter().map(|(row, _)| row))?;
-        let bytes: usize = updates.iter().map(|(row, _)| row.byte_len() + 16).sum();
-        let too_many = updates
-            .iter()
-            .any(|(_, diff)| diff.unsigned_abs() > ROWS_MAX);
-        let write_bytes = self.txn.write_bytes + bytes;
-        if too_many || write_bytes > TRANSACTION_BYTES_MAX {
-            return Err(transaction_too_large());
-        }
-        let held = self.txn.held_bytes(write_bytes);
-        self.memory.hold(&mut self.txn.memory, held)?;
-        if self.txn.block != Block::Auto {
-            self.txn.references.note_keys(item);
-        }
-        if self.txn.is_read_back() {
-            self.show_writes(point)?;
-            let write = Write {
-                shard,
-                updates: consolidate(updates.clone()),
-                truncate,
-            };
-            let step = Txn {
-                writes: vec![write],
-                ..self.empty_txn()
-            };
-            if let Err(error) = self.apply_to_scratch(point, step) {
-                // The client learns which keys are taken, and may go on from a savepoint.
-                if self.txn.savepoints.are_open() {
-                    self.txn.remember_keys(shard, &updates);
-                }
-                return Err(error);
-            }
-        }
-        self.txn.write_bytes = write_bytes;
-        self.txn.rely_on(point, item.id);
-        if truncate {
-            self.txn.forget_writes(shard);
-        }
-        let pending = self.txn.writes.entry(shard).or_default();
-        pending.truncate |= truncate;
-        pending.updates.extend(updates);
-        Ok(())
+    if let Some(pending) = &mut session.txn.pending {
+        pending.add(item, shard, updates);
+        return Ok(());
     }
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    session
+        .txn
+        .note_references(&catalog, item, &updates, truncate)?;
+    write_unlinked(session, point, item, shard, updates, truncate)
+}
 
-    /// Applies what was written before the transaction needed a scratch state.
-    pub(crate) fn show_writes(&mut self, point: &ReadPoint) -> Result<()> {
-        if self.txn.scratch.is_some() || self.txn.writes.is_empty() {
-            return Ok(());
-        }
-        let writes = self.txn.writes.iter().map(|(shard, pending)| Write {
-            shard: *shard,
-            updates: consolidate(pending.updates.clone()),
-            truncate: pending.truncate,
-        });
+/// The same for changes that foreign keys do not depend on.
+pub(crate) fn write_unlinked(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    shard: ShardId,
+    updates: Vec<(Row, Diff)>,
+    truncate: bool,
+) -> Result<()> {
+    check_level(point, updates.iter().map(|(row, _)| row))?;
+    let bytes: usize = updates.iter().map(|(row, _)| row.byte_len() + 16).sum();
+    let too_many = updates
+        .iter()
+        .any(|(_, diff)| diff.unsigned_abs() > ROWS_MAX);
+    let write_bytes = session.txn.write_bytes + bytes;
+    if too_many || write_bytes > TRANSACTION_BYTES_MAX {
+        return Err(transaction_too_large());
+    }
+    let held = session.txn.held_bytes(write_bytes);
+    session.memory.hold(&mut session.txn.memory, held)?;
+    if session.txn.block != Block::Auto {
+        session.txn.references.note_keys(item);
+    }
+    if session.txn.is_read_back() {
+        show_writes(&session.context, &mut session.txn, point)?;
+        let write = Write {
+            shard,
+            updates: consolidate(updates.clone()),
+            truncate,
+        };
         let step = Txn {
-            writes: writes.collect(),
-            ..self.empty_txn()
+            writes: vec![write],
+            ..empty_txn(&session.context)
         };
-        self.apply_to_scratch(point, step)
-    }
-
-    /// Applies a step of this transaction to its scratch state.
-    pub(crate) fn apply_to_scratch(&mut self, point: &ReadPoint, step: Txn) -> Result<()> {
-        // Each step needs a token of its own. Otherwise S would treat it as a repetition.
-        let step = Txn {
-            token: Token {
-                seq: SCRATCH_SEQ + self.txn.steps,
-                ..step.token
-            },
-            ..step
-        };
-        self.txn.steps += 1;
-        let base = self
-            .txn
-            .scratch
-            .get_or_insert_with(|| Arc::clone(&point.state));
-        let scratch = Arc::make_mut(base);
-        // Others may lock these rows until the commit.
-        scratch.forget_locks();
-        scratch.defer_keys(self.txn.references.unchecked());
-        let index = scratch.applied() + 1;
-        let applied = scratch.apply(
-            index,
-            &Command::Batch(Batch {
-                wall_us: 0,
-                txns: vec![step],
-            }),
-        );
-        match applied.outcomes.into_iter().next() {
-            Some(Outcome::Committed { .. }) => Ok(()),
-            Some(outcome) => {
-                let state = Arc::clone(base);
-                Err(self.rejection(outcome, &state))
+        if let Err(error) = apply_to_scratch(&session.context, &mut session.txn, point, step) {
+            // The client learns which keys are taken, and may go on from a savepoint.
+            if session.txn.savepoints.are_open() {
+                session.txn.remember_keys(shard, &updates);
             }
-            None => Err(SqlError::internal("a step without an outcome")),
+            return Err(error);
         }
     }
+    session.txn.write_bytes = write_bytes;
+    session.txn.rely_on(point, item.id);
+    if truncate {
+        session.txn.forget_writes(shard);
+    }
+    let pending = session.txn.writes.entry(shard).or_default();
+    pending.truncate |= truncate;
+    pending.updates.extend(updates);
+    Ok(())
+}
 
-    pub(crate) fn empty_txn(&self) -> Txn {
-        let token = Token {
-            session: *self.context.session(),
-            seq: SCRATCH_SEQ,
-            base: u64::MAX,
-        };
-        Txn {
-            token,
-            schema: vec![],
-            catalog_ops: vec![],
-            checks: vec![],
-            writes: vec![],
-            staged: 0,
+/// Applies what was written before the transaction needed a scratch state.
+pub(crate) fn show_writes(
+    context: &Context,
+    txn: &mut Transaction,
+    point: &ReadPoint,
+) -> Result<()> {
+    if txn.scratch.is_some() || txn.writes.is_empty() {
+        return Ok(());
+    }
+    let writes = txn.writes.iter().map(|(shard, pending)| Write {
+        shard: *shard,
+        updates: consolidate(pending.updates.clone()),
+        truncate: pending.truncate,
+    });
+    let step = Txn {
+        writes: writes.collect(),
+        ..empty_txn(context)
+    };
+    apply_to_scratch(context, txn, point, step)
+}
+
+/// Applies a step of this transaction to its scratch state.
+pub(crate) fn apply_to_scratch(
+    context: &Context,
+    txn: &mut Transaction,
+    point: &ReadPoint,
+    step: Txn,
+) -> Result<()> {
+    // Each step needs a token of its own. Otherwise S would treat it as a repetition.
+    let step = Txn {
+        token: Token {
+            seq: SCRATCH_SEQ + txn.steps,
+            ..step.token
+        },
+        ..step
+    };
+    txn.steps += 1;
+    let base = txn.scratch.get_or_insert_with(|| Arc::clone(&point.state));
+    let scratch = Arc::make_mut(base);
+    // Others may lock these rows until the commit.
+    scratch.forget_locks();
+    scratch.defer_keys(txn.references.unchecked());
+    let index = scratch.applied() + 1;
+    let applied = scratch.apply(
+        index,
+        &Command::Batch(Batch {
+            wall_us: 0,
+            txns: vec![step],
+        }),
+    );
+    match applied.outcomes.into_iter().next() {
+        Some(Outcome::Committed { .. }) => Ok(()),
+        Some(outcome) => {
+            let state = Arc::clone(base);
+            Err(rejection::rejection(context, txn, outcome, &state))
         }
+        None => Err(SqlError::internal("a step without an outcome")),
+    }
+}
+
+pub(crate) fn empty_txn(context: &Context) -> Txn {
+    let token = Token {
+        session: *context.session(),
+        seq: SCRATCH_SEQ,
+        base: u64::MAX,
+    };
+    Txn {
+        token,
+        schema: vec![],
+        catalog_ops: vec![],
+        checks: vec![],
+        writes: vec![],
+        staged: 0,
     }
 }
 

@@ -1,139 +1,152 @@
 //! Staging: a large transaction sends its writes to the log in chunks, which are invisible until
 //! the commit refers to them.
 
+use crate::adapter::Adapter;
 use crate::adapter::session::Session;
-use crate::adapter::transaction::commit::CHUNK_BYTES;
+use crate::adapter::transaction::commit::{CHUNK_BYTES, next_token};
 use crate::adapter::transaction::places::{ROW_BYTES, take_deletions};
+use crate::adapter::transaction::rejection;
+use crate::adapter::transaction::scratch::empty_txn;
 use repr::error::Result;
 use repr::{Diff, Level, Row, ShardId, SqlError, SqlState};
 use state::command::{Command, Token, Write};
 use state::{Outcome, Txn};
 use std::collections::{BTreeMap, VecDeque};
 
-impl Session {
-    /// Stages the writes of a large transaction, except for the last chunk, which stays in the
-    /// transaction.
-    pub(crate) async fn stage(&mut self, txn: &mut Txn) -> Result<()> {
-        if txn.staged == 0 {
-            txn.token = self.lasting_token().await;
+/// Stages the writes of a large transaction, except for the last chunk, which stays in the
+/// transaction.
+pub(crate) async fn stage(session: &mut Session, txn: &mut Txn) -> Result<()> {
+    if txn.staged == 0 {
+        txn.token = staging_token(session).await;
+    }
+    let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
+    let mut is_full = false;
+    while let Some(chunk) = chunks.pop_front() {
+        if chunks.is_empty() {
+            txn.writes = chunk;
+            break;
         }
-        let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
-        let mut is_full = false;
-        while let Some(chunk) = chunks.pop_front() {
-            if chunks.is_empty() {
-                txn.writes = chunk;
-                break;
+        let command = Command::Stage {
+            token: txn.token,
+            number: txn.staged,
+            writes: chunk,
+        };
+        match (send_staged(session, txn, &command).await, command) {
+            (Ok(()), _) => {}
+            (Err(error), Command::Stage { writes, .. })
+                if error.kind().is_no_space() && !is_full && knows_places(&session.adapter) =>
+            {
+                // Deletions by position take little space in the log, so they are accepted when
+                // the disk is nearly full.
+                is_full = true;
+                txn.staged -= 1;
+                let left = writes.into_iter().chain(chunks.into_iter().flatten());
+                let left = stage_places(session, txn, left.collect()).await?;
+                chunks = into_chunks(left);
             }
-            let command = Command::Stage {
+            (Err(error), _) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// A token for a transaction that may take long. That of a session which ENV does not know
+/// expires when many other sessions end, so this first commits an empty transaction.
+pub(crate) async fn staging_token(session: &mut Session) -> Token {
+    Box::pin(unstage(session)).await;
+    next_token(session)
+}
+
+/// Drops the chunks of an abandoned attempt. S drops them when it decides any later transaction
+/// of the session, so this commits an empty one.
+pub(crate) async fn unstage(session: &mut Session) {
+    let token = next_token(session);
+    let empty = Txn {
+        token,
+        ..empty_txn(&session.context)
+    };
+    // If this fails, S drops the chunks at the session's next transaction or when it ends.
+    let _ = session.adapter.committer.commit(empty).await;
+}
+
+fn knows_places(adapter: &Adapter) -> bool {
+    adapter.env.storage().view().catalog().level >= Level(1)
+}
+
+/// Stages deletions by position and returns the other writes.
+async fn stage_places(session: &Session, txn: &mut Txn, writes: Vec<Write>) -> Result<Vec<Write>> {
+    let state = session.adapter.env.storage().view();
+    let at = state.last_ts();
+    // Positions refer to the table at time `at`, which must stay readable until the chunks are
+    // applied.
+    let _held = session.adapter.leases.subscribe(at);
+    let mut others = vec![];
+    let mut by_shard: BTreeMap<ShardId, Vec<(Row, Diff)>> = BTreeMap::new();
+    for write in writes {
+        match write.truncate {
+            true => others.push(write),
+            false => by_shard
+                .entry(write.shard)
+                .or_default()
+                .extend(write.updates),
+        }
+    }
+    for (shard, mut updates) in by_shard {
+        let places = match state.shard(shard) {
+            Some(rows) => host::turn::block_in_place(|| take_deletions(rows, at, &mut updates)),
+            None => vec![],
+        };
+        for (first, runs) in places {
+            let command = Command::StageDeletes {
                 token: txn.token,
                 number: txn.staged,
-                writes: chunk,
+                shard,
+                at,
+                first,
+                runs,
             };
-            match (self.send_staged(txn, &command).await, command) {
-                (Ok(()), _) => {}
-                (Err(error), Command::Stage { writes, .. })
-                    if error.kind().is_no_space() && !is_full && self.knows_places() =>
-                {
-                    // Deletions by position take little space in the log, so they are accepted when
-                    // the disk is nearly full.
-                    is_full = true;
-                    txn.staged -= 1;
-                    let left = writes.into_iter().chain(chunks.into_iter().flatten());
-                    let left = self.stage_places(txn, left.collect()).await?;
-                    chunks = into_chunks(left);
-                }
-                (Err(error), _) => return Err(error),
-            }
+            send_staged(session, txn, &command).await?;
         }
-        Ok(())
-    }
-
-    /// A token for a transaction that may take long. That of a session which ENV does not know
-    /// expires when many other sessions end, so this first commits an empty transaction.
-    pub(crate) async fn lasting_token(&mut self) -> Token {
-        Box::pin(self.unstage()).await;
-        self.next_token()
-    }
-
-    /// Drops the chunks of an abandoned attempt. S drops them when it decides any later transaction
-    /// of the session, so this commits an empty one.
-    pub(crate) async fn unstage(&mut self) {
-        let token = self.next_token();
-        let empty = Txn {
-            token,
-            ..self.empty_txn()
-        };
-        // If this fails, S drops the chunks at the session's next transaction or when it ends.
-        let _ = self.adapter.committer.commit(empty).await;
-    }
-
-    fn knows_places(&self) -> bool {
-        self.adapter.env.storage().view().catalog().level >= Level(1)
-    }
-
-    /// Stages deletions by position and returns the other writes.
-    async fn stage_places(&self, txn: &mut Txn, writes: Vec<Write>) -> Result<Vec<Write>> {
-        let state = self.adapter.env.storage().view();
-        let at = state.last_ts();
-        // Positions refer to the table at time `at`, which must stay readable until the chunks are
-        // applied.
-        let _held = self.adapter.leases.subscribe(at);
-        let mut others = vec![];
-        let mut by_shard: BTreeMap<ShardId, Vec<(Row, Diff)>> = BTreeMap::new();
-        for write in writes {
-            match write.truncate {
-                true => others.push(write),
-                false => by_shard
-                    .entry(write.shard)
-                    .or_default()
-                    .extend(write.updates),
-            }
+        if !updates.is_empty() {
+            others.push(Write {
+                shard,
+                updates,
+                truncate: false,
+            });
         }
-        for (shard, mut updates) in by_shard {
-            let places = match state.shard(shard) {
-                Some(rows) => host::turn::block_in_place(|| take_deletions(rows, at, &mut updates)),
-                None => vec![],
-            };
-            for (first, runs) in places {
-                let command = Command::StageDeletes {
-                    token: txn.token,
-                    number: txn.staged,
-                    shard,
-                    at,
-                    first,
-                    runs,
-                };
-                self.send_staged(txn, &command).await?;
-            }
-            if !updates.is_empty() {
-                others.push(Write {
-                    shard,
-                    updates,
-                    truncate: false,
-                });
-            }
-        }
-        Ok(others)
     }
+    Ok(others)
+}
 
-    async fn send_staged(&self, txn: &mut Txn, command: &Command) -> Result<()> {
-        txn.staged += 1;
-        match self.adapter.env.propose(command).await?.into_iter().next() {
-            None | Some(Outcome::Committed { .. }) => Ok(()),
-            // This is only a warning. A transaction with checks may turn out to be in conflict with
-            // the one that wrote the duplicate, so the commit decides which error it is.
-            Some(Outcome::UniqueViolation { .. }) if !txn.checks.is_empty() => Ok(()),
-            Some(Outcome::TooLarge { limit_bytes }) => Err(SqlError::new(
-                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
-                "the transaction is too large",
-            )
-            .with_hint(format!(
-                "Split it: at most {limit_bytes} bytes can be written before COMMIT."
-            ))),
-            Some(outcome) => {
-                let state = self.adapter.env.storage().view();
-                Err(self.rejection(outcome, &state))
-            }
+async fn send_staged(session: &Session, txn: &mut Txn, command: &Command) -> Result<()> {
+    txn.staged += 1;
+    match session
+        .adapter
+        .env
+        .propose(command)
+        .await?
+        .into_iter()
+        .next()
+    {
+        None | Some(Outcome::Committed { .. }) => Ok(()),
+        // This is only a warning. A transaction with checks may turn out to be in conflict with
+        // the one that wrote the duplicate, so the commit decides which error it is.
+        Some(Outcome::UniqueViolation { .. }) if !txn.checks.is_empty() => Ok(()),
+        Some(Outcome::TooLarge { limit_bytes }) => Err(SqlError::new(
+            SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+            "the transaction is too large",
+        )
+        .with_hint(format!(
+            "Split it: at most {limit_bytes} bytes can be written before COMMIT."
+        ))),
+        Some(outcome) => {
+            let state = session.adapter.env.storage().view();
+            Err(rejection::rejection(
+                &session.context,
+                &session.txn,
+                outcome,
+                &state,
+            ))
         }
     }
 }

@@ -1,8 +1,13 @@
 //! Variables of PL/pgSQL: what they are, and how they get values.
 
 use super::Frame;
+use crate::adapter::Adapter;
+use crate::adapter::prepare;
+use crate::adapter::run::block::{run_statement, run_statement_with, value_of};
 use crate::adapter::run::output::Output;
 use crate::adapter::session::Session;
+use crate::adapter::transaction::Transaction;
+use crate::adapter::transaction::snapshot::known_point;
 use planner::Variable;
 use repr::error::Result;
 use repr::format::FormatCtx;
@@ -177,177 +182,179 @@ impl Variables {
     }
 }
 
-impl Session {
-    pub(super) async fn declare_variable(
-        &mut self,
-        declaration: &Declaration,
-        frame: &mut Frame,
-    ) -> Result<()> {
-        let Declaration {
-            name,
-            ty,
-            is_constant,
-            not_null,
-            value,
-        } = declaration;
-        let null = || Row::pack_slice(&[Datum::Null]);
-        let slot = match ty {
-            VariableType::Record => Value::Record {
-                fields: vec![],
-                is_fixed: false,
-            },
-            VariableType::Row(query) => {
-                let Output::Rows(rows) = self.run_statement(query, frame).await? else {
-                    return Err(SqlError::internal("a table has no rows"));
-                };
-                let types = rows.desc.types.iter().map(|column| column.ty.clone());
-                let fields = rows.desc.names.iter().cloned().zip(types);
-                Value::Record {
-                    fields: fields.map(|(name, ty)| (name, null(), ty)).collect(),
-                    is_fixed: true,
-                }
-            }
-            VariableType::Scalar { like, written } => {
-                let (_, ty) = self.value_of(like, frame).await?;
-                let kind = match written {
-                    Some(written) => Kind {
-                        is_domain: self.may_be_domain(written),
-                        name: written.clone(),
-                        ty,
-                    },
-                    None => Kind::plain(ty),
-                };
-                Value::Scalar {
-                    value: null(),
-                    kind,
-                }
-            }
-        };
-        let value = match value {
-            Some(value) => Some(self.value_of(value, frame).await?),
-            None => None,
-        };
-        frame.variables.push(Slot {
-            name: name.clone(),
-            is_constant: false,
-            not_null: *not_null,
-            value: slot,
-        });
-        if let Some((value, ty)) = value {
-            let target = Target {
-                name: name.clone(),
-                field: None,
+pub(super) async fn declare_variable(
+    session: &mut Session,
+    declaration: &Declaration,
+    frame: &mut Frame,
+) -> Result<()> {
+    let Declaration {
+        name,
+        ty,
+        is_constant,
+        not_null,
+        value,
+    } = declaration;
+    let null = || Row::pack_slice(&[Datum::Null]);
+    let slot = match ty {
+        VariableType::Record => Value::Record {
+            fields: vec![],
+            is_fixed: false,
+        },
+        VariableType::Row(query) => {
+            let Output::Rows(rows) = run_statement(session, query, frame).await? else {
+                return Err(SqlError::internal("a table has no rows"));
             };
-            self.assign(&target, value, &ty, frame).await?;
-        }
-        if let Some(slot) = frame.variables.0.last_mut() {
-            slot.is_constant = *is_constant;
-        }
-        Ok(())
-    }
-
-    /// Whether a type's name may mean a domain. If in doubt, a cast finds out.
-    fn may_be_domain(&self, written: &str) -> bool {
-        let point = self.known_point();
-        let mut types = self.txn.view(&point).0.catalog().types.iter();
-        let written = written.to_lowercase();
-        types.any(|ty| ty.as_domain().is_some() && written.contains(&ty.name.to_lowercase()))
-    }
-
-    pub(super) async fn assign(
-        &mut self,
-        target: &Target,
-        value: Row,
-        ty: &SqlType,
-        frame: &mut Frame,
-    ) -> Result<()> {
-        let (_, kind) = frame.variables.place(target)?;
-        let value = self.converted(value, ty, &kind).await?;
-        if value.column(0).is_null() && frame.variables.of(target)?.not_null {
-            let name = &target.name;
-            let message =
-                format!("null value cannot be assigned to variable \"{name}\" declared NOT NULL");
-            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
-        }
-        let (place, _) = frame.variables.place(target)?;
-        *place = value;
-        Ok(())
-    }
-
-    /// Assigns a whole row.
-    pub(super) async fn assign_record(
-        &mut self,
-        target: &Target,
-        new: Fields,
-        frame: &mut Frame,
-    ) -> Result<()> {
-        let slot = frame.variables.of(target)?;
-        let old = match &slot.value {
+            let types = rows.desc.types.iter().map(|column| column.ty.clone());
+            let fields = rows.desc.names.iter().cloned().zip(types);
             Value::Record {
-                fields,
+                fields: fields.map(|(name, ty)| (name, null(), ty)).collect(),
                 is_fixed: true,
-            } => fields.clone(),
-            Value::Record { .. } | Value::Scalar { .. } => {
-                slot.value = Value::Record {
-                    fields: new,
-                    is_fixed: false,
-                };
-                return Ok(());
             }
-        };
-        let (mut new, mut fields) = (new.into_iter(), vec![]);
-        for (name, _, ty) in old {
-            let value = match new.next() {
-                Some((_, value, from)) => {
-                    let kind = Kind::plain(ty.clone());
-                    self.converted(value, &from, &kind).await?
-                }
-                None => Row::pack_slice(&[Datum::Null]),
-            };
-            fields.push((name, value, ty));
         }
-        frame.variables.of(target)?.value = Value::Record {
+        VariableType::Scalar { like, written } => {
+            let (_, ty) = value_of(session, like, frame).await?;
+            let kind = match written {
+                Some(written) => Kind {
+                    is_domain: may_be_domain(&session.adapter, &session.txn, written),
+                    name: written.clone(),
+                    ty,
+                },
+                None => Kind::plain(ty),
+            };
+            Value::Scalar {
+                value: null(),
+                kind,
+            }
+        }
+    };
+    let value = match value {
+        Some(value) => Some(value_of(session, value, frame).await?),
+        None => None,
+    };
+    frame.variables.push(Slot {
+        name: name.clone(),
+        is_constant: false,
+        not_null: *not_null,
+        value: slot,
+    });
+    if let Some((value, ty)) = value {
+        let target = Target {
+            name: name.clone(),
+            field: None,
+        };
+        assign(session, &target, value, &ty, frame).await?;
+    }
+    if let Some(slot) = frame.variables.0.last_mut() {
+        slot.is_constant = *is_constant;
+    }
+    Ok(())
+}
+
+/// Whether a type's name may mean a domain. If in doubt, a cast finds out.
+fn may_be_domain(adapter: &Adapter, txn: &Transaction, written: &str) -> bool {
+    let point = known_point(adapter, txn);
+    let mut types = txn.view(&point).0.catalog().types.iter();
+    let written = written.to_lowercase();
+    types.any(|ty| ty.as_domain().is_some() && written.contains(&ty.name.to_lowercase()))
+}
+
+pub(super) async fn assign(
+    session: &mut Session,
+    target: &Target,
+    value: Row,
+    ty: &SqlType,
+    frame: &mut Frame,
+) -> Result<()> {
+    let (_, kind) = frame.variables.place(target)?;
+    let value = converted(session, value, ty, &kind).await?;
+    if value.column(0).is_null() && frame.variables.of(target)?.not_null {
+        let name = &target.name;
+        let message =
+            format!("null value cannot be assigned to variable \"{name}\" declared NOT NULL");
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+    }
+    let (place, _) = frame.variables.place(target)?;
+    *place = value;
+    Ok(())
+}
+
+/// Assigns a whole row.
+pub(super) async fn assign_record(
+    session: &mut Session,
+    target: &Target,
+    new: Fields,
+    frame: &mut Frame,
+) -> Result<()> {
+    let slot = frame.variables.of(target)?;
+    let old = match &slot.value {
+        Value::Record {
             fields,
             is_fixed: true,
+        } => fields.clone(),
+        Value::Record { .. } | Value::Scalar { .. } => {
+            slot.value = Value::Record {
+                fields: new,
+                is_fixed: false,
+            };
+            return Ok(());
+        }
+    };
+    let (mut new, mut fields) = (new.into_iter(), vec![]);
+    for (name, _, ty) in old {
+        let value = match new.next() {
+            Some((_, value, from)) => {
+                let kind = Kind::plain(ty.clone());
+                converted(session, value, &from, &kind).await?
+            }
+            None => Row::pack_slice(&[Datum::Null]),
         };
-        Ok(())
+        fields.push((name, value, ty));
     }
+    frame.variables.of(target)?.value = Value::Record {
+        fields,
+        is_fixed: true,
+    };
+    Ok(())
+}
 
-    /// A value as an assignment converts it.
-    async fn converted(&mut self, value: Row, from: &SqlType, to: &Kind) -> Result<Row> {
-        if to.is_domain {
-            return self.cast(value, from, &to.name).await;
-        }
-        if value.column(0).is_null() || *from == to.ty {
-            return Ok(value);
-        }
-        // A cast to varchar(3) would cut the text off.
-        let is_read = matches!(
-            to.ty,
-            SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Enum(_)
-        );
-        if !is_read {
-            return self.cast(value, from, &to.name).await;
-        }
-        let text = self.cast(value, from, "text").await?;
-        let (format, arena) = (FormatCtx::default(), RowArena::new());
-        let datum = repr::format::read_datum(&to.ty, text.column(0).unwrap_str(), &format, &arena)?;
-        Ok(Row::pack_slice(&[datum]))
+/// A value as an assignment converts it.
+async fn converted(session: &mut Session, value: Row, from: &SqlType, to: &Kind) -> Result<Row> {
+    if to.is_domain {
+        return cast(session, value, from, &to.name).await;
     }
+    if value.column(0).is_null() || *from == to.ty {
+        return Ok(value);
+    }
+    // A cast to varchar(3) would cut the text off.
+    let is_read = matches!(
+        to.ty,
+        SqlType::Varchar(_) | SqlType::Char(_) | SqlType::Enum(_)
+    );
+    if !is_read {
+        return cast(session, value, from, &to.name).await;
+    }
+    let text = cast(session, value, from, "text").await?;
+    let (format, arena) = (FormatCtx::default(), RowArena::new());
+    let datum = repr::format::read_datum(&to.ty, text.column(0).unwrap_str(), &format, &arena)?;
+    Ok(Row::pack_slice(&[datum]))
+}
 
-    pub(super) async fn cast(&mut self, value: Row, from: &SqlType, to: &str) -> Result<Row> {
-        let mut parsed = self.parse(&format!("SELECT CAST($1 AS {to})"))?;
-        let parsed = parsed
-            .pop()
-            .ok_or_else(|| SqlError::internal("a cast is no statement"))?;
-        let values = vec![(value, from.clone())];
-        let Output::Rows(mut rows) = self
-            .run_statement_with(parsed, Arc::default(), values)
-            .await?
-        else {
-            return Err(SqlError::internal("a cast has no value"));
-        };
-        let value = rows.next_row()?;
-        value.ok_or_else(|| SqlError::internal("a cast has no value"))
-    }
+pub(super) async fn cast(
+    session: &mut Session,
+    value: Row,
+    from: &SqlType,
+    to: &str,
+) -> Result<Row> {
+    let mut parsed = prepare::parse(session, &format!("SELECT CAST($1 AS {to})"))?;
+    let parsed = parsed
+        .pop()
+        .ok_or_else(|| SqlError::internal("a cast is no statement"))?;
+    let values = vec![(value, from.clone())];
+    let Output::Rows(mut rows) =
+        run_statement_with(session, parsed, Arc::default(), values).await?
+    else {
+        return Err(SqlError::internal("a cast has no value"));
+    };
+    let value = rows.next_row()?;
+    value.ok_or_else(|| SqlError::internal("a cast has no value"))
 }

@@ -5,6 +5,7 @@ use super::chunks::Chunks;
 use crate::adapter::session::Session;
 use crate::adapter::transaction::consolidate;
 use crate::adapter::transaction::read_point::ReadPoint;
+use crate::adapter::transaction::scratch::{self, apply_to_scratch, empty_txn};
 use catalog::Item;
 use host::turn::block_in_place;
 use repr::error::Result;
@@ -15,44 +16,42 @@ use std::sync::Arc;
 /// are larger than those for the log.
 const CHUNK_BYTES: usize = 16 << 20;
 
-impl Session {
-    /// Shows the changes to later statements of the block, and keeps what COMMIT has to send.
-    pub(super) fn change_in_block(
-        &mut self,
-        point: &ReadPoint,
-        item: &Item,
-        mut bulk: Bulk,
-    ) -> Result<()> {
-        let id = bulk.shard.id();
-        if bulk.deletes_all() {
-            return self.write(point, item, id, vec![], true);
-        }
-        // Deleting all rows takes no memory.
-        let replaced = match bulk.is_all() {
-            true => usize::try_from(bulk.shard.bytes()).unwrap_or_default(),
-            false => 0,
-        };
-        let bytes = bulk.bytes.saturating_sub(replaced);
-        self.memory.hold(&mut bulk.share, bytes)?;
-        // Deletions first: a key may move from one row to another.
-        for mut chunks in [
-            Chunks::of_old_rows(&bulk, CHUNK_BYTES),
-            Chunks::of_new_rows(&bulk, CHUNK_BYTES),
-        ] {
-            while let Some(mut write) = chunks.next()? {
-                self.cancel.check()?;
-                block_in_place(|| {
-                    write.updates = consolidate(write.updates);
-                    let step = Txn {
-                        writes: vec![write],
-                        ..self.empty_txn()
-                    };
-                    self.apply_to_scratch(point, step)
-                })?;
-            }
-        }
-        self.txn.rely_on(point, item.id);
-        self.txn.writes.entry(id).or_default().bulk = Some(Arc::new(bulk));
-        Ok(())
+/// Shows the changes to later statements of the block, and keeps what COMMIT has to send.
+pub(super) fn change_in_block(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    mut bulk: Bulk,
+) -> Result<()> {
+    let id = bulk.shard.id();
+    if bulk.deletes_all() {
+        return scratch::write(session, point, item, id, vec![], true);
     }
+    // Deleting all rows takes no memory.
+    let replaced = match bulk.is_all() {
+        true => usize::try_from(bulk.shard.bytes()).unwrap_or_default(),
+        false => 0,
+    };
+    let bytes = bulk.bytes.saturating_sub(replaced);
+    session.memory.hold(&mut bulk.share, bytes)?;
+    // Deletions first: a key may move from one row to another.
+    for mut chunks in [
+        Chunks::of_old_rows(&bulk, CHUNK_BYTES),
+        Chunks::of_new_rows(&bulk, CHUNK_BYTES),
+    ] {
+        while let Some(mut write) = chunks.next()? {
+            session.cancel.check()?;
+            block_in_place(|| {
+                write.updates = consolidate(write.updates);
+                let step = Txn {
+                    writes: vec![write],
+                    ..empty_txn(&session.context)
+                };
+                apply_to_scratch(&session.context, &mut session.txn, point, step)
+            })?;
+        }
+    }
+    session.txn.rely_on(point, item.id);
+    session.txn.writes.entry(id).or_default().bulk = Some(Arc::new(bulk));
+    Ok(())
 }

@@ -7,10 +7,15 @@ use super::store::{Export, FileEncoder, Input, Parquet, Store};
 use super::{CopyIn, CopyOut, CopyRows, RowEncoder, objects};
 use crate::adapter::prepare::params::Params;
 use crate::adapter::prepare::statements::Prepared;
+use crate::adapter::run::copy::{check_copied, finish_copy};
 use crate::adapter::run::output::{Output, RowSet};
-use crate::adapter::session::Session;
+use crate::adapter::session::messages::Messages;
+use crate::adapter::session::registry::CancelHandle;
+use crate::adapter::session::{Session, guard};
 use crate::adapter::transaction::Block;
+use crate::adapter::transaction::block::{abandon_pipeline, begin_pipeline, finish_pipeline};
 use crate::adapter::transaction::read_point::ReadPoint;
+use crate::adapter::transaction::retry::run_with_retries;
 use crate::upstream::Options;
 use host::turn::block_in_place;
 use planner::plans::{CopyFormat, CopyOptions};
@@ -38,182 +43,189 @@ pub(super) struct Remote {
     parquet: Option<&'static dyn Parquet>,
 }
 
-impl Session {
-    pub(super) fn remote(
-        &self,
-        place: Option<&CopyPlace>,
-        options: &CopyOptions,
-        point: &ReadPoint,
-    ) -> Result<Option<Remote>> {
-        let Some(place) = place else {
-            return Ok(None);
-        };
-        let parquet = (options.format == CopyFormat::Parquet).then(objects::parquet);
-        let (parquet, adapter) = (parquet.transpose()?, &self.adapter);
-        let store = match place.connection {
-            None => Box::new(Files::of(&adapter.config, &adapter.host)?),
-            Some(id) => {
-                let state = self.txn.view(point).0;
-                objects::s3(Options::by_id(adapter.outside(state), id)?, &adapter.host)?
-            }
-        };
-        Ok(Some(Remote {
-            store,
-            place: place.clone(),
-            options: options.clone(),
-            parquet,
-        }))
-    }
+pub(super) fn remote(
+    session: &Session,
+    place: Option<&CopyPlace>,
+    options: &CopyOptions,
+    point: &ReadPoint,
+) -> Result<Option<Remote>> {
+    let Some(place) = place else {
+        return Ok(None);
+    };
+    let parquet = (options.format == CopyFormat::Parquet).then(objects::parquet);
+    let (parquet, adapter) = (parquet.transpose()?, &session.adapter);
+    let store = match place.connection {
+        None => Box::new(Files::of(&adapter.config, &adapter.host)?),
+        Some(id) => {
+            let state = session.txn.view(point).0;
+            objects::s3(Options::by_id(adapter.outside(state), id)?, &adapter.host)?
+        }
+    };
+    Ok(Some(Remote {
+        store,
+        place: place.clone(),
+        options: options.clone(),
+        parquet,
+    }))
+}
 
-    /// Runs a COPY whose data does not go through the client.
-    pub(crate) async fn run_copy(
-        &mut self,
-        copy: &Copy,
-        prepared: Arc<Prepared>,
-        params: &Params,
-    ) -> Result<Output> {
-        // The rows of DELETE ... RETURNING must not be lost with a failed export, so the commit comes after it.
-        let commits_last =
-            matches!(copy.source, CopySource::Statement(_)) && self.txn.block == Block::Auto;
+/// Runs a COPY whose data does not go through the client.
+pub(crate) async fn run_copy(
+    session: &mut Session,
+    copy: &Copy,
+    prepared: Arc<Prepared>,
+    params: &Params,
+) -> Result<Output> {
+    // The rows of DELETE ... RETURNING must not be lost with a failed export, so the commit comes after it.
+    let commits_last =
+        matches!(copy.source, CopySource::Statement(_)) && session.txn.block == Block::Auto;
+    if commits_last {
+        begin_pipeline(session);
+    }
+    let guard = guard::guard(session);
+    let statement = async {
+        // Retries are over when this returns.
+        let count = match run_with_retries(session, prepared, params).await? {
+            Output::CopyIn(copy) => load(session, *copy).await?,
+            Output::CopyOut(copy) => export(&session.cancel, *copy).await?,
+            _ => return Err(SqlError::internal("COPY has another result")),
+        };
         if commits_last {
-            self.begin_pipeline();
+            finish_pipeline(session).await?;
         }
-        let guard = self.guard();
-        let statement = async {
-            // Retries are over when this returns.
-            let count = match self.run_inner(prepared, params).await? {
-                Output::CopyIn(copy) => self.load(*copy).await?,
-                Output::CopyOut(copy) => self.export(*copy).await?,
-                _ => return Err(SqlError::internal("COPY has another result")),
-            };
-            if commits_last {
-                self.finish_pipeline().await?;
-            }
-            Ok(Output::Complete(format!("COPY {count}")))
+        Ok(Output::Complete(format!("COPY {count}")))
+    };
+    let done = guard.run(pin!(statement)).await;
+    if commits_last && done.is_err() {
+        abandon_pipeline(session);
+    }
+    done
+}
+
+async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
+    let remote = copy.remote.take().ok_or_else(no_place)?;
+    for input in remote.store.select(&remote.place, &remote.options).await? {
+        copy.decoder.begin_file(input.name());
+        let loaded = match remote.parquet {
+            Some(parquet) => load_parquet(session, &mut copy, parquet, &*input).await,
+            None => load_lines(&session.cancel, &mut session.messages, &mut copy, &*input).await,
         };
-        let done = guard.run(pin!(statement)).await;
-        if commits_last && done.is_err() {
-            self.abandon_pipeline();
-        }
-        done
+        loaded.map_err(|error| copy.decoder.locate_file(error))?;
     }
+    finish_copy(session, copy).await
+}
 
-    async fn load(&mut self, mut copy: CopyIn) -> Result<u64> {
-        let remote = copy.remote.take().ok_or_else(no_place)?;
-        for input in remote.store.select(&remote.place, &remote.options).await? {
-            copy.decoder.begin_file(input.name());
-            let loaded = match remote.parquet {
-                Some(parquet) => self.load_parquet(&mut copy, parquet, &*input).await,
-                None => self.load_lines(&mut copy, &*input).await,
-            };
-            loaded.map_err(|error| copy.decoder.locate_file(error))?;
+async fn load_lines(
+    cancel: &Arc<CancelHandle>,
+    messages: &mut Messages,
+    copy: &mut CopyIn,
+    input: &dyn Input,
+) -> Result<()> {
+    for start in (0..input.size()).step_by(READ_BYTES) {
+        let end = input.size().min(start.saturating_add(READ_BYTES as u64));
+        let bytes = input.read(start..end).await?;
+        if start == 0 && COMPRESSED.iter().any(|magic| bytes.starts_with(magic)) {
+            let hint = "Decompress it first, or use Parquet.";
+            return Err(SqlError::unsupported("COPY from a compressed file", hint));
         }
-        self.finish_copy(copy).await
-    }
-
-    async fn load_lines(&mut self, copy: &mut CopyIn, input: &dyn Input) -> Result<()> {
-        for start in (0..input.size()).step_by(READ_BYTES) {
-            let end = input.size().min(start.saturating_add(READ_BYTES as u64));
-            let bytes = input.read(start..end).await?;
-            if start == 0 && COMPRESSED.iter().any(|magic| bytes.starts_with(magic)) {
-                let hint = "Decompress it first, or use Parquet.";
-                return Err(SqlError::unsupported("COPY from a compressed file", hint));
-            }
-            for piece in bytes.chunks(STEP_BYTES) {
-                self.decode_step(copy, |copy| copy.decoder.push(piece))
-                    .await?;
-            }
+        for piece in bytes.chunks(STEP_BYTES) {
+            decode_step(cancel, messages, copy, |copy| copy.decoder.push(piece)).await?;
         }
-        self.decode_step(copy, |copy| copy.decoder.end()).await
     }
+    decode_step(cancel, messages, copy, |copy| copy.decoder.end()).await
+}
 
-    async fn load_parquet(
-        &mut self,
-        copy: &mut CopyIn,
-        parquet: &dyn Parquet,
-        input: &dyn Input,
-    ) -> Result<()> {
-        let desc = copy.decoder.desc().clone();
-        let file = parquet.open(input, &desc).await?;
-        for group in 0..file.groups() {
-            let (ranges, mut share, mut chunks) = (file.ranges(group)?, None, vec![]);
-            let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
-            self.memory.hold(&mut share, bytes as usize)?;
-            for range in ranges {
-                chunks.push(input.read(range).await?);
-            }
-            let mut rows = file.rows(group, chunks)?;
-            let mut step = |copy: &mut CopyIn| {
-                for _ in 0..STEP_ROWS {
-                    match rows.next() {
-                        Some(values) => copy.decoder.push_values(values)?,
-                        None => return Ok(false),
-                    }
+async fn load_parquet(
+    session: &mut Session,
+    copy: &mut CopyIn,
+    parquet: &dyn Parquet,
+    input: &dyn Input,
+) -> Result<()> {
+    let desc = copy.decoder.desc().clone();
+    let file = parquet.open(input, &desc).await?;
+    for group in 0..file.groups() {
+        let (ranges, mut share, mut chunks) = (file.ranges(group)?, None, vec![]);
+        let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
+        session.memory.hold(&mut share, bytes as usize)?;
+        for range in ranges {
+            chunks.push(input.read(range).await?);
+        }
+        let mut rows = file.rows(group, chunks)?;
+        let mut step = |copy: &mut CopyIn| {
+            for _ in 0..STEP_ROWS {
+                match rows.next() {
+                    Some(values) => copy.decoder.push_values(values)?,
+                    None => return Ok(false),
                 }
-                Ok(true)
-            };
-            while self.decode_step(copy, &mut step).await? {}
-        }
-        Ok(())
-    }
-
-    async fn decode_step<T>(
-        &mut self,
-        copy: &mut CopyIn,
-        decode: impl FnOnce(&mut CopyIn) -> Result<T>,
-    ) -> Result<T> {
-        self.between_steps().await?;
-        block_in_place(|| {
-            let decoded = decode(copy);
-            // An error in an earlier line comes first.
-            self.check_copied(copy).and(decoded)
-        })
-    }
-
-    /// Also lets the connection notice that its client has gone.
-    async fn between_steps(&mut self) -> Result<()> {
-        tokio::task::yield_now().await;
-        self.cancel.check()
-    }
-
-    async fn export(&mut self, copy: CopyOut) -> Result<u64> {
-        let (Some(remote), CopyRows::Rows(rows)) = (copy.remote, copy.source) else {
-            return Err(no_place());
-        };
-        let mut export = remote.store.export(&remote.place, &remote.options).await?;
-        let mut cutter = Cutter {
-            rows,
-            next: None,
-            encoder: copy.encoder,
-            parquet: remote.parquet,
-            file_bytes_max: remote
-                .place
-                .connection
-                .map_or(u64::MAX, |_| remote.place.file_bytes_max),
-            file: None,
-            file_bytes: 0,
-        };
-        let done = self.write_files(&mut cutter, &mut *export).await;
-        if done.is_err() {
-            export.abandon().await;
-        }
-        done
-    }
-
-    async fn write_files(&mut self, cutter: &mut Cutter, export: &mut dyn Export) -> Result<u64> {
-        let mut piece = vec![];
-        loop {
-            piece.clear();
-            let after = block_in_place(|| cutter.step(&mut piece))?;
-            export.write(&piece).await?;
-            if after != After::More {
-                export.end_file().await?;
             }
-            self.between_steps().await?;
-            if after == After::End {
-                let count = cutter.rows.sent() as u64;
-                return export.finish(count).await.map(|()| count);
-            }
+            Ok(true)
+        };
+        while decode_step(&session.cancel, &mut session.messages, copy, &mut step).await? {}
+    }
+    Ok(())
+}
+
+async fn decode_step<T>(
+    cancel: &Arc<CancelHandle>,
+    messages: &mut Messages,
+    copy: &mut CopyIn,
+    decode: impl FnOnce(&mut CopyIn) -> Result<T>,
+) -> Result<T> {
+    between_steps(cancel).await?;
+    block_in_place(|| {
+        let decoded = decode(copy);
+        // An error in an earlier line comes first.
+        check_copied(messages, copy).and(decoded)
+    })
+}
+
+/// Also lets the connection notice that its client has gone.
+async fn between_steps(cancel: &Arc<CancelHandle>) -> Result<()> {
+    tokio::task::yield_now().await;
+    cancel.check()
+}
+
+async fn export(cancel: &Arc<CancelHandle>, copy: CopyOut) -> Result<u64> {
+    let (Some(remote), CopyRows::Rows(rows)) = (copy.remote, copy.source) else {
+        return Err(no_place());
+    };
+    let mut export = remote.store.export(&remote.place, &remote.options).await?;
+    let mut cutter = Cutter {
+        rows,
+        next: None,
+        encoder: copy.encoder,
+        parquet: remote.parquet,
+        file_bytes_max: remote
+            .place
+            .connection
+            .map_or(u64::MAX, |_| remote.place.file_bytes_max),
+        file: None,
+        file_bytes: 0,
+    };
+    let done = write_files(cancel, &mut cutter, &mut *export).await;
+    if done.is_err() {
+        export.abandon().await;
+    }
+    done
+}
+
+async fn write_files(
+    cancel: &Arc<CancelHandle>,
+    cutter: &mut Cutter,
+    export: &mut dyn Export,
+) -> Result<u64> {
+    let mut piece = vec![];
+    loop {
+        piece.clear();
+        let after = block_in_place(|| cutter.step(&mut piece))?;
+        export.write(&piece).await?;
+        if after != After::More {
+            export.end_file().await?;
+        }
+        between_steps(cancel).await?;
+        if after == After::End {
+            let count = cutter.rows.sent() as u64;
+            return export.finish(count).await.map(|()| count);
         }
     }
 }

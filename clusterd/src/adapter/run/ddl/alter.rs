@@ -9,11 +9,16 @@ mod rewrite;
 use super::readers::{importing, is_planned_otherwise, update_ops, with_old_dataflow};
 use super::replace::{followed, update_with_dependents};
 use super::{Maker, alter_sequence_ops, check_level, drop_ops, has_other_dataflow};
-use crate::adapter::run::retain::check_keeps_sinks;
+use crate::adapter::prepare;
+use crate::adapter::run::ddl::{add_ops, alter_sequence, show_ops};
+use crate::adapter::run::retain::{check_keeps_history, check_keeps_sinks, warn_of_lost_history};
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
 use crate::adapter::transaction::Block;
+use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::read_point::ReadPoint;
+use crate::adapter::transaction::scratch::write_unlinked;
 use catalog::replan::{BY_STATEMENT, Replans};
 use catalog::rules::{ForeignKey, Rule};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, SequencePosition, Table};
@@ -57,234 +62,237 @@ fn is_null(plan: &AlterPlan, columns: &Columns, key: &ForeignKey, catalog: &Cata
     }
 }
 
-impl Session {
-    pub(super) async fn alter(
-        &mut self,
-        plan: &AlterPlan,
-        point: &ReadPoint,
-        catalog: &Arc<Catalog>,
-    ) -> Result<(), Failure> {
-        self.messages.planner_notices(&plan.notices);
-        for sequence in &plan.sequences.changed {
-            self.alter_sequence(sequence).await?;
-        }
-        let (plan, looked_up) = self.with_statement_values(plan, point, catalog);
-        self.txn.reads.catalog |= looked_up;
-        let columns = Columns {
-            added: self.added_values(&plan, catalog)?,
-            fills: !plan.retyped.is_empty()
-                || !plan.passes.changes_nothing()
-                || plan.added.iter().any(|column| column.differs),
-        };
-        let ops = block_in_place(|| self.alter_ops(&plan, &columns, catalog))?;
-        if !columns.fills {
-            let change = |name: &str| format!("drop what the plan of \"{name}\" relies on");
-            self.check_keeps_history(&ops, point, change)?;
-        }
-        let has_new_dataflow = |item: &Item| has_other_dataflow(catalog, item);
-        if self.txn.replaying.is_some() {
-            // The rows were checked or written before, and S compares the table.
-            return Ok(self.add_ops(ops, point, has_new_dataflow)?);
-        }
-        let checks = RowChecks::of(&plan, &columns.added, catalog);
-        let numbered = block_in_place(|| self.numbers_used(&plan, point, catalog));
-        if columns.fills {
-            if !plan
-                .references
-                .iter()
-                .all(|key| is_null(&plan, &columns, key, catalog))
-            {
-                let what = "a foreign key in an ALTER TABLE that gives rows new values";
-                return Err(SqlError::new(
-                    SqlState::FEATURE_NOT_SUPPORTED,
-                    format!("{what} is not supported"),
-                )
-                .with_hint("Add the foreign key in a statement of its own.")
-                .into());
-            }
-            let rewrite = Rewrite::new(self, &plan, &columns.added, checks, point, catalog)?;
-            if self.txn.block == Block::Auto && rewrite.is_large() {
-                check_keeps_sinks(catalog, &ops)?;
-                self.warn_of_lost_history(&ops, point);
-                self.txn.catalog_ops.extend(ops);
-                self.txn.sequences.start_all(numbered);
-                return self.rewrite_many(rewrite).await;
-            }
-            let rows = block_in_place(|| rewrite.rows(self))?;
-            self.add_ops(ops, point, has_new_dataflow)?;
-            self.txn.sequences.start_all(numbered);
-            self.txn.reads.shards.insert(rewrite.shard());
-            let (item, shard) = (rewrite.item(), rewrite.shard());
-            return Ok(self.write_unlinked(point, item, shard, rows, true)?);
-        }
-        if self.txn.block == Block::Auto && checks.is_some() {
-            self.show_ops(&ops, point)?;
-        }
-        self.add_ops(ops, point, has_new_dataflow)?;
-        if let Some(checks) = &checks {
-            block_in_place(|| self.check_rows(checks, point))?;
-        }
-        if self.txn.block == Block::Auto {
-            self.txn.scratch = None;
-        }
-        Ok(())
+pub(super) async fn alter(
+    session: &mut Session,
+    plan: &AlterPlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<(), Failure> {
+    session.messages.planner_notices(&plan.notices);
+    for sequence in &plan.sequences.changed {
+        alter_sequence(&session.adapter, &mut session.txn, sequence).await?;
     }
-
-    /// The plan with the values that its expressions have in this statement, such as the time.
-    fn with_statement_values(
-        &self,
-        plan: &AlterPlan,
-        point: &ReadPoint,
-        catalog: &Arc<Catalog>,
-    ) -> (AlterPlan, bool) {
-        let mut plan = plan.clone();
-        if plan.added.is_empty() && plan.retyped.is_empty() {
-            return (plan, false);
-        }
-        let (_, looked_up) = self.planner().with_values(catalog, |values| {
-            let added = plan.added.iter_mut().map(|column| &mut column.value);
-            for value in added.chain(plan.retyped.iter_mut().map(|(_, value)| value)) {
-                values.put_into_scalar(value);
-                value.fix_time(point.ts);
-            }
-        });
-        (plan, looked_up)
+    let (plan, looked_up) = with_statement_values(session, plan, point, catalog);
+    session.txn.reads.catalog |= looked_up;
+    let columns = Columns {
+        added: added_values(&session.context, &session.txn, &plan, catalog)?,
+        fills: !plan.retyped.is_empty()
+            || !plan.passes.changes_nothing()
+            || plan.added.iter().any(|column| column.differs),
+    };
+    let ops = block_in_place(|| alter_ops(session, &plan, &columns, catalog))?;
+    if !columns.fills {
+        let change = |name: &str| format!("drop what the plan of \"{name}\" relies on");
+        check_keeps_history(&session.txn, &ops, point, change)?;
     }
-
-    /// How far new sequences are when existing rows have their first numbers.
-    fn numbers_used(
-        &self,
-        plan: &AlterPlan,
-        point: &ReadPoint,
-        catalog: &Catalog,
-    ) -> Vec<(GlobalId, SequencePosition)> {
-        let SequenceChanges { created, used, .. } = &plan.sequences;
-        if used.is_empty() {
-            return vec![];
-        }
-        let (state, ts) = self.txn.view(point);
-        let shard = catalog.item(plan.id).and_then(|item| item.shard());
-        let mut rows = 0;
-        if let Some(shard) = shard.and_then(|shard| state.shard(shard)) {
-            let mut cursor = shard.cursor(ts);
-            while let Some((_, count)) = cursor.next() {
-                rows += count;
-            }
-        }
-        let used = created.iter().filter(|item| used.contains(&item.id));
-        let positions = used.filter_map(|item| {
-            let sequence = item.sequence()?;
-            let last_value = sequence.start + (rows - 1) * sequence.increment;
-            (rows > 0).then_some((
-                item.id,
-                SequencePosition {
-                    last_value,
-                    is_called: true,
-                },
-            ))
-        });
-        positions.collect()
+    let has_new_dataflow = |item: &Item| has_other_dataflow(catalog, item);
+    if session.txn.replaying.is_some() {
+        // The rows were checked or written before, and S compares the table.
+        return Ok(add_ops(session, ops, point, has_new_dataflow)?);
     }
-
-    fn added_values(&self, plan: &AlterPlan, catalog: &Arc<Catalog>) -> Result<Row> {
-        if let Some(before) = &self.txn.replaying {
-            // The transaction may have changed rows with these values.
-            let added = |op: &CatalogOp| match op {
-                CatalogOp::ChangeTable { added, .. } => Some(added.clone()),
-                _ => None,
-            };
-            return Ok(before.iter().find_map(added).unwrap_or_default());
+    let checks = RowChecks::of(&plan, &columns.added, catalog);
+    let numbered = block_in_place(|| numbers_used(&session.txn, &plan, point, catalog));
+    if columns.fills {
+        if !plan
+            .references
+            .iter()
+            .all(|key| is_null(&plan, &columns, key, catalog))
+        {
+            let what = "a foreign key in an ALTER TABLE that gives rows new values";
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("{what} is not supported"),
+            )
+            .with_hint("Add the foreign key in a statement of its own.")
+            .into());
         }
-        let (ctx, arena) = (self.context.eval_context(catalog), RowArena::new());
-        let evaluate = || {
-            let mut values = Vec::with_capacity(plan.added.len());
-            for column in &plan.added {
-                values.push(match column.differs {
-                    true => Datum::Null,
-                    false => column.value.eval(&ctx, &[Datum::Int64(0)], &arena)?,
-                });
-            }
-            Ok(values)
-        };
-        Ok(Row::pack_slice(&plan::guarded(evaluate)?))
+        let rewrite = Rewrite::new(session, &plan, &columns.added, checks, point, catalog)?;
+        if session.txn.block == Block::Auto && rewrite.is_large() {
+            check_keeps_sinks(catalog, &ops)?;
+            warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
+            session.txn.catalog_ops.extend(ops);
+            session.txn.sequences.start_all(numbered);
+            return rewrite::rewrite_many(session, rewrite).await;
+        }
+        let rows = block_in_place(|| rewrite.rows(session))?;
+        add_ops(session, ops, point, has_new_dataflow)?;
+        session.txn.sequences.start_all(numbered);
+        session.txn.reads.shards.insert(rewrite.shard());
+        let (item, shard) = (rewrite.item(), rewrite.shard());
+        return Ok(write_unlinked(session, point, item, shard, rows, true)?);
     }
+    if session.txn.block == Block::Auto && checks.is_some() {
+        show_ops(&session.context, &mut session.txn, &ops, point)?;
+    }
+    add_ops(session, ops, point, has_new_dataflow)?;
+    if let Some(checks) = &checks {
+        block_in_place(|| checks::check_rows(session, checks, point))?;
+    }
+    if session.txn.block == Block::Auto {
+        session.txn.scratch = None;
+    }
+    Ok(())
+}
 
-    fn alter_ops(
-        &mut self,
-        plan: &AlterPlan,
-        columns: &Columns,
-        catalog: &Catalog,
-    ) -> Result<Vec<CatalogOp>> {
-        let mut ops = match &plan.drop {
-            Some(drop) => drop_ops(catalog, drop, &self.cancel)?,
-            None => vec![],
+/// The plan with the values that its expressions have in this statement, such as the time.
+fn with_statement_values(
+    session: &Session,
+    plan: &AlterPlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> (AlterPlan, bool) {
+    let mut plan = plan.clone();
+    if plan.added.is_empty() && plan.retyped.is_empty() {
+        return (plan, false);
+    }
+    let (_, looked_up) = prepare::planner(session).with_values(catalog, |values| {
+        let added = plan.added.iter_mut().map(|column| &mut column.value);
+        for value in added.chain(plan.retyped.iter_mut().map(|(_, value)| value)) {
+            values.put_into_scalar(value);
+            value.fix_time(point.ts);
+        }
+    });
+    (plan, looked_up)
+}
+
+/// How far new sequences are when existing rows have their first numbers.
+fn numbers_used(
+    txn: &Transaction,
+    plan: &AlterPlan,
+    point: &ReadPoint,
+    catalog: &Catalog,
+) -> Vec<(GlobalId, SequencePosition)> {
+    let SequenceChanges { created, used, .. } = &plan.sequences;
+    if used.is_empty() {
+        return vec![];
+    }
+    let (state, ts) = txn.view(point);
+    let shard = catalog.item(plan.id).and_then(|item| item.shard());
+    let mut rows = 0;
+    if let Some(shard) = shard.and_then(|shard| state.shard(shard)) {
+        let mut cursor = shard.cursor(ts);
+        while let Some((_, count)) = cursor.next() {
+            rows += count;
+        }
+    }
+    let used = created.iter().filter(|item| used.contains(&item.id));
+    let positions = used.filter_map(|item| {
+        let sequence = item.sequence()?;
+        let last_value = sequence.start + (rows - 1) * sequence.increment;
+        (rows > 0).then_some((
+            item.id,
+            SequencePosition {
+                last_value,
+                is_called: true,
+            },
+        ))
+    });
+    positions.collect()
+}
+
+fn added_values(
+    context: &Context,
+    txn: &Transaction,
+    plan: &AlterPlan,
+    catalog: &Arc<Catalog>,
+) -> Result<Row> {
+    if let Some(before) = &txn.replaying {
+        // The transaction may have changed rows with these values.
+        let added = |op: &CatalogOp| match op {
+            CatalogOp::ChangeTable { added, .. } => Some(added.clone()),
+            _ => None,
         };
-        let dropped = plan.drop.iter().flat_map(|drop| drop.ids.iter().copied());
-        let maker = Maker {
-            hidden: dropped.collect(),
-            again: true,
-            cancel: Some(&self.cancel),
-        };
-        let table_of = |item: &Item| match catalog.item(item.id).map(|old| &old.kind) {
-            Some(ItemKind::Table(old)) => Some(old.clone()),
-            Some(_) | None => None,
-        };
-        let mut before = catalog.clone();
-        for id in &maker.hidden {
-            before.items.remove(id);
-        }
-        let mut updates = BTreeMap::new();
-        for item in plan.updates.iter().filter(|item| table_of(item).is_none()) {
-            let item = Arc::new(item.clone());
-            before.items.put(Arc::clone(&item));
-            updates.insert(item.id, item);
-        }
-        for item in &plan.updates {
-            let (ItemKind::Table(new), Some(old)) = (&item.kind, table_of(item)) else {
-                continue;
-            };
-            // What the transaction has read of the table's keys means something else now.
-            if old.keys != new.keys && self.txn.block != Block::Auto {
-                self.txn.reads.shards.insert(new.shard);
-            }
-            let item = Arc::new(item.clone());
-            ops.push(table_op(catalog, &item, (&old, new), columns)?);
-            if guarantees_less(&old, new) || !plan.retyped.is_empty() {
-                let readers = update_with_dependents(&before, item, |after, reader| {
-                    let followed = followed(&before, after, reader, &maker)?;
-                    with_old_dataflow(&before, reader, followed, &maker)
-                })?;
-                ops.extend(restart_replans(&before, &readers));
-                let readers = readers.into_iter().skip(1);
-                updates.extend(readers.map(|reader| (reader.id, reader)));
-            }
-        }
-        updates.retain(|id, item| catalog.item(*id) != Some(item));
-        let updated = updates.values().cloned().collect();
-        ops.extend(update_ops(&before, updated, &BTreeSet::new(), &maker)?);
-        if !columns.added.is_empty() {
-            ops.extend(widen_indexes(&before, plan.id, &updates)?);
-        }
-        if let Some(rules) = &plan.rules {
-            ops.push(CatalogOp::SetRules {
-                table: plan.id,
-                rules: rules.clone(),
+        return Ok(before.iter().find_map(added).unwrap_or_default());
+    }
+    let (ctx, arena) = (context.eval_context(catalog), RowArena::new());
+    let evaluate = || {
+        let mut values = Vec::with_capacity(plan.added.len());
+        for column in &plan.added {
+            values.push(match column.differs {
+                true => Datum::Null,
+                false => column.value.eval(&ctx, &[Datum::Int64(0)], &arena)?,
             });
         }
-        let SequenceChanges {
-            created,
-            used: _,
-            changed,
-            dropped,
-        } = &plan.sequences;
-        let shared = |item: &Item| Arc::new(item.clone());
-        ops.extend(created.iter().map(shared).map(CatalogOp::CreateItem));
-        ops.extend(changed.iter().flat_map(alter_sequence_ops));
-        if !dropped.is_empty() {
-            ops.push(CatalogOp::DropItems(dropped.clone()));
-        }
-        Ok(ops)
+        Ok(values)
+    };
+    Ok(Row::pack_slice(&plan::guarded(evaluate)?))
+}
+
+fn alter_ops(
+    session: &mut Session,
+    plan: &AlterPlan,
+    columns: &Columns,
+    catalog: &Catalog,
+) -> Result<Vec<CatalogOp>> {
+    let mut ops = match &plan.drop {
+        Some(drop) => drop_ops(catalog, drop, &session.cancel)?,
+        None => vec![],
+    };
+    let dropped = plan.drop.iter().flat_map(|drop| drop.ids.iter().copied());
+    let maker = Maker {
+        hidden: dropped.collect(),
+        again: true,
+        cancel: Some(&session.cancel),
+    };
+    let table_of = |item: &Item| match catalog.item(item.id).map(|old| &old.kind) {
+        Some(ItemKind::Table(old)) => Some(old.clone()),
+        Some(_) | None => None,
+    };
+    let mut before = catalog.clone();
+    for id in &maker.hidden {
+        before.items.remove(id);
     }
+    let mut updates = BTreeMap::new();
+    for item in plan.updates.iter().filter(|item| table_of(item).is_none()) {
+        let item = Arc::new(item.clone());
+        before.items.put(Arc::clone(&item));
+        updates.insert(item.id, item);
+    }
+    for item in &plan.updates {
+        let (ItemKind::Table(new), Some(old)) = (&item.kind, table_of(item)) else {
+            continue;
+        };
+        // What the transaction has read of the table's keys means something else now.
+        if old.keys != new.keys && session.txn.block != Block::Auto {
+            session.txn.reads.shards.insert(new.shard);
+        }
+        let item = Arc::new(item.clone());
+        ops.push(table_op(catalog, &item, (&old, new), columns)?);
+        if guarantees_less(&old, new) || !plan.retyped.is_empty() {
+            let readers = update_with_dependents(&before, item, |after, reader| {
+                let followed = followed(&before, after, reader, &maker)?;
+                with_old_dataflow(&before, reader, followed, &maker)
+            })?;
+            ops.extend(restart_replans(&before, &readers));
+            let readers = readers.into_iter().skip(1);
+            updates.extend(readers.map(|reader| (reader.id, reader)));
+        }
+    }
+    updates.retain(|id, item| catalog.item(*id) != Some(item));
+    let updated = updates.values().cloned().collect();
+    ops.extend(update_ops(&before, updated, &BTreeSet::new(), &maker)?);
+    if !columns.added.is_empty() {
+        ops.extend(widen_indexes(&before, plan.id, &updates)?);
+    }
+    if let Some(rules) = &plan.rules {
+        ops.push(CatalogOp::SetRules {
+            table: plan.id,
+            rules: rules.clone(),
+        });
+    }
+    let SequenceChanges {
+        created,
+        used: _,
+        changed,
+        dropped,
+    } = &plan.sequences;
+    let shared = |item: &Item| Arc::new(item.clone());
+    ops.extend(created.iter().map(shared).map(CatalogOp::CreateItem));
+    ops.extend(changed.iter().flat_map(alter_sequence_ops));
+    if !dropped.is_empty() {
+        ops.push(CatalogOp::DropItems(dropped.clone()));
+    }
+    Ok(ops)
 }
 
 /// The operation that changes a table.

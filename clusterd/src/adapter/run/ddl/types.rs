@@ -7,9 +7,14 @@
 use super::readers::{update_ops, with_old_dataflow};
 use super::replace::dependents;
 use super::{Maker, has_other_dataflow, plan_again};
+use crate::adapter::prepare;
+use crate::adapter::run::ddl::add_ops;
+use crate::adapter::run::retain::check_keeps_history;
 use crate::adapter::session::Session;
+use crate::adapter::session::registry::CancelHandle;
+use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::adapter::transaction::{TRANSACTION_BYTES_MAX, transaction_too_large};
+use crate::adapter::transaction::{TRANSACTION_BYTES_MAX, scratch, transaction_too_large};
 use catalog::{Catalog, Item, ItemKind};
 use host::turn::block_in_place;
 use planner::statement::{AlterTypePlan, DomainScan, TypePlan, TypeStep};
@@ -25,174 +30,178 @@ const CHECK_ROWS: usize = 1 << 12;
 /// The changed rows of a table.
 type Relabeled = (Arc<Item>, Vec<(Row, Diff)>);
 
-impl Session {
-    pub(super) fn change_type(
-        &mut self,
-        plan: &TypePlan,
-        point: &ReadPoint,
-        catalog: &Arc<Catalog>,
-    ) -> Result<()> {
-        self.messages.planner_notices(&plan.notices);
-        let ops = match &plan.step {
-            TypeStep::Create(ty) => vec![CatalogOp::CreateType(Arc::new(ty.clone()))],
-            TypeStep::Drop { types, .. } => vec![CatalogOp::DropTypes(types.clone())],
-            TypeStep::Alter(alter) => {
-                return block_in_place(|| self.alter_type(alter, point, catalog));
-            }
+pub(super) fn change_type(
+    session: &mut Session,
+    plan: &TypePlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<()> {
+    session.messages.planner_notices(&plan.notices);
+    let ops = match &plan.step {
+        TypeStep::Create(ty) => vec![CatalogOp::CreateType(Arc::new(ty.clone()))],
+        TypeStep::Drop { types, .. } => vec![CatalogOp::DropTypes(types.clone())],
+        TypeStep::Alter(alter) => {
+            return block_in_place(|| alter_type(session, alter, point, catalog));
+        }
+    };
+    add_ops(session, ops, point, |_| false)
+}
+
+fn alter_type(
+    session: &mut Session,
+    alter: &AlterTypePlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<()> {
+    let ops = type_ops(&session.cancel, alter, catalog)?;
+    let change = |name: &str| format!("change a name that the plan of \"{name}\" contains");
+    check_keeps_history(&session.txn, &ops, point, change)?;
+    let mut changed = vec![];
+    // Rows that were checked or changed before a replay stay as they are.
+    if session.txn.replaying.is_none() {
+        if let Some(scan) = &alter.scan {
+            scan_domain(session, scan, point, catalog)?;
+        }
+        if let (Some(_), Some(ty)) = (&alter.renamed, alter.ty.as_enum()) {
+            changed = relabeled(&session.txn, &session.cancel, ty, point, catalog)?;
+        }
+    }
+    add_ops(session, ops, point, |item| {
+        has_other_dataflow(catalog, item)
+    })?;
+    for (item, rows) in changed {
+        if let Some(shard) = item.shard() {
+            session.txn.reads.shards.insert(shard);
+            scratch::write(session, point, &item, shard, rows, false)?;
+        }
+    }
+    Ok(())
+}
+
+fn type_ops(
+    cancel: &Arc<CancelHandle>,
+    alter: &AlterTypePlan,
+    catalog: &Catalog,
+) -> Result<Vec<CatalogOp>> {
+    let ty = Arc::new(alter.ty.clone());
+    let mut before = catalog.clone();
+    before.change_type(&ty);
+    let mut after = before.clone();
+    let mut updates: BTreeMap<_, _> = (alter.updates.iter().cloned())
+        .map(|item| (item.id, Arc::new(item)))
+        .collect();
+    after.items.extend(updates.values().cloned());
+    let mut ops = vec![CatalogOp::ChangeType(ty)];
+    if let Some(renamed) = &alter.renamed {
+        let maker = Maker {
+            again: true,
+            ..Maker::new(cancel)
         };
-        self.add_ops(ops, point, |_| false)
-    }
-
-    fn alter_type(
-        &mut self,
-        alter: &AlterTypePlan,
-        point: &ReadPoint,
-        catalog: &Arc<Catalog>,
-    ) -> Result<()> {
-        let ops = self.type_ops(alter, catalog)?;
-        let change = |name: &str| format!("change a name that the plan of \"{name}\" contains");
-        self.check_keeps_history(&ops, point, change)?;
-        let mut changed = vec![];
-        // Rows that were checked or changed before a replay stay as they are.
-        if self.txn.replaying.is_none() {
-            if let Some(scan) = &alter.scan {
-                self.scan_domain(scan, point, catalog)?;
-            }
-            if let (Some(_), Some(ty)) = (&alter.renamed, alter.ty.as_enum()) {
-                changed = self.relabeled(ty, point, catalog)?;
-            }
+        // A plan may also have what was computed from the old name, such as a text.
+        let mut named: BTreeSet<GlobalId> = updates.keys().copied().collect();
+        let views = updates.values().filter(|item| item.query_sql().is_some());
+        named.extend(views.flat_map(|view| dependents(&after, view.id)));
+        let maintained = after.items.maintained();
+        let stale = maintained.filter(|item| named.contains(&item.id) || has_value(item, renamed));
+        let stale: Vec<Arc<Item>> = stale.cloned().collect();
+        for item in stale {
+            let old = catalog.item(item.id).ok_or_else(SqlError::conflict)?;
+            let new = plan_again(&after, &item, &maker)?;
+            let item = Arc::new(with_old_dataflow(catalog, old, new, &maker)?);
+            after.items.put(Arc::clone(&item));
+            updates.insert(item.id, item);
         }
-        self.add_ops(ops, point, |item| has_other_dataflow(catalog, item))?;
-        for (item, rows) in changed {
-            if let Some(shard) = item.shard() {
-                self.txn.reads.shards.insert(shard);
-                self.write(point, &item, shard, rows, false)?;
-            }
-        }
-        Ok(())
+        let updates = updates.into_values().collect();
+        ops.extend(update_ops(&before, updates, &BTreeSet::new(), &maker)?);
+    } else {
+        ops.extend(updates.into_values().map(CatalogOp::UpdateItem));
     }
+    let rules = alter.rules.iter().cloned();
+    ops.extend(rules.map(|(table, rules)| CatalogOp::SetRules { table, rules }));
+    Ok(ops)
+}
 
-    fn type_ops(&self, alter: &AlterTypePlan, catalog: &Catalog) -> Result<Vec<CatalogOp>> {
-        let ty = Arc::new(alter.ty.clone());
-        let mut before = catalog.clone();
-        before.change_type(&ty);
-        let mut after = before.clone();
-        let mut updates: BTreeMap<_, _> = (alter.updates.iter().cloned())
-            .map(|item| (item.id, Arc::new(item)))
-            .collect();
-        after.items.extend(updates.values().cloned());
-        let mut ops = vec![CatalogOp::ChangeType(ty)];
-        if let Some(renamed) = &alter.renamed {
-            let maker = Maker {
-                again: true,
-                ..Maker::new(&self.cancel)
-            };
-            // A plan may also have what was computed from the old name, such as a text.
-            let mut named: BTreeSet<GlobalId> = updates.keys().copied().collect();
-            let views = updates.values().filter(|item| item.query_sql().is_some());
-            named.extend(views.flat_map(|view| dependents(&after, view.id)));
-            let maintained = after.items.maintained();
-            let stale =
-                maintained.filter(|item| named.contains(&item.id) || has_value(item, renamed));
-            let stale: Vec<Arc<Item>> = stale.cloned().collect();
-            for item in stale {
-                let old = catalog.item(item.id).ok_or_else(SqlError::conflict)?;
-                let new = plan_again(&after, &item, &maker)?;
-                let item = Arc::new(with_old_dataflow(catalog, old, new, &maker)?);
-                after.items.put(Arc::clone(&item));
-                updates.insert(item.id, item);
+/// The rows that have a label which the type calls something else now, each without and then
+/// with the new label.
+fn relabeled(
+    txn: &Transaction,
+    cancel: &Arc<CancelHandle>,
+    ty: &EnumType,
+    point: &ReadPoint,
+    catalog: &Catalog,
+) -> Result<Vec<Relabeled>> {
+    let (state, ts) = txn.view(point);
+    let (mut found, mut bytes) = (vec![], 0);
+    for item in catalog.items.values().filter(|item| item.has_type(ty.oid)) {
+        let ItemKind::Table(table) = &item.kind else {
+            continue;
+        };
+        let columns = table.columns.iter().enumerate();
+        let columns = columns.filter(|(_, c)| !c.is_dropped() && c.ty.mentions(ty.oid));
+        let columns: Vec<(usize, &SqlType)> = columns.map(|(at, c)| (at, &c.ty)).collect();
+        let shard = state.shard(table.shard).ok_or_else(SqlError::conflict)?;
+        let (mut cursor, mut rows, mut count) = (shard.cursor(ts), vec![], 0usize);
+        while let Some((row, times)) = cursor.next() {
+            count += 1;
+            if count.is_multiple_of(CHECK_ROWS) {
+                cancel.check()?;
             }
-            let updates = updates.into_values().collect();
-            ops.extend(update_ops(&before, updates, &BTreeSet::new(), &maker)?);
-        } else {
-            ops.extend(updates.into_values().map(CatalogOp::UpdateItem));
-        }
-        let rules = alter.rules.iter().cloned();
-        ops.extend(rules.map(|(table, rules)| CatalogOp::SetRules { table, rules }));
-        Ok(ops)
-    }
-
-    /// The rows that have a label which the type calls something else now, each without and then
-    /// with the new label.
-    fn relabeled(
-        &self,
-        ty: &EnumType,
-        point: &ReadPoint,
-        catalog: &Catalog,
-    ) -> Result<Vec<Relabeled>> {
-        let (state, ts) = self.txn.view(point);
-        let (mut found, mut bytes) = (vec![], 0);
-        for item in catalog.items.values().filter(|item| item.has_type(ty.oid)) {
-            let ItemKind::Table(table) = &item.kind else {
+            let (old, arena) = (row.to_row(), RowArena::new());
+            let mut values = old.unpack();
+            for (column, of) in &columns {
+                values[*column] = ty.renewed(of, values[*column], &arena);
+            }
+            let new = Row::pack_slice(&values);
+            if new == old {
                 continue;
-            };
-            let columns = table.columns.iter().enumerate();
-            let columns = columns.filter(|(_, c)| !c.is_dropped() && c.ty.mentions(ty.oid));
-            let columns: Vec<(usize, &SqlType)> = columns.map(|(at, c)| (at, &c.ty)).collect();
-            let shard = state.shard(table.shard).ok_or_else(SqlError::conflict)?;
-            let (mut cursor, mut rows, mut count) = (shard.cursor(ts), vec![], 0usize);
-            while let Some((row, times)) = cursor.next() {
-                count += 1;
-                if count.is_multiple_of(CHECK_ROWS) {
-                    self.cancel.check()?;
-                }
-                let (old, arena) = (row.to_row(), RowArena::new());
-                let mut values = old.unpack();
-                for (column, of) in &columns {
-                    values[*column] = ty.renewed(of, values[*column], &arena);
-                }
-                let new = Row::pack_slice(&values);
-                if new == old {
-                    continue;
-                }
-                bytes += old.byte_len() + new.byte_len();
-                if bytes > TRANSACTION_BYTES_MAX {
-                    return Err(transaction_too_large());
-                }
-                rows.extend([(old, -times), (new, times)]);
             }
-            found.push((Arc::clone(item), rows));
+            bytes += old.byte_len() + new.byte_len();
+            if bytes > TRANSACTION_BYTES_MAX {
+                return Err(transaction_too_large());
+            }
+            rows.extend([(old, -times), (new, times)]);
         }
-        Ok(found)
+        found.push((Arc::clone(item), rows));
     }
+    Ok(found)
+}
 
-    /// Checks the values of a domain that gets another condition.
-    fn scan_domain(
-        &mut self,
-        scan: &DomainScan,
-        point: &ReadPoint,
-        catalog: &Arc<Catalog>,
-    ) -> Result<()> {
-        let mut condition = scan.condition.clone();
-        let (_, looked_up) = self.planner().with_values(catalog, |values| {
-            values.put_into_scalar(&mut condition);
-            condition.fix_time(point.ts);
-        });
-        self.txn.reads.catalog |= looked_up;
-        let ctx = self.context.eval_context(catalog);
-        let (state, ts) = self.txn.view(point);
-        let state = Arc::clone(state);
-        for (table, column) in &scan.columns {
-            let item = catalog.item(*table).ok_or_else(SqlError::conflict)?;
-            let shard = item.shard().and_then(|shard| state.shard(shard));
-            let shard = shard.ok_or_else(SqlError::conflict)?;
-            // The commit fails if rows have changed since.
-            self.txn.reads.shards.insert(shard.id());
-            let (mut cursor, mut count) = (shard.cursor(ts), 0usize);
-            while let Some((row, _)) = cursor.next() {
-                count += 1;
-                if count.is_multiple_of(CHECK_ROWS) {
-                    self.cancel.check()?;
-                }
-                let (value, arena) = ([row.column(*column)], RowArena::new());
-                let kept = plan::guarded(|| condition.eval(&ctx, &value, &arena))?;
-                if kept == Datum::FALSE {
-                    return Err(violated(scan, item, *column));
-                }
+/// Checks the values of a domain that gets another condition.
+fn scan_domain(
+    session: &mut Session,
+    scan: &DomainScan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<()> {
+    let mut condition = scan.condition.clone();
+    let (_, looked_up) = prepare::planner(session).with_values(catalog, |values| {
+        values.put_into_scalar(&mut condition);
+        condition.fix_time(point.ts);
+    });
+    session.txn.reads.catalog |= looked_up;
+    let ctx = session.context.eval_context(catalog);
+    let (state, ts) = session.txn.view(point);
+    let state = Arc::clone(state);
+    for (table, column) in &scan.columns {
+        let item = catalog.item(*table).ok_or_else(SqlError::conflict)?;
+        let shard = item.shard().and_then(|shard| state.shard(shard));
+        let shard = shard.ok_or_else(SqlError::conflict)?;
+        // The commit fails if rows have changed since.
+        session.txn.reads.shards.insert(shard.id());
+        let (mut cursor, mut count) = (shard.cursor(ts), 0usize);
+        while let Some((row, _)) = cursor.next() {
+            count += 1;
+            if count.is_multiple_of(CHECK_ROWS) {
+                session.cancel.check()?;
+            }
+            let (value, arena) = ([row.column(*column)], RowArena::new());
+            let kept = plan::guarded(|| condition.eval(&ctx, &value, &arena))?;
+            if kept == Datum::FALSE {
+                return Err(violated(scan, item, *column));
             }
         }
-        Ok(())
     }
+    Ok(())
 }
 
 /// The error of values that exist and break the new condition.

@@ -1,7 +1,8 @@
 //! The tables and the slots of sources that follow PostgreSQL.
 
 use super::draft::{Draft, changed, copied_columns, twice};
-use crate::adapter::session::Session;
+use crate::adapter::Adapter;
+use crate::adapter::session::messages::Messages;
 use crate::upstream::postgres::{parts, server, slot, source, stored};
 use crate::upstream::{Outside, refused};
 use connect::postgres::{FoundTable, Source, Table, Upstream, check_copy, drop_slot, inspect};
@@ -124,47 +125,44 @@ fn with_same_columns(old: &Table, found: &FoundTable) -> Result<Table> {
     })
 }
 
-impl Session {
-    /// The slots of the sources that these operations drop. Asked before the commit, which may also
-    /// drop their connections.
-    pub(crate) fn slots_of_dropped(&self, ops: &[CatalogOp]) -> Vec<Slot> {
-        let mut slots = vec![];
-        for op in ops {
-            let CatalogOp::DropItems(ids) = op else {
-                continue;
-            };
-            let state = self.adapter.env.storage().view();
-            let items = ids.iter().filter_map(|id| state.catalog().item(*id));
-            for item in items {
-                if let Some(slot) = slot(&state, item) {
-                    slots.push((slot, server(self.adapter.outside(&state), item)));
-                }
+/// The slots of the sources that these operations drop. Asked before the commit, which may also
+/// drop their connections.
+pub(crate) fn slots_of_dropped(adapter: &Adapter, ops: &[CatalogOp]) -> Vec<Slot> {
+    let mut slots = vec![];
+    for op in ops {
+        let CatalogOp::DropItems(ids) = op else {
+            continue;
+        };
+        let state = adapter.env.storage().view();
+        let items = ids.iter().filter_map(|id| state.catalog().item(*id));
+        for item in items {
+            if let Some(slot) = slot(&state, item) {
+                slots.push((slot, server(adapter.outside(&state), item)));
             }
         }
-        slots
     }
+    slots
+}
 
-    /// Drops slots upstream. The sources are gone already, so a failure is only a warning.
-    pub(crate) async fn drop_slots(&mut self, slots: Vec<Slot>) {
-        let clock = &self.adapter.host.clock;
-        let drop_one = async |(slot, upstream): Slot| {
-            let why = match upstream {
-                Err(error) => error.message.clone(),
-                Ok(upstream) => tokio::select! {
-                    biased;
-                    dropped = drop_slot(&upstream, &slot, clock) => dropped.err()?.with_causes(),
-                    () = clock.sleep(DROP_SLOT_WITHIN) => "the upstream server does not answer".to_owned(),
-                },
-            };
-            Some(format!(
-                "could not drop the replication slot: {why}. The upstream server keeps its log until you run there: SELECT pg_drop_replication_slot('{slot}')"
-            ))
+/// Drops slots upstream. The sources are gone already, so a failure is only a warning.
+pub(crate) async fn drop_slots(adapter: &Adapter, messages: &mut Messages, slots: Vec<Slot>) {
+    let clock = &adapter.host.clock;
+    let drop_one = async |(slot, upstream): Slot| {
+        let why = match upstream {
+            Err(error) => error.message.clone(),
+            Ok(upstream) => tokio::select! {
+                biased;
+                dropped = drop_slot(&upstream, &slot, clock) => dropped.err()?.with_causes(),
+                () = clock.sleep(DROP_SLOT_WITHIN) => "the upstream server does not answer".to_owned(),
+            },
         };
-        let warnings = join_all(slots.into_iter().map(drop_one)).await;
-        for warning in warnings.into_iter().flatten() {
-            tracing::warn!("{warning}");
-            self.messages
-                .notice(Notice::warning(SqlState::WARNING, warning));
-        }
+        Some(format!(
+            "could not drop the replication slot: {why}. The upstream server keeps its log until you run there: SELECT pg_drop_replication_slot('{slot}')"
+        ))
+    };
+    let warnings = join_all(slots.into_iter().map(drop_one)).await;
+    for warning in warnings.into_iter().flatten() {
+        tracing::warn!("{warning}");
+        messages.notice(Notice::warning(SqlState::WARNING, warning));
     }
 }

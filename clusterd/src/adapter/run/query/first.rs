@@ -4,8 +4,8 @@
 //! them, the session reads twice more: first only the columns that the order compares, and then only
 //! the rows up to the last one that is wanted. Other values are computed only for those.
 
+use crate::adapter::Adapter;
 use crate::adapter::run::query::Rows;
-use crate::adapter::session::Session;
 use crate::lead::PeekRequest;
 use host::turn::block_in_place;
 use plan::mir::ColumnOrder;
@@ -17,38 +17,36 @@ use std::sync::Arc;
 /// Number of columns that are compared. Rows that differ only in later ones are read as well.
 const COMPARED_MAX: usize = 8;
 
-impl Session {
-    /// Reads the first rows of an arrangement in the order of `finishing`, at least those that it
-    /// wants. `types`: the columns of the arranged relation.
-    ///
-    /// # Errors
-    /// `too_large` if there are not more rows than wanted.
-    pub(super) async fn first_rows(
-        &self,
-        cluster: ClusterId,
-        request: PeekRequest,
-        types: Vec<ColumnType>,
-        finishing: &Finishing,
-        too_large: SqlError,
-    ) -> Result<Rows> {
-        // These reads may take longer than history is kept for a single statement.
-        let _held = self.adapter.leases.subscribe(request.ts);
-        let clusters = &self.adapter.clusters;
-        let keys = PeekRequest {
-            mfp: Arc::new(order_columns(&request.mfp, finishing)),
-            ..request.clone()
-        };
-        let keys = clusters.peek(cluster, keys).await?;
-        let last = block_in_place(|| last_wanted(finishing, keys))?;
-        let Some(last) = last else {
-            return Err(too_large);
-        };
-        let first = PeekRequest {
-            mfp: Arc::new(up_to(&request.mfp, types, finishing, &last)),
-            ..request
-        };
-        clusters.peek(cluster, first).await
-    }
+/// Reads the first rows of an arrangement in the order of `finishing`, at least those that it
+/// wants. `types`: the columns of the arranged relation.
+///
+/// # Errors
+/// `too_large` if there are not more rows than wanted.
+pub(super) async fn first_rows(
+    adapter: &Adapter,
+    cluster: ClusterId,
+    request: PeekRequest,
+    types: Vec<ColumnType>,
+    finishing: &Finishing,
+    too_large: SqlError,
+) -> Result<Rows> {
+    // These reads may take longer than history is kept for a single statement.
+    let _held = adapter.leases.subscribe(request.ts);
+    let clusters = &adapter.clusters;
+    let keys = PeekRequest {
+        mfp: Arc::new(order_columns(&request.mfp, finishing)),
+        ..request.clone()
+    };
+    let keys = clusters.peek(cluster, keys).await?;
+    let last = block_in_place(|| last_wanted(finishing, keys))?;
+    let Some(last) = last else {
+        return Err(too_large);
+    };
+    let first = PeekRequest {
+        mfp: Arc::new(up_to(&request.mfp, types, finishing, &last)),
+        ..request
+    };
+    clusters.peek(cluster, first).await
 }
 
 /// The block with only the columns of the order.

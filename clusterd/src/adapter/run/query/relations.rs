@@ -4,6 +4,7 @@
 //! All rows are in memory today, but the implemented traits allow reads that block: their callers
 //! run on threads that may block.
 
+use crate::adapter::run::introspection;
 use crate::adapter::run::introspection::reused::{self, SystemIndex, SystemRelation};
 use crate::adapter::run::query::Budget;
 use crate::adapter::run::query::view::TableView;
@@ -72,7 +73,7 @@ impl<'a> GatewayRelations<'a> {
         }
         let relation = match self.session.txn.given.get(&id) {
             Some(given) => Arc::new(SystemRelation::new(Arc::clone(given))),
-            None => self.session.system_relation(id, self.catalog, self.view)?,
+            None => introspection::system_relation(self.session, id, self.catalog, self.view)?,
         };
         self.made.borrow_mut().insert(id, Arc::clone(&relation));
         Ok(relation)

@@ -3,8 +3,12 @@
 use super::link::Link;
 use super::noted::RemovedKey;
 use super::{KEYS_LISTED_MAX, Name, Side};
+use crate::adapter::prepare;
+use crate::adapter::run::new_rows::new_rows_by;
 use crate::adapter::session::Session;
+use crate::adapter::transaction::Transaction;
 use crate::adapter::transaction::read_point::ReadPoint;
+use crate::adapter::transaction::{references, scratch};
 use catalog::Catalog;
 use catalog::rules::Action;
 use optimizer::optimize::looks_into_catalog;
@@ -23,129 +27,137 @@ struct Affected {
     new: Option<Row>,
 }
 
-impl Session {
-    /// Carries out the action of a foreign key for keys that are gone. Returns the keys that rows
-    /// may still refer to, and must not.
-    pub(super) fn act(
-        &mut self,
-        name: Name,
-        keys: Vec<RemovedKey>,
-        point: &ReadPoint,
-    ) -> Result<Vec<Row>> {
-        let catalog = Arc::clone(self.txn.view(point).0.catalog());
-        let mut left = vec![];
-        let Some(link) = Link::named(&catalog, name) else {
-            return Ok(left);
+/// Carries out the action of a foreign key for keys that are gone. Returns the keys that rows
+/// may still refer to, and must not.
+pub(super) fn act(
+    session: &mut Session,
+    name: Name,
+    keys: Vec<RemovedKey>,
+    point: &ReadPoint,
+) -> Result<Vec<Row>> {
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let mut left = vec![];
+    let Some(link) = Link::named(&catalog, name) else {
+        return Ok(left);
+    };
+    let (state, ts) = session.txn.view(point);
+    let state = Arc::clone(state);
+    let is_known = link.is_known(point.state.catalog());
+    // All rows are found before the first one is changed: keys may change places.
+    let mut affected = vec![];
+    for RemovedKey { key, new } in keys {
+        if is_known && !link.exists(&state, &key, ts) {
+            let removed = session.txn.references.removed.entry(link.constraint());
+            removed.or_default().add(key.clone(), point.ts);
+        }
+        let action = match new {
+            None => link.key.on_delete,
+            Some(_) => link.key.on_update,
         };
-        let (state, ts) = self.txn.view(point);
-        let state = Arc::clone(state);
-        let is_known = link.is_known(point.state.catalog());
-        // All rows are found before the first one is changed: keys may change places.
-        let mut affected = vec![];
-        for RemovedKey { key, new } in keys {
-            if is_known && !link.exists(&state, &key, ts) {
-                let removed = self.txn.references.removed.entry(link.constraint());
-                removed.or_default().add(key.clone(), point.ts);
-            }
-            let action = match new {
-                None => link.key.on_delete,
-                Some(_) => link.key.on_update,
-            };
-            if action == Action::NoAction {
-                left.push(key);
-                continue;
-            }
-            let rows = link.rows(&state, &key, ts, &self.cancel)?;
-            if rows.is_empty() {
-                continue;
-            }
-            if action == Action::Restrict {
-                return Err(self.dangling(&link, &key, Side::Removed));
-            }
-            if action == Action::SetDefault {
-                // The default may be the key that is gone.
-                left.push(key);
-            }
-            affected.push(Affected { rows, action, new });
+        if action == Action::NoAction {
+            left.push(key);
+            continue;
         }
-        if !affected.is_empty() {
-            self.change_referring(&link, &catalog, affected, point)?;
+        let rows = link.rows(&state, &key, ts, &session.cancel)?;
+        if rows.is_empty() {
+            continue;
         }
-        Ok(left)
+        if action == Action::Restrict {
+            return Err(references::dangling(
+                &session.context,
+                &link,
+                &key,
+                Side::Removed,
+            ));
+        }
+        if action == Action::SetDefault {
+            // The default may be the key that is gone.
+            left.push(key);
+        }
+        affected.push(Affected { rows, action, new });
     }
-
-    fn change_referring(
-        &mut self,
-        link: &Link<'_>,
-        catalog: &Arc<Catalog>,
-        affected: Vec<Affected>,
-        point: &ReadPoint,
-    ) -> Result<()> {
-        self.depend_on_rows(link, &affected);
-        let rules = RowRules::new(catalog, link.child, |_| true)?;
-        self.txn.reads.catalog |= rules.exprs().any(looks_into_catalog);
-        let new_rows = self.new_rows_by(rules, link.child, catalog);
-        let defaults = match affected.iter().any(|a| a.action == Action::SetDefault) {
-            true => self.defaults(link, catalog, point)?,
-            false => Row::empty(),
-        };
-        let mut updates = vec![];
-        for Affected { rows, action, new } in affected {
-            for (row, count) in rows {
-                let changed = match (action, &new) {
-                    (Action::Cascade, None) => None,
-                    (action, new) => {
-                        let changed = changed(link, &row, action, new.as_ref(), &defaults)?;
-                        Some(new_rows.pass(changed)?)
-                    }
-                };
-                updates.push((row, -count));
-                updates.extend(changed.map(|row| (row, count)));
-            }
-        }
-        let shard = link.child_table.shard;
-        self.write(point, link.child, shard, updates, false)
+    if !affected.is_empty() {
+        change_referring(session, &link, &catalog, affected, point)?;
     }
+    Ok(left)
+}
 
-    /// Makes the commit depend on the rows that are about to change.
-    fn depend_on_rows(&mut self, link: &Link<'_>, affected: &[Affected]) {
-        let shard = link.child_table.shard;
-        let spaces = KeySpace::of_table(link.child_table).unwrap_or_default();
-        let mut keys = BTreeSet::new();
-        for (row, _) in affected.iter().flat_map(|a| &a.rows) {
-            let key = spaces.iter().zip(0..).find_map(|(space, number)| {
-                let key = space.key(row.as_ref())?;
-                Some((shard, number, key))
-            });
-            match key {
-                Some(key) if keys.len() < KEYS_LISTED_MAX => keys.insert(key),
-                Some(_) | None => {
-                    self.txn.reads.shards.insert(shard);
-                    return;
+fn change_referring(
+    session: &mut Session,
+    link: &Link<'_>,
+    catalog: &Arc<Catalog>,
+    affected: Vec<Affected>,
+    point: &ReadPoint,
+) -> Result<()> {
+    depend_on_rows(&mut session.txn, link, &affected);
+    let rules = RowRules::new(catalog, link.child, |_| true)?;
+    session.txn.reads.catalog |= rules.exprs().any(looks_into_catalog);
+    let new_rows = new_rows_by(session, rules, link.child, catalog);
+    let defaults = match affected.iter().any(|a| a.action == Action::SetDefault) {
+        true => defaults(session, link, catalog, point)?,
+        false => Row::empty(),
+    };
+    let mut updates = vec![];
+    for Affected { rows, action, new } in affected {
+        for (row, count) in rows {
+            let changed = match (action, &new) {
+                (Action::Cascade, None) => None,
+                (action, new) => {
+                    let changed = changed(link, &row, action, new.as_ref(), &defaults)?;
+                    Some(new_rows.pass(changed)?)
                 }
             };
+            updates.push((row, -count));
+            updates.extend(changed.map(|row| (row, count)));
         }
-        self.txn.reads.keys.extend(keys);
     }
+    let shard = link.child_table.shard;
+    scratch::write(session, point, link.child, shard, updates, false)
+}
 
-    /// The defaults of the foreign key's columns.
-    fn defaults(&self, link: &Link<'_>, catalog: &Arc<Catalog>, point: &ReadPoint) -> Result<Row> {
-        let (planned, _) = self.planner().with_values(catalog, |values| {
-            let mut defaults = vec![];
-            for column in &link.key.columns {
-                let mut value = default_value(values.view, link.child, *column)?;
-                values.put_into_scalar(&mut value);
-                value.fix_time(point.ts);
-                defaults.push(value);
-            }
-            Ok::<_, SqlError>(defaults)
+/// Makes the commit depend on the rows that are about to change.
+fn depend_on_rows(txn: &mut Transaction, link: &Link<'_>, affected: &[Affected]) {
+    let shard = link.child_table.shard;
+    let spaces = KeySpace::of_table(link.child_table).unwrap_or_default();
+    let mut keys = BTreeSet::new();
+    for (row, _) in affected.iter().flat_map(|a| &a.rows) {
+        let key = spaces.iter().zip(0..).find_map(|(space, number)| {
+            let key = space.key(row.as_ref())?;
+            Some((shard, number, key))
         });
-        let (planned, arena) = (planned?, RowArena::new());
-        let ctx = self.context.eval_context(catalog);
-        let values = planned.iter().map(|value| value.eval(&ctx, &[], &arena));
-        let values: Vec<Datum<'_>> = plan::guarded(|| values.collect())?;
-        Ok(Row::pack_slice(&values))
+        match key {
+            Some(key) if keys.len() < KEYS_LISTED_MAX => keys.insert(key),
+            Some(_) | None => {
+                txn.reads.shards.insert(shard);
+                return;
+            }
+        };
     }
+    txn.reads.keys.extend(keys);
+}
+
+/// The defaults of the foreign key's columns.
+fn defaults(
+    session: &Session,
+    link: &Link<'_>,
+    catalog: &Arc<Catalog>,
+    point: &ReadPoint,
+) -> Result<Row> {
+    let (planned, _) = prepare::planner(session).with_values(catalog, |values| {
+        let mut defaults = vec![];
+        for column in &link.key.columns {
+            let mut value = default_value(values.view, link.child, *column)?;
+            values.put_into_scalar(&mut value);
+            value.fix_time(point.ts);
+            defaults.push(value);
+        }
+        Ok::<_, SqlError>(defaults)
+    });
+    let (planned, arena) = (planned?, RowArena::new());
+    let ctx = session.context.eval_context(catalog);
+    let values = planned.iter().map(|value| value.eval(&ctx, &[], &arena));
+    let values: Vec<Datum<'_>> = plan::guarded(|| values.collect())?;
+    Ok(Row::pack_slice(&values))
 }
 
 /// A referring row after SET NULL, SET DEFAULT or the CASCADE of an update.

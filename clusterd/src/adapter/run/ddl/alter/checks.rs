@@ -1,9 +1,12 @@
 //! Constraints that existing rows have to satisfy.
 
+use crate::adapter::run::new_rows::new_rows_by;
 use crate::adapter::session::Session;
+use crate::adapter::session::context::Context;
 use crate::adapter::session::registry::CancelHandle;
 use crate::adapter::transaction::read_point::ReadPoint;
-use crate::adapter::transaction::rejection::violated;
+use crate::adapter::transaction::references::check_references;
+use crate::adapter::transaction::rejection::{key_text, violated};
 use catalog::rules::{ForeignKey, Rule};
 use catalog::{Catalog, Item, ItemKind, KeyConstraint, Table};
 use planner::plans::AlterPlan;
@@ -65,74 +68,82 @@ impl RowChecks {
     }
 }
 
-impl Session {
-    /// Checks the rows of a table that has new constraints in the transaction's own state.
-    pub(super) fn check_rows(&mut self, checks: &RowChecks, point: &ReadPoint) -> Result<()> {
-        let state = Arc::clone(self.txn.view(point).0);
-        let (catalog, ts) = (state.catalog(), state.last_ts());
-        let item = catalog.item(checks.table).ok_or_else(SqlError::conflict)?;
-        let ItemKind::Table(table) = &item.kind else {
-            return Err(SqlError::internal(
-                "constraints on something else than a table",
-            ));
-        };
-        // The commit fails if rows have changed since.
-        self.txn.reads.shards.insert(table.shard);
-        let shard = state.shard(table.shard).ok_or_else(SqlError::conflict)?;
-        if let Some(column) = first_null(shard, ts, &checks.not_null, &self.cancel)? {
-            return Err(has_nulls(catalog, item, table, column));
-        }
-        let go_on = || self.cancel.check().is_ok();
-        for key in &checks.keys {
-            match shard.check_unique(*key, ts, &go_on) {
-                None => self.cancel.check()?,
-                Some(Ok(())) => {}
-                Some(Err(value)) => {
-                    let rules = catalog.rules.of(item.id);
-                    let key = &table.keys[*key];
-                    return Err(self.duplicated(catalog, (item, rules), key, &value));
-                }
-            }
-        }
-        if checks.rules.exprs().next().is_some() {
-            let rules = self.new_rows_by(checks.rules.clone(), item, catalog);
-            let mut cursor = shard.cursor(ts);
-            for number in 0usize.. {
-                if number.is_multiple_of(CHECK_ROWS) {
-                    self.cancel.check()?;
-                }
-                let Some((row, _)) = cursor.next() else {
-                    break;
-                };
-                if let Some(name) = rules.violated_check(&row.to_row())? {
-                    return Err(violates(catalog, item, name));
-                }
-            }
-        }
-        for key in &checks.references {
-            self.check_references(item.id, key, point)?;
-        }
-        Ok(())
+/// Checks the rows of a table that has new constraints in the transaction's own state.
+pub(super) fn check_rows(
+    session: &mut Session,
+    checks: &RowChecks,
+    point: &ReadPoint,
+) -> Result<()> {
+    let state = Arc::clone(session.txn.view(point).0);
+    let (catalog, ts) = (state.catalog(), state.last_ts());
+    let item = catalog.item(checks.table).ok_or_else(SqlError::conflict)?;
+    let ItemKind::Table(table) = &item.kind else {
+        return Err(SqlError::internal(
+            "constraints on something else than a table",
+        ));
+    };
+    // The commit fails if rows have changed since.
+    session.txn.reads.shards.insert(table.shard);
+    let shard = state.shard(table.shard).ok_or_else(SqlError::conflict)?;
+    if let Some(column) = first_null(shard, ts, &checks.not_null, &session.cancel)? {
+        return Err(has_nulls(catalog, item, table, column));
     }
+    let go_on = || session.cancel.check().is_ok();
+    for key in &checks.keys {
+        match shard.check_unique(*key, ts, &go_on) {
+            None => session.cancel.check()?,
+            Some(Ok(())) => {}
+            Some(Err(value)) => {
+                let rules = catalog.rules.of(item.id);
+                let key = &table.keys[*key];
+                return Err(duplicated(
+                    &session.context,
+                    catalog,
+                    (item, rules),
+                    key,
+                    &value,
+                ));
+            }
+        }
+    }
+    if checks.rules.exprs().next().is_some() {
+        let rules = new_rows_by(session, checks.rules.clone(), item, catalog);
+        let mut cursor = shard.cursor(ts);
+        for number in 0usize.. {
+            if number.is_multiple_of(CHECK_ROWS) {
+                session.cancel.check()?;
+            }
+            let Some((row, _)) = cursor.next() else {
+                break;
+            };
+            if let Some(name) = rules.violated_check(&row.to_row())? {
+                return Err(violates(catalog, item, name));
+            }
+        }
+    }
+    for key in &checks.references {
+        check_references(session, item.id, key, point)?;
+    }
+    Ok(())
+}
 
-    /// 23505 for a key that the table does not have yet.
-    pub(super) fn duplicated(
-        &self,
-        catalog: &Catalog,
-        (item, rules): (&Item, &[Rule]),
-        key: &KeyConstraint,
-        value: &Row,
-    ) -> SqlError {
-        let shown = self.key_text(rules, item, key, value);
-        let message = format!("could not create unique index \"{}\"", key.name);
-        let mut error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
-            .with_detail(format!("Key {shown} is duplicated."));
-        error.violated = Some(Violated {
-            constraint: Some(key.name.clone()),
-            ..violated(catalog, item)
-        });
-        error
-    }
+/// 23505 for a key that the table does not have yet.
+pub(super) fn duplicated(
+    context: &Context,
+    catalog: &Catalog,
+    (item, rules): (&Item, &[Rule]),
+    key: &KeyConstraint,
+    value: &Row,
+) -> SqlError {
+    let shown = key_text(context, rules, item, key, value);
+    let message = format!("could not create unique index \"{}\"", key.name);
+    let mut error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
+        .with_detail(format!("Key {shown} is duplicated."));
+    error.violated = Some(Violated {
+        constraint: Some(key.name.clone()),
+        ..violated(catalog, item)
+    });
+    error
 }
 
 /// 23514 for a CHECK constraint that the table does not have yet.

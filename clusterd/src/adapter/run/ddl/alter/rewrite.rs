@@ -5,14 +5,16 @@
 //! ([`crate::adapter::run::bulk`]).
 
 use super::checks::{RowChecks, has_nulls, violates};
-use crate::adapter::run::bulk::UPDATED_BYTES_MAX;
-use crate::adapter::run::new_rows::NewRows;
+use crate::adapter::run::bulk::{UPDATED_BYTES_MAX, propose_piece};
+use crate::adapter::run::ddl::alter::checks;
+use crate::adapter::run::new_rows::{NewRows, new_rows_by};
 use crate::adapter::session::Session;
-use crate::adapter::transaction::commit::CHUNK_BYTES;
+use crate::adapter::transaction::commit::{CHUNK_BYTES, send_transaction};
 use crate::adapter::transaction::failure::Failure;
 use crate::adapter::transaction::places::ROW_BYTES;
 use crate::adapter::transaction::read_point::ReadPoint;
 use crate::adapter::transaction::scratch::check_level;
+use crate::adapter::transaction::stage::{self, staging_token};
 use crate::adapter::transaction::{SentAhead, TRANSACTION_BYTES_MAX, transaction_too_large};
 use catalog::rules::Rule;
 use catalog::{Catalog, Item, ItemKind, Table};
@@ -129,7 +131,12 @@ impl Rewrite {
             differs: plan.added.iter().any(|column| column.differs),
             not_null,
             keys,
-            new_rows: session.new_rows_by(plan.passes.clone(), &Arc::new(new.clone()), catalog),
+            new_rows: new_rows_by(
+                session,
+                plan.passes.clone(),
+                &Arc::new(new.clone()),
+                catalog,
+            ),
             rules: match &plan.rules {
                 Some(rules) => rules.clone(),
                 None => catalog.rules.of(plan.id).to_vec(),
@@ -276,58 +283,66 @@ fn check_row(
         if count > 1 || !keys.seen.insert(xxh3_128(key.as_bytes())) {
             let constraint = &table.keys[keys.number];
             let table = (&rewrite.new, &rewrite.rules[..]);
-            return Err(session.duplicated(catalog, table, constraint, &key));
+            return Err(checks::duplicated(
+                &session.context,
+                catalog,
+                table,
+                constraint,
+                &key,
+            ));
         }
     }
     Ok(())
 }
 
-impl Session {
-    /// Stages the new rows in the log, and commits them together with the transaction's operations.
-    pub(super) async fn rewrite_many(&mut self, rewrite: Rewrite) -> Result<(), Failure> {
-        // A cancel must not drop this future, because the staged chunks have to be removed.
-        // Instead, it is noticed before each chunk.
-        let committing = self.cancel.commit();
-        let mut sent = SentAhead {
-            token: self.lasting_token().await,
-            chunks: 0,
-        };
-        if let Err(failure) = self.send_rewritten(&rewrite, &mut sent).await {
-            Box::pin(self.unstage()).await;
-            return Err(failure);
-        }
-        self.txn.sent_ahead = Some(sent);
-        self.txn.reads.shards.insert(rewrite.shard());
-        let item = rewrite.item();
-        self.txn.schema.insert(item.id, item.version);
-        let committed = self.send_transaction().await;
-        drop(committing);
-        committed
+/// Stages the new rows in the log, and commits them together with the transaction's operations.
+pub(super) async fn rewrite_many(session: &mut Session, rewrite: Rewrite) -> Result<(), Failure> {
+    // A cancel must not drop this future, because the staged chunks have to be removed.
+    // Instead, it is noticed before each chunk.
+    let committing = session.cancel.commit();
+    let mut sent = SentAhead {
+        token: staging_token(session).await,
+        chunks: 0,
+    };
+    if let Err(failure) = send_rewritten(session, &rewrite, &mut sent).await {
+        Box::pin(stage::unstage(session)).await;
+        return Err(failure);
     }
+    session.txn.sent_ahead = Some(sent);
+    session.txn.reads.shards.insert(rewrite.shard());
+    let item = rewrite.item();
+    session.txn.schema.insert(item.id, item.version);
+    let committed = send_transaction(session).await;
+    drop(committing);
+    committed
+}
 
-    async fn send_rewritten(&self, rewrite: &Rewrite, sent: &mut SentAhead) -> Result<(), Failure> {
-        let mut walk = rewrite.walk()?;
-        let (mut updates, mut bytes, mut more) = (vec![], 0, true);
-        while more {
-            more = block_in_place(|| walk.go_on(self, CHUNK_BYTES, &mut updates, &mut bytes))?;
-            if more && bytes < CHUNK_BYTES || updates.is_empty() {
-                continue;
-            }
-            bytes = 0;
-            let write = Write {
-                shard: rewrite.shard(),
-                updates: std::mem::take(&mut updates),
-                truncate: sent.chunks == 0,
-            };
-            let command = Command::Stage {
-                token: sent.token,
-                number: sent.chunks,
-                writes: vec![write],
-            };
-            let read = (rewrite.shard(), rewrite.ts);
-            // Keys were checked here. S knows only those that the table has now.
-            self.propose_piece(read, command, sent).await?;
+async fn send_rewritten(
+    session: &Session,
+    rewrite: &Rewrite,
+    sent: &mut SentAhead,
+) -> Result<(), Failure> {
+    let mut walk = rewrite.walk()?;
+    let (mut updates, mut bytes, mut more) = (vec![], 0, true);
+    while more {
+        more = block_in_place(|| walk.go_on(session, CHUNK_BYTES, &mut updates, &mut bytes))?;
+        if more && bytes < CHUNK_BYTES || updates.is_empty() {
+            continue;
         }
-        Ok(())
+        bytes = 0;
+        let write = Write {
+            shard: rewrite.shard(),
+            updates: std::mem::take(&mut updates),
+            truncate: sent.chunks == 0,
+        };
+        let command = Command::Stage {
+            token: sent.token,
+            number: sent.chunks,
+            writes: vec![write],
+        };
+        let read = (rewrite.shard(), rewrite.ts);
+        // Keys were checked here. S knows only those that the table has now.
+        propose_piece(session, read, command, sent).await?;
     }
+    Ok(())
 }
