@@ -1,8 +1,6 @@
 //! The clusterd binary.
 
-use clap::Parser;
-use clusterd::CountingAllocator;
-use clusterd::config::Cli;
+use plan::budget::CountingAllocator;
 
 /// Sessions, the apply task and the workers free memory that other threads allocated. glibc's
 /// allocator needs locks for that, and does not return the memory to the system.
@@ -10,5 +8,5 @@ use clusterd::config::Cli;
 static ALLOCATOR: CountingAllocator<mimalloc::MiMalloc> = CountingAllocator(mimalloc::MiMalloc);
 
 fn main() -> std::process::ExitCode {
-    clusterd::run(Cli::parse())
+    cli::run()
 }

@@ -5,23 +5,22 @@ use crate::world::{LifeSpawn, Trace, Traced};
 use catalog::DEFAULT_CLUSTER;
 use catalog::replan::Replans;
 use catalog::session::Gateway;
-use clusterd::adapter::Adapter;
-use clusterd::adapter::transaction::lease;
-use clusterd::adapter::transaction::read_point::ReadPoints;
-use clusterd::config::StartArgs;
-use clusterd::env::commit::Committer;
-use clusterd::env::{Env, Machine, merge};
-use clusterd::lead::{Clusters, Foundation};
-use clusterd::node::{Neighbours, leases, level, members, placement};
-use clusterd::raft_peers::{Groups, MeshPeers};
+use config::StartArgs;
 use host::sim::{CrashStyle, JumpClock, SimDisk, SimRng};
 use host::{Clock, Host, Rng, SkewedClock, TokioSpawn};
 use mesh::{DetourTransport, FaultTransport, Faults, SimNet, Timing, Transport};
+use node::env::commit::Committer;
+use node::env::{Env, Machine, merge};
+use node::lead::{Clusters, Foundation};
+use node::membership::{Neighbours, leases, level, members, placement};
+use node::raft_peers::{Groups, MeshPeers};
 use raft::{
     ENV_GROUP, Election, FatalHook, GroupClass, GroupConfig, Member, RaftGroup, Wal, WalConfig,
     WrittenBy,
 };
 use repr::NodeId;
+use session::adapter::read_point::ReadPoints;
+use session::adapter::{Adapter, lease};
 use state::NodeOp;
 use state::command::Command;
 use std::collections::{BTreeMap, BTreeSet};
@@ -317,7 +316,7 @@ impl Sim {
             host.clock.clone(),
         );
         spawn("lease", Box::pin(keep));
-        spawn("replans", Box::pin(clusterd::replan::run(adapter.clone())));
+        spawn("replans", Box::pin(server::replan::run(adapter.clone())));
         let introduced = introduce(env.clone(), host.clone(), gateway);
         spawn("introduce", Box::pin(introduced));
         node.life = Some(Arc::new(Life {

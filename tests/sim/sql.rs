@@ -1,12 +1,13 @@
 //! Clients that speak SQL: everything of a session but the wire.
 
 use crate::nodes::{Life, Result, Shared};
-use clusterd::adapter::SessionStart;
-use clusterd::adapter::run::output::Output;
-use clusterd::adapter::script::run_script;
-use clusterd::adapter::session::Session;
+use frontend::script::run_request;
+use frontend::script::run_script;
 use repr::SqlError;
 use repr::format::{FormatCtx, to_text};
+use session::Session;
+use session::adapter::SessionStart;
+use session::statement::output::Output;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Mutex;
@@ -49,7 +50,7 @@ impl Client {
 pub async fn run(shared: Shared, life: Arc<Life>, text: String) -> String {
     let running = async {
         let login = life.adapter.admit(&start()).await?;
-        life.adapter.sql(login, start(), &text).await
+        run_request(&life.adapter, login, start(), &text).await
     };
     let answer = answer(&life, running).await;
     shared.trace.note(&format!("{text}: {answer}"));

@@ -20,6 +20,7 @@ mod disk;
 mod memory;
 pub mod metrics;
 mod panics;
+pub mod print;
 mod rng;
 pub mod sim;
 mod skew;

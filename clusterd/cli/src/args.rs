@@ -1,0 +1,85 @@
+//! The subcommands. The flags of a node are in crate `config`.
+
+use crate::commands::{BackupArgs, CaCommand, DemoArgs, NodeCommand, TokenCommand};
+use crate::restore::RestoreArgs;
+use clap::{Args, Parser, Subcommand};
+use config::StartArgs;
+use std::path::PathBuf;
+
+/// clusterd: a streaming SQL database in one binary.
+#[derive(Debug, Parser)]
+#[command(
+    name = "clusterd",
+    version,
+    about,
+    args_conflicts_with_subcommands = true
+)]
+pub struct Cli {
+    #[command(subcommand)]
+    pub command: Option<CliCommand>,
+    #[command(flatten)]
+    pub start: StartArgs,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum CliCommand {
+    /// Start a node (the default).
+    Start(StartArgs),
+    /// Start several nodes on this machine, with sample data.
+    Demo(DemoArgs),
+    /// Create tokens for nodes that form or join an environment.
+    Token {
+        #[command(subcommand)]
+        command: TokenCommand,
+    },
+    /// List, drain or remove the nodes of an environment.
+    Node {
+        #[command(subcommand)]
+        command: NodeCommand,
+    },
+    /// Print the authority that signs the certificates which nodes show to clients.
+    Ca {
+        #[command(subcommand)]
+        command: CaCommand,
+    },
+    /// Write everything that an environment stores, as of one timestamp, into a file.
+    Backup(BackupArgs),
+    /// Create the data directory of a new environment from a backup.
+    Restore(RestoreArgs),
+    /// Show the effective configuration.
+    Config {
+        #[command(subcommand)]
+        command: ConfigCommand,
+    },
+    /// Continue with one node after the majority of the environment's voters is permanently lost.
+    Recover {
+        #[command(subcommand)]
+        command: RecoverCommand,
+    },
+}
+
+#[derive(Debug, Subcommand)]
+pub enum RecoverCommand {
+    /// Show what this data directory contains and what would be lost. Changes nothing.
+    Plan(RecoverArgs),
+    /// Make this node the only one of its environment. The others must never be started again with
+    /// their old directories.
+    Apply(RecoverArgs),
+}
+
+#[derive(Debug, Args)]
+pub struct RecoverArgs {
+    /// Data directory of the remaining node, which must not be running. Of several, choose the one
+    /// for which `plan` shows the most data.
+    #[arg(long, env = "CLUSTERD_DATA_DIR", default_value = "./clusterd-data")]
+    pub data_dir: PathBuf,
+    /// For apply: the environment's id, as `plan` prints it.
+    #[arg(long)]
+    pub confirm: Option<String>,
+}
+
+#[derive(Debug, Subcommand)]
+pub enum ConfigCommand {
+    /// Print the effective configuration as TOML.
+    Show(StartArgs),
+}

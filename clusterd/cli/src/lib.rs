@@ -1,0 +1,195 @@
+//! The command line of clusterd: [`run`] starts a node (crate `server`) or runs one of the other commands.
+//!
+//! The map of the whole project is in `docs/internals/architecture.md`.
+
+#[macro_use]
+mod print;
+
+mod args;
+#[allow(
+    clippy::disallowed_methods,
+    reason = "commands are clients of nodes, and wait for real ones"
+)]
+mod commands;
+mod recover;
+mod restore;
+
+use anyhow::{Context, Result};
+use args::{Cli, CliCommand, ConfigCommand};
+use clap::Parser;
+use config::StartArgs;
+use server::{Banner, Server, log};
+use std::io::IsTerminal;
+use std::process::ExitCode;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+/// Runs the command line. Errors are printed to standard error.
+pub fn run() -> ExitCode {
+    let cli = Cli::parse();
+    let done = match cli.command {
+        None => start(cli.start),
+        Some(CliCommand::Start(args)) => start(args),
+        Some(CliCommand::Demo(args)) => commands::run_demo(args),
+        Some(CliCommand::Token { command }) => commands::run_token(command),
+        Some(CliCommand::Node { command }) => commands::run_node(command),
+        Some(CliCommand::Ca { command }) => commands::run_ca(command),
+        Some(CliCommand::Config {
+            command: ConfigCommand::Show(args),
+        }) => show(args),
+        Some(CliCommand::Backup(args)) => commands::run_backup(args),
+        Some(CliCommand::Restore(args)) => restore::run(&args),
+        Some(CliCommand::Recover { command }) => recover::run(command),
+    };
+    match done {
+        Ok(()) if host::print::has_failed() => ExitCode::FAILURE,
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("clusterd: {}", in_full(&error));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// An error and its causes. Causes that are already part of an error's text are left out.
+fn in_full(error: &anyhow::Error) -> String {
+    let mut text = String::new();
+    for cause in error.chain().map(ToString::to_string) {
+        if text.is_empty() {
+            text = cause;
+        } else if !text.ends_with(&cause) {
+            text.push_str(": ");
+            text.push_str(&cause);
+        }
+    }
+    text
+}
+
+fn show(args: StartArgs) -> Result<()> {
+    print!("{}", toml::to_string(&args.resolve()?)?);
+    Ok(())
+}
+
+fn start(args: StartArgs) -> Result<()> {
+    let config = args.resolve()?;
+    let filter = log::filter(&config.log_filter)
+        .with_context(|| format!("--log-filter {:?}", config.log_filter))?;
+    // https://no-color.org: any non-empty value disables colours.
+    let asked_for_none = std::env::var_os("NO_COLOR").is_some_and(|asked| !asked.is_empty());
+    tracing_subscriber::fmt()
+        .with_ansi(std::io::stderr().is_terminal() && !asked_for_none)
+        .with_env_filter(filter)
+        .fmt_fields(log::Fields)
+        .with_writer(std::io::stderr)
+        // Otherwise the process would panic when the reader of the log is gone.
+        .log_internal_errors(false)
+        .init();
+    host::tell_caught_panics_once(plan::is_guarded);
+    let processors = std::thread::available_parallelism().map_or(1, usize::from);
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        // Reading a snapshot blocks a thread for long; probes must still be answered meanwhile.
+        .worker_threads(processors.max(2))
+        .thread_stack_size(host::STACK_BYTES)
+        .build()
+        .context("starting the runtime")?;
+    let served = runtime.block_on(serve(config));
+    // Sessions that have not ended by now are aborted.
+    runtime.shutdown_timeout(std::time::Duration::from_secs(1));
+    served
+}
+
+async fn serve(config: config::Config) -> Result<()> {
+    let mut ends = Ends::listen()?;
+    let (server, banner) = tokio::select! {
+        biased;
+        () = ends.asked() => {
+            // A starting node may wait for others for a long time. It can be stopped at any point,
+            // because it can restart from whatever it has written.
+            eprintln!("clusterd: stopped before the node served");
+            return Ok(());
+        }
+        started = Server::start(config) => started?,
+    };
+    print_banner(&banner);
+    let removed = tokio::select! {
+        biased;
+        () = ends.asked() => drained(&server, &mut ends).await,
+        error = server.removed() => Some(error),
+    };
+    if let Some(error) = &removed {
+        tracing::error!(%error, "this node stops");
+    }
+    server.stop().await;
+    removed.map_or(Ok(()), Err)
+}
+
+/// Waits for `--drain-seconds`, so that load balancers notice that this node stops, or for a second
+/// signal. Returns an error if the node was removed from its environment meanwhile.
+async fn drained(server: &Server, ends: &mut Ends) -> Option<anyhow::Error> {
+    tokio::select! {
+        biased;
+        () = ends.asked() => None,
+        error = server.removed() => Some(error),
+        () = server.drain() => None,
+    }
+}
+
+/// Signals that stop the process.
+struct Ends {
+    terminate: Signal,
+    interrupt: Signal,
+    /// SIGHUP is received, so that closing the terminal does not stop the process. The server then
+    /// reads its certificates again.
+    _hang_up: Signal,
+}
+
+impl Ends {
+    pub fn listen() -> Result<Ends> {
+        Ok(Ends {
+            terminate: signal(SignalKind::terminate()).context("waiting for SIGTERM")?,
+            interrupt: signal(SignalKind::interrupt()).context("waiting for SIGINT")?,
+            _hang_up: signal(SignalKind::hangup()).context("waiting for SIGHUP")?,
+        })
+    }
+
+    pub async fn asked(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+}
+
+fn print_banner(banner: &Banner) {
+    let Banner {
+        data_dir,
+        sql,
+        http,
+        socket_dir,
+        user,
+    } = banner;
+    let (ip, port) = (sql.ip(), sql.port());
+    println!("clusterd {}", env!("CARGO_PKG_VERSION"));
+    println!("  data directory  {}", data_dir.display());
+    println!("  SQL             postgres://{user}@{sql}/clusterd");
+    println!("  HTTP            http://{http}");
+    if let Some(dir) = socket_dir {
+        println!("  Unix socket in  {}", dir.display());
+    }
+    println!();
+    println!("  psql -h {ip} -p {port} -U {user} clusterd");
+    println!();
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn each_cause_is_printed_once() {
+        let garbled = bootstrap::TokenError::Garbled;
+        let error = anyhow::Error::from(bootstrap::JoinFailed::from(garbled)).context("starting");
+        assert_eq!(
+            super::in_full(&error),
+            "starting: --join-token: the token is incomplete, or a character of it is wrong: copy it again"
+        );
+    }
+}

@@ -1,0 +1,26 @@
+//! The data formats of COPY (PostgreSQL 15, COPY, "File Formats"), and the places that hold such data.
+//!
+//! What this is: [`decode`] turns text, CSV, JSON and binary input into rows, [`encode`] rows into output; [`store`] is the interface to files and S3.
+//!
+//! What this is not: no session and no transaction. The statement is in `frontend::run::copy`.
+
+mod binary;
+mod csv;
+pub mod decode;
+mod detect;
+pub mod encode;
+pub mod files;
+mod header;
+mod hints;
+mod json;
+mod json_array;
+mod line_end;
+#[cfg(feature = "objects")]
+pub mod objects;
+#[cfg(not(feature = "objects"))]
+#[path = "no_objects.rs"]
+pub mod objects;
+pub mod origins;
+pub mod store;
+mod text;
+pub mod value;

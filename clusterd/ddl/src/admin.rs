@@ -1,0 +1,34 @@
+//! Statements about nodes, keys, backups and other systems.
+
+pub(crate) mod nodes;
+
+use crate::ingest::validate_connection;
+use host::BoxFuture;
+use nodes::{change_node, create_join_token, renew_keys};
+use planner::plans::AdminPlan;
+use repr::error::Result;
+use session::Session;
+use session::adapter::backup;
+use session::adapter::read_point::ReadPoint;
+use session::statement::output::Output;
+
+/// The future is boxed here, so that its code is generated in this crate and not in that of queries.
+pub fn run_admin<'a>(
+    session: &'a mut Session,
+    plan: &'a AdminPlan,
+    point: &'a ReadPoint,
+) -> BoxFuture<'a, Result<Output>> {
+    Box::pin(async move {
+        match plan {
+            AdminPlan::Backup => Ok(Output::Backup(backup::backup(&session.adapter, point)?)),
+            AdminPlan::ChangeNode(change) => change_node(session, change, point).await,
+            AdminPlan::Validate(connection) => {
+                validate_connection(session, *connection, point).await
+            }
+            AdminPlan::RenewKeys(renew) => renew_keys(session, *renew, point).await,
+            AdminPlan::CreateJoinToken { valid_for_us } => {
+                create_join_token(session, *valid_for_us, plan, point).await
+            }
+        }
+    })
+}

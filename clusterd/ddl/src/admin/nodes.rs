@@ -1,0 +1,306 @@
+//! ALTER NODE, DROP NODE, CREATE JOIN TOKEN and ALTER SYSTEM ROTATE: changes of the environment's members and their keys. They are
+//! separate commands in ENV's log, not parts of a transaction. They are idempotent, so a command
+//! whose outcome is unknown is sent again.
+
+mod departure;
+
+use bootstrap::Token;
+use catalog::Cluster;
+use departure::Departure;
+use planner::plans::AdminPlan;
+use repr::error::Result;
+use repr::{Datum, NodeId, Notice, Row, SqlError, SqlState};
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
+use session::audit::audit_alone;
+use session::messages::Messages;
+use session::registry::CancelHandle;
+use session::statement::output::{Output, RowSet};
+use state::command::NodeOp;
+use state::keys::KeyOp;
+use state::{Command, Node, NodeStatus, Outcome, State};
+use std::sync::Arc;
+use std::time::Duration;
+use syntax::ast::{ChangeNode, NodeChange, RenewKeys};
+
+/// How long a new join token waits for a new authority.
+const AUTHORITY_WITHIN: Duration = Duration::from_secs(5);
+
+pub(crate) async fn change_node(
+    session: &mut Session,
+    change: &ChangeNode,
+    point: &ReadPoint,
+) -> Result<Output> {
+    let ChangeNode { node, change } = change;
+    let (tag, status) = match change {
+        NodeChange::Drain => ("ALTER NODE", NodeStatus::Draining),
+        NodeChange::Undrain => ("ALTER NODE", NodeStatus::Active),
+        NodeChange::Drop { .. } => ("DROP NODE", NodeStatus::Removed),
+    };
+    let id = NodeId(*node);
+    let done = Ok(Output::Complete(tag.to_owned()));
+    let known = match (present(&point.state, id), change) {
+        (Ok(known), _) => known,
+        (Err(missing), NodeChange::Drop { if_exists: true }) => {
+            // The statement that removed the node may have ended before all groups had removed
+            // it.
+            if point.state.nodes().contains_key(&id) {
+                let _waiting = session.cancel.commit();
+                departure(session).await_departure(id).await?;
+            }
+            session
+                .messages
+                .notice(Notice::plain(format!("{}, skipping", missing.message)));
+            return done;
+        }
+        (Err(missing), NodeChange::Drop { .. } | NodeChange::Drain | NodeChange::Undrain) => {
+            return Err(missing);
+        }
+    };
+    // A cancel or timeout must not drop this future: the waits below return a more detailed
+    // error.
+    let _waiting = session.cancel.commit();
+    match status {
+        NodeStatus::Removed => {
+            check_removable(&session.adapter, &mut session.messages, known, &point.state)?;
+            departure(session).await_handover(id).await?;
+            // Check again: the wait may take minutes, and a PLACEMENT may have changed.
+            check_not_alone(&session.adapter.env.storage().view(), id)?;
+        }
+        NodeStatus::Draining => note_what_stays(session, &point.state, id),
+        NodeStatus::Active => {}
+    }
+    change_nodes(
+        &session.adapter,
+        &session.cancel,
+        NodeOp::SetStatus { node: id, status },
+    )
+    .await?;
+    let (action, details) = match status {
+        NodeStatus::Removed => ("drop", ""),
+        NodeStatus::Draining => ("alter", "drain"),
+        NodeStatus::Active => ("alter", "undrain"),
+    };
+    audit_alone(
+        session,
+        (action, "node", node.to_string(), details.to_owned()),
+    )
+    .await;
+    if status == NodeStatus::Removed {
+        departure(session).await_departure(id).await?;
+    }
+    done
+}
+
+fn departure(session: &Session) -> Departure<'_> {
+    Departure {
+        adapter: &session.adapter,
+        cancel: &session.cancel,
+    }
+}
+
+/// Tells the client which replicas stay on a drained node.
+fn note_what_stays(session: &mut Session, state: &State, id: NodeId) {
+    let stays = departure(session).stays_on(state, id);
+    if !stays.is_empty() {
+        session.messages.notice(Notice::plain(format!(
+            "node {} keeps its replicas of {}: no other node can take them over",
+            id.0,
+            stays.join(", ")
+        )));
+    }
+}
+
+/// Refuses to remove the node that this session is connected to, or the last node of a CLUSTER.
+fn check_removable(
+    adapter: &Adapter,
+    messages: &mut Messages,
+    node: &Node,
+    state: &State,
+) -> Result<()> {
+    let id = node.id.0;
+    if node.id == adapter.gateway.node {
+        let message = format!("node {id} is the one that this session is connected to");
+        return Err(
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("Connect to another node and drop it from there."),
+        );
+    }
+    check_not_alone(state, node.id)?;
+    if node.status == NodeStatus::Active && node.incarnation > 0 {
+        messages.notice(Notice::plain(format!(
+            "node {id} was not drained: its replicas have to be rebuilt on other nodes"
+        )));
+    }
+    Ok(())
+}
+
+pub(crate) async fn create_join_token(
+    session: &mut Session,
+    valid_for_us: u64,
+    plan: &AdminPlan,
+    point: &ReadPoint,
+) -> Result<Output> {
+    const STATEMENT: &str = "CREATE JOIN TOKEN";
+    let token = loop {
+        let Some((before, authority)) = authority(&session.adapter).await else {
+            let message = "the environment has no certificate authority yet";
+            return Err(
+                SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                    .with_hint("It gets one when all nodes that have founded it have started."),
+            );
+        };
+        let (token, hash) = Token::join(&session.adapter.host, &authority);
+        let now = point.state.time_by(session.adapter.env.wall_us());
+        let expires_us = now.saturating_add(valid_for_us);
+        change_nodes(
+            &session.adapter,
+            &session.cancel,
+            NodeOp::Token { hash, expires_us },
+        )
+        .await?;
+        // An open token delays a new authority, unless that was faster.
+        if session
+            .adapter
+            .env
+            .storage()
+            .view()
+            .keys()
+            .newest_authority()
+            == before
+        {
+            break token;
+        }
+    };
+    audit_alone(
+        session,
+        ("create", "join token", String::new(), String::new()),
+    )
+    .await;
+    let desc = plan
+        .desc()
+        .ok_or_else(|| SqlError::internal("a token without a column"))?;
+    let row = Row::pack_slice(&[Datum::String(&token.to_string())]);
+    Ok(Output::Rows(
+        RowSet::new(Arc::new(desc), vec![row], STATEMENT).without_count(),
+    ))
+}
+
+/// The number of the newest authority, and the certificate of the one that nodes which join will
+/// see. Waits a moment while it is being replaced: a token for the earlier one would be void soon.
+async fn authority(adapter: &Adapter) -> Option<(u32, Vec<u8>)> {
+    let (storage, clock) = (adapter.env.storage(), &adapter.host.clock);
+    let mut applied = storage.watch_applied();
+    let is_settled = |state: &State| {
+        let keys = state.keys();
+        let is_replaced = keys.authorities.len() > 1 || state.authority_is_due();
+        // After DROP NODE the key for secrets comes first.
+        let is_next = keys.renew_authority && (keys.renew_secrets || keys.current != keys.newest());
+        state.authority_certificate().is_some() && !is_replaced && !is_next
+    };
+    let settled =
+        async { while !is_settled(&storage.view()) && applied.changed().await.is_ok() {} };
+    tokio::select! {
+        biased;
+        () = settled => {}
+        () = clock.sleep(AUTHORITY_WITHIN) => {}
+    }
+    let state = storage.view();
+    let certificate = state.authority_certificate()?.to_vec();
+    Some((state.keys().newest_authority(), certificate))
+}
+
+/// Begins to replace a key. `mz_node_keys` shows how far the nodes are.
+pub(crate) async fn renew_keys(
+    session: &mut Session,
+    renew: RenewKeys,
+    point: &ReadPoint,
+) -> Result<Output> {
+    if point.state.keys().current == 0 {
+        let message = "the environment has no keys that could be replaced yet";
+        return Err(
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+                .with_hint("It gets them when all nodes run this release."),
+        );
+    }
+    let _committing = session.cancel.commit();
+    let keys = session.adapter.keys.get().cloned();
+    let keys = keys.ok_or_else(|| SqlError::internal("a node without keys"))?;
+    let (what, replaced) = match renew {
+        RenewKeys::Secrets => {
+            let (secrets, authority) = (true, false);
+            command(
+                &session.adapter,
+                &session.cancel,
+                Command::Keys(KeyOp::Renew { secrets, authority }),
+            )
+            .await?;
+            ("secrets key", Ok(()))
+        }
+        RenewKeys::Authority => ("mesh authority", keys.replace_authority().await),
+        RenewKeys::ServerAuthority => ("server authority", keys.replace_server_authority().await),
+    };
+    replaced
+        .map_err(|e| SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, e.to_string()))?;
+    audit_alone(
+        session,
+        ("alter", "system", String::new(), format!("rotate {what}")),
+    )
+    .await;
+    Ok(Output::Complete("ALTER SYSTEM".to_owned()))
+}
+
+async fn change_nodes(adapter: &Adapter, cancel: &Arc<CancelHandle>, op: NodeOp) -> Result<()> {
+    command(adapter, cancel, Command::Node(op)).await
+}
+
+async fn command(adapter: &Adapter, cancel: &Arc<CancelHandle>, command: Command) -> Result<()> {
+    // From here on the statement can no longer be cancelled: the log decides its outcome.
+    let _committing = cancel.commit();
+    let outcomes = adapter.env.propose(&command).await?;
+    match outcomes.into_iter().next() {
+        Some(Outcome::Committed { .. }) => Ok(()),
+        Some(Outcome::Invalid { reason }) => Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            reason,
+        )),
+        other => Err(SqlError::internal(format!(
+            "unexpected outcome of a change of nodes: {other:?}"
+        ))),
+    }
+}
+
+/// Returns the node, unless it was removed or never existed.
+pub(crate) fn present(state: &State, id: NodeId) -> Result<&Arc<Node>> {
+    let text = match state.nodes().get(&id) {
+        Some(node) if node.status != NodeStatus::Removed => return Ok(node),
+        Some(_) => format!("node {} was removed from the environment", id.0),
+        None => format!("node {} does not exist", id.0),
+    };
+    Err(SqlError::new(SqlState::UNDEFINED_OBJECT, text).with_hint("SHOW NODES lists the nodes."))
+}
+
+/// Returns an error if a PLACEMENT would have no node left.
+fn check_not_alone(state: &State, id: NodeId) -> Result<()> {
+    let Some(cluster) = confined_to(state, id) else {
+        return Ok(());
+    };
+    let (name, id) = (&cluster.name, id.0);
+    let message = format!("node {id} is the last one in the PLACEMENT of cluster \"{name}\"");
+    Err(
+        SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+            .with_hint("ALTER CLUSTER can SET another PLACEMENT, or RESET it."),
+    )
+}
+
+/// A CLUSTER whose PLACEMENT contains this node and no other present one.
+fn confined_to(state: &State, id: NodeId) -> Option<&Arc<Cluster>> {
+    let catalog = state.catalog();
+    let mut all = catalog.allowed_nodes.iter();
+    let (cluster, _) = all.find(|(_, nodes)| {
+        let mut others = nodes.iter().filter(|node| **node != id);
+        nodes.contains(&id) && !others.any(|node| present(state, *node).is_ok())
+    })?;
+    catalog.clusters.get(cluster)
+}

@@ -1,0 +1,213 @@
+//! The waits of DROP NODE. Before the removal, it waits until other replicas have taken over from
+//! those on a draining node. After the removal, it waits until no Raft group has the node as a
+//! member. Until then the node counts for the group's majority: its vote may be needed even to
+//! remove it, and stopping one more node may leave the group without a majority.
+
+use catalog::Cluster;
+use controller::placement::PATIENCE;
+use host::Instant;
+use protocol::cluster::LedCluster;
+use repr::error::Result;
+use repr::{ClusterId, NodeId, SqlError, SqlState};
+use session::adapter::Adapter;
+use session::registry::CancelHandle;
+use state::{NodeStatus, Placement, State};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Interval between two checks.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// Time limit for the groups to remove the node. It is long enough for a lost group to be replaced.
+const GROUPS_WITHIN: Duration = Duration::from_secs(300);
+/// Time limit for other replicas to take over. It is longer than [`PATIENCE`], after which the
+/// leaving replicas are dismissed anyway.
+const HANDOVER_WITHIN: Duration = PATIENCE.saturating_add(Duration::from_secs(120));
+
+/// Waits for other nodes on behalf of a statement.
+pub(super) struct Departure<'a> {
+    pub adapter: &'a Adapter,
+    pub cancel: &'a CancelHandle,
+}
+
+impl Departure<'_> {
+    /// Waits until no replica on a draining node is needed any more. It does not wait for replicas
+    /// that no other node can take over, nor if the node does not answer.
+    ///
+    /// # Errors
+    /// If the statement is cancelled or takes too long. The node has not been removed.
+    pub(super) async fn await_handover(&self, id: NodeId) -> Result<()> {
+        let started = self.adapter.host.clock.now();
+        loop {
+            let state = self.adapter.env.storage().view();
+            let serves = self.clusters_to_take_over(&state, id);
+            if serves.is_empty() {
+                return Ok(());
+            }
+            let late = "timed out waiting for other replicas to take over from a draining node";
+            if let Err(ended) = self.go_on_waiting(started, HANDOVER_WITHIN, late) {
+                let clusters = serves.join(", ");
+                return Err(ended
+                    .with_detail(format!(
+                        "Node {} was not removed. It is draining, and its replicas of {clusters} are needed until others have taken over.",
+                        id.0
+                    ))
+                    .with_hint("SHOW CLUSTER REPLICAS shows the progress. The node continues to drain."));
+            }
+            drop(state);
+            self.adapter.host.clock.sleep(LOOK_EVERY).await;
+        }
+    }
+
+    /// The CLUSTERs whose replica stays on the node, because no other node can take it over.
+    pub(super) fn stays_on(&self, state: &State, id: NodeId) -> Vec<String> {
+        // If the user has not set the number of replicas, it follows the number of nodes, with a
+        // minimum of one. So the replica can go without a successor.
+        let fits = |cluster: &Cluster| {
+            state.is_sized_by_nodes(cluster.id) && takers(state, cluster).any(|node| node != id)
+        };
+        let clusters = state.catalog().clusters.values();
+        let stay = clusters.filter(|cluster| {
+            let placement = state.placements().get(&cluster.id);
+            let hosts = placement.is_some_and(|placement| is_host(placement, id));
+            hosts && !fits(cluster) && !self.has_successor(state, cluster, id)
+        });
+        stay.map(|cluster| quoted(cluster)).collect()
+    }
+
+    /// Whether another node can take over the CLUSTER's replica from node `id`: it accepts
+    /// replicas, answers, and has none of this CLUSTER.
+    fn has_successor(&self, state: &State, cluster: &Cluster, id: NodeId) -> bool {
+        let Some(placement) = state.placements().get(&cluster.id) else {
+            return false;
+        };
+        let is_free = |node| self.answers(node) && !is_host(placement, node);
+        is_host(placement, id) && takers(state, cluster).any(is_free)
+    }
+
+    fn answers(&self, id: NodeId) -> bool {
+        let known = self.adapter.neighbours.known();
+        let neighbour = known.get(&id);
+        id == self.adapter.env.node()
+            || neighbour.is_some_and(|neighbour| neighbour.silent_since.is_none())
+    }
+
+    /// The CLUSTERs whose replicas on this node are yet to be taken over, if the node is draining.
+    fn clusters_to_take_over(&self, state: &State, id: NodeId) -> Vec<String> {
+        let drains = state.nodes().get(&id);
+        let drains = drains.is_some_and(|node| node.status == NodeStatus::Draining);
+        if !drains || !self.answers(id) {
+            return vec![];
+        }
+        let clusters = state.catalog().clusters.values();
+        let waits = clusters.filter(|cluster| {
+            let mut leaving = state.leaving(cluster.id);
+            leaving.any(|(_, leaving)| leaving.node == id) || self.has_successor(state, cluster, id)
+        });
+        waits.map(|cluster| quoted(cluster)).collect()
+    }
+
+    /// Waits until no group has the node as a member.
+    ///
+    /// # Errors
+    /// If the statement is cancelled or takes too long. The node has been removed from the
+    /// environment, and leaves the groups later.
+    pub(super) async fn await_departure(&self, id: NodeId) -> Result<()> {
+        let started = self.adapter.host.clock.now();
+        loop {
+            let holders = self.holders(id).await;
+            if holders.is_empty() {
+                return Ok(());
+            }
+            let late = "timed out waiting for Raft groups to remove the node";
+            if let Err(ended) = self.go_on_waiting(started, GROUPS_WITHIN, late) {
+                return Err(ended
+                    .with_detail(format!(
+                        "Node {} was removed from the environment, but is still a member of {}.",
+                        id.0,
+                        holders.join(", ")
+                    ))
+                    .with_hint(format!(
+                        "Do not stop another node yet. A group removes the node as soon as a majority of its voters answers. DROP NODE IF EXISTS {} waits for that.",
+                        id.0
+                    )));
+            }
+            self.adapter.host.clock.sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn go_on_waiting(&self, started: Instant, longest: Duration, late: &str) -> Result<()> {
+        // Needed in addition to `check`, which ignores a shutdown because of `cancel.commit()`. The
+        // change continues without this session.
+        if self.cancel.is_stopping() {
+            return Err(SqlError::shutdown());
+        }
+        self.cancel.check()?;
+        match self.adapter.host.clock.now().since(started) >= longest {
+            true => Err(SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                late,
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// The groups that have the node as a member, as far as known. Groups without a leader that
+    /// answers are included.
+    async fn holders(&self, id: NodeId) -> Vec<String> {
+        let adapter = self.adapter;
+        let state = adapter.env.storage().view();
+        let me = adapter.env.node();
+        let others = state.nodes().values();
+        let others = others.filter(|node| node.status != NodeStatus::Removed && node.id != me);
+        let others = others.map(|node| node.id).collect();
+        let led = adapter.clusters.progress(others).await;
+        // Read the state again: groups may have been placed in the meantime.
+        let state = adapter.env.storage().view();
+        let group = adapter.env.group();
+        let in_env = group.status().borrow().members.contains_key(&id.0);
+        let env = in_env.then(|| "the environment's own group".to_owned());
+        let clusters = state.catalog().clusters.values();
+        let clusters = clusters.filter_map(|cluster| held_by(&state, cluster, &led, id));
+        env.into_iter().chain(clusters).collect()
+    }
+}
+
+/// The nodes that accept replicas of the CLUSTER, whether or not they answer.
+fn takers<'a>(state: &'a State, cluster: &'a Cluster) -> impl Iterator<Item = NodeId> + 'a {
+    let nodes = state.nodes().values().filter(|node| {
+        let active = node.status == NodeStatus::Active && node.incarnation > 0;
+        active && state.catalog().allows(cluster.id, node.id)
+    });
+    nodes.map(|node| node.id)
+}
+
+fn is_host(placement: &Placement, id: NodeId) -> bool {
+    placement.replicas.values().any(|host| *host == id)
+}
+
+/// Describes the CLUSTER's group if the node may be a member of it.
+fn held_by(
+    state: &State,
+    cluster: &Cluster,
+    led: &BTreeMap<ClusterId, LedCluster>,
+    id: NodeId,
+) -> Option<String> {
+    let name = quoted(cluster);
+    let placement = state.placements().get(&cluster.id)?;
+    let led = led
+        .get(&cluster.id)
+        .filter(|led| led.epoch.incarnation == placement.incarnation);
+    match led {
+        None => Some(format!(
+            "the group of {name}, whose leader is missing or does not answer"
+        )),
+        Some(led) if led.members.contains(&id) || placement.voters.contains(&id) => {
+            Some(format!("the group of {name}"))
+        }
+        Some(_) => None,
+    }
+}
+
+fn quoted(cluster: &Cluster) -> String {
+    format!("cluster \"{}\"", cluster.name)
+}

@@ -1,0 +1,368 @@
+//! ALTER of relations: the operations on the catalog, and what they mean for the rows of a table.
+//!
+//! Existing rows are checked if the table gets a constraint (`checks`), and written anew if columns
+//! get other values (`rewrite`). Whatever relies on what a table no longer guarantees is updated.
+
+mod checks;
+mod rewrite;
+
+use super::readers::{importing, is_planned_otherwise, update_ops, with_old_dataflow};
+use super::replace::{followed, update_with_dependents};
+use super::{Maker, alter_sequence_ops, check_level, drop_ops};
+use crate::alter_sequence;
+use catalog::replan::{BY_STATEMENT, Replans};
+use catalog::rules::{ForeignKey, Rule};
+use catalog::{Catalog, Column, Item, ItemKind, SequencePosition, Table};
+use checks::RowChecks;
+use executor::transaction::catalog_ops::{
+    add_ops, check_keeps_history, check_keeps_sinks, has_other_dataflow, show_ops,
+    warn_of_lost_history,
+};
+use executor::transaction::scratch::write_unlinked;
+use host::turn::block_in_place;
+use planner::plans::{AlterPlan, SequenceChanges};
+use repr::error::Result;
+use repr::{Datum, GlobalId, Level, Row, RowArena, SqlError, SqlState};
+use rewrite::Rewrite;
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::context::Context;
+use session::statement::subscription::basis::guarantees_less;
+use session::statement::values::with_values;
+use session::transaction::failure::Failure;
+use session::transaction::{Block, Transaction};
+use state::command::CatalogOp;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// How a table changes beside its definition.
+struct Columns {
+    /// The values of new columns in existing rows. NULL if each row gets its own.
+    added: Row,
+    /// All rows are written anew.
+    fills: bool,
+}
+
+/// Whether the foreign key consists of new columns that are NULL in all rows, so that no row can violate it.
+fn is_null(plan: &AlterPlan, columns: &Columns, key: &ForeignKey, catalog: &Catalog) -> bool {
+    let old = catalog.item(plan.id).and_then(|item| item.columns());
+    let old = old.map_or(0, <[Column]>::len);
+    let values = columns.added.unpack();
+    let is_generated = |column: usize| {
+        let mut rules = plan.rules.iter().flatten();
+        rules.any(|rule| matches!(rule, Rule::Generated(generated) if generated.column == column))
+    };
+    let is_null = |column: &usize| {
+        let Some(at) = column.checked_sub(old) else {
+            return false;
+        };
+        let differs = plan.added.get(at).is_none_or(|added| added.differs);
+        !differs && !is_generated(*column) && values.get(at).is_some_and(|value| value.is_null())
+    };
+    match key.match_full {
+        true => key.columns.iter().all(is_null),
+        false => key.columns.iter().any(is_null),
+    }
+}
+
+pub(super) async fn alter(
+    session: &mut Session,
+    plan: &AlterPlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<(), Failure> {
+    session.messages.planner_notices(&plan.notices);
+    for sequence in &plan.sequences.changed {
+        alter_sequence(&session.adapter, &mut session.txn, sequence).await?;
+    }
+    let (plan, looked_up) = with_statement_values(session, plan, point, catalog);
+    session.txn.reads.catalog |= looked_up;
+    let columns = Columns {
+        added: added_values(&session.context, &session.txn, &plan, catalog)?,
+        fills: !plan.retyped.is_empty()
+            || !plan.passes.changes_nothing()
+            || plan.added.iter().any(|column| column.differs),
+    };
+    let ops = block_in_place(|| alter_ops(session, &plan, &columns, catalog))?;
+    if !columns.fills {
+        let change = |name: &str| format!("drop what the plan of \"{name}\" relies on");
+        check_keeps_history(&session.txn, &ops, point, change)?;
+    }
+    let has_new_dataflow = |item: &Item| has_other_dataflow(catalog, item);
+    if session.txn.replaying.is_some() {
+        // The rows were checked or written before, and S compares the table.
+        return Ok(add_ops(session, ops, point, has_new_dataflow)?);
+    }
+    let checks = RowChecks::of(&plan, &columns.added, catalog);
+    let numbered = block_in_place(|| numbers_used(&session.txn, &plan, point, catalog));
+    if columns.fills {
+        if !plan
+            .references
+            .iter()
+            .all(|key| is_null(&plan, &columns, key, catalog))
+        {
+            let what = "a foreign key in an ALTER TABLE that gives rows new values";
+            return Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                format!("{what} is not supported"),
+            )
+            .with_hint("Add the foreign key in a statement of its own.")
+            .into());
+        }
+        let rewrite = Rewrite::new(session, &plan, &columns.added, checks, point, catalog)?;
+        if session.txn.block == Block::Auto && rewrite.is_large() {
+            check_keeps_sinks(catalog, &ops)?;
+            warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
+            session.txn.catalog_ops.extend(ops);
+            session.txn.sequences.start_all(numbered);
+            return rewrite::rewrite_many(session, rewrite).await;
+        }
+        let rows = block_in_place(|| rewrite.rows(session))?;
+        add_ops(session, ops, point, has_new_dataflow)?;
+        session.txn.sequences.start_all(numbered);
+        session.txn.reads.shards.insert(rewrite.shard());
+        let (item, shard) = (rewrite.item(), rewrite.shard());
+        return Ok(write_unlinked(session, point, item, shard, rows, true)?);
+    }
+    if session.txn.block == Block::Auto && checks.is_some() {
+        show_ops(&session.context, &mut session.txn, &ops, point)?;
+    }
+    add_ops(session, ops, point, has_new_dataflow)?;
+    if let Some(checks) = &checks {
+        block_in_place(|| checks::check_rows(session, checks, point))?;
+    }
+    if session.txn.block == Block::Auto {
+        session.txn.scratch = None;
+    }
+    Ok(())
+}
+
+/// The plan with the values that its expressions have in this statement, such as the time.
+fn with_statement_values(
+    session: &Session,
+    plan: &AlterPlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> (AlterPlan, bool) {
+    let mut plan = plan.clone();
+    if plan.added.is_empty() && plan.retyped.is_empty() {
+        return (plan, false);
+    }
+    let (_, looked_up) = with_values(session, catalog, |values| {
+        let added = plan.added.iter_mut().map(|column| &mut column.value);
+        for value in added.chain(plan.retyped.iter_mut().map(|(_, value)| value)) {
+            values.put_into_scalar(value);
+            value.fix_time(point.ts);
+        }
+    });
+    (plan, looked_up)
+}
+
+/// How far new sequences are when existing rows have their first numbers.
+fn numbers_used(
+    txn: &Transaction,
+    plan: &AlterPlan,
+    point: &ReadPoint,
+    catalog: &Catalog,
+) -> Vec<(GlobalId, SequencePosition)> {
+    let SequenceChanges { created, used, .. } = &plan.sequences;
+    if used.is_empty() {
+        return vec![];
+    }
+    let (state, ts) = txn.view(point);
+    let shard = catalog.item(plan.id).and_then(|item| item.shard());
+    let mut rows = 0;
+    if let Some(shard) = shard.and_then(|shard| state.shard(shard)) {
+        let mut cursor = shard.cursor(ts);
+        while let Some((_, count)) = cursor.next() {
+            rows += count;
+        }
+    }
+    let used = created.iter().filter(|item| used.contains(&item.id));
+    let positions = used.filter_map(|item| {
+        let sequence = item.sequence()?;
+        let last_value = sequence.start + (rows - 1) * sequence.increment;
+        (rows > 0).then_some((
+            item.id,
+            SequencePosition {
+                last_value,
+                is_called: true,
+            },
+        ))
+    });
+    positions.collect()
+}
+
+fn added_values(
+    context: &Context,
+    txn: &Transaction,
+    plan: &AlterPlan,
+    catalog: &Arc<Catalog>,
+) -> Result<Row> {
+    if let Some(before) = &txn.replaying {
+        // The transaction may have changed rows with these values.
+        let added = |op: &CatalogOp| match op {
+            CatalogOp::ChangeTable { added, .. } => Some(added.clone()),
+            _ => None,
+        };
+        return Ok(before.iter().find_map(added).unwrap_or_default());
+    }
+    let (ctx, arena) = (context.eval_context(catalog), RowArena::new());
+    let evaluate = || {
+        let mut values = Vec::with_capacity(plan.added.len());
+        for column in &plan.added {
+            values.push(match column.differs {
+                true => Datum::Null,
+                false => column.value.eval(&ctx, &[Datum::Int64(0)], &arena)?,
+            });
+        }
+        Ok(values)
+    };
+    Ok(Row::pack_slice(&plan::guarded(evaluate)?))
+}
+
+fn alter_ops(
+    session: &mut Session,
+    plan: &AlterPlan,
+    columns: &Columns,
+    catalog: &Catalog,
+) -> Result<Vec<CatalogOp>> {
+    let mut ops = match &plan.drop {
+        Some(drop) => drop_ops(catalog, drop, &session.cancel)?,
+        None => vec![],
+    };
+    let dropped = plan.drop.iter().flat_map(|drop| drop.ids.iter().copied());
+    let maker = Maker {
+        hidden: dropped.collect(),
+        again: true,
+        cancel: Some(&session.cancel),
+    };
+    let table_of = |item: &Item| match catalog.item(item.id).map(|old| &old.kind) {
+        Some(ItemKind::Table(old)) => Some(old.clone()),
+        Some(_) | None => None,
+    };
+    let mut before = catalog.clone();
+    for id in &maker.hidden {
+        before.items.remove(id);
+    }
+    let mut updates = BTreeMap::new();
+    for item in plan.updates.iter().filter(|item| table_of(item).is_none()) {
+        let item = Arc::new(item.clone());
+        before.items.put(Arc::clone(&item));
+        updates.insert(item.id, item);
+    }
+    for item in &plan.updates {
+        let (ItemKind::Table(new), Some(old)) = (&item.kind, table_of(item)) else {
+            continue;
+        };
+        // What the transaction has read of the table's keys means something else now.
+        if old.keys != new.keys && session.txn.block != Block::Auto {
+            session.txn.reads.shards.insert(new.shard);
+        }
+        let item = Arc::new(item.clone());
+        ops.push(table_op(catalog, &item, (&old, new), columns)?);
+        if guarantees_less(&old, new) || !plan.retyped.is_empty() {
+            let readers = update_with_dependents(&before, item, |after, reader| {
+                let followed = followed(&before, after, reader, &maker)?;
+                with_old_dataflow(&before, reader, followed, &maker)
+            })?;
+            ops.extend(restart_replans(&before, &readers));
+            let readers = readers.into_iter().skip(1);
+            updates.extend(readers.map(|reader| (reader.id, reader)));
+        }
+    }
+    updates.retain(|id, item| catalog.item(*id) != Some(item));
+    let updated = updates.values().cloned().collect();
+    ops.extend(update_ops(&before, updated, &BTreeSet::new(), &maker)?);
+    if !columns.added.is_empty() {
+        ops.extend(widen_indexes(&before, plan.id, &updates)?);
+    }
+    if let Some(rules) = &plan.rules {
+        ops.push(CatalogOp::SetRules {
+            table: plan.id,
+            rules: rules.clone(),
+        });
+    }
+    let SequenceChanges {
+        created,
+        used: _,
+        changed,
+        dropped,
+    } = &plan.sequences;
+    let shared = |item: &Item| Arc::new(item.clone());
+    ops.extend(created.iter().map(shared).map(CatalogOp::CreateItem));
+    ops.extend(changed.iter().flat_map(alter_sequence_ops));
+    if !dropped.is_empty() {
+        ops.push(CatalogOp::DropItems(dropped.clone()));
+    }
+    Ok(ops)
+}
+
+/// The operation that changes a table.
+fn table_op(
+    catalog: &Catalog,
+    item: &Arc<Item>,
+    (old, new): (&Table, &Table),
+    columns: &Columns,
+) -> Result<CatalogOp> {
+    let types = |table: &Table| {
+        table
+            .columns
+            .iter()
+            .map(|c| c.ty.clone())
+            .collect::<Vec<_>>()
+    };
+    let keys = |table: &Table| {
+        let keys = table.keys.iter();
+        keys.map(|key| (key.id, key.columns.clone()))
+            .collect::<Vec<_>>()
+    };
+    let stays = types(old) == types(new) && keys(old) == keys(new) && !columns.fills;
+    if stays && new.columns.iter().all(|column| !column.is_dropped()) {
+        return Ok(CatalogOp::UpdateItem(Arc::clone(item)));
+    }
+    check_level(catalog, "ALTER TABLE of this form")?;
+    Ok(CatalogOp::ChangeTable {
+        item: Arc::clone(item),
+        added: columns.added.clone(),
+        fills: columns.fills,
+    })
+}
+
+/// Has those of these items planned again for which a new dataflow is being built: that plan may rely
+/// on what no longer holds, even if the one that serves does not.
+fn restart_replans(catalog: &Catalog, items: &[Arc<Item>]) -> Option<CatalogOp> {
+    let Replans { wanted, next, .. } = &*catalog.replans;
+    let begun = items.iter().filter(|item| next.contains_key(&item.id));
+    let items = begun.filter_map(|item| Some((item.id, wanted.get(&item.id)?.clone())));
+    let items: BTreeMap<GlobalId, String> = items.collect();
+    (!items.is_empty()).then_some(CatalogOp::WantReplans {
+        items,
+        examined: Level::default(),
+    })
+}
+
+/// Has the indexes on a table with new columns built anew in the background. Indexes that
+/// maintained views read stay: replacing one would replace the views' dataflows, too.
+fn widen_indexes(
+    catalog: &Catalog,
+    table: GlobalId,
+    updates: &BTreeMap<GlobalId, Arc<Item>>,
+) -> Result<Option<CatalogOp>> {
+    let mut items = BTreeMap::new();
+    for (index, _) in catalog.indexes_on(table) {
+        let is_new = updates
+            .get(&index.id)
+            .is_some_and(|new| is_planned_otherwise(catalog, new));
+        if !is_new && importing(catalog, &BTreeSet::from([index.id]))?.is_empty() {
+            items.insert(
+                index.id,
+                format!("ALTER TABLE ... ADD COLUMN{BY_STATEMENT}"),
+            );
+        }
+    }
+    Ok((!items.is_empty()).then_some(CatalogOp::WantReplans {
+        items,
+        examined: Level::default(),
+    }))
+}

@@ -1,0 +1,349 @@
+//! ALTER TABLE that writes all rows of a table anew.
+//!
+//! The new rows replace the old ones in the transaction that changes the table. Those of a large
+//! table are staged in the log while they are computed, like those of a large UPDATE
+//! ([`crate::adapter::run::bulk`]).
+
+use super::checks::{RowChecks, has_nulls, violates};
+use crate::alter::checks;
+use catalog::rules::Rule;
+use catalog::{Catalog, Item, ItemKind, Table};
+use executor::dml::bulk::UPDATED_BYTES_MAX;
+use executor::transaction::bulk::propose_piece;
+use executor::transaction::commit::{CHUNK_BYTES, send_transaction};
+use executor::transaction::scratch::check_level;
+use executor::transaction::stage::{self, staging_token};
+use host::turn::block_in_place;
+use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
+use plan::ScalarExpr;
+use plan::memory::Share;
+use plan::scalar::EvalCtx;
+use planner::plans::AlterPlan;
+use repr::error::Result;
+use repr::{Datum, Diff, Row, RowArena, ShardId, SqlError, Timestamp};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::statement::new_rows::{NewRows, new_rows_by};
+use session::transaction::failure::Failure;
+use session::transaction::{ROW_BYTES, SentAhead};
+use state::command::{Command, Write};
+use state::shard::{KeySpace, Shard, SnapshotCursor};
+use std::collections::HashSet;
+use std::sync::Arc;
+use xxhash_rust::xxh3::xxh3_128;
+
+/// Rows processed before other tasks may use the thread and cancellation is checked.
+const PIECE_ROWS: usize = 1 << 12;
+/// Estimated memory for remembering a key.
+const KEY_BYTES: usize = 40;
+
+/// The way from the old rows to the new ones.
+pub(super) struct Rewrite {
+    /// The table as it was, and as it will be.
+    old: Arc<Item>,
+    new: Item,
+    shard: Arc<Shard>,
+    ts: Timestamp,
+    columns: Vec<Value>,
+    ctx: EvalCtx,
+    /// Whether equal rows get different values.
+    differs: bool,
+    not_null: Vec<usize>,
+    /// Numbers of the keys to check.
+    keys: Vec<usize>,
+    /// New generated columns and CHECK constraints.
+    new_rows: NewRows,
+    /// The rules of the table as they will be.
+    rules: Vec<Rule>,
+    point: ReadPoint,
+}
+
+/// The new value of a column.
+enum Value {
+    Old,
+    /// That of a dropped column.
+    Nothing,
+    /// Over the old row.
+    Computed(ScalarExpr),
+    Same(Row),
+    /// Over the number of the row.
+    Each(ScalarExpr),
+}
+
+/// A pass over the old rows.
+struct Walk<'a> {
+    rewrite: &'a Rewrite,
+    table: &'a Table,
+    cursor: SnapshotCursor,
+    number: i64,
+    keys: Vec<Keys>,
+    memory: Option<Share>,
+}
+
+/// The keys of the new rows so far, as hashes.
+struct Keys {
+    number: usize,
+    space: KeySpace,
+    seen: HashSet<u128>,
+}
+
+impl Rewrite {
+    pub fn new(
+        session: &Session,
+        plan: &AlterPlan,
+        added: &Row,
+        checks: Option<RowChecks>,
+        point: &ReadPoint,
+        catalog: &Arc<Catalog>,
+    ) -> Result<Rewrite> {
+        let (state, ts) = session.txn.view(point);
+        let old = catalog.item(plan.id).ok_or_else(SqlError::conflict)?;
+        let new = plan.updates.iter().find(|item| item.id == plan.id);
+        let new = new.ok_or_else(|| SqlError::internal("new values for a table that stays"))?;
+        let (ItemKind::Table(before), ItemKind::Table(after)) = (&old.kind, &new.kind) else {
+            return Err(SqlError::internal(
+                "new values for something else than a table",
+            ));
+        };
+        let shard = state.shard(before.shard).ok_or_else(SqlError::conflict)?;
+        let value = |(column, now): (usize, &catalog::Column)| {
+            let mut retyped = plan.retyped.iter();
+            match column.checked_sub(before.columns.len()) {
+                Some(at) if plan.added[at].differs => Value::Each(plan.added[at].value.clone()),
+                Some(at) => Value::Same(Row::pack_slice(&[added.column(at)])),
+                None if now.is_dropped() && !now.is_hidden() => Value::Nothing,
+                None => match retyped.find(|(retyped, _)| *retyped == column) {
+                    Some((_, value)) => Value::Computed(value.clone()),
+                    None => Value::Old,
+                },
+            }
+        };
+        let (not_null, keys) = match checks {
+            Some(checks) => (checks.not_null, checks.keys),
+            None => (vec![], vec![]),
+        };
+        Ok(Rewrite {
+            old: Arc::clone(old),
+            new: new.clone(),
+            shard: Arc::clone(shard),
+            ts,
+            columns: after.columns.iter().enumerate().map(value).collect(),
+            ctx: session.context.eval_context(catalog),
+            differs: plan.added.iter().any(|column| column.differs),
+            not_null,
+            keys,
+            new_rows: new_rows_by(
+                session,
+                plan.passes.clone(),
+                &Arc::new(new.clone()),
+                catalog,
+            ),
+            rules: match &plan.rules {
+                Some(rules) => rules.clone(),
+                None => catalog.rules.of(plan.id).to_vec(),
+            },
+            point: point.clone(),
+        })
+    }
+
+    pub fn item(&self) -> &Item {
+        &self.old
+    }
+
+    pub fn shard(&self) -> ShardId {
+        self.shard.id()
+    }
+
+    /// Whether the new rows take more memory than a statement may use without need.
+    pub fn is_large(&self) -> bool {
+        self.shard.bytes() > UPDATED_BYTES_MAX as u64
+    }
+
+    /// All new rows.
+    pub fn rows(&self, session: &Session) -> Result<Vec<(Row, Diff)>> {
+        let (mut rows, mut bytes, mut share) = (vec![], 0, None);
+        let mut walk = self.walk()?;
+        while walk.go_on(session, usize::MAX, &mut rows, &mut bytes)? {
+            if bytes > TRANSACTION_BYTES_MAX {
+                return Err(transaction_too_large());
+            }
+            session.memory.hold(&mut share, bytes)?;
+            session.cancel.check()?;
+        }
+        Ok(rows)
+    }
+
+    fn walk(&self) -> Result<Walk<'_>> {
+        let ItemKind::Table(table) = &self.new.kind else {
+            return Err(SqlError::internal(
+                "new values for something else than a table",
+            ));
+        };
+        let spaces = KeySpace::of_table(table)
+            .ok_or_else(|| SqlError::internal("a key names a column that is not there"))?;
+        let keys = self.keys.iter().map(|number| Keys {
+            number: *number,
+            space: spaces[*number].clone(),
+            seen: HashSet::new(),
+        });
+        Ok(Walk {
+            rewrite: self,
+            table,
+            cursor: self.shard.cursor(self.ts),
+            number: 0,
+            keys: keys.collect(),
+            memory: None,
+        })
+    }
+
+    fn row(&self, old: &[Datum<'_>], number: i64) -> Result<Row> {
+        let (number, arena) = ([Datum::Int64(number)], RowArena::new());
+        let evaluate = || {
+            let mut values = Vec::with_capacity(self.columns.len());
+            for (column, value) in self.columns.iter().enumerate() {
+                values.push(match value {
+                    Value::Old => old[column],
+                    Value::Nothing => Datum::Null,
+                    Value::Computed(value) => value.eval(&self.ctx, old, &arena)?,
+                    Value::Same(value) => value.column(0),
+                    Value::Each(value) => value.eval(&self.ctx, &number, &arena)?,
+                });
+            }
+            Ok(values)
+        };
+        let values = plan::guarded(evaluate)?;
+        Ok(self.new_rows.complete(Row::pack_slice(&values))?)
+    }
+}
+
+impl Walk<'_> {
+    /// Computes the next rows, until about `bytes_max` bytes are there. Returns false after the
+    /// last one.
+    fn go_on(
+        &mut self,
+        session: &Session,
+        bytes_max: usize,
+        rows: &mut Vec<(Row, Diff)>,
+        bytes: &mut usize,
+    ) -> Result<bool> {
+        for _ in 0..PIECE_ROWS {
+            let Some((old, count)) = self.cursor.next() else {
+                return Ok(false);
+            };
+            let old = old.unpack();
+            let (times, count) = match self.rewrite.differs {
+                true => (count, 1),
+                false => (1, count),
+            };
+            for _ in 0..times {
+                let row = self.rewrite.row(&old, self.number)?;
+                self.number += 1;
+                check_row(
+                    self.rewrite,
+                    self.table,
+                    session,
+                    &mut self.keys,
+                    &row,
+                    count,
+                )?;
+                *bytes += row.byte_len() + ROW_BYTES;
+                rows.push((row, count));
+            }
+            if *bytes >= bytes_max {
+                break;
+            }
+        }
+        let keys = self.keys.iter().map(|keys| keys.seen.len()).sum::<usize>();
+        let memory = &session.memory;
+        memory.hold(&mut self.memory, keys * KEY_BYTES)?;
+        Ok(true)
+    }
+}
+
+fn check_row(
+    rewrite: &Rewrite,
+    table: &Table,
+    session: &Session,
+    keys: &mut [Keys],
+    row: &Row,
+    count: Diff,
+) -> Result<()> {
+    let catalog = rewrite.point.state.catalog();
+    check_level(&rewrite.point, [row])?;
+    let is_null = |column: &&usize| row.column(**column).is_null();
+    if let Some(column) = rewrite.not_null.iter().find(is_null) {
+        return Err(has_nulls(catalog, &rewrite.new, table, *column));
+    }
+    if let Some(name) = rewrite.new_rows.violated_check(row)? {
+        return Err(violates(catalog, &rewrite.new, name));
+    }
+    for keys in keys {
+        let Some(key) = keys.space.key(row.as_ref()) else {
+            continue;
+        };
+        if count > 1 || !keys.seen.insert(xxh3_128(key.as_bytes())) {
+            let constraint = &table.keys[keys.number];
+            let table = (&rewrite.new, &rewrite.rules[..]);
+            return Err(checks::duplicated(
+                &session.context,
+                catalog,
+                table,
+                constraint,
+                &key,
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Stages the new rows in the log, and commits them together with the transaction's operations.
+pub(super) async fn rewrite_many(session: &mut Session, rewrite: Rewrite) -> Result<(), Failure> {
+    // A cancel must not drop this future, because the staged chunks have to be removed.
+    // Instead, it is noticed before each chunk.
+    let committing = session.cancel.commit();
+    let mut sent = SentAhead {
+        token: staging_token(session).await,
+        chunks: 0,
+    };
+    if let Err(failure) = send_rewritten(session, &rewrite, &mut sent).await {
+        Box::pin(stage::unstage(session)).await;
+        return Err(failure);
+    }
+    session.txn.sent_ahead = Some(sent);
+    session.txn.reads.shards.insert(rewrite.shard());
+    let item = rewrite.item();
+    session.txn.schema.insert(item.id, item.version);
+    let committed = send_transaction(session).await;
+    drop(committing);
+    committed
+}
+
+async fn send_rewritten(
+    session: &Session,
+    rewrite: &Rewrite,
+    sent: &mut SentAhead,
+) -> Result<(), Failure> {
+    let mut walk = rewrite.walk()?;
+    let (mut updates, mut bytes, mut more) = (vec![], 0, true);
+    while more {
+        more = block_in_place(|| walk.go_on(session, CHUNK_BYTES, &mut updates, &mut bytes))?;
+        if more && bytes < CHUNK_BYTES || updates.is_empty() {
+            continue;
+        }
+        bytes = 0;
+        let write = Write {
+            shard: rewrite.shard(),
+            updates: std::mem::take(&mut updates),
+            truncate: sent.chunks == 0,
+        };
+        let command = Command::Stage {
+            token: sent.token,
+            number: sent.chunks,
+            writes: vec![write],
+        };
+        let read = (rewrite.shard(), rewrite.ts);
+        // Keys were checked here. S knows only those that the table has now.
+        propose_piece(session, read, command, sent).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,95 @@
+//! CREATE TABLE AS and SELECT INTO: the table and its rows are committed together.
+
+use crate::{change_catalog, is_dropped_at_once};
+use executor::prepare::named::execute_arguments;
+use executor::prepare::params::named_params;
+use executor::prepare::{self, Sources, compile_part};
+use executor::query;
+use executor::transaction::scratch;
+use plan::ScalarExpr;
+use planner::Plan;
+use planner::plans::{CreateTableAsPlan, DdlPlan, QueryPlan};
+use repr::{Diff, SqlError, SqlState};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::rights::check_still_allowed;
+use session::statement::compiled::Compiled;
+use session::statement::output::{Output, no_op};
+use session::statement::params::Params;
+use session::statement::prepared::Source;
+use session::transaction::failure::Failure;
+use syntax::ast::{CreateTableAs, Statement, TableSource};
+
+/// `plan` is the plan that has `create`.
+pub(crate) async fn create_table_as(
+    session: &mut Session,
+    plan: &DdlPlan,
+    create: &CreateTableAsPlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let item = &create.create.item;
+    let shard = item
+        .shard()
+        .ok_or_else(|| SqlError::internal("a table without rows"))?;
+    let mut rows = None;
+    if create.with_data {
+        // The commit must check what the query reads.
+        session.txn.writing = true;
+        let select = Plan::Query(QueryPlan::Select(create.clone().into_select()));
+        let Compiled::Select(select) = compile_part(session, select, point)? else {
+            return Err(SqlError::internal("a query was not compiled").into());
+        };
+        rows = Some(query::rows(session, &select.exec, params, point, None).await?);
+    }
+    let created = change_catalog(session, plan, point).await?;
+    let Some(rows) = rows else {
+        return Ok(created);
+    };
+    let counts = rows.iter().map(|(_, count)| *count);
+    let count = counts.fold(0, Diff::saturating_add);
+    if !is_dropped_at_once(&session.txn, plan) {
+        scratch::write(session, point, item, shard, rows, false)?;
+    }
+    Ok(Output::Complete(format!("SELECT {count}")))
+}
+
+/// CREATE TABLE AS EXECUTE.
+pub(crate) async fn create_table_from_prepared(
+    session: &mut Session,
+    create: &CreateTableAs,
+    name: &str,
+    args: &[ScalarExpr],
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let (prepared, values) = execute_arguments(session, name, args, params).await?;
+    let Statement::Query(query) = &*prepared.source.statement else {
+        return Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            "prepared statement is not a SELECT",
+        )
+        .into());
+    };
+    let statement = Statement::CreateTableAs(Box::new(CreateTableAs {
+        source: TableSource::Query(query.query.clone()),
+        ..create.clone()
+    }));
+    let types = prepared.param_types.iter().cloned().map(Some).collect();
+    let source = Source::new(statement, &prepared.source.text, types);
+    let (planned, _) = prepare::planner(session).plan(point, source, Sources::Any)?;
+    check_still_allowed(session, &planned.needs, point)?;
+    session.txn.reads.catalog |= planned.reads_catalog;
+    let values = &*named_params(&session.context, &mut session.txn, &values, point)?;
+    match planned.compiled.plan() {
+        Some(Plan::Ddl(plan @ DdlPlan::CreateTableAs(new))) => {
+            let output = create_table_as(session, plan, new, values, point).await?;
+            Ok(match create.with_data {
+                true => output,
+                false => Output::Complete("SELECT 0".to_owned()),
+            })
+        }
+        Some(Plan::NoOp { tag, notices }) => Ok(no_op(&mut session.messages, tag, notices)),
+        _ => Err(SqlError::internal("CREATE TABLE AS was planned as something else").into()),
+    }
+}

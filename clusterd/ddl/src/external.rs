@@ -1,0 +1,87 @@
+//! CREATE and ALTER of secrets and connections. The values of secrets are encrypted here, before
+//! anybody else sees them.
+
+use crate::ingest::try_connection;
+use catalog::Catalog;
+use catalog::external::{External, ExternalKind};
+use executor::prepare::compile::evaluate_constant;
+use executor::transaction::snapshot::known_point;
+use planner::statement::{ExternalPlan, SecretValue};
+use repr::error::Result;
+use repr::{Datum, SqlError, SqlState};
+use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
+use session::statement::values::with_values;
+use session::{Session, secrecy};
+use state::command::CatalogOp;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// As in Materialize.
+const VALUE_BYTES_MAX: usize = 512 * 1024;
+/// A new environment gets its first key within a second.
+const KEY_WITHIN: Duration = Duration::from_secs(5);
+
+pub(super) async fn put_external(
+    session: &Session,
+    plan: &ExternalPlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<CatalogOp> {
+    let mut external = External::clone(&plan.external);
+    if let Some(value) = &plan.value {
+        let value = secret_value(session, value, catalog);
+        let value = value.map_err(secrecy::without_quoted)?;
+        has_key(&session.adapter).await?;
+        let keys = session.adapter.keys.get().ok_or_else(no_key)?;
+        let state = session.adapter.env.storage().view();
+        let sealed = keys.seal(&state, &external.purpose(), &value);
+        let sealed = sealed.map_err(|error| no_key().with_detail(error.to_string()))?;
+        external.kind = ExternalKind::Secret(sealed);
+    }
+    if plan.is_tried {
+        try_connection(session, point, &external).await?;
+    }
+    Ok(CatalogOp::PutExternal(Arc::new(external)))
+}
+
+fn secret_value(session: &Session, value: &SecretValue, catalog: &Arc<Catalog>) -> Result<Vec<u8>> {
+    let mut value = value.0.clone();
+    with_values(session, catalog, |values| {
+        values.put_into_scalar(&mut value);
+    });
+    let eval = session.context.eval_context(catalog);
+    let now = known_point(&session.adapter, &session.txn).ts;
+    evaluate_constant(&value, &[], now, &eval, |datum| match datum {
+        Datum::Bytes(bytes) if bytes.len() <= VALUE_BYTES_MAX => Ok(bytes.to_vec()),
+        Datum::Bytes(_) => {
+            let message = format!("a secret can have at most {VALUE_BYTES_MAX} bytes");
+            Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message))
+        }
+        _ => Err(SqlError::new(
+            SqlState::NULL_VALUE_NOT_ALLOWED,
+            "a secret cannot be null",
+        )),
+    })
+}
+
+/// Waits until the environment has a key for secrets.
+async fn has_key(adapter: &Adapter) -> Result<()> {
+    let storage = adapter.env.storage();
+    let mut applied = storage.watch_applied();
+    let has_one =
+        async { while storage.view().keys().current == 0 && applied.changed().await.is_ok() {} };
+    tokio::select! {
+        biased;
+        () = has_one => Ok(()),
+        () = adapter.host.clock.sleep(KEY_WITHIN) => Err(no_key()),
+    }
+}
+
+fn no_key() -> SqlError {
+    SqlError::new(
+        SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+        "this node has no key for secrets yet",
+    )
+    .with_hint("It gets one when more than half of the nodes can be reached.")
+}

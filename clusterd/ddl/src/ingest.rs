@@ -1,0 +1,188 @@
+//! Statements that ask another system: CREATE SOURCE, CREATE TABLE FROM SOURCE, ALTER SOURCE
+//! REFRESH, CREATE SINK, VALIDATE CONNECTION, and whatever drops a source.
+
+mod draft;
+#[cfg(feature = "kafka")]
+mod kafka;
+#[cfg(feature = "mysql")]
+mod mysql;
+pub(crate) mod postgres;
+
+use ::upstream::{self, Options, refused};
+use catalog::external::External;
+use catalog::source::{Generator, TableOrigin};
+use catalog::{Column, Item, Origin};
+use draft::Draft;
+use executor::transaction::catalog_ops::add_ops;
+use planner::statement::{IngestPlan, NewTable};
+use repr::error::Result;
+use repr::{GlobalId, SqlError, SqlState};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::registry::CancelHandle;
+use session::statement::output::Output;
+use state::command::CatalogOp;
+use std::sync::Arc;
+
+pub(crate) async fn validate_connection(
+    session: &mut Session,
+    connection: GlobalId,
+    point: &ReadPoint,
+) -> Result<Output> {
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let connection = catalog.externals.get(connection);
+    let connection = connection.ok_or_else(SqlError::conflict)?;
+    try_connection(session, point, connection).await?;
+    Ok(Output::Complete("VALIDATE CONNECTION".to_owned()))
+}
+
+/// Logs in to the server of a connection.
+pub(crate) async fn try_connection(
+    session: &Session,
+    point: &ReadPoint,
+    connection: &External,
+) -> Result<()> {
+    let options = Options::of(
+        session.adapter.outside(session.txn.view(point).0),
+        connection,
+    )?;
+    ask(
+        &session.cancel,
+        options.try_login(&session.adapter.host.clock),
+    )
+    .await
+}
+
+pub(crate) async fn ingest(
+    session: &mut Session,
+    plan: &IngestPlan,
+    point: &ReadPoint,
+) -> Result<Output> {
+    let catalog = point.state.catalog();
+    let owner = catalog.role_by_name(session.context.role());
+    let mut draft = Draft::new(
+        plan,
+        catalog,
+        owner.ok_or_else(SqlError::conflict)?.id,
+        session.adapter.now(),
+    );
+    let (outside, clock) = (
+        session.adapter.outside(&point.state),
+        &session.adapter.host.clock,
+    );
+    match plan.source.origin() {
+        Some(Origin::Postgres(_)) => {
+            ask(
+                &session.cancel,
+                postgres::add_tables(&mut draft, outside, clock),
+            )
+            .await?
+        }
+        Some(Origin::Generator(generator)) => add_generated(&mut draft, generator)?,
+        #[cfg(feature = "mysql")]
+        Some(Origin::MySql { connection }) => {
+            ask(
+                &session.cancel,
+                mysql::add_tables(&mut draft, outside, *connection, clock),
+            )
+            .await?
+        }
+        #[cfg(not(feature = "mysql"))]
+        Some(Origin::MySql { .. }) => return Err(upstream::not_built("MySQL")),
+        #[cfg(feature = "kafka")]
+        Some(Origin::Kafka(origin)) => {
+            ask(
+                &session.cancel,
+                kafka::add_tables(&mut draft, outside, origin),
+            )
+            .await?;
+            if let Some(notice) = kafka::notice(plan) {
+                session.messages.notice(notice);
+            }
+        }
+        #[cfg(not(feature = "kafka"))]
+        Some(Origin::Kafka(_)) => return Err(upstream::not_built("Kafka")),
+        Some(Origin::Counter { .. } | Origin::Webhook(_)) | None => {
+            return Err(SqlError::conflict());
+        }
+    }
+    commit_asked(session, draft.ops, point, plan.tag)
+}
+
+pub(crate) async fn create_sink(
+    session: &mut Session,
+    item: &Item,
+    point: &ReadPoint,
+) -> Result<Output> {
+    #[cfg(feature = "kafka")]
+    let checked = ask(
+        &session.cancel,
+        kafka::check_sink(session.adapter.outside(&point.state), item),
+    )
+    .await;
+    #[cfg(not(feature = "kafka"))]
+    let checked: Result<()> = Err(upstream::not_built("Kafka"));
+    checked?;
+    commit_asked(
+        session,
+        vec![CatalogOp::CreateItem(Arc::new(item.clone()))],
+        point,
+        "CREATE SINK",
+    )
+}
+
+/// Adds operations that depend on the answers of another system to the transaction.
+fn commit_asked(
+    session: &mut Session,
+    ops: Vec<CatalogOp>,
+    point: &ReadPoint,
+    tag: &str,
+) -> Result<Output> {
+    session.txn.writing = true;
+    session.txn.reads.catalog = true;
+    // Planning it again would not show whether it makes the same tables.
+    session.txn.history.complete = false;
+    add_ops(session, ops, point, |_| false)?;
+    Ok(Output::Complete(tag.to_owned()))
+}
+
+/// Waits for another system, until the statement is cancelled.
+async fn ask<T>(
+    cancel: &Arc<CancelHandle>,
+    question: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    tokio::select! {
+        biased;
+        error = cancel.ended_early() => Err(error),
+        answer = Box::pin(question) => answer,
+    }
+}
+
+fn add_generated(draft: &mut Draft<'_>, generator: &Generator) -> Result<()> {
+    let kind = upstream::generator::kind(generator);
+    generators::check_size(kind).map_err(refused)?;
+    draft.copy_all_again();
+    let tables = generators::tables(kind);
+    for wanted in draft.wanted(tables.iter().map(|table| ("public", table.name)))? {
+        let Some(table) = tables.iter().find(|table| table.name == wanted.name) else {
+            let names: Vec<&str> = tables.iter().map(|table| table.name).collect();
+            let message = format!("the load generator has no table \"{}\"", wanted.name);
+            return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message)
+                .with_hint(format!("Its tables are {}.", names.join(", "))));
+        };
+        let origin = TableOrigin::Generated(wanted.name.clone());
+        draft.check_once(&wanted, |other| *other == origin)?;
+        let columns = table.columns.iter().map(|(name, ty)| Column {
+            name: (*name).to_owned(),
+            ty: ty.clone(),
+            nullable: false,
+        });
+        draft.create(NewTable {
+            into: wanted.into,
+            columns: columns.collect(),
+            key: table.key.clone(),
+            origin,
+        })?;
+    }
+    Ok(())
+}

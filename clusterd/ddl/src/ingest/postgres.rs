@@ -1,0 +1,115 @@
+//! The tables and the slots of sources that follow PostgreSQL.
+
+use super::draft::{Draft, changed, copied_columns, twice};
+use connect::postgres::{FoundTable, Source, Table, check_copy, inspect};
+use host::Clock;
+use planner::statement::NewTable;
+use repr::error::Result;
+use repr::{SqlError, SqlState, SqlType};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use upstream::postgres::{parts, source, stored};
+use upstream::{Outside, refused};
+
+pub(super) async fn add_tables(
+    draft: &mut Draft<'_>,
+    outside: Outside<'_>,
+    clock: &Arc<dyn Clock>,
+) -> Result<()> {
+    let source = source(outside, &draft.plan.source)?;
+    let found = inspect(&source.upstream, &source.publication, clock).await;
+    let found = found.map_err(|error| match error {
+        // A runner waits for the setting, but the server is not out of reach.
+        connect::Error::WalLevel(_) => {
+            refused(error).with_sqlstate(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE)
+        }
+        error => refused(error),
+    })?;
+    let level = outside.state.catalog().level;
+    let mut tables = BTreeMap::new();
+    for id in draft.refreshed() {
+        let old = source.tables.get(id).ok_or_else(SqlError::conflict)?;
+        // What is published under its OID, or else under its name.
+        let same = found.tables.iter().find(|table| table.oid == old.oid);
+        let now = same.map_or_else(|| found.table(&old.schema, &old.name), Ok);
+        let new = with_same_columns(old, now.map_err(refused)?)?;
+        if source
+            .tables
+            .iter()
+            .any(|(other, table)| other != id && table.oid == new.oid)
+        {
+            return Err(twice(&new.schema, &new.name));
+        }
+        draft.copy_again(*id, Some(&stored(&new, level)));
+        tables.insert(*id, new);
+    }
+    for wanted in draft.wanted(
+        found
+            .tables
+            .iter()
+            .map(|table| (&*table.schema, &*table.name)),
+    )? {
+        let [text, excluded] = draft.wishes(&wanted);
+        let table = found.table(&wanted.schema, &wanted.name);
+        let table = table
+            .and_then(|table| table.select(&text, &excluded))
+            .map_err(refused)?;
+        draft.check_once(&wanted, |other| {
+            parts(other).is_some_and(|(other, _)| other.oid == table.oid)
+        })?;
+        let id = draft.create(NewTable {
+            into: wanted.into,
+            columns: copied_columns(table.columns.iter().map(|c| (&c.name, &c.ty)), &table.key),
+            key: table.key.clone(),
+            origin: stored(&table, level),
+        })?;
+        tables.insert(id, table);
+    }
+    check_copy(&Source { tables, ..source }, &found, clock)
+        .await
+        .map_err(refused)
+}
+
+/// An upstream table with the columns and the key that the table here has.
+fn with_same_columns(old: &Table, found: &FoundTable) -> Result<Table> {
+    let is_old = |name: &&str| old.columns.iter().any(|column| column.name == *name);
+    let names = found.columns.iter().map(|column| column.name.as_str());
+    let excluded: Vec<&str> = names.clone().filter(|name| !is_old(name)).collect();
+    let is_text = |name: &&str| {
+        old.columns
+            .iter()
+            .any(|c| c.name == *name && c.ty == SqlType::Text)
+    };
+    let text: Vec<&str> = names.filter(is_text).collect();
+    let now = found.select(&text, &excluded).map_err(refused)?;
+    let mut columns = vec![];
+    for column in &old.columns {
+        let fits =
+            |now: &&connect::postgres::Column| now.name == column.name && now.ty == column.ty;
+        let what = || format!("column \"{}\" is gone or has another type", column.name);
+        columns.push(
+            now.columns
+                .iter()
+                .find(fits)
+                .ok_or_else(|| changed(&old.schema, &old.name, &what()))?
+                .clone(),
+        );
+    }
+    let key_names = |table: &Table| {
+        let mut names: Vec<String> = table
+            .key
+            .iter()
+            .map(|at| table.columns[*at].name.clone())
+            .collect();
+        names.sort();
+        names
+    };
+    if key_names(old) != key_names(&now) {
+        return Err(changed(&old.schema, &old.name, "its key has other columns"));
+    }
+    Ok(Table {
+        columns,
+        key: old.key.clone(),
+        ..now
+    })
+}

@@ -1,0 +1,715 @@
+//! DDL and administration: functions over a [`session::Session`].
+//!
+//! [`run_ddl`] turns a statement into operations on the catalog, which the state machine checks again and makes durable. [`admin::run_admin`] runs the statements about nodes, keys and backups.
+//!
+//! Nothing here is on the way of a query or a write, so this crate is not optimized in the `release` profile.
+
+pub mod admin;
+mod alter;
+mod cluster;
+mod create_as;
+mod external;
+mod ingest;
+mod readers;
+mod replace;
+pub(crate) mod retain;
+mod role;
+mod types;
+
+use catalog::replan::BY_STATEMENT;
+use catalog::temporary::OnCommit;
+use catalog::{
+    Catalog, DEFAULT_ROLE, Database, Item, ItemKind, Plan as StoredPlan, Schema, SequencePosition,
+    Subject,
+};
+use create_as::{create_table_as, create_table_from_prepared};
+use executor::prepare::compile::{ViewDefinitions, plan_check};
+use executor::query::check_queues;
+use executor::sequence::sequence_position;
+use executor::transaction::catalog_ops::{add_ops, check_keeps_history};
+use executor::transaction::scratch;
+use host::BoxFuture;
+use ingest::create_sink;
+use optimizer::optimize::{
+    CatalogOracle, DataflowExec, ExportSpec, OptimizerCatalog, optimize_dataflow,
+};
+use plan::{Dataflow, Mir, ScalarExpr};
+use planner::plans::{CreateItemPlan, DdlPlan, DropPlan};
+use planner::statement::{AlterSequencePlan, TypeStep, check_restart};
+use repr::error::Result;
+use repr::{ClusterId, ColumnType, DatabaseId, GlobalId, Level, Row, SchemaId, SqlError, SqlState};
+use retain::retain_created;
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
+use session::context::Context;
+use session::registry::CancelHandle;
+use session::statement::access::{Access, alter_tag};
+use session::statement::output::Output;
+use session::statement::params::Params;
+use session::transaction::failure::Failure;
+use session::transaction::{Block, Transaction};
+use state::command::CatalogOp;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use syntax::ast::ObjectKind;
+
+/// Runs a statement about objects of the catalog.
+///
+/// The future is boxed here, so that its code is generated in this crate and not in that of queries.
+pub fn run_ddl<'a>(
+    session: &'a mut Session,
+    plan: &'a DdlPlan,
+    params: &'a Params,
+    point: &'a ReadPoint,
+) -> BoxFuture<'a, Result<Output, Failure>> {
+    Box::pin(async move {
+        match plan {
+            DdlPlan::CreateTableAs(create) => {
+                create_table_as(session, plan, create, params, point).await
+            }
+            DdlPlan::CreateTableFromPrepared { create, name, args } => {
+                create_table_from_prepared(session, create, name, args, params, point).await
+            }
+            DdlPlan::CreateRetaining { create, for_us } => {
+                let first = session.txn.catalog_ops.len();
+                let output = run_ddl(session, create, params, point).await?;
+                retain_created(session, first, *for_us, point)?;
+                Ok(output)
+            }
+            DdlPlan::CreateSink(sink) => Ok(Box::pin(create_sink(session, sink, point)).await?),
+            DdlPlan::Ingest(ingest) => Ok(Box::pin(ingest::ingest(session, ingest, point)).await?),
+            plan => change_catalog(session, plan, point).await,
+        }
+    })
+}
+
+pub async fn change_catalog(
+    session: &mut Session,
+    plan: &DdlPlan,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let tag = match plan {
+        DdlPlan::Truncate {
+            tables,
+            notices,
+            restart,
+        } => {
+            session.messages.planner_notices(notices);
+            let output = truncate(session, tables, point, &catalog)?;
+            for id in restart {
+                if let Some(sequence) = catalog.item(*id).and_then(|item| item.sequence()) {
+                    session.txn.sequences.start(*id, sequence.beginning());
+                }
+            }
+            return Ok(output);
+        }
+        DdlPlan::Lock {
+            tables,
+            excludes_writers,
+        } => return Ok(lock(&mut session.txn, tables, *excludes_writers, &catalog)?),
+        plan => Access::of_ddl(plan)
+            .writes
+            .ok_or_else(|| SqlError::internal(format!("{plan:?} is not a catalog statement")))?,
+    };
+    if is_dropped_at_once(&session.txn, plan) {
+        return Ok(Output::Complete(tag.to_owned()));
+    }
+    if session.txn.block == Block::Auto {
+        session.txn.writing = true;
+        session.txn.reads.catalog = true;
+        check_queues(&session.adapter, &session.txn)?;
+    }
+    if let DdlPlan::AlterSequence(alter) = plan {
+        alter_sequence(&session.adapter, &mut session.txn, alter).await?;
+    }
+    if let DdlPlan::Role(role) = plan
+        && let Some(token) = role.new_token(session.adapter.env.wall_us())
+        && let Some(desc) = role.desc()
+    {
+        return Ok(role::create_access_token(session, token, desc, point)?);
+    }
+    let ops = match plan {
+        DdlPlan::CreateMaterializedView(_)
+        | DdlPlan::CreateIndex(_)
+        | DdlPlan::CreateView(_)
+        | DdlPlan::CreateTableLike { .. }
+        | DdlPlan::Drop(_)
+        | DdlPlan::DiscardTemp(_)
+        | DdlPlan::AlterSchema { .. } => {
+            let cancel = Arc::clone(&session.cancel);
+            let ops = || plan::budget::within(cancel, || catalog_ops(session, plan, &catalog));
+            host::turn::block_in_place(ops)?.0?
+        }
+        DdlPlan::Alter(alter) => {
+            Box::pin(alter::alter(session, alter, point, &catalog)).await?;
+            return Ok(Output::Complete(tag.to_owned()));
+        }
+        DdlPlan::Type(plan) => {
+            if let TypeStep::Drop { tables, .. } = &plan.step {
+                for table in tables {
+                    Box::pin(alter::alter(session, table, point, &catalog)).await?;
+                }
+            }
+            types::change_type(session, plan, point, &catalog)?;
+            return Ok(Output::Complete(tag.to_owned()));
+        }
+        DdlPlan::External(plan) => {
+            vec![external::put_external(session, plan, point, &catalog).await?]
+        }
+        _ => catalog_ops(session, plan, &catalog)?,
+    };
+    if let DdlPlan::Drop(_) = plan {
+        let change = |name: &str| format!("drop an index that \"{name}\" reads");
+        check_keeps_history(&session.txn, &ops, point, change)?;
+    }
+    let replaces_view = matches!(plan, DdlPlan::CreateView(_));
+    add_ops(session, ops, point, |item| {
+        replaces_view && item.plan().is_some()
+    })?;
+    Ok(Output::Complete(tag.to_owned()))
+}
+
+/// ON COMMIT DROP outside of a block: the table is gone as soon as it is there.
+pub(crate) fn is_dropped_at_once(txn: &Transaction, plan: &DdlPlan) -> bool {
+    let create = match plan {
+        DdlPlan::CreateTable(create) => create,
+        DdlPlan::CreateTableAs(create) => &create.create,
+        DdlPlan::CreateTableLike { table, .. } => table,
+        _ => return false,
+    };
+    txn.block == Block::Auto && create.temporary.on_commit == Some(OnCommit::Drop)
+}
+
+/// An item with what is made together with it, and what a temporary one needs.
+fn create_ops(context: &Context, create: &CreateItemPlan) -> Vec<CatalogOp> {
+    let mut ops = vec![];
+    if let Some(schema) = &create.temporary.schema {
+        ops.push(CatalogOp::CreateTemporarySchema {
+            schema: schema.clone(),
+            session: *context.session(),
+        });
+    }
+    let items = std::iter::once(&create.item).chain(&create.with);
+    ops.extend(items.map(|item| CatalogOp::CreateItem(Arc::new(item.clone()))));
+    if !create.rules.is_empty() {
+        ops.push(CatalogOp::SetRules {
+            table: create.item.id,
+            rules: create.rules.clone(),
+        });
+    }
+    if let Some(action) = create.temporary.on_commit {
+        ops.push(CatalogOp::OnCommit {
+            table: create.item.id,
+            action,
+        });
+    }
+    ops
+}
+
+fn catalog_ops(
+    session: &mut Session,
+    plan: &DdlPlan,
+    catalog: &Arc<Catalog>,
+) -> Result<Vec<CatalogOp>> {
+    match plan {
+        DdlPlan::CreateTable(create)
+        | DdlPlan::CreateView(create)
+        | DdlPlan::CreateSource(create)
+        | DdlPlan::CreateSequence(create) => {
+            session.messages.planner_notices(&create.notices);
+            match create.replaces {
+                Some(_) => {
+                    replace::replace_view(catalog, &create.item, &Maker::new(&session.cancel))
+                }
+                None => Ok(create_ops(&session.context, create)),
+            }
+        }
+        DdlPlan::CreateTableAs(create) => Ok(create_ops(&session.context, &create.create)),
+        DdlPlan::DiscardTemp(drop) => drop_ops(catalog, drop, &session.cancel),
+        DdlPlan::CreateMaterializedView(create) => {
+            let types = create.desc.types.clone();
+            let item = plan_materialized_view(
+                catalog,
+                create.item.clone(),
+                create.mir.clone(),
+                types,
+                &Maker::new(&session.cancel),
+            )?;
+            Ok(vec![CatalogOp::CreateItem(Arc::new(item))])
+        }
+        DdlPlan::CreateIndex(create) => {
+            session.messages.planner_notices(&create.notices);
+            let item = plan_index(
+                catalog,
+                create.item.clone(),
+                create.on,
+                &create.keys,
+                &Maker::new(&session.cancel),
+            )?;
+            let mut ops = vec![CatalogOp::CreateItem(Arc::new(item))];
+            ops.extend(create.rules.iter().map(|rules| CatalogOp::SetRules {
+                table: create.on,
+                rules: rules.clone(),
+            }));
+            Ok(ops)
+        }
+        DdlPlan::Role(plan) => role::role_ops(session, plan, catalog),
+        DdlPlan::CreateSchema {
+            name,
+            owner,
+            notices,
+        } => {
+            session.messages.planner_notices(notices);
+            let database = session
+                .context
+                .with_view(catalog, |view| view.database().map(|database| database.id))?;
+            let schema = Schema {
+                id: SchemaId(catalog.next_id),
+                database,
+                name: name.clone(),
+                owner: *owner,
+            };
+            Ok(vec![CatalogOp::CreateSchema(schema)])
+        }
+        DdlPlan::CreateDatabase { name, owner } => {
+            let owner = *owner;
+            let id = DatabaseId(catalog.next_id);
+            let public = Schema {
+                id: SchemaId(catalog.next_id + 1),
+                database: id,
+                name: "public".to_owned(),
+                // Stands for the owner of the database.
+                owner: DEFAULT_ROLE,
+            };
+            let mut ops = vec![
+                CatalogOp::CreateDatabase(Database {
+                    id,
+                    name: name.clone(),
+                }),
+                CatalogOp::CreateSchema(public),
+            ];
+            // Usually it is the first superuser's, and older nodes know nothing else.
+            if owner != DEFAULT_ROLE && catalog.level >= Level(1) {
+                let on = Subject::Database(id);
+                ops.push(CatalogOp::SetOwner { on, owner });
+            }
+            Ok(ops)
+        }
+        DdlPlan::CreateCluster(create) => cluster::create_cluster(session, create, catalog),
+        DdlPlan::AlterCluster(alter) => {
+            cluster::alter_cluster(&session.adapter, &mut session.messages, alter, catalog)
+        }
+        DdlPlan::RenameCluster { id, name, updates } => {
+            cluster::rename(catalog, *id, name, updates)
+        }
+        DdlPlan::Drop(drop) => {
+            session.messages.planner_notices(&drop.notices);
+            // As in PostgreSQL.
+            if drop.kind == ObjectKind::Database {
+                session.txn.check_alone("DROP DATABASE")?;
+            }
+            if drop.force {
+                let databases = drop.databases.iter();
+                let databases = databases.filter_map(|id| catalog.databases.get(id));
+                databases.for_each(|d| session.adapter.sessions.end_in_database(&d.name));
+            } else {
+                check_databases_unused(&session.adapter, catalog, &drop.databases)?;
+            }
+            drop_ops(catalog, drop, &session.cancel)
+        }
+        DdlPlan::AlterSchema { schema, updates } => {
+            check_level(catalog, "ALTER SCHEMA")?;
+            let schema = CatalogOp::UpdateSchema(schema.clone());
+            let updates = updates.iter().cloned().map(Arc::new);
+            Ok(std::iter::once(schema)
+                .chain(updates.map(CatalogOp::UpdateItem))
+                .collect())
+        }
+        DdlPlan::AlterDatabase(database) => {
+            check_level(catalog, "ALTER DATABASE")?;
+            check_databases_unused(&session.adapter, catalog, &[database.id])?;
+            Ok(vec![CatalogOp::UpdateDatabase(database.clone())])
+        }
+        DdlPlan::Comment { on, text } => {
+            check_level(catalog, "COMMENT")?;
+            Ok(vec![CatalogOp::Comment {
+                on: *on,
+                text: text.clone(),
+            }])
+        }
+        DdlPlan::CreateTableLike {
+            table,
+            indexes,
+            comments,
+        } => {
+            let mut after = Catalog::clone(catalog);
+            after.items.put(Arc::new(table.item.clone()));
+            let mut ops = create_ops(&session.context, table);
+            for create in indexes {
+                let maker = Maker::new(&session.cancel);
+                let item = create.item.clone();
+                let index = plan_index(&after, item, create.on, &create.keys, &maker)?;
+                ops.push(CatalogOp::CreateItem(Arc::new(index)));
+            }
+            if !comments.is_empty() {
+                check_level(catalog, "LIKE ... INCLUDING COMMENTS")?;
+            }
+            ops.extend(comments.iter().map(|(on, text)| CatalogOp::Comment {
+                on: *on,
+                text: Some(text.clone()),
+            }));
+            Ok(ops)
+        }
+        DdlPlan::Retain { id, for_us, .. } => Ok(vec![CatalogOp::Retain {
+            item: *id,
+            for_us: *for_us,
+        }]),
+        DdlPlan::Replan { id, kind } => want_replan(catalog, *id, *kind),
+        DdlPlan::AlterSequence(alter) => Ok(alter_sequence_ops(alter)),
+        // `run_ddl` and `change_catalog` have done these.
+        DdlPlan::CreateTableFromPrepared { .. }
+        | DdlPlan::Alter(_)
+        | DdlPlan::CreateRetaining { .. }
+        | DdlPlan::Truncate { .. }
+        | DdlPlan::Lock { .. }
+        | DdlPlan::Type(_)
+        | DdlPlan::External(_)
+        | DdlPlan::Ingest(_)
+        | DdlPlan::CreateSink(_) => Err(SqlError::internal(format!(
+            "{plan:?} is more than operations on the catalog"
+        ))),
+    }
+}
+
+/// As in PostgreSQL, a database can be dropped or renamed only while nobody is connected to it.
+fn check_databases_unused(
+    adapter: &Adapter,
+    catalog: &Catalog,
+    databases: &[DatabaseId],
+) -> Result<()> {
+    let databases = databases.iter();
+    for database in databases.filter_map(|id| catalog.databases.get(id)) {
+        let sessions = adapter.sessions.known();
+        let inside = sessions
+            .iter()
+            .filter(|s| s.is_client && s.database == database.name);
+        let detail = match inside.count() {
+            0 => continue,
+            1 => "There is 1 other session using the database.".to_owned(),
+            n => format!("There are {n} other sessions using the database."),
+        };
+        let name = &database.name;
+        let message = format!("database \"{name}\" is being accessed by other users");
+        return Err(SqlError::new(SqlState::OBJECT_IN_USE, message).with_detail(detail));
+    }
+    Ok(())
+}
+
+/// Checks the new definition of a sequence against its value, and notes what happens to that.
+async fn alter_sequence(
+    adapter: &Adapter,
+    txn: &mut Transaction,
+    alter: &AlterSequencePlan,
+) -> Result<()> {
+    let id = alter.item.id;
+    let Some(sequence) = alter.item.sequence() else {
+        return Ok(());
+    };
+    if let Some(last_value) = alter.restart {
+        let position = SequencePosition {
+            last_value,
+            is_called: false,
+        };
+        txn.sequences.start(id, position);
+        return Ok(());
+    }
+    if !alter.redefined {
+        return Ok(());
+    }
+    // Numbers that are reserved but unused would be skipped.
+    if txn.sequences.position(id).is_none() {
+        adapter.sequences.give_back(id).await;
+    }
+    let position = sequence_position(adapter, txn, id);
+    let position = position.ok_or_else(SqlError::conflict)?;
+    check_restart(sequence, position.last_value)?;
+    txn.sequences.redefine(id);
+    Ok(())
+}
+
+/// There are no locks. The block cannot commit if somebody else has changed a table that it
+/// wanted for itself.
+fn lock(
+    txn: &mut Transaction,
+    tables: &[GlobalId],
+    excludes_writers: bool,
+    catalog: &Catalog,
+) -> Result<Output> {
+    if txn.block == Block::Auto {
+        let message = "LOCK TABLE can only be used in transaction blocks";
+        return Err(SqlError::new(SqlState::NO_ACTIVE_SQL_TRANSACTION, message));
+    }
+    if excludes_writers {
+        let tables = tables.iter().filter_map(|id| catalog.item(*id)?.shard());
+        txn.reads.shards.extend(tables);
+    }
+    Ok(Output::Complete("LOCK TABLE".to_owned()))
+}
+
+fn truncate(
+    session: &mut Session,
+    tables: &[GlobalId],
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<Output> {
+    for id in tables {
+        let item = catalog.item(*id).ok_or_else(SqlError::conflict)?;
+        let shard = item.shard().ok_or_else(|| {
+            SqlError::new(
+                SqlState::WRONG_OBJECT_TYPE,
+                format!("\"{}\" is not a table", item.name),
+            )
+        })?;
+        scratch::write(session, point, item, shard, vec![], true)?;
+    }
+    Ok(Output::Complete("TRUNCATE TABLE".to_owned()))
+}
+
+/// Options for making a stored plan.
+struct Maker<'a> {
+    /// Arrangements that the plan must not use, because they are about to be dropped.
+    hidden: BTreeSet<GlobalId>,
+    /// Whether this replaces an existing plan. Then it may use indexes that were built by an older
+    /// release: those are planned again, too.
+    again: bool,
+    /// Cancels the planning together with the statement that waits for it, if there is one.
+    cancel: Option<&'a CancelHandle>,
+}
+
+impl<'a> Maker<'a> {
+    fn new(cancel: &'a CancelHandle) -> Self {
+        Maker {
+            hidden: BTreeSet::new(),
+            again: false,
+            cancel: Some(cancel),
+        }
+    }
+}
+
+/// Optimizes a materialized view's query and stores the plan in the item.
+fn plan_materialized_view(
+    catalog: &Catalog,
+    mut item: Item,
+    mir: Mir,
+    types: Vec<ColumnType>,
+    maker: &Maker<'_>,
+) -> Result<Item> {
+    let ItemKind::MaterializedView(view) = &mut item.kind else {
+        return Err(SqlError::internal("not a materialized view"));
+    };
+    let spec = ExportSpec::MaterializedView {
+        id: item.id,
+        types,
+        preferred_key: None,
+    };
+    let exec = optimize(catalog, &item.name, mir, &spec, view.plan.cluster, maker)?;
+    view.arranged_by.clone_from(&exec.arranged_by);
+    view.unique_keys.clone_from(&exec.unique_keys);
+    view.plan = stored_plan(&exec)?;
+    Ok(item)
+}
+
+fn plan_index(
+    catalog: &Catalog,
+    mut item: Item,
+    on: GlobalId,
+    keys: &[ScalarExpr],
+    maker: &Maker<'_>,
+) -> Result<Item> {
+    let ItemKind::Index(index) = &mut item.kind else {
+        return Err(SqlError::internal("not an index"));
+    };
+    let types = column_types(catalog, on)
+        .ok_or_else(|| SqlError::internal("an index on something without columns"))?;
+    let mir = Mir::Get {
+        id: plan::mir::Id::Global(on),
+        types: types.clone(),
+        keys: vec![],
+    };
+    let spec = ExportSpec::Index {
+        id: item.id,
+        on,
+        key: keys.to_vec(),
+        types,
+    };
+    let exec = optimize(catalog, &item.name, mir, &spec, index.plan.cluster, maker)?;
+    index.plan = stored_plan(&exec)?;
+    Ok(item)
+}
+
+fn column_types(catalog: &Catalog, id: GlobalId) -> Option<Vec<ColumnType>> {
+    let columns = catalog.item(id)?.columns()?;
+    Some(
+        columns
+            .iter()
+            .map(|c| ColumnType::new(c.ty.clone(), c.nullable))
+            .collect(),
+    )
+}
+
+fn optimize(
+    catalog: &Catalog,
+    name: &str,
+    mir: Mir,
+    spec: &ExportSpec,
+    cluster: ClusterId,
+    maker: &Maker<'_>,
+) -> Result<DataflowExec> {
+    let definitions = ViewDefinitions::default();
+    let mut oracle = CatalogOracle::new(catalog, &definitions);
+    oracle.hidden.clone_from(&maker.hidden);
+    oracle.with_outdated = maker.again;
+    let check = maker.cancel.map(plan_check);
+    if let Some(check) = &check {
+        oracle.check = check;
+    }
+    let exec = optimize_dataflow(name, mir, spec, &oracle, cluster)?;
+    // If the evaluation of a constant was cancelled, the plan has an error in its place.
+    if let Some(cancel) = maker.cancel {
+        cancel.check()?;
+    }
+    Ok(exec)
+}
+
+fn stored_plan(exec: &DataflowExec) -> Result<StoredPlan> {
+    let bytes = exec.dataflow.to_bytes()?;
+    Ok(StoredPlan {
+        cluster: exec.cluster,
+        hash: xxhash_rust::xxh3::xxh3_64(&bytes),
+        bytes,
+        shards: exec.shards.clone(),
+        as_of: 0,
+    })
+}
+
+/// Drops the items. Other items that use a dropped index get a new plan in the same transaction.
+fn drop_ops(catalog: &Catalog, drop: &DropPlan, cancel: &CancelHandle) -> Result<Vec<CatalogOp>> {
+    let maker = Maker {
+        hidden: drop.ids.iter().copied().collect(),
+        again: true,
+        cancel: Some(cancel),
+    };
+    let mut ops = readers::update_ops(catalog, vec![], &maker.hidden, &maker)?;
+    // A key goes after the foreign keys that refer to it.
+    ops.extend(drop.losses.iter().map(|loss| CatalogOp::SetRules {
+        table: loss.table,
+        rules: loss.rules.clone(),
+    }));
+    let items = drop.losses.iter().filter_map(|loss| loss.item.clone());
+    ops.extend(items.map(|item| CatalogOp::ChangeTable {
+        item: Arc::new(item),
+        added: Row::empty(),
+        fills: false,
+    }));
+    let updates = drop.updates.iter().cloned();
+    ops.extend(updates.map(|item| CatalogOp::UpdateItem(Arc::new(item))));
+    if !drop.ids.is_empty() {
+        ops.push(CatalogOp::DropItems(drop.ids.clone()));
+    }
+    if !drop.types.is_empty() {
+        ops.push(CatalogOp::DropTypes(drop.types.clone()));
+    }
+    if !drop.externals.is_empty() {
+        ops.push(CatalogOp::DropExternals(drop.externals.clone()));
+    }
+    ops.extend(drop.schemas.iter().map(|id| CatalogOp::DropSchema(*id)));
+    ops.extend(drop.databases.iter().map(|id| CatalogOp::DropDatabase(*id)));
+    ops.extend(drop.clusters.iter().map(|id| CatalogOp::DropCluster(*id)));
+    ops.extend(drop.roles.iter().map(|id| CatalogOp::DropRole(*id)));
+    Ok(ops)
+}
+
+/// Refuses a statement that nodes of the previous release would not understand.
+fn check_level(catalog: &Catalog, statement: &str) -> Result<()> {
+    if catalog.level >= Level(1) {
+        return Ok(());
+    }
+    Err(SqlError::needs_upgrade(statement))
+}
+
+fn alter_sequence_ops(alter: &AlterSequencePlan) -> Vec<CatalogOp> {
+    let mut ops = vec![CatalogOp::UpdateItem(Arc::new(alter.item.clone()))];
+    // With RESTART, the commit sets the sequence.
+    if alter.redefined && alter.restart.is_none() {
+        ops.push(CatalogOp::SetSequence {
+            sequence: alter.item.id,
+            to: None,
+        });
+    }
+    ops
+}
+
+/// Records that the object must be planned again. ENV's leader does that: see [`crate::replan`].
+fn want_replan(catalog: &Catalog, id: GlobalId, kind: ObjectKind) -> Result<Vec<CatalogOp>> {
+    check_level(catalog, "REPLAN")?;
+    let why = format!("{}{BY_STATEMENT}", alter_tag(kind));
+    Ok(vec![CatalogOp::WantReplans {
+        items: BTreeMap::from([(id, why)]),
+        examined: Level::default(),
+    }])
+}
+
+/// The item with the plan that it would get if it were created now.
+pub fn planned_now(catalog: &Catalog, item: &Item) -> Result<Item> {
+    let maker = Maker {
+        hidden: BTreeSet::new(),
+        again: true,
+        cancel: None,
+    };
+    plan_again(catalog, item, &maker)
+}
+
+/// Plans the item again, without the hidden arrangements. The name in the plan is kept, because a
+/// rename alone must not change the plan: that would rebuild the dataflow.
+fn plan_again(catalog: &Catalog, item: &Item, maker: &Maker<'_>) -> Result<Item> {
+    let mut named = item.clone();
+    if let Some(Ok(stored)) = item.plan().map(|plan| Dataflow::from_bytes(&plan.bytes)) {
+        named.name = stored.name;
+    }
+    Ok(Item {
+        name: item.name.clone(),
+        ..with_new_plan(catalog, named, maker)?
+    })
+}
+
+fn with_new_plan(catalog: &Catalog, item: Item, maker: &Maker<'_>) -> Result<Item> {
+    let definitions = ViewDefinitions::default();
+    let mut oracle = CatalogOracle::new(catalog, &definitions);
+    oracle.with_outdated = true;
+    match &item.kind {
+        ItemKind::MaterializedView(_) => {
+            let types = column_types(catalog, item.id).unwrap_or_default();
+            let mir = oracle
+                .definition(item.id)
+                .ok_or_else(|| SqlError::internal("a view without a query"))??;
+            plan_materialized_view(catalog, item, Mir::clone(&mir), types, maker)
+        }
+        ItemKind::Index(index) => {
+            let keys = oracle
+                .all_arrangements(index.on)
+                .into_iter()
+                .find(|a| a.export == item.id)
+                .map(|a| a.key)
+                .ok_or_else(|| SqlError::internal("an index without a key"))?;
+            let on = index.on;
+            plan_index(catalog, item, on, &keys, maker)
+        }
+        ItemKind::Table(_)
+        | ItemKind::View(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_)
+        | ItemKind::Sequence(_) => Err(SqlError::internal("an object without a plan")),
+    }
+}

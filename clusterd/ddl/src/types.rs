@@ -1,0 +1,227 @@
+//! CREATE, ALTER and DROP of enum types, composite types and domains.
+//!
+//! Most changes concern the catalog only. Rows contain the labels of enum values, so RENAME VALUE
+//! also changes the rows that have the label, in the same transaction. A domain gets a condition
+//! only if the values that exist satisfy it.
+
+use super::readers::{update_ops, with_old_dataflow};
+use super::replace::dependents;
+use super::{Maker, plan_again};
+use catalog::{Catalog, Item, ItemKind};
+use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
+use executor::transaction::scratch;
+use host::turn::block_in_place;
+use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
+use planner::statement::{AlterTypePlan, DomainScan, TypePlan, TypeStep};
+use repr::error::Result;
+use repr::{Datum, Diff, EnumType, GlobalId, Row, RowArena, SqlError, SqlState, SqlType};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::registry::CancelHandle;
+use session::statement::values::with_values;
+use session::transaction::Transaction;
+use state::command::CatalogOp;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Rows processed between two checks for cancellation.
+const CHECK_ROWS: usize = 1 << 12;
+
+/// The changed rows of a table.
+type Relabeled = (Arc<Item>, Vec<(Row, Diff)>);
+
+pub(super) fn change_type(
+    session: &mut Session,
+    plan: &TypePlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<()> {
+    session.messages.planner_notices(&plan.notices);
+    let ops = match &plan.step {
+        TypeStep::Create(ty) => vec![CatalogOp::CreateType(Arc::new(ty.clone()))],
+        TypeStep::Drop { types, .. } => vec![CatalogOp::DropTypes(types.clone())],
+        TypeStep::Alter(alter) => {
+            return block_in_place(|| alter_type(session, alter, point, catalog));
+        }
+    };
+    add_ops(session, ops, point, |_| false)
+}
+
+fn alter_type(
+    session: &mut Session,
+    alter: &AlterTypePlan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<()> {
+    let ops = type_ops(&session.cancel, alter, catalog)?;
+    let change = |name: &str| format!("change a name that the plan of \"{name}\" contains");
+    check_keeps_history(&session.txn, &ops, point, change)?;
+    let mut changed = vec![];
+    // Rows that were checked or changed before a replay stay as they are.
+    if session.txn.replaying.is_none() {
+        if let Some(scan) = &alter.scan {
+            scan_domain(session, scan, point, catalog)?;
+        }
+        if let (Some(_), Some(ty)) = (&alter.renamed, alter.ty.as_enum()) {
+            changed = relabeled(&session.txn, &session.cancel, ty, point, catalog)?;
+        }
+    }
+    add_ops(session, ops, point, |item| {
+        has_other_dataflow(catalog, item)
+    })?;
+    for (item, rows) in changed {
+        if let Some(shard) = item.shard() {
+            session.txn.reads.shards.insert(shard);
+            scratch::write(session, point, &item, shard, rows, false)?;
+        }
+    }
+    Ok(())
+}
+
+fn type_ops(
+    cancel: &Arc<CancelHandle>,
+    alter: &AlterTypePlan,
+    catalog: &Catalog,
+) -> Result<Vec<CatalogOp>> {
+    let ty = Arc::new(alter.ty.clone());
+    let mut before = catalog.clone();
+    before.change_type(&ty);
+    let mut after = before.clone();
+    let mut updates: BTreeMap<_, _> = (alter.updates.iter().cloned())
+        .map(|item| (item.id, Arc::new(item)))
+        .collect();
+    after.items.extend(updates.values().cloned());
+    let mut ops = vec![CatalogOp::ChangeType(ty)];
+    if let Some(renamed) = &alter.renamed {
+        let maker = Maker {
+            again: true,
+            ..Maker::new(cancel)
+        };
+        // A plan may also have what was computed from the old name, such as a text.
+        let mut named: BTreeSet<GlobalId> = updates.keys().copied().collect();
+        let views = updates.values().filter(|item| item.query_sql().is_some());
+        named.extend(views.flat_map(|view| dependents(&after, view.id)));
+        let maintained = after.items.maintained();
+        let stale = maintained.filter(|item| named.contains(&item.id) || has_value(item, renamed));
+        let stale: Vec<Arc<Item>> = stale.cloned().collect();
+        for item in stale {
+            let old = catalog.item(item.id).ok_or_else(SqlError::conflict)?;
+            let new = plan_again(&after, &item, &maker)?;
+            let item = Arc::new(with_old_dataflow(catalog, old, new, &maker)?);
+            after.items.put(Arc::clone(&item));
+            updates.insert(item.id, item);
+        }
+        let updates = updates.into_values().collect();
+        ops.extend(update_ops(&before, updates, &BTreeSet::new(), &maker)?);
+    } else {
+        ops.extend(updates.into_values().map(CatalogOp::UpdateItem));
+    }
+    let rules = alter.rules.iter().cloned();
+    ops.extend(rules.map(|(table, rules)| CatalogOp::SetRules { table, rules }));
+    Ok(ops)
+}
+
+/// The rows that have a label which the type calls something else now, each without and then
+/// with the new label.
+fn relabeled(
+    txn: &Transaction,
+    cancel: &Arc<CancelHandle>,
+    ty: &EnumType,
+    point: &ReadPoint,
+    catalog: &Catalog,
+) -> Result<Vec<Relabeled>> {
+    let (state, ts) = txn.view(point);
+    let (mut found, mut bytes) = (vec![], 0);
+    for item in catalog.items.values().filter(|item| item.has_type(ty.oid)) {
+        let ItemKind::Table(table) = &item.kind else {
+            continue;
+        };
+        let columns = table.columns.iter().enumerate();
+        let columns = columns.filter(|(_, c)| !c.is_dropped() && c.ty.mentions(ty.oid));
+        let columns: Vec<(usize, &SqlType)> = columns.map(|(at, c)| (at, &c.ty)).collect();
+        let shard = state.shard(table.shard).ok_or_else(SqlError::conflict)?;
+        let (mut cursor, mut rows, mut count) = (shard.cursor(ts), vec![], 0usize);
+        while let Some((row, times)) = cursor.next() {
+            count += 1;
+            if count.is_multiple_of(CHECK_ROWS) {
+                cancel.check()?;
+            }
+            let (old, arena) = (row.to_row(), RowArena::new());
+            let mut values = old.unpack();
+            for (column, of) in &columns {
+                values[*column] = ty.renewed(of, values[*column], &arena);
+            }
+            let new = Row::pack_slice(&values);
+            if new == old {
+                continue;
+            }
+            bytes += old.byte_len() + new.byte_len();
+            if bytes > TRANSACTION_BYTES_MAX {
+                return Err(transaction_too_large());
+            }
+            rows.extend([(old, -times), (new, times)]);
+        }
+        found.push((Arc::clone(item), rows));
+    }
+    Ok(found)
+}
+
+/// Checks the values of a domain that gets another condition.
+fn scan_domain(
+    session: &mut Session,
+    scan: &DomainScan,
+    point: &ReadPoint,
+    catalog: &Arc<Catalog>,
+) -> Result<()> {
+    let mut condition = scan.condition.clone();
+    let (_, looked_up) = with_values(session, catalog, |values| {
+        values.put_into_scalar(&mut condition);
+        condition.fix_time(point.ts);
+    });
+    session.txn.reads.catalog |= looked_up;
+    let ctx = session.context.eval_context(catalog);
+    let (state, ts) = session.txn.view(point);
+    let state = Arc::clone(state);
+    for (table, column) in &scan.columns {
+        let item = catalog.item(*table).ok_or_else(SqlError::conflict)?;
+        let shard = item.shard().and_then(|shard| state.shard(shard));
+        let shard = shard.ok_or_else(SqlError::conflict)?;
+        // The commit fails if rows have changed since.
+        session.txn.reads.shards.insert(shard.id());
+        let (mut cursor, mut count) = (shard.cursor(ts), 0usize);
+        while let Some((row, _)) = cursor.next() {
+            count += 1;
+            if count.is_multiple_of(CHECK_ROWS) {
+                session.cancel.check()?;
+            }
+            let (value, arena) = ([row.column(*column)], RowArena::new());
+            let kept = plan::guarded(|| condition.eval(&ctx, &value, &arena))?;
+            if kept == Datum::FALSE {
+                return Err(violated(scan, item, *column));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The error of values that exist and break the new condition.
+fn violated(scan: &DomainScan, item: &Item, column: usize) -> SqlError {
+    let columns = item.columns().unwrap_or_default();
+    let column = columns.get(column).map_or("", |column| &column.name);
+    let (sqlstate, problem) = match scan.is_not_null {
+        true => (SqlState::NOT_NULL_VIOLATION, "null values"),
+        false => (
+            SqlState::CHECK_VIOLATION,
+            "values that violate the new constraint",
+        ),
+    };
+    let table = &item.name;
+    let message = format!("column \"{column}\" of table \"{table}\" contains {problem}");
+    SqlError::new(sqlstate, message)
+}
+
+/// Whether the dataflow of an item may have the value or the name as a constant.
+fn has_value(item: &Item, value: &[u8]) -> bool {
+    let plan = item.plan();
+    plan.is_some_and(|plan| plan.bytes.windows(value.len()).any(|part| part == value))
+}

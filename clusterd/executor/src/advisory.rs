@@ -1,0 +1,178 @@
+//! Functions of advisory locks.
+//!
+//! A function may have to wait, and then its statement runs again. So each answer is kept until the
+//! statement ends.
+
+use crate::notify::own_database;
+use crate::transaction::locks::{self, Asked, ask_for_locks, give_back, refused};
+use catalog::lock_mode::LockMode;
+use plan::scalar::sequence_calls::{LockAction, LockCall, LockFunction, SequenceCall};
+use repr::{Notice, SqlError, SqlState};
+use session::Session;
+use session::transaction::failure::{Failure, Unlocked};
+use state::lock::{
+    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock,
+};
+
+/// Answers a call of `pg_advisory_lock` or one of its relatives.
+pub(crate) async fn advisory_lock(
+    session: &mut Session,
+    call: LockCall,
+) -> Result<Option<i64>, Failure> {
+    let whole = SequenceCall::Lock(call);
+    if let Some(answer) = session.locks.answered(&whole) {
+        return Ok(answer);
+    }
+    let LockFunction {
+        action,
+        shared: _,
+        of_transaction,
+    } = call.function;
+    let object = advisory_object(session, call.key)?;
+    let mode = mode_of(call.function);
+    let done = match (action, of_transaction) {
+        (LockAction::Unlock, _) => unlock(session, object, mode).await?,
+        (_, true) => lock_one(session, object, mode, LockScope::Transaction, action).await?,
+        (_, false) => lock_for_session(session, object, mode, action).await?,
+    };
+    let answer = Some(i64::from(done));
+    session.locks.remember(whole, answer);
+    Ok(answer)
+}
+
+/// Gives back the locks of attempts at a statement whose rows were others in the last one.
+pub async fn give_back_void(session: &mut Session) -> Result<(), SqlError> {
+    for (call, answer) in session.locks.take_void() {
+        let SequenceCall::Lock(LockCall { function, key }) = call else {
+            continue;
+        };
+        // Those of a transaction end with it.
+        let has_lock = function.action != LockAction::Unlock && answer == Some(1);
+        if has_lock && !function.of_transaction {
+            let object = advisory_object(session, key)?;
+            unlock(session, object, mode_of(function)).await?;
+        }
+    }
+    Ok(())
+}
+
+fn advisory_object(session: &Session, key: (i64, Option<i32>)) -> Result<LockObject, SqlError> {
+    let key = match key {
+        (key, None) => AdvisoryKey::One(key),
+        // It was an integer.
+        (first, Some(second)) => AdvisoryKey::Two(first as i32, second),
+    };
+    Ok(LockObject::Advisory {
+        database: own_database(session)?,
+        key,
+    })
+}
+
+/// A session may take a lock several times, and has to give it back as often.
+async fn lock_for_session(
+    session: &mut Session,
+    object: LockObject,
+    mode: LockMode,
+    action: LockAction,
+) -> Result<bool, Failure> {
+    let is_new = !session.locks.counts.contains_key(&(object, mode));
+    let scope = LockScope::Session;
+    if is_new && !lock_one(session, object, mode, scope, action).await? {
+        return Ok(false);
+    }
+    session.locks.asked = None;
+    *session.locks.counts.entry((object, mode)).or_default() += 1;
+    Ok(true)
+}
+
+/// Takes a lock unless the session has it: it may have waited for it before.
+async fn lock_one(
+    session: &mut Session,
+    object: LockObject,
+    mode: LockMode,
+    scope: LockScope,
+    action: LockAction,
+) -> Result<bool, Failure> {
+    let is_held = {
+        let view = session.adapter.env.storage().view();
+        let asked = scope == LockScope::Transaction || session.locks.asked == Some((object, mode));
+        asked
+            && view
+                .locks()
+                .holds(&locks::identity(session), &object, mode, scope)
+    };
+    if is_held {
+        session.locks.is_newer = true;
+        return Ok(true);
+    }
+    let target = LockTarget {
+        object,
+        mode,
+        read: None,
+    };
+    // A queue may have many jobs that others have locked. Asking for each would be a write.
+    if action == LockAction::TryLock && session.locks.are_known {
+        let view = session.adapter.env.storage().view();
+        if !view.locks().free_for(&locks::identity(session))(&target) {
+            return Ok(false);
+        }
+    }
+    let request = LockRequest {
+        pid: session.key.pid,
+        scope,
+        choices: vec![vec![target]],
+        otherwise: match action {
+            LockAction::TryLock => Otherwise::Refuse,
+            LockAction::Lock | LockAction::Unlock => Otherwise::Wait,
+        },
+    };
+    match ask_for_locks(session, request).await? {
+        Asked::Locked => {
+            session.locks.is_newer = true;
+            Ok(true)
+        }
+        Asked::Waits => Err(Failure::Unlocked(Unlocked::Waits)),
+        Asked::Refused(NotLocked::Taken) => Ok(false),
+        Asked::Refused(why) => Err(refused(why).into()),
+    }
+}
+
+async fn unlock(
+    session: &mut Session,
+    object: LockObject,
+    mode: LockMode,
+) -> Result<bool, SqlError> {
+    let Some(count) = session.locks.counts.get_mut(&(object, mode)) else {
+        let name = match mode {
+            LockMode::Share => "ShareLock",
+            _ => "ExclusiveLock",
+        };
+        let message = format!("you don't own a lock of type {name}");
+        session
+            .messages
+            .notice(Notice::warning(SqlState::WARNING, message));
+        return Ok(false);
+    };
+    *count -= 1;
+    if *count == 0 {
+        session.locks.counts.remove(&(object, mode));
+        give_back(session, Unlock::One(object, mode)).await?;
+    }
+    Ok(true)
+}
+
+/// `pg_advisory_unlock_all()`
+pub async fn unlock_all(session: &mut Session) -> Result<(), Failure> {
+    if !session.locks.counts.is_empty() {
+        session.locks.counts.clear();
+        give_back(session, Unlock::Session).await?;
+    }
+    Ok(())
+}
+
+fn mode_of(function: LockFunction) -> LockMode {
+    match function.shared {
+        true => LockMode::Share,
+        false => LockMode::Update,
+    }
+}

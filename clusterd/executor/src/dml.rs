@@ -1,0 +1,334 @@
+//! INSERT, UPDATE and DELETE.
+
+pub mod bulk;
+mod merge;
+mod upsert;
+pub mod with;
+
+use crate::prepare::block_in_place_if;
+use crate::sequence::written_numbers;
+use crate::transaction::locks::lock_changed_rows;
+use crate::transaction::scratch;
+use bulk::{Changes, change_many, delete_all};
+use catalog::{Catalog, ItemKind};
+use merge::merge_rows;
+use optimizer::optimize::looks_into_catalog;
+use plan::Finishing;
+use plan::memory::Pool;
+use planner::plans::Returning;
+use planner::query::OWN_TRANSACTION;
+use planner::statement::{DrawnDefault, with_drawn};
+use repr::error::Result;
+use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::context::Context;
+use session::registry::CancelHandle;
+use session::statement::compiled::{CompiledDml, DmlKind};
+use session::statement::new_rows::{self, NewRows};
+use session::statement::output::{Output, RowSet, gather};
+use session::statement::params::Params;
+use session::transaction::bulk::returned::ReturningRows;
+use session::transaction::failure::Failure;
+use session::transaction::{Block, gap};
+use std::sync::Arc;
+use upsert::resolve_conflicts;
+
+/// From this number of rows on, drawing their defaults takes about a millisecond and blocks its
+/// thread.
+const DRAWN_INLINE_MAX: Diff = 1000;
+
+pub async fn dml(
+    session: &mut Session,
+    dml: &CompiledDml,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let name = dml.kind.name();
+    session.txn.writing = true;
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let item = catalog.item(dml.table).ok_or(Failure::CatalogMoved)?;
+    let ItemKind::Table(table) = &item.kind else {
+        return Err(SqlError::new(
+            SqlState::WRONG_OBJECT_TYPE,
+            format!("\"{}\" is not a table", item.name),
+        )
+        .into());
+    };
+    if let Some(count) = delete_all(session, dml, item, params, point)? {
+        return Ok(Output::Complete(format!("{name} {count}")));
+    }
+    let is_read = session.txn.reads.shards.contains(&table.shard);
+    let may_wait = session.txn.block != Block::Auto && session.txn.pending.is_none() && {
+        let view = session.adapter.env.storage().view();
+        view.locks().rows_of(table.shard) > 0
+    };
+    let before = may_wait.then(|| session.txn.reads.clone());
+    let rows = match bulk::changes(session, dml, item, params, point).await? {
+        Changes::Few(rows) => rows,
+        Changes::Many(mut bulk) => {
+            let count = bulk.count;
+            let returned = dml
+                .returning
+                .as_ref()
+                .and_then(|returning| bulk.returned(Arc::new(returning.desc.clone()), name));
+            Box::pin(change_many(session, point, item, *bulk)).await?;
+            return Ok(match returned {
+                Some(rows) => Output::Rows(rows),
+                None => Output::Complete(format!("{name} {count}")),
+            });
+        }
+    };
+    if dml.finds_locked && !is_read {
+        // Their keys count as read since they were locked.
+        session.txn.reads.shards.remove(&table.shard);
+    }
+    let arity = table.columns.len();
+    let rows = match dml.order_by.is_empty() {
+        true => rows,
+        false => in_written_order(&session.cancel, &session.memory, dml, rows, arity)?,
+    };
+    let mut rows = draw_defaults(session, &dml.drawn, rows, point.ts, &catalog)?;
+    if let Some(calls) = &dml.sequences {
+        rows = Box::pin(written_numbers(
+            session, calls, rows, item.id, params, point,
+        ))
+        .await?;
+    }
+    // Of several parts of a statement that change the same row, the first one does.
+    if let Some(pending) = &session.txn.pending
+        && matches!(dml.kind, DmlKind::Update | DmlKind::Delete)
+    {
+        let old = |row: &Row| row.iter().take_packed(arity).to_row();
+        rows.retain(|(row, _)| !pending.has_changed(table.shard, &old(row)));
+    }
+    let mut changed = Changed {
+        updates: Vec::with_capacity(rows.len()),
+        count: 0,
+        new_rows: new_rows::new_rows(&session.context, &dml.rules, item, &catalog),
+        returns: dml.returning.is_some(),
+        tells_updated: (dml.conflict.as_ref()).is_some_and(|on| on.update.is_some()),
+        returned: vec![],
+    };
+    match &dml.conflict {
+        None if dml.kind == DmlKind::Merge => {
+            let state = Arc::clone(session.txn.view(point).0);
+            let shard = state.shard(table.shard).ok_or(Failure::CatalogMoved)?;
+            merge_rows(session, dml, rows, shard, arity, point, &mut changed)?;
+        }
+        None => {
+            for (row, diff) in rows {
+                changed.add(dml.kind, row, diff, arity)?;
+            }
+        }
+        Some(conflict) => {
+            // PostgreSQL checks proposed rows before it looks for conflicts.
+            let new_rows = &changed.new_rows;
+            let proposed = rows.into_iter();
+            let proposed = proposed.map(|(row, diff)| Ok((new_rows.pass(row)?, diff)));
+            let rows = proposed.collect::<Result<Vec<_>>>()?;
+            let resolved = resolve_conflicts(
+                session,
+                conflict,
+                rows,
+                table.shard,
+                params,
+                point,
+                &mut changed,
+            );
+            Box::pin(resolved).await?;
+        }
+    }
+    if let Some(before) = before {
+        let unlocked = Box::pin(lock_changed_rows(session, table.shard, &changed.updates));
+        if let Err(failure) = unlocked.await {
+            session.txn.reads = before;
+            return Err(failure);
+        }
+    }
+    let count = changed.count;
+    let returned = match &dml.returning {
+        Some(returning) => Some(returning_output(
+            session,
+            returning,
+            &changed.returned,
+            params,
+            point.ts,
+            &catalog,
+        )?),
+        None => None,
+    };
+    scratch::write(session, point, item, table.shard, changed.updates, false)?;
+    Ok(match (returned, dml.kind) {
+        (Some(rows), DmlKind::Insert) => Output::Rows(rows.with_tag("INSERT 0")),
+        (Some(rows), _) => Output::Rows(rows.with_tag(name)),
+        (None, DmlKind::Insert) => Output::Complete(format!("INSERT 0 {count}")),
+        (None, DmlKind::Update | DmlKind::Delete | DmlKind::Merge) => {
+            Output::Complete(format!("{name} {count}"))
+        }
+    })
+}
+
+/// Sorts the rows of an INSERT, whose table has `arity` columns.
+fn in_written_order(
+    cancel: &Arc<CancelHandle>,
+    memory: &Arc<Pool>,
+    dml: &CompiledDml,
+    rows: Vec<(Row, Diff)>,
+    arity: usize,
+) -> Result<Vec<(Row, Diff)>> {
+    // Calls of sequences read further columns, and drop them afterwards.
+    let kept = match (&dml.sequences, rows.first()) {
+        (Some(_), Some((row, _))) => row.arity(),
+        (None, _) | (_, None) => arity,
+    };
+    let finishing = Finishing {
+        order_by: dml.order_by.clone(),
+        ..Finishing::trivial(kept)
+    };
+    let rows = gather(finishing.finish(rows)?.map(Ok), cancel, memory)?;
+    Ok(rows.into_iter().map(|row| (row, 1)).collect())
+}
+
+/// Evaluates the defaults that have a new value for each row, such as `gen_random_uuid()`.
+pub(super) fn draw_defaults(
+    session: &Session,
+    defaults: &[DrawnDefault],
+    rows: Vec<(Row, Diff)>,
+    ts: Timestamp,
+    catalog: &Arc<Catalog>,
+) -> Result<Vec<(Row, Diff)>> {
+    if defaults.is_empty() {
+        return Ok(rows);
+    }
+    let mut defaults = defaults.to_vec();
+    for default in &mut defaults {
+        default.value.fix_time(ts);
+    }
+    let ctx = session.context.eval_context(catalog);
+    let count = rows.iter().map(|(_, count)| *count);
+    let is_long = count.fold(0, Diff::saturating_add) > DRAWN_INLINE_MAX;
+    let drawn = with_drawn(rows, &defaults, &ctx).map(|row| row.map_err(SqlError::from));
+    let drawn = block_in_place_if(is_long, || gather(drawn, &session.cancel, &session.memory))?;
+    Ok(drawn.into_iter().map(|row| (row, 1)).collect())
+}
+
+/// The RETURNING clause with the values of this statement.
+pub(super) fn returning_rows(
+    context: &Context,
+    returning: &Returning,
+    params: &Params,
+    ts: Timestamp,
+    catalog: &Arc<Catalog>,
+) -> ReturningRows {
+    let ctx = if returning.exprs.iter().any(looks_into_catalog) {
+        context.eval_context(catalog)
+    } else {
+        context.eval.clone()
+    };
+    let mut exprs = returning.exprs.clone();
+    for expr in &mut exprs {
+        expr.bind(params);
+        expr.fix_time(ts);
+    }
+    ReturningRows { exprs, ctx }
+}
+
+fn returning_output(
+    session: &Session,
+    returning: &Returning,
+    rows: &[(Row, Diff)],
+    params: &Params,
+    ts: Timestamp,
+    catalog: &Arc<Catalog>,
+) -> Result<RowSet> {
+    let rows_of = returning_rows(&session.context, returning, params, ts, catalog);
+    let out = rows.iter();
+    let out = out.map(|(row, count)| Ok((rows_of.evaluate(row)?, *count)));
+    let out = out.collect::<Result<Vec<_>>>()?;
+    let each = out.into_iter().flat_map(|(row, count)| {
+        std::iter::repeat_n(Ok(row), usize::try_from(count).unwrap_or_default())
+    });
+    let out = gather(each, &session.cancel, &session.memory)?;
+    Ok(RowSet::new(Arc::new(returning.desc.clone()), out, "INSERT 0").returned())
+}
+
+/// The changes that a DML statement makes to its table.
+pub(super) struct Changed {
+    updates: Vec<(Row, Diff)>,
+    count: Diff,
+    /// What new rows pass.
+    pub new_rows: NewRows,
+    /// Whether there is a RETURNING clause.
+    returns: bool,
+    /// ON CONFLICT DO UPDATE: rows for RETURNING get another column, `xmax`.
+    tells_updated: bool,
+    /// The rows for RETURNING.
+    returned: Vec<(Row, Diff)>,
+}
+
+impl Changed {
+    fn add(&mut self, kind: DmlKind, row: Row, diff: Diff, arity: usize) -> Result<()> {
+        // Changes that are out of range are refused by `Session::write`.
+        self.count = self.count.saturating_add(diff);
+        let returned = match kind {
+            // The rows of a MERGE are taken apart by `Session::merge_rows`.
+            DmlKind::Insert | DmlKind::Merge => {
+                let row = self.new_rows.pass(row)?;
+                self.updates.push((row.clone(), diff));
+                row
+            }
+            // The columns after those of the table are for RETURNING.
+            DmlKind::Delete => {
+                let old = row.iter().take_packed(arity).to_row();
+                self.updates.push((old, -diff));
+                row
+            }
+            DmlKind::Update => {
+                let mut columns = row.iter();
+                let old = columns.take_packed(arity).to_row();
+                let mut returned = columns.remainder().to_row();
+                let new = returned.iter().take_packed(arity).to_row();
+                let new = self.new_rows.pass(new)?;
+                if !self.new_rows.changes_nothing() && self.returns {
+                    let others = returned.iter().skip(arity);
+                    returned = Row::pack(new.iter().chain(others));
+                }
+                self.updates.push((old, -diff));
+                self.updates.push((new, diff));
+                returned
+            }
+        };
+        if self.returns {
+            self.returned.push((returned, diff));
+        }
+        Ok(())
+    }
+
+    pub fn insert(&mut self, row: Row, diff: Diff) {
+        self.write(row, diff, 0);
+    }
+
+    pub fn update(&mut self, old: Row, new: Row, diff: Diff) {
+        self.updates.push((old, -diff));
+        self.write(new, diff, OWN_TRANSACTION);
+    }
+
+    fn write(&mut self, row: Row, diff: Diff, xmax: u32) {
+        self.count = self.count.saturating_add(diff);
+        if self.returns {
+            let returned = match self.tells_updated {
+                true => Row::pack(row.iter().chain([Datum::Oid(xmax)])),
+                false => row.clone(),
+            };
+            self.returned.push((returned, diff));
+        }
+        self.updates.push((row, diff));
+    }
+
+    pub(super) fn delete(&mut self, row: Row, diff: Diff) {
+        self.count = self.count.saturating_add(diff);
+        self.updates.push((row, -diff));
+        self.updates.push(gap());
+    }
+}

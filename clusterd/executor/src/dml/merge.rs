@@ -1,0 +1,84 @@
+//! MERGE: the changes that its clauses make.
+
+use crate::dml::{Changed, draw_defaults};
+use planner::plans::MergeKind;
+use repr::error::Result;
+use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::statement::compiled::CompiledDml;
+use state::shard::Shard;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// Adds the changes that the rows of a MERGE stand for: see [`planner::statement::MergePlan`].
+pub(super) fn merge_rows(
+    session: &Session,
+    dml: &CompiledDml,
+    rows: Vec<(Row, Diff)>,
+    table: &Shard,
+    arity: usize,
+    point: &ReadPoint,
+    changed: &mut Changed,
+) -> Result<()> {
+    let (state, ts) = session.txn.view(point);
+    let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];
+    let mut hits: HashMap<Row, Diff> = HashMap::new();
+    for (row, diff) in rows {
+        let mut columns = row.iter();
+        let number = match columns.next() {
+            Some(Datum::Int32(number)) => usize::try_from(number).ok(),
+            _ => None,
+        };
+        let unknown = || SqlError::internal("MERGE returned an unknown clause");
+        let number = number.filter(|n| *n < dml.clauses.len());
+        let number = number.ok_or_else(unknown)?;
+        let old = columns.take_packed(arity).to_row();
+        let new = columns.take_packed(arity).to_row();
+        let kind = dml.clauses[number].kind;
+        if kind == MergeKind::Insert {
+            inserted[number].push((new, diff));
+            continue;
+        }
+        let hit = hits.entry(old.clone()).or_default();
+        *hit += diff;
+        let pending = session.txn.pending.as_ref();
+        if *hit > 1 && *hit > copies(table, ts, &old)
+            || pending.is_some_and(|pending| pending.has_changed(table.id(), &old))
+        {
+            return Err(affected_twice());
+        }
+        match kind {
+            MergeKind::Update => {
+                let new = changed.new_rows.pass(new)?;
+                changed.update(old, new, diff);
+            }
+            MergeKind::Delete => changed.delete(old, diff),
+            MergeKind::Insert | MergeKind::Nothing => return Err(unknown()),
+        }
+    }
+    for (clause, rows) in dml.clauses.iter().zip(inserted) {
+        let catalog = Arc::clone(state.catalog());
+        for (row, diff) in draw_defaults(session, &clause.drawn, rows, point.ts, &catalog)? {
+            let row = changed.new_rows.pass(row)?;
+            changed.insert(row, diff);
+        }
+    }
+    Ok(())
+}
+
+/// How often the table has a row.
+fn copies(table: &Shard, ts: Timestamp, row: &Row) -> Diff {
+    match table.cursor_from(ts, row.as_ref()).next() {
+        Some((found, count)) if found == row.as_ref() => count,
+        _ => 0,
+    }
+}
+
+fn affected_twice() -> SqlError {
+    SqlError::new(
+        SqlState::CARDINALITY_VIOLATION,
+        "MERGE command cannot affect row a second time",
+    )
+    .with_hint("Ensure that not more than one source row matches any one target row.")
+}

@@ -1,0 +1,320 @@
+//! INSERT ... ON CONFLICT: decides for each proposed row whether it is inserted, and updates the
+//! rows that are there already.
+//!
+//! Existing rows are found by their keys, never by a scan. The keys that were looked up are
+//! conditions of the commit, also those that were not found. So if two statements insert the same
+//! key at the same time, one of them is retried, and then finds the row of the other.
+
+use crate::dml::Changed;
+use crate::prepare::block_in_place_if;
+use crate::query::{self, check_queues, prepared_block};
+use optimizer::access::lookup::KEYS_MAX;
+use optimizer::optimize::bind_block;
+use plan::mfp::MfpScratch;
+use planner::statement::PAIRS;
+use repr::error::Result;
+use repr::{Datum, Diff, Row, ShardId, SqlError, SqlState, Timestamp};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::registry::CancelHandle;
+use session::statement::compiled::{CompiledConflict, UpdatedRows};
+use session::statement::params::Params;
+use session::transaction::Transaction;
+use session::transaction::failure::Failure;
+use state::shard::Shard;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// With more rows, the lookups take about a millisecond and block their thread.
+const INLINE_ROWS_MAX: usize = 1000;
+
+/// A key space of the table, and a key in it.
+type Key = (u32, Row);
+
+/// A row proposed for insertion.
+struct Proposed {
+    row: Row,
+    /// Its keys, up to the first one that is taken.
+    keys: Vec<Key>,
+    /// The stored row that has the last of these keys.
+    stored: Option<Row>,
+    /// What DO UPDATE makes of the stored row. `None` if its WHERE refuses that.
+    new: Option<Row>,
+}
+
+/// What the statement itself has done to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Touched {
+    /// It has inserted or updated the row with this key.
+    Taken,
+    /// The row that had the key now has another one.
+    Free,
+}
+
+/// Whether the key of a proposed row is taken.
+enum Found {
+    New,
+    /// By a row that was there before the statement.
+    Stored(Row),
+    /// By a row that the statement itself has written.
+    Own,
+}
+
+/// Adds the changes that an INSERT ... ON CONFLICT makes to its table.
+pub(super) async fn resolve_conflicts(
+    session: &mut Session,
+    conflict: &CompiledConflict,
+    rows: Vec<(Row, Diff)>,
+    shard: ShardId,
+    params: &Params,
+    point: &ReadPoint,
+    changed: &mut Changed,
+) -> Result<(), Failure> {
+    let (state, ts) = session.txn.view(point);
+    let state = Arc::clone(state);
+    let table = state.shard(shard).ok_or(Failure::CatalogMoved)?;
+    let mut touched = HashMap::new();
+    if let Some(pending) = &session.txn.pending {
+        let updates = pending.updates(shard);
+        touch_all(&mut touched, &conflict.arbiters, table, updates);
+    }
+    let mut rows = block_in_place_if(rows.len() > INLINE_ROWS_MAX, || {
+        look_up(
+            &session.cancel,
+            &conflict.arbiters,
+            rows,
+            table,
+            ts,
+            &touched,
+        )
+    })?;
+    remember_keys(&mut session.txn, shard, &rows);
+    check_queues(&session.adapter, &session.txn)?;
+    if let Some(update) = &conflict.update {
+        update_stored(session, update, &mut rows, params, point).await?;
+    }
+    let writer = Writer {
+        table,
+        conflict,
+        touched,
+        changed,
+    };
+    Ok(writer.write(rows)?)
+}
+
+fn look_up(
+    cancel: &Arc<CancelHandle>,
+    arbiters: &[u32],
+    rows: Vec<(Row, Diff)>,
+    table: &Shard,
+    ts: Timestamp,
+    touched: &HashMap<Key, Touched>,
+) -> Result<Vec<Proposed>> {
+    let mut proposed = Vec::with_capacity(rows.len());
+    let each = rows.into_iter().flat_map(|(row, count)| {
+        std::iter::repeat_n(row, usize::try_from(count).unwrap_or_default())
+    });
+    for row in each {
+        proposed.push(Proposed::find(row, arbiters, table, ts, touched));
+        if proposed.len() % INLINE_ROWS_MAX == 0 {
+            cancel.check()?;
+        }
+    }
+    Ok(proposed)
+}
+
+/// Makes the keys that were looked up conditions of the commit. If they are many, the whole
+/// table is a condition instead: checking each key would take too long.
+fn remember_keys(txn: &mut Transaction, shard: ShardId, rows: &[Proposed]) {
+    let keys = rows.iter().flat_map(|row| &row.keys);
+    let reads = &mut txn.reads;
+    if keys.clone().take(KEYS_MAX + 1).count() > KEYS_MAX {
+        reads.shards.insert(shard);
+        return;
+    }
+    let keys = keys.map(|(space, key)| (shard, *space, key.clone()));
+    reads.keys.extend(keys);
+}
+
+/// Computes the new versions of the stored rows.
+async fn update_stored(
+    session: &mut Session,
+    update: &UpdatedRows,
+    rows: &mut [Proposed],
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<(), Failure> {
+    if rows.iter().all(|row| row.stored.is_none()) {
+        return Ok(());
+    }
+    let numbered = (0i64..).zip(rows.iter_mut());
+    let taken = numbered.filter(|(_, row)| row.stored.is_some());
+    match update {
+        UpdatedRows::Block(block) => {
+            let block = prepared_block(session, &bind_block(block, params, point.ts));
+            let mut scratch = MfpScratch::new();
+            for (number, row) in taken {
+                let number = Row::pack_slice(&[Datum::Int64(number)]);
+                let stored = row.stored.iter().map(Row::as_ref);
+                let pair: Vec<_> = stored.chain([row.row.as_ref(), number.as_ref()]).collect();
+                row.new = block.evaluate_parts(&pair, &mut scratch)?;
+            }
+        }
+        UpdatedRows::Query(query) => {
+            let pair = |(number, row): (i64, &mut Proposed)| {
+                let stored = row.stored.iter().flatten();
+                let columns = stored.chain(&row.row).chain([Datum::Int64(number)]);
+                (Row::pack(columns), 1)
+            };
+            let pairs = taken.map(pair).collect();
+            session.txn.given.insert(PAIRS, Arc::new(pairs));
+            let new = query::rows(session, query, params, point, None).await;
+            session.txn.given.remove(&PAIRS);
+            for (new, _) in new? {
+                let mut columns = new.unpack();
+                let number = columns.pop().and_then(|n| match n {
+                    Datum::Int64(n) => usize::try_from(n).ok(),
+                    _ => None,
+                });
+                let row = number.and_then(|n| rows.get_mut(n));
+                let unknown = || SqlError::internal("DO UPDATE returned an unknown row");
+                row.ok_or_else(unknown)?.new = Some(Row::pack_slice(&columns));
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Proposed {
+    /// `touched`: what other parts of the statement have done to keys.
+    fn find(
+        row: Row,
+        arbiters: &[u32],
+        table: &Shard,
+        ts: Timestamp,
+        touched: &HashMap<Key, Touched>,
+    ) -> Proposed {
+        let (mut keys, mut stored) = (vec![], None);
+        for space in arbiters {
+            // A row with a NULL in a key conflicts with none.
+            let Some(key) = table.key_spaces()[*space as usize].key(row.as_ref()) else {
+                continue;
+            };
+            let key = (*space, key);
+            if !touched.contains_key(&key) {
+                table.lookup(*space as usize, key.1.as_ref(), ts, |found, _| {
+                    stored = Some(found.to_row());
+                });
+            }
+            keys.push(key);
+            if stored.is_some() {
+                break;
+            }
+        }
+        Proposed {
+            row,
+            keys,
+            stored,
+            new: None,
+        }
+    }
+}
+
+/// Applies the proposed rows one after another: each sees what those before it have done.
+struct Writer<'a> {
+    table: &'a Shard,
+    conflict: &'a CompiledConflict,
+    touched: HashMap<Key, Touched>,
+    changed: &'a mut Changed,
+}
+
+impl Writer<'_> {
+    fn write(mut self, rows: Vec<Proposed>) -> Result<()> {
+        // Nobody sees what the last row does to the keys.
+        let mut later = rows.len();
+        for mut row in rows {
+            later -= 1;
+            let found = self.find(&mut row);
+            let Proposed { row, keys, new, .. } = row;
+            match (found, &self.conflict.update) {
+                (Found::New, _) => {
+                    if later > 0 {
+                        let keys = keys.into_iter().map(|key| (key, Touched::Taken));
+                        self.touched.extend(keys);
+                    }
+                    self.changed.insert(row, 1);
+                }
+                (Found::Own, Some(_)) => return Err(affected_twice()),
+                (Found::Own | Found::Stored(_), None) => {}
+                (Found::Stored(old), Some(_)) => {
+                    let Some(new) = new else { continue };
+                    let new = self.changed.new_rows.pass(new)?;
+                    if later > 0 {
+                        self.touch(&old, Touched::Free);
+                        self.touch(&new, Touched::Taken);
+                    }
+                    self.changed.update(old, new, 1);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn find(&self, row: &mut Proposed) -> Found {
+        let touched = |key: &Key| self.touched.get(key).copied();
+        if row.keys.iter().any(|k| touched(k) == Some(Touched::Taken)) {
+            return Found::Own;
+        }
+        match (row.stored.take(), row.keys.last()) {
+            (Some(stored), Some(key)) if touched(key).is_none() => Found::Stored(stored),
+            (_, _) => Found::New,
+        }
+    }
+
+    fn touch(&mut self, row: &Row, how: Touched) {
+        touch(
+            &mut self.touched,
+            &self.conflict.arbiters,
+            self.table,
+            row,
+            how,
+        );
+    }
+}
+
+fn touch(
+    touched: &mut HashMap<Key, Touched>,
+    arbiters: &[u32],
+    table: &Shard,
+    row: &Row,
+    how: Touched,
+) {
+    for space in arbiters {
+        if let Some(key) = table.key_spaces()[*space as usize].key(row.as_ref()) {
+            touched.insert((*space, key), how);
+        }
+    }
+}
+
+/// Notes what these updates do to the keys.
+fn touch_all(
+    touched: &mut HashMap<Key, Touched>,
+    arbiters: &[u32],
+    table: &Shard,
+    updates: &[(Row, Diff)],
+) {
+    let updates = updates.iter().filter(|(_, diff)| *diff != 0);
+    let (gone, new): (Vec<_>, Vec<_>) = updates.partition(|(_, diff)| *diff < 0);
+    for (rows, how) in [(gone, Touched::Free), (new, Touched::Taken)] {
+        rows.iter()
+            .for_each(|(row, _)| touch(touched, arbiters, table, row, how));
+    }
+}
+
+fn affected_twice() -> SqlError {
+    SqlError::new(
+        SqlState::CARDINALITY_VIOLATION,
+        "ON CONFLICT DO UPDATE command cannot affect row a second time",
+    )
+    .with_hint("Ensure that no rows proposed for insertion within the same command have duplicate constrained values.")
+}

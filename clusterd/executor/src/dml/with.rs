@@ -1,0 +1,162 @@
+//! Statements with data-modifying WITH queries.
+//!
+//! All parts of such a statement read the state before it. So their changes are collected, and
+//! written together when every part has run.
+
+use crate::dml;
+use crate::query::{rows_wanted, select_rows, select_set};
+use crate::transaction::scratch;
+use plan::memory::Share;
+use repr::{Datum, GlobalId, Row, SqlError};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::statement::compiled::{Compiled, CompiledPart, CompiledRecursion, CompiledWith};
+use session::statement::output::Output;
+use session::statement::params::Params;
+use session::transaction::Transaction;
+use session::transaction::failure::Failure;
+use session::transaction::pending::Pending;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub async fn run_in_parts(
+    session: &mut Session,
+    with: &CompiledWith,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    // What the main query reads must be checked, too, even if it is a SELECT.
+    session.txn.writing |= with.changes_rows();
+    session.txn.pending = Some(Pending::default());
+    let done = run_parts(session, with, params, point).await;
+    session.txn.given.clear();
+    let pending = session.txn.pending.take().unwrap_or_default();
+    let output = done?;
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let written: BTreeSet<GlobalId> = pending.0.values().map(|table| table.item).collect();
+    let refers = |table: &GlobalId| {
+        let mut keys = catalog.rules.foreign_keys(*table);
+        keys.any(|key| written.contains(&key.references))
+    };
+    if written.iter().any(refers) {
+        // One part may have inserted the rows that those of another part refer to.
+        session.txn.references.find_own_rows();
+    }
+    for (shard, table) in pending.0 {
+        let item = catalog.item(table.item).ok_or(Failure::CatalogMoved)?;
+        scratch::write(session, point, item, shard, table.updates, false)?;
+    }
+    Ok(output)
+}
+
+async fn run_parts(
+    session: &mut Session,
+    with: &CompiledWith,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    for part in &with.before {
+        run_part(session, part, &with.main, params, point).await?;
+    }
+    let output = match &with.main {
+        Compiled::Select(select) => {
+            let rows = select_set(session, select, params, point, "SELECT").await?;
+            Output::Rows(rows.returned())
+        }
+        Compiled::Dml(dml) => dml::dml(session, dml, params, point).await?,
+        Compiled::With(_) | Compiled::Plan(_) => return Err(no_part()),
+    };
+    for part in &with.after {
+        run_part(session, part, &with.main, params, point).await?;
+    }
+    Ok(output)
+}
+
+/// Runs a WITH query that changes or locks rows, and keeps the rows that it returns for the other
+/// parts.
+async fn run_part(
+    session: &mut Session,
+    part: &CompiledPart,
+    main: &Compiled,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<(), Failure> {
+    let rows = match &part.query {
+        Compiled::Dml(dml) => match dml::dml(session, dml, params, point).await? {
+            Output::Rows(mut rows) => {
+                let numbered = |row: Row, n| Row::pack(row.iter().chain([Datum::Int64(n)]));
+                let rows = rows
+                    .rest()
+                    .zip(1..)
+                    .map(|(row, n)| row.map(|row| numbered(row, n)));
+                rows.collect::<Result<Vec<_>, _>>()?
+            }
+            _ => return Ok(()),
+        },
+        Compiled::Select(select) => select_rows(session, select, params, point).await?,
+        Compiled::With(_) | Compiled::Plan(_) => return Err(no_part()),
+    };
+    let rows = match &part.recursion {
+        None => rows,
+        Some(recursion) => {
+            let found = recur(session, part.returned, recursion, rows, main, params, point);
+            Box::pin(found).await?
+        }
+    };
+    give(&mut session.txn, part.returned, rows);
+    Ok(())
+}
+
+fn give(txn: &mut Transaction, relation: GlobalId, rows: Vec<Row>) {
+    let rows = rows.into_iter().map(|row| (row, 1)).collect();
+    txn.given.insert(relation, Arc::new(rows));
+}
+
+/// Runs a WITH query that names itself until it finds no more rows, or until the main query has
+/// as many as it wants.
+async fn recur(
+    session: &mut Session,
+    relation: GlobalId,
+    recursion: &CompiledRecursion,
+    mut last: Vec<Row>,
+    main: &Compiled,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    let Compiled::Select(step) = &recursion.step else {
+        return Err(no_part());
+    };
+    let mut wanted = match main {
+        Compiled::Select(main) if recursion.is_cut => {
+            let limit = rows_wanted(&session.context, main, params, point)?;
+            limit.map(|limit| (main, limit))
+        }
+        Compiled::Select(_) | Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => None,
+    };
+    let mut found = vec![];
+    let mut share: Option<Share> = None;
+    let mut bytes = 0;
+    while !last.is_empty() {
+        session.cancel.check()?;
+        bytes += last
+            .iter()
+            .map(|row| row.byte_len() + size_of::<Row>())
+            .sum::<usize>();
+        session.memory.hold(&mut share, bytes)?;
+        give(&mut session.txn, relation, last.clone());
+        found.append(&mut last);
+        if let Some((main, wanted)) = &mut wanted {
+            let passed = select_rows(session, main, params, point).await?.len() as u64;
+            *wanted = wanted.saturating_sub(passed);
+            if *wanted == 0 {
+                break;
+            }
+        }
+        last = select_rows(session, step, params, point).await?;
+    }
+    Ok(found)
+}
+
+fn no_part() -> Failure {
+    SqlError::internal("a part of a statement that neither reads nor changes rows").into()
+}

@@ -1,0 +1,334 @@
+//! System relations, computed from the catalog and from this node's own state when they are read.
+
+mod locks;
+mod node;
+pub mod sources;
+mod time_zones;
+
+use crate::query::view::TableView;
+use crate::sequence::sequence_position;
+use catalog::access::READ_ALL_STATS;
+use catalog::{Catalog, SequencePosition};
+use plan::scalar::catalog_fns::CatalogFns;
+use planner::builtin;
+use planner::statement::rights::Guard;
+use repr::error::Result;
+use repr::{Datum, GlobalId, PgTimestamp, RelationDesc, Row, SqlError};
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::system_relations::{Seen, SystemRelation};
+use session::context::Context;
+use session::numbers::CURRENT;
+use session::registry::Known;
+use std::sync::Arc;
+use system_catalog::BuiltinCtx;
+use system_catalog::table::Table;
+
+/// Whether the relation contains reports of CLUSTERs' leaders, which must be requested before it is
+/// read.
+pub(crate) fn asks_leaders(id: GlobalId) -> bool {
+    let from_leaders = ["mz_frontiers", "mz_cluster_leaders", "mz_replica_statuses"];
+    builtin::by_id(id).is_some_and(|relation| from_leaders.contains(&relation.name))
+}
+
+/// Whether the relation contains reports of the replicas' nodes, which must be requested before it
+/// is read.
+pub(crate) fn asks_replicas(id: GlobalId) -> bool {
+    builtin::by_id(id).is_some_and(|relation| relation.name == "mz_hydration_statuses")
+}
+
+/// A built-in relation with its rows.
+pub(crate) fn system_relation(
+    session: &Session,
+    id: GlobalId,
+    catalog: &Arc<Catalog>,
+    view: &TableView,
+) -> Result<Arc<SystemRelation>> {
+    let search_path = session.context.search_path(catalog);
+    let role = catalog.role_by_name(session.context.role());
+    let rights = role.map(|role| catalog.rights_of(role.id));
+    let reader = rights.as_ref().filter(|rights| !rights.is_superuser);
+    let ctx = BuiltinCtx {
+        catalog,
+        reader,
+        database: &session.context.database,
+        search_path: &search_path,
+        state: None,
+    };
+    let counted = |rows: Vec<Row>| rows.into_iter().map(|row| (row, 1)).collect();
+    if system_catalog::is_of_catalog(id) {
+        let seen = Seen {
+            id,
+            database: session.context.database.clone(),
+            search_path: search_path.clone(),
+            reader: reader.map(|_| session.context.role().to_owned()),
+        };
+        let compute = || counted(system_catalog::rows(id, &ctx).unwrap_or_default());
+        return Ok(session.adapter.system_relations.get(catalog, seen, compute));
+    }
+    let ctx = BuiltinCtx {
+        state: Some(&view.state),
+        ..ctx
+    };
+    let rows = match system_catalog::rows(id, &ctx) {
+        Some(rows) => rows,
+        None => node_rows(session, id, &ctx, view)?,
+    };
+    Ok(Arc::new(SystemRelation::new(Arc::new(counted(rows)))))
+}
+
+/// The rows of relations that are not made from the catalog.
+fn node_rows(
+    session: &Session,
+    id: GlobalId,
+    ctx: &BuiltinCtx<'_>,
+    view: &TableView,
+) -> Result<Vec<Row>> {
+    let catalog = ctx.catalog;
+    let unknown = || SqlError::internal(format!("{id} is not a system relation"));
+    let relation = builtin::by_id(id).ok_or_else(unknown)?;
+    let mut table = Table::new(relation);
+    match relation.name {
+        "pg_settings" => setting_rows(&session.context, &mut table),
+        "pg_stat_activity" => {
+            activity_rows(&session.adapter, &session.context, catalog, &mut table)
+        }
+        "pg_stat_ssl" => {
+            for known in session.adapter.sessions.known() {
+                let mut row = vec![
+                    ("pid", Datum::Int32(known.pid)),
+                    ("ssl", Datum::Bool(known.encrypted)),
+                ];
+                if let Some(cipher) = &known.cipher {
+                    row.push(("version", Datum::String(cipher.version)));
+                    row.push(("cipher", Datum::String(&cipher.name)));
+                    row.push(("bits", Datum::Int32(cipher.bits)));
+                }
+                table.add(&row);
+            }
+        }
+        "pg_stat_gssapi" => {
+            for Known { pid, .. } in session.adapter.sessions.known() {
+                table.add(&[
+                    ("pid", Datum::Int32(pid)),
+                    ("gss_authenticated", Datum::FALSE),
+                    ("encrypted", Datum::FALSE),
+                ]);
+            }
+        }
+        "pg_prepared_statements" => session.statements.list(&mut table),
+        "pg_cursors" => session.cursors.list(&mut table),
+        "pg_timezone_names" => time_zones::names(session.adapter.now(), &mut table),
+        "pg_timezone_abbrevs" => time_zones::abbreviations(session.adapter.now(), &mut table),
+        "mz_frontiers" => frontier_rows(&session.adapter, catalog, view, &mut table),
+        "mz_node_liveness" => node::liveness(&session.adapter, &view.state, &mut table),
+        "mz_groups" => node::groups(&session.adapter, catalog, &mut table),
+        "mz_cluster_leaders" => node::cluster_leaders(&session.adapter, &mut table),
+        "mz_replica_statuses" => node::replica_statuses(&session.adapter, &view.state, &mut table),
+        "mz_hydration_statuses" => node::hydration(&session.adapter, catalog, &mut table),
+        "mz_source_statuses" => sources::connector_statuses(
+            &session.adapter,
+            &session.context,
+            &view.state,
+            false,
+            &mut table,
+        ),
+        "mz_source_statistics" => sources::connector_statistics(
+            &session.adapter,
+            &session.context,
+            &view.state,
+            false,
+            &mut table,
+        ),
+        "mz_sink_statuses" => sources::connector_statuses(
+            &session.adapter,
+            &session.context,
+            &view.state,
+            true,
+            &mut table,
+        ),
+        "mz_sink_statistics" => sources::connector_statistics(
+            &session.adapter,
+            &session.context,
+            &view.state,
+            true,
+            &mut table,
+        ),
+        "mz_mesh_links" => node::mesh_links(&session.adapter, &mut table),
+        "mz_server_authority" => {
+            node::server_authority(&session.adapter, &view.state, &mut table);
+        }
+        "pg_sequences" => {
+            system_catalog::sequence::pg_sequences(
+                ctx,
+                |id| readable_position(session, id, catalog),
+                &mut table,
+            );
+        }
+        "mz_sequence_values" => sequence_rows(session, catalog, &mut table),
+        "pg_locks" => {
+            // Locks do not wait for commits: the transaction's own snapshot has old ones.
+            locks::pg_locks(&session.adapter.env.storage().view(), catalog, &mut table);
+        }
+        "mz_lock_waits" => locks::waits(&session.adapter.env.storage().view(), &mut table),
+        _ => return Err(unknown()),
+    }
+    Ok(table.into_rows())
+}
+
+/// How far a sequence has come, if the role may know.
+fn readable_position(
+    session: &Session,
+    id: GlobalId,
+    catalog: &Catalog,
+) -> Option<SequencePosition> {
+    let guard = Guard::of(catalog, session.context.role()).ok()?;
+    guard.check_any(id, CURRENT).ok()?;
+    sequence_position(&session.adapter, &session.txn, id)
+}
+
+/// How far each sequence has come. This is what `SELECT * FROM sequence` reads.
+fn sequence_rows(session: &Session, catalog: &Catalog, table: &mut Table) {
+    for item in catalog.items.values().filter(|i| i.sequence().is_some()) {
+        let Some(position) = readable_position(session, item.id, catalog) else {
+            continue;
+        };
+        table.add(&[
+            ("sequence_id", Datum::Oid(item.id.oid())),
+            ("last_value", Datum::Int64(position.last_value)),
+            ("log_cnt", Datum::Int64(0)),
+            ("is_called", Datum::Bool(position.is_called)),
+        ]);
+    }
+}
+
+fn setting_rows(context: &Context, table: &mut Table) {
+    for (name, value, help) in context.settings.all() {
+        table.add(&[
+            ("name", Datum::String(name)),
+            ("setting", Datum::String(&value)),
+            ("short_desc", Datum::String(help)),
+            ("context", Datum::String("user")),
+            ("vartype", Datum::String("string")),
+            ("source", Datum::String("session")),
+            ("pending_restart", Datum::FALSE),
+        ]);
+    }
+}
+
+/// The sessions of this node. It does not know those of other nodes.
+fn activity_rows(adapter: &Adapter, context: &Context, catalog: &Catalog, table: &mut Table) {
+    let oid = |id: u64| u32::try_from(id).map_or(Datum::Null, Datum::Oid);
+    let time = |time: Option<PgTimestamp>| time.map_or(Datum::Null, Datum::TimestampTz);
+    let guard = Guard::of(catalog, context.role());
+    // What others run may contain their data.
+    let may_see = |user: &str| {
+        let guard = guard.as_ref().ok();
+        let role = catalog.role_by_name(user);
+        guard.is_some_and(|guard| guard.has(READ_ALL_STATS))
+            || guard
+                .zip(role)
+                .is_some_and(|(guard, role)| guard.has(role.id))
+    };
+    for session in adapter.sessions.known() {
+        let Known {
+            pid,
+            user,
+            database,
+            client,
+            activity,
+            ..
+        } = session;
+        let address = client.map(|client| client.ip().to_canonical().to_string());
+        let address = address.as_deref().map_or(Datum::Null, Datum::String);
+        // PostgreSQL has -1 for clients that have not come over a network.
+        let port = client.map_or(-1, |client| client.port().into());
+        let doing = activity.doing();
+        let may_see = may_see(&user);
+        let shown = |value| if may_see { value } else { Datum::Null };
+        table.add(&[
+            (
+                "datid",
+                catalog
+                    .database_by_name(&database)
+                    .map_or(Datum::Null, |d| {
+                        Datum::Oid(system_catalog::environment::database_oid(d.id))
+                    }),
+            ),
+            ("datname", Datum::String(&database)),
+            ("pid", Datum::Int32(pid)),
+            (
+                "usesysid",
+                catalog
+                    .role_by_name(&user)
+                    .map_or(Datum::Null, |r| oid(r.id.0)),
+            ),
+            ("usename", Datum::String(&user)),
+            ("client_addr", shown(address)),
+            ("client_port", shown(Datum::Int32(port))),
+            (
+                "backend_start",
+                shown(Datum::TimestampTz(activity.backend_start)),
+            ),
+            ("query_start", shown(time(doing.query_start))),
+            ("state_change", shown(time(doing.state_change))),
+            ("state", shown(Datum::String(doing.state()))),
+            (
+                "query",
+                Datum::String(match may_see {
+                    true => &doing.query,
+                    false => "<insufficient privilege>",
+                }),
+            ),
+            ("backend_type", Datum::String("client backend")),
+        ]);
+    }
+}
+
+/// Frontiers of tables, which every node can read, and of maintained objects, according to the
+/// latest reports of their CLUSTERs' leaders.
+fn frontier_rows(adapter: &Adapter, catalog: &Catalog, view: &TableView, table: &mut Table) {
+    for item in catalog.items.values() {
+        let Some(shard) = item.shard() else { continue };
+        table.add(&[
+            ("object_id", Datum::String(&item.id.to_string())),
+            (
+                "read_frontier",
+                view.state
+                    .since(shard)
+                    .map_or(Datum::Null, Datum::MzTimestamp),
+            ),
+            ("write_frontier", Datum::MzTimestamp(view.state.upper())),
+        ]);
+    }
+    for (cluster, id, frontier) in adapter.clusters.frontiers() {
+        let object = catalog.object_of(id);
+        // Skip temporary dataflows, which have no object, and all dataflows of an object except
+        // the one that serves reads.
+        if catalog.item(object).is_none() || catalog.dataflow_of(object) != id {
+            continue;
+        }
+        table.add(&[
+            ("object_id", Datum::String(&object.to_string())),
+            (
+                "cluster_id",
+                i64::try_from(cluster.0).map_or(Datum::Null, Datum::Int64),
+            ),
+            ("read_frontier", Datum::MzTimestamp(frontier.since)),
+            (
+                "write_frontier",
+                frontier.upper.map_or(Datum::Null, Datum::MzTimestamp),
+            ),
+        ]);
+    }
+}
+
+/// Like `Context::names_for`, for rows that belong to no read point: those of subscriptions.
+pub fn latest_names(session: &Session, desc: &RelationDesc) -> Option<Arc<dyn CatalogFns>> {
+    match &session.txn.scratch {
+        Some(scratch) => session.context.names_for(desc, scratch.catalog()),
+        None => session
+            .context
+            .names_for(desc, session.adapter.env.storage().view().catalog()),
+    }
+}

@@ -1,0 +1,18 @@
+//! Queries and writes: functions over a [`session::Session`].
+//!
+//! The life of a SELECT: [`prepare`] plans it for the snapshot that [`transaction`] provides. [`query`] reads tables on this node, or peeks at a CLUSTER's replicas through `node::lead`. A write goes on in [`dml`], which adds its rows to the transaction; [`transaction::commit`] sends them to the log.
+//!
+//! Dependencies run one way: queries and writes use `prepare`, which uses `transaction`.
+//!
+//! What this is not: no DDL (crate `ddl`), no protocol, no choice of what to run and no retries (crate `frontend`).
+
+pub mod advisory;
+pub mod dml;
+pub mod introspection;
+pub mod notify;
+pub mod prepare;
+pub mod query;
+pub mod sequence;
+mod steps;
+pub mod subscribe;
+pub mod transaction;

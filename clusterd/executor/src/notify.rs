@@ -1,0 +1,123 @@
+//! LISTEN, UNLISTEN and NOTIFY.
+//!
+//! A notification is a part of the log entry of its transaction, and each node gives it to the sessions
+//! that listen there ([`crate::adapter::mail`]). So they arrive in the order of the commits.
+
+use crate::transaction::locks;
+use crate::transaction::snapshot::known_point;
+use repr::error::Result;
+use repr::{DatabaseId, SqlError, SqlState};
+use session::Session;
+use session::statement::output::Output;
+use session::transaction::Block;
+use session::transaction::notifications::Listening;
+use state::lock::Notification;
+
+/// Names of channels are shorter than this, as names of tables are.
+const CHANNEL_BYTES: usize = 64;
+/// Payloads are shorter than this.
+const PAYLOAD_BYTES: usize = 8000;
+
+/// The database to which the session is connected. Channels and advisory locks belong to it.
+pub(crate) fn own_database(session: &Session) -> Result<DatabaseId> {
+    let name = &session.context.database;
+    let point = known_point(&session.adapter, &session.txn);
+    let found = point.state.catalog().database_by_name(name);
+    let found = found.map(|database| database.id);
+    found.ok_or_else(|| {
+        SqlError::new(
+            SqlState::INVALID_CATALOG_NAME,
+            format!("database \"{name}\" does not exist"),
+        )
+    })
+}
+
+/// Sends a notification when the transaction commits.
+pub fn notify(session: &mut Session, channel: String, payload: String) -> Result<()> {
+    let refused = |message| Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    if channel.is_empty() {
+        return refused("channel name cannot be empty");
+    }
+    if channel.len() >= CHANNEL_BYTES {
+        return refused("channel name too long");
+    }
+    if payload.len() >= PAYLOAD_BYTES {
+        return refused("payload string too long");
+    }
+    let database = own_database(session)?;
+    session.txn.notifications.add(Notification {
+        database,
+        channel,
+        payload,
+        pid: session.key.pid,
+    })
+}
+
+/// LISTEN and UNLISTEN. In a block they take effect when it commits.
+pub async fn listen(session: &mut Session, change: Listening) -> Result<Output> {
+    let tag = match change {
+        Listening::To(_) => "LISTEN",
+        Listening::NoMore(_) => "UNLISTEN",
+    };
+    session.txn.listening.push(change);
+    if session.txn.block == Block::Auto {
+        let changes = std::mem::take(&mut session.txn.listening);
+        let begun = begin_to_listen(session, &changes).await?;
+        settle_listening(session, &changes, begun, true);
+    }
+    Ok(Output::Complete(tag.to_owned()))
+}
+
+/// Begins to listen to channels before the transaction commits, so that it gets its own
+/// notifications, too. Returns those that are new.
+pub async fn begin_to_listen(session: &mut Session, changes: &[Listening]) -> Result<Vec<String>> {
+    let channels = changes.iter().filter_map(|change| match change {
+        Listening::To(channel) => Some(channel),
+        Listening::NoMore(_) => None,
+    });
+    let mail = session.adapter.mail.clone();
+    let known = mail.channels(session.key.number);
+    let new: Vec<String> = channels.filter(|c| !known.contains(c)).cloned().collect();
+    if new.is_empty() {
+        return Ok(new);
+    }
+    // What was committed before is not for this session, and this node has applied it now.
+    session.adapter.read_points.join().await?;
+    let database = own_database(session)?;
+    locks::inbox(session);
+    for channel in &new {
+        mail.listen(session.key.number, database, channel);
+    }
+    Ok(new)
+}
+
+/// Completes the changes of a transaction that has committed, or takes back what it has begun.
+pub fn settle_listening(
+    session: &mut Session,
+    changes: &[Listening],
+    begun: Vec<String>,
+    committed: bool,
+) {
+    let (mail, number) = (&session.adapter.mail, session.key.number);
+    if !committed {
+        for channel in begun {
+            mail.unlisten(number, Some(&channel));
+        }
+        return;
+    }
+    for (i, change) in changes.iter().enumerate() {
+        let Listening::NoMore(ended) = change else {
+            continue;
+        };
+        // LISTEN after UNLISTEN counts.
+        let later = |channel: &String| {
+            let mut later = changes[i..].iter();
+            later.any(|change| matches!(change, Listening::To(to) if to == channel))
+        };
+        let own = mail.channels(number).into_iter();
+        let ended = own.filter(|own| ended.as_ref().is_none_or(|ended| ended == own));
+        for channel in ended.filter(|channel| !later(channel)) {
+            mail.unlisten(number, Some(&channel));
+        }
+    }
+}

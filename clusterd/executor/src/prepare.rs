@@ -1,0 +1,422 @@
+//! From the text of a statement to a plan.
+//!
+//! `Planner::plan` makes every plan, whatever way the statement has come: as a simple query
+//! (`shared` or `script`), by Parse or PREPARE ([`statements`]), or again because the catalog has
+//! changed (`Session::current_plan`, `transaction::replay`). Before a plan runs, it passes
+//! `Planner::authorize` ([`authorize`]).
+
+pub mod authorize;
+pub mod compile;
+pub mod named;
+pub mod params;
+
+use crate::transaction::snapshot::{barrier_point, planning_point};
+use authorize::{Occasion, check_cluster};
+use catalog::Catalog;
+use compile::{CompileOptions, compile};
+use optimizer::optimize::Execution;
+use plan::memory::Share;
+use planner::plans::{ControlPlan, SelectPlan};
+use planner::statement::plan_with_needs;
+use planner::statement::rights::Needs;
+use planner::{ParamTypes, Plan, SessionView};
+use repr::error::Result;
+use repr::format::FormatCtx;
+use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
+use session::adapter::read_point::ReadPoint;
+use session::registry::CancelHandle;
+use session::statement::access::needs_read_point;
+use session::statement::compiled::Compiled;
+use session::statement::cursor::Cursors;
+use session::statement::prepared::{Prepared, Source, Statements};
+use session::statement::values::{StatementValues, statement_time, with_values};
+use session::transaction::history::remember_refusal;
+use session::{Session, secrecy};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use syntax::parse::Parsed;
+
+/// Longer statements are parsed and planned in `block_in_place`: they could delay the other tasks
+/// of the thread.
+const INLINE_TEXT_BYTES: usize = 32 * 1024;
+
+/// Maximum number of result columns, as in PostgreSQL.
+const RESULT_COLUMNS_MAX: usize = 1664;
+
+/// What a plan may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Sources {
+    /// Whatever is fastest: this node's tables, or the views and indexes of CLUSTERs.
+    Any,
+    /// Only the tables of this node. They include the transaction's own writes, and need no
+    /// CLUSTER.
+    Tables,
+}
+
+/// Plans the statements of a session. It reads parts of the session, and changes nothing.
+#[derive(Clone, Copy)]
+pub struct Planner<'a> {
+    pub session: &'a Session,
+}
+
+impl Planner<'_> {
+    /// Plans and compiles one statement against the transaction's catalog. Also returns whether the
+    /// plan is volatile and must not be reused.
+    pub fn plan(
+        self,
+        point: &ReadPoint,
+        source: Source,
+        sources: Sources,
+    ) -> Result<(Prepared, bool)> {
+        let (state, _) = self.session.txn.view(point);
+        let catalog = state.catalog();
+        self.session.context.check_temporary_schema(state)?;
+        if needs_read_point(&source.statement) {
+            self.session.context.check_role(catalog)?;
+        }
+        let long = source.text.len() > INLINE_TEXT_BYTES;
+        // Read before planning: if the set of usable indexes changes meanwhile, the statement is
+        // planned again.
+        let indexes_version = self.session.adapter.clusters.indexes_version();
+        let plan = |values: &StatementValues<'_>| {
+            let (plan, needs, params, reads_clock) = plan_source(&source, values)?;
+            let param_types = params.finish()?;
+            let desc = plan.desc().map(Arc::new);
+            if desc
+                .as_ref()
+                .is_some_and(|d| d.arity() > RESULT_COLUMNS_MAX)
+            {
+                return Err(SqlError::new(
+                    SqlState::TOO_MANY_COLUMNS,
+                    format!("target lists can have at most {RESULT_COLUMNS_MAX} entries"),
+                ));
+            }
+            let (compiled, volatile) = compile(plan, values, self.options(sources))?;
+            let volatile = volatile || reads_clock;
+            check_cluster(&compiled, values.view)?;
+            // Planning does not await, so a cancel or timeout may not have been noticed yet.
+            self.session.cancel.check()?;
+            let prepared = Prepared {
+                source,
+                param_types,
+                desc,
+                reads_catalog: compiled.looks_into_catalog(),
+                compiled,
+                needs,
+                promised: false,
+                // Plans over a transaction's own DDL are never reused.
+                catalog_version: if self.session.txn.catalog_ops.is_empty() && !volatile {
+                    catalog.version
+                } else {
+                    u64::MAX
+                },
+                context: self.session.context.hash,
+                indexes_version,
+                memory: None,
+            };
+            Ok((prepared, volatile))
+        };
+        let plan = || self.measured(|| with_values(self.session, catalog, plan));
+        let ((planned, looked_up), memory) = block_in_place_if(long, plan)?;
+        let (mut prepared, volatile) = planned?;
+        prepared.memory = memory;
+        prepared.reads_catalog |= looked_up;
+        Ok((prepared, volatile))
+    }
+
+    /// Compiles a part of a planned statement for this transaction, including its own writes. Also
+    /// returns whether the result depends on the catalog version.
+    pub fn compile(self, plan: Plan, point: &ReadPoint) -> Result<(Compiled, bool)> {
+        let catalog = self.session.txn.view(point).0.catalog();
+        let compile = |values: &StatementValues<'_>| -> Result<Compiled> {
+            let (compiled, _) = compile(plan.clone(), values, self.options(Sources::Any))?;
+            if !self.misses_own_writes(&compiled, point) {
+                return Ok(compiled);
+            }
+            Ok(compile(plan, values, self.options(Sources::Tables))?.0)
+        };
+        let (compiled, looked_up) = self.limited(|| with_values(self.session, catalog, compile))?;
+        let compiled = compiled?;
+        let looked_up = looked_up || compiled.looks_into_catalog();
+        Ok((compiled, looked_up))
+    }
+
+    /// Compiles a query that must not read some indexes.
+    pub fn compile_without(
+        self,
+        plan: &SelectPlan,
+        skipped: &BTreeSet<GlobalId>,
+        point: &ReadPoint,
+    ) -> Result<Compiled> {
+        let (catalog, options) = (
+            self.session.txn.view(point).0.catalog(),
+            self.options(Sources::Any),
+        );
+        let compile = |values: &StatementValues<'_>| -> Result<Compiled> {
+            let compiled = compile::compile_without(plan, skipped, values, options)?;
+            check_cluster(&compiled, values.view)?;
+            Ok(compiled)
+        };
+        self.limited(|| with_values(self.session, catalog, compile))?
+            .0
+    }
+
+    /// Parses or plans within the statement's limits of time, memory and stack. `work` may be ended
+    /// at any point, so it must change nothing: see [`plan::budget`].
+    pub fn limited<T>(self, work: impl FnOnce() -> T) -> Result<T> {
+        Ok(self.measured(work)?.0)
+    }
+
+    /// As [`Planner::limited`], with the share of the session's memory that the result takes.
+    fn measured<T>(self, work: impl FnOnce() -> T) -> Result<(T, Option<Share>)> {
+        let interrupt: Arc<CancelHandle> = Arc::clone(&self.session.cancel);
+        plan::budget::within(interrupt, work).map_err(|error| {
+            match self.session.cancel.is_stopping() {
+                true => SqlError::shutdown(),
+                false => error.into(),
+            }
+        })
+    }
+
+    fn options(self, sources: Sources) -> CompileOptions {
+        let (execution, inline_materialized) = match sources {
+            Sources::Any => (self.session.context.execution(), false),
+            Sources::Tables => (Execution::Interpreter, true),
+        };
+        CompileOptions {
+            execution,
+            inline_materialized,
+            transient: self.session.adapter.transient_id(),
+        }
+    }
+
+    /// Whether the plan reads from a CLUSTER what this transaction has written: dataflows do not
+    /// have its writes.
+    fn misses_own_writes(self, compiled: &Compiled, point: &ReadPoint) -> bool {
+        if let Compiled::With(with) = compiled {
+            return with.parts().any(|part| self.misses_own_writes(part, point));
+        }
+        let own = compiled
+            .shards()
+            .is_some_and(|shards| self.session.txn.has_own(shards, point));
+        own && !compiled.overlays_writes()
+    }
+
+    /// Whether planning the statement again would give the same plan.
+    fn is_current(self, prepared: &Prepared, point: &ReadPoint) -> bool {
+        self.session.txn.catalog_ops.is_empty()
+            && prepared.catalog_version == point.state.catalog().version
+            && prepared.context == self.session.context.hash
+            && self.has_same_indexes(prepared)
+    }
+
+    /// Whether the usable indexes are the same as when the plan was made.
+    pub fn has_same_indexes(self, prepared: &Prepared) -> bool {
+        prepared.indexes_version == self.session.adapter.clusters.indexes_version()
+    }
+
+    /// Error 42P02 with the position of the first parameter: the simple protocol has no parameter
+    /// values.
+    pub fn refused_parameters(self, catalog: &Arc<Catalog>, source: &Source) -> SqlError {
+        let planned = self.session.context.with_view(catalog, |view| {
+            let mut none = ParamTypes::forbidden();
+            planner::plan_statement(view, &source.statement, &mut none).map(drop)
+        });
+        match planned {
+            Err(error) => error.into(),
+            Ok(()) => SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"),
+        }
+    }
+
+    /// The settings by which text becomes a value, with the time that `'now'` and `'today'` mean.
+    pub fn input_format(self) -> FormatCtx {
+        FormatCtx {
+            now: Some(statement_time(self.session)),
+            ..self.session.context.eval.format
+        }
+    }
+}
+
+/// Plans a statement. Also returns whether it has a constant such as `'now'` or `'today'`: that is
+/// no valid input without the time, which only a second attempt has.
+fn plan_source(
+    source: &Source,
+    values: &StatementValues<'_>,
+) -> Result<(Plan, Needs, ParamTypes, bool)> {
+    let attempt = |view: &SessionView<'_>, reads_clock| {
+        let params = ParamTypes::new(source.declared.clone());
+        let mut params = params.with_variables(Arc::clone(&source.variables));
+        let plan = plan_with_needs(view, &source.statement, &mut params);
+        plan.map(|(plan, needs)| (plan, needs, params, reads_clock))
+    };
+    match attempt(values.view, false) {
+        Err(error) if error.sqlstate == SqlState::INVALID_DATETIME_FORMAT => {
+            let mut eval = values.view.eval.clone();
+            eval.format.now = Some(values.now);
+            let view = SessionView {
+                eval: &eval,
+                ..*values.view
+            };
+            Ok(attempt(&view, true)?)
+        }
+        planned => Ok(planned?),
+    }
+}
+
+pub fn planner(session: &Session) -> Planner<'_> {
+    Planner { session }
+}
+
+pub fn parse(session: &Session, sql: &str) -> Result<Vec<Parsed>> {
+    Ok(parse_held(session, sql)?.0)
+}
+
+/// As [`Session::parse`]. The trees count towards the session's memory until the share is dropped.
+pub fn parse_held(session: &Session, sql: &str) -> Result<(Vec<Parsed>, Option<Share>)> {
+    let long = sql.len() > INLINE_TEXT_BYTES;
+    let timeout = session.context.settings.statement_timeout();
+    let _running = session.cancel.running(timeout);
+    let parse = || planner(session).measured(|| syntax::parse::parse(sql));
+    let (parsed, memory) = block_in_place_if(long, parse)?;
+    let parsed = parsed.map_err(|error| secrecy::without_secrets(error.into(), sql))?;
+    Ok((parsed, memory))
+}
+
+pub async fn prepare_text(
+    session: &mut Session,
+    sql: &str,
+    declared: Vec<Option<SqlType>>,
+) -> Result<Arc<Prepared>> {
+    if declared.is_empty()
+        && let Some(prepared) = session.controls.get(sql)
+    {
+        return Ok(prepared);
+    }
+    let (mut parsed, _memory) = parse_held(session, sql)?;
+    if parsed.len() > 1 {
+        return Err(SqlError::new(
+            SqlState::SYNTAX_ERROR,
+            "cannot insert multiple commands into a prepared statement",
+        ));
+    }
+    match parsed.pop() {
+        None => Ok(Arc::new(Prepared::empty())),
+        Some(parsed) => {
+            let source = Source::new(parsed.statement, sql, declared);
+            let prepared = prepare_statement(session, source, true).await?;
+            session.controls.keep(&parsed.text, &prepared);
+            Ok(prepared)
+        }
+    }
+}
+
+/// Plans a new statement. `promised`: the client may be sent its result columns before it runs.
+pub async fn prepare_statement(
+    session: &mut Session,
+    source: Source,
+    promised: bool,
+) -> Result<Arc<Prepared>> {
+    let point = planning_point(session, &source.statement).await?;
+    let mut planned = planner(session).plan(&point, source.clone(), Sources::Any);
+    // The local catalog may be outdated. If planning has failed or depends on the catalog, plan
+    // again at a read point. An example is EXECUTE with a value that names an object.
+    let behind = !needs_read_point(&source.statement) && !session.txn.failed;
+    if behind && planned.as_ref().map_or(true, |(p, _)| p.reads_catalog) {
+        let point = barrier_point(session).await?;
+        planned = planner(session).plan(&point, source.clone(), Sources::Any);
+    }
+    let planned = planned.map_err(|error| secrecy::without_secrets(error, &source.text));
+    let (mut prepared, _) =
+        planned.inspect_err(|error| remember_refusal(session, &source, error))?;
+    prepared.desc =
+        session_desc(&session.statements, &session.cursors, &prepared)?.or(prepared.desc);
+    prepared.promised = promised;
+    Ok(Arc::new(prepared))
+}
+
+/// Returns the prepared statement, planned again if the catalog, the settings or the usable
+/// indexes have changed.
+pub(crate) async fn revalidated(session: &mut Session, name: &str) -> Result<Arc<Prepared>> {
+    let prepared = session.statements.get(name)?;
+    if prepared.is_empty() {
+        return Ok(prepared);
+    }
+    let point = planning_point(session, &prepared.source.statement).await?;
+    if planner(session).is_current(&prepared, &point) {
+        return Ok(prepared);
+    }
+    let again = replan(session, &prepared, &point);
+    let again = again.inspect_err(|e| remember_refusal(session, &prepared.source, e))?;
+    session.statements.set(name.to_owned(), Arc::clone(&again));
+    Ok(again)
+}
+
+/// Returns a plan that is valid at this read point and sees this transaction's own writes.
+pub fn current_plan(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    point: &ReadPoint,
+) -> Result<Arc<Prepared>> {
+    session.context.check_temporary_schema(&point.state)?;
+    let current = if planner(session).is_current(prepared, point) {
+        Arc::clone(prepared)
+    } else {
+        let again = replan(session, prepared, point)?;
+        session.statements.renew(prepared, &again);
+        again
+    };
+    let planner = planner(session);
+    if !planner.misses_own_writes(&current.compiled, point) {
+        return Ok(current);
+    }
+    let (inlined, _) = planner.plan(point, current.source.clone(), Sources::Tables)?;
+    Ok(Arc::new(inlined))
+}
+
+/// Plans a statement again, which must keep the parameters and columns that the client knows.
+fn replan(session: &Session, prepared: &Prepared, point: &ReadPoint) -> Result<Arc<Prepared>> {
+    let source = prepared.source.clone();
+    let (mut again, _) = planner(session).plan(point, source, Sources::Any)?;
+    again.desc = session_desc(&session.statements, &session.cursors, &again)?.or(again.desc);
+    again.promised = prepared.promised;
+    prepared.check_promise(&again)?;
+    Ok(Arc::new(again))
+}
+
+/// Compiles and authorizes the query of a cursor or a COPY.
+pub fn compile_part(session: &mut Session, plan: Plan, point: &ReadPoint) -> Result<Compiled> {
+    let (compiled, looked_up) = planner(session).compile(plan, point)?;
+    session.txn.reads.catalog |= looked_up;
+    let catalog = session.txn.view(point).0.catalog();
+    (session.context).with_view(catalog, |view| check_cluster(&compiled, view))?;
+    planner(session).authorize(&compiled, &[], point, Occasion::Run)?;
+    Ok(compiled)
+}
+
+/// Result columns of FETCH and EXECUTE, which depend on the session's cursors and prepared
+/// statements.
+fn session_desc(
+    statements: &Statements,
+    cursors: &Cursors,
+    prepared: &Prepared,
+) -> Result<Option<Arc<RelationDesc>>> {
+    let Compiled::Plan(plan) = &prepared.compiled else {
+        return Ok(None);
+    };
+    match &**plan {
+        Plan::Control(ControlPlan::Execute { name, .. }) => Ok(statements.get(name)?.desc.clone()),
+        Plan::Control(ControlPlan::Fetch(fetch)) if !fetch.is_move => {
+            Ok(cursors.get(&fetch.name).map(|c| c.desc()))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Runs `work`, in `block_in_place` if it may take long, so that other tasks of the thread are not
+/// delayed.
+pub fn block_in_place_if<T>(long: bool, work: impl FnOnce() -> T) -> T {
+    match long {
+        true => host::turn::block_in_place(work),
+        false => work(),
+    }
+}

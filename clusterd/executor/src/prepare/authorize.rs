@@ -1,0 +1,134 @@
+//! The check between planning and running.
+//!
+//! Every planned statement passes `Planner::authorize` before it runs: with a new plan or one
+//! from the cache, alone or in a block, sent by a client or as a part of EXECUTE, COPY or DECLARE.
+//! If the catalog has changed before the COMMIT of a block, the statements of the block are planned
+//! again and pass once more.
+
+use crate::prepare::Planner;
+use crate::transaction::scratch::check_level;
+use catalog::Subject;
+use catalog::grants::Privileges;
+use optimizer::optimize::SelectPath;
+use planner::plans::WritePlan;
+use planner::{Plan, SessionView};
+use repr::error::Result;
+use repr::{ClusterId, GlobalId, Row, SqlType};
+use session::adapter::read_point::ReadPoint;
+use session::statement::access::Access;
+use session::statement::compiled::Compiled;
+
+/// When a statement is authorized.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Occasion {
+    /// Before it runs.
+    Run,
+    /// At COMMIT, because the catalog has changed since the statement ran. The mode of the
+    /// transaction may have changed, too, so only the catalog matters.
+    Commit,
+}
+
+impl Planner<'_> {
+    /// Decides whether a planned statement may run, and returns the plan if so.
+    ///
+    /// `point` is the read point for which the statement was planned. The catalog of the plan,
+    /// which includes the transaction's own changes, is that of `self.session.txn.view(point)`.
+    ///
+    /// # Errors
+    /// If a parameter cannot be read by all nodes, or the transaction does not allow the statement.
+    pub fn authorize<'c>(
+        self,
+        compiled: &'c Compiled,
+        params: &[(Row, SqlType)],
+        point: &ReadPoint,
+        occasion: Occasion,
+    ) -> Result<&'c Compiled> {
+        check_level(point, params.iter().map(|(value, _)| value))?;
+        let access = Access::of(compiled);
+        if occasion == Occasion::Run {
+            if let Some(statement) = access.writes
+                && !self.writes_temporary_rows(compiled, &access, point)
+            {
+                self.session.txn.check_writable(statement)?;
+            }
+            if let Some(statement) = access.alone {
+                self.session.txn.check_alone(statement)?;
+            }
+        }
+        Ok(compiled)
+    }
+
+    /// Whether the statement changes only rows of temporary tables. A read-only transaction may do
+    /// that.
+    fn writes_temporary_rows(
+        self,
+        compiled: &Compiled,
+        access: &Access<'_>,
+        point: &ReadPoint,
+    ) -> bool {
+        let writes_rows = match compiled {
+            Compiled::Dml(_) | Compiled::With(_) => true,
+            Compiled::Plan(plan) => matches!(**plan, Plan::Write(WritePlan::CopyFrom(_))),
+            Compiled::Select(_) => false,
+        };
+        let catalog = self.session.txn.view(point).0.catalog();
+        let is_temporary = |id: &GlobalId| {
+            let item = catalog.item(*id);
+            item.is_some_and(|item| catalog.temporary_schema_of(item).is_some())
+        };
+        self.session.txn.read_only && writes_rows && access.changes.iter().all(is_temporary)
+    }
+}
+
+/// # Errors
+/// 42501 if a statement would make a dataflow in a CLUSTER that its role may not use.
+pub(crate) fn check_cluster(compiled: &Compiled, view: &SessionView<'_>) -> Result<()> {
+    let exec = match compiled {
+        Compiled::Select(select) => &select.exec,
+        Compiled::Dml(dml) => &dml.exec,
+        Compiled::With(with) => {
+            let mut parts = with.parts();
+            return parts.try_for_each(|part| check_cluster(part, view));
+        }
+        // A subscription, and the query of a cursor or a COPY, are checked when they begin.
+        Compiled::Plan(_) => return Ok(()),
+    };
+    match exec.path {
+        SelectPath::Dataflow { cluster, .. } => check_usage(cluster, view),
+        _ => Ok(()),
+    }
+}
+
+/// # Errors
+/// 42501 unless the role may make dataflows for its queries in the CLUSTER.
+pub fn check_usage(cluster: ClusterId, view: &SessionView<'_>) -> Result<()> {
+    let guard = view.guard()?;
+    Ok(guard.check(Subject::Cluster(cluster), Privileges::USAGE)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use planner::plans::ExplainPlan;
+    use planner::plans::{DdlPlan, QueryPlan};
+    use syntax::ast::{ExplainFormat, ExplainStage};
+
+    #[test]
+    fn explain_touches_what_its_target_does_and_writes_nothing() {
+        let truncate = Plan::Ddl(DdlPlan::Truncate {
+            tables: vec![GlobalId(7)],
+            notices: vec![],
+            restart: vec![],
+        });
+        assert_eq!(Access::of_plan(&truncate).writes, Some("TRUNCATE TABLE"));
+        let explain = Plan::Query(QueryPlan::Explain(ExplainPlan {
+            stage: ExplainStage::Optimized,
+            format: ExplainFormat::Text,
+            target: Box::new(truncate),
+            raw: None,
+        }));
+        let access = Access::of_plan(&explain);
+        assert_eq!(access.writes, None);
+        assert_eq!(access.changes, [GlobalId(7)]);
+    }
+}

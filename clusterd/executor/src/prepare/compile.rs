@@ -1,0 +1,411 @@
+//! Compiles a parsed statement into an optimized plan with parameters, which can be executed
+//! repeatedly.
+
+use catalog::Catalog;
+use optimizer::optimize::{
+    CatalogOracle, Definitions, Execution, SelectExec, SelectOptions, SelectPath, optimize_select,
+    reads_time, select_size,
+};
+use plan::{Finishing, Mir, ScalarExpr};
+use planner::Plan;
+use planner::plans::{
+    ConflictPlan, Effect, QueryPlan, RecursionPlan, Returning, SelectPlan, WritePlan, WrittenPlan,
+};
+use planner::statement::{RowRules, SequenceCalls, is_given};
+use repr::error::Result;
+use repr::{Datum, GlobalId, Row, SqlError, SqlType, Timestamp};
+use session::registry::CancelHandle;
+use session::statement::compiled::{
+    Compiled, CompiledConflict, CompiledDml, CompiledPart, CompiledRecursion, CompiledSelect,
+    CompiledWith, DmlKind, UpdatedRows,
+};
+use session::statement::cost::has_costly_constants;
+use session::statement::values::StatementValues;
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Queries with more operators are optimized in `block_in_place`. Optimizing them takes about a
+/// millisecond or more, compared to which its overhead is small.
+const INLINE_NODES: usize = 50;
+
+/// Distinguishes a plan to be shared from a plan for a transaction that must see its own writes.
+#[derive(Clone, Copy, Debug)]
+pub struct CompileOptions {
+    pub execution: Execution,
+    pub inline_materialized: bool,
+    pub transient: GlobalId,
+}
+
+/// The queries of views and the keys of indexes, planned from the SQL in the catalog.
+#[derive(Default)]
+pub struct ViewDefinitions<'a> {
+    /// The values of the statement that reads the views. Dataflows that are maintained need none.
+    values: Option<&'a StatementValues<'a>>,
+    /// Whether one of the values is valid only for this statement.
+    volatile: Cell<bool>,
+    /// Whether the views are read at times at which the catalog's constraints may not hold.
+    any_time: bool,
+}
+
+impl<'a> ViewDefinitions<'a> {
+    pub fn of(values: &'a StatementValues<'a>, any_time: bool) -> Self {
+        ViewDefinitions {
+            values: Some(values),
+            any_time,
+            volatile: Cell::new(false),
+        }
+    }
+}
+
+impl Definitions for ViewDefinitions<'_> {
+    fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError> {
+        let mut mir = planner::statement::plan_ordered_query(catalog, id, sql, self.any_time)?;
+        if let Some(values) = self.values {
+            self.volatile
+                .set(values.put_into(&mut mir) | self.volatile.get());
+        }
+        Ok(Arc::new(mir))
+    }
+
+    fn index_key(
+        &self,
+        catalog: &Catalog,
+        on: GlobalId,
+        sql: &str,
+    ) -> Result<ScalarExpr, SqlError> {
+        planner::statement::plan_stored_expr(catalog, on, sql)
+    }
+}
+
+/// Compiles a plan. The flag tells whether it contains values that are valid only for this
+/// statement: then it must not be cached.
+pub fn compile(
+    plan: Plan,
+    values: &StatementValues<'_>,
+    options: CompileOptions,
+) -> Result<(Compiled, bool)> {
+    let mut compiler = Compiler {
+        values,
+        options,
+        skipped: BTreeSet::new(),
+        any_time: false,
+        volatile: false,
+    };
+    let compiled = compiler.compile(plan)?;
+    Ok((compiled, compiler.volatile))
+}
+
+/// Compiles a query over tables into a temporary dataflow.
+pub fn compile_dataflow(
+    mir: Mir,
+    values: &StatementValues<'_>,
+    transient: GlobalId,
+) -> Result<SelectExec> {
+    let options = CompileOptions {
+        execution: Execution::Dataflow,
+        inline_materialized: false,
+        transient,
+    };
+    let mut compiler = Compiler {
+        values,
+        options,
+        skipped: BTreeSet::new(),
+        any_time: false,
+        volatile: false,
+    };
+    let finishing = Finishing::trivial(mir.arity());
+    let exec = compiler.select(mir, finishing, None, false)?;
+    Ok(exec)
+}
+
+/// Compiles a query that must not read some indexes.
+pub fn compile_without(
+    plan: &SelectPlan,
+    skipped: &BTreeSet<GlobalId>,
+    values: &StatementValues<'_>,
+    options: CompileOptions,
+) -> Result<Compiled> {
+    let mut compiler = Compiler {
+        values,
+        options,
+        skipped: skipped.clone(),
+        any_time: false,
+        volatile: false,
+    };
+    compiler.compile(Plan::Query(QueryPlan::Select(plan.clone())))
+}
+
+struct Compiler<'a> {
+    values: &'a StatementValues<'a>,
+    options: CompileOptions,
+    /// Indexes that the plan must not read.
+    skipped: BTreeSet<GlobalId>,
+    /// The statement has AS OF.
+    any_time: bool,
+    volatile: bool,
+}
+
+impl Compiler<'_> {
+    fn compile(&mut self, plan: Plan) -> Result<Compiled> {
+        Ok(match plan {
+            Plan::Query(QueryPlan::Select(mut select)) => {
+                self.resolve_exprs(select.limit.iter_mut().chain(select.offset.iter_mut()));
+                self.resolve_exprs(select.as_of.iter_mut().map(|a| &mut a.time));
+                for effect in &mut select.effects {
+                    match effect {
+                        Effect::Sleep(e) => self.resolve(e),
+                        Effect::SetConfig { .. } | Effect::ExportSnapshot | Effect::Lock(_) => {}
+                        Effect::Sequences(calls) => self.resolve_exprs(calls.exprs_mut()),
+                        Effect::Steps(steps) => self.resolve_exprs(steps.exprs_mut()),
+                    }
+                }
+                let rows_max = select.rows_max();
+                self.any_time |= select.as_of.is_some();
+                let unoptimized = select.as_of.is_some().then(|| Box::new(select.clone()));
+                let exec = self.select(select.mir, select.finishing, rows_max, false)?;
+                Compiled::Select(Arc::new(CompiledSelect {
+                    exec,
+                    limit: select.limit,
+                    offset: select.offset,
+                    as_of: select.as_of,
+                    unoptimized,
+                    effects: select.effects,
+                    desc: Arc::new(select.desc),
+                }))
+            }
+            Plan::Write(WritePlan::Insert(mut p)) => {
+                self.resolve_exprs(p.drawn.iter_mut().map(|d| &mut d.value));
+                let sequences = self.called(p.sequences);
+                let mut dml = self.dml(DmlKind::Insert, p.table, p.rows, p.rules, p.returning)?;
+                let drawn = p.drawn.iter().map(|d| &d.value);
+                let called = sequences.iter().flat_map(SequenceCalls::exprs);
+                dml.reads_time |= drawn.chain(called).any(ScalarExpr::contains_mz_now);
+                dml.order_by = p.order_by;
+                dml.drawn = p.drawn;
+                dml.links = self.has_foreign_keys(p.table);
+                dml.sequences = sequences;
+                dml.exec.depends_on.extend(p.views);
+                if let Some(conflict) = p.on_conflict {
+                    dml.links |= self.is_referenced(p.table);
+                    self.on_conflict(&mut dml, conflict)?;
+                }
+                Compiled::Dml(Arc::new(dml))
+            }
+            Plan::Write(WritePlan::Update(p)) => {
+                let sequences = self.called(p.sequences);
+                let rules = &self.values.view.catalog.rules;
+                let links = rules.link_columns(p.table, |column| {
+                    p.assigned.contains(&column) || p.rules.generated().any(|c| c == column)
+                });
+                let mut dml = self.dml(DmlKind::Update, p.table, p.rows, p.rules, p.returning)?;
+                dml.exec.depends_on.extend(p.views);
+                Compiled::Dml(Arc::new(CompiledDml {
+                    sequences,
+                    links,
+                    finds_locked: p.finds_locked,
+                    ..dml
+                }))
+            }
+            Plan::Write(WritePlan::Delete(p)) => {
+                let links = self.is_referenced(p.table);
+                let none = RowRules::default();
+                let mut dml = self.dml(DmlKind::Delete, p.table, p.rows, none, p.returning)?;
+                dml.exec.depends_on.extend(p.views);
+                Compiled::Dml(Arc::new(CompiledDml {
+                    links,
+                    finds_locked: p.finds_locked,
+                    ..dml
+                }))
+            }
+            Plan::Write(WritePlan::Merge(mut p)) => {
+                let drawn = p.clauses.iter_mut().flat_map(|clause| &mut clause.drawn);
+                self.resolve_exprs(drawn.map(|d| &mut d.value));
+                let sequences = self.called(p.sequences);
+                let mut dml = self.dml(DmlKind::Merge, p.table, p.rows, p.rules, None)?;
+                let called = sequences.iter();
+                dml.reads_time |= called
+                    .flat_map(SequenceCalls::exprs)
+                    .any(ScalarExpr::contains_mz_now);
+                dml.sequences = sequences;
+                dml.clauses = p.clauses;
+                dml.links = self.has_foreign_keys(p.table) || self.is_referenced(p.table);
+                Compiled::Dml(Arc::new(dml))
+            }
+            Plan::Write(WritePlan::With(plan)) => {
+                let before = self.parts(plan.before)?;
+                let main = self.compile(*plan.main)?;
+                let after = self.parts(plan.after)?;
+                Compiled::With(Arc::new(CompiledWith::new(before, main, after)))
+            }
+            other => Compiled::Plan(Arc::new(other)),
+        })
+    }
+
+    fn has_foreign_keys(&self, table: GlobalId) -> bool {
+        let rules = &self.values.view.catalog.rules;
+        rules.foreign_keys(table).next().is_some()
+    }
+
+    fn is_referenced(&self, table: GlobalId) -> bool {
+        let rules = &self.values.view.catalog.rules;
+        rules.references_to(table).next().is_some()
+    }
+
+    fn called(&mut self, mut calls: Option<SequenceCalls>) -> Option<SequenceCalls> {
+        self.resolve_exprs(calls.iter_mut().flat_map(SequenceCalls::exprs_mut));
+        calls
+    }
+
+    pub fn parts(&mut self, written: Vec<WrittenPlan>) -> Result<Vec<CompiledPart>> {
+        let part = |written: WrittenPlan| {
+            let query = self.compile(written.plan)?;
+            let recursion = match written.recursion {
+                Some(RecursionPlan { step, is_cut }) => Some(CompiledRecursion {
+                    step: self.compile(step)?,
+                    is_cut,
+                }),
+                None => None,
+            };
+            Ok(CompiledPart {
+                returned: written.returned,
+                query,
+                recursion,
+            })
+        };
+        written.into_iter().map(part).collect()
+    }
+
+    fn dml(
+        &mut self,
+        kind: DmlKind,
+        table: GlobalId,
+        rows: Mir,
+        mut rules: RowRules,
+        mut returning: Option<Returning>,
+    ) -> Result<CompiledDml> {
+        self.resolve_exprs(rules.exprs_mut());
+        self.resolve_exprs(returning.iter_mut().flat_map(|r| r.exprs.iter_mut()));
+        let reads_time = reads_time(&rows);
+        let finishing = Finishing::trivial(rows.arity());
+        let exec = self.select(rows, finishing, None, true)?;
+        Ok(CompiledDml {
+            kind,
+            table,
+            exec,
+            order_by: vec![],
+            drawn: vec![],
+            sequences: None,
+            rules: Arc::new(rules),
+            conflict: None,
+            clauses: vec![],
+            returning,
+            links: false,
+            finds_locked: false,
+            reads_time,
+        })
+    }
+
+    fn on_conflict(&mut self, dml: &mut CompiledDml, plan: ConflictPlan) -> Result<()> {
+        let mut update = None;
+        if let Some(plan) = plan.update {
+            dml.reads_time |= reads_time(&plan.rows);
+            let finishing = Finishing::trivial(plan.rows.arity());
+            let exec = self.select(plan.rows, finishing, None, true)?;
+            update = Some(UpdatedRows::new(exec));
+        }
+        dml.conflict = Some(CompiledConflict {
+            arbiters: plan.arbiters.into_iter().map(|key| key as u32).collect(),
+            update,
+        });
+        Ok(())
+    }
+
+    /// Optimizes a query. Also returns the relations that it names.
+    fn select(
+        &mut self,
+        mut mir: Mir,
+        finishing: Finishing,
+        rows_max: Option<ScalarExpr>,
+        changes_rows: bool,
+    ) -> Result<SelectExec> {
+        self.volatile |= self.values.put_into(&mut mir);
+        // Views that this transaction has created have no dataflow yet. If they are read through
+        // other views, the statement is refused when it runs.
+        let reads = mir.depends_on();
+        if reads.iter().any(|id| self.values.hidden.contains(id)) {
+            return Err(unreadable_yet());
+        }
+        let view = self.values.view;
+        let cluster = view.cluster(None).map(|c| c.id);
+        let definitions = ViewDefinitions::of(self.values, self.any_time);
+        let mut oracle = CatalogOracle::new(view.catalog, &definitions);
+        oracle.hidden.clone_from(self.values.hidden);
+        oracle.built = Some(self.values.built);
+        oracle.skipped.clone_from(&self.skipped);
+        let check = plan_check(self.values.cancel);
+        oracle.check = &check;
+        let options = SelectOptions {
+            // The session's CLUSTER may have been dropped: only statements that need it fail.
+            cluster: cluster.as_ref().copied().unwrap_or(repr::ClusterId(0)),
+            execution: self.options.execution,
+            inline_materialized: self.options.inline_materialized,
+            transient: self.options.transient,
+            rows_max,
+            changes_rows,
+        };
+        let long =
+            has_costly_constants(&mir) || select_size(&mir, &oracle, &options) > INLINE_NODES;
+        let optimize = || optimize_select(mir, finishing, &oracle, &options);
+        let mut exec = match long {
+            true => host::turn::block_in_place(optimize)?,
+            false => optimize()?,
+        };
+        // The session itself has their rows.
+        exec.depends_on.retain(|id| !is_given(*id));
+        // If the evaluation of a constant was cancelled, the plan has an error in its place.
+        self.values.cancel.check()?;
+        self.volatile |= definitions.volatile.get();
+        match (&exec.path, cluster) {
+            (SelectPath::Dataflow { .. }, Err(error)) => Err(error.into()),
+            _ => Ok(exec),
+        }
+    }
+
+    fn resolve_exprs<'e>(&mut self, exprs: impl Iterator<Item = &'e mut ScalarExpr>) {
+        exprs.for_each(|e| self.resolve(e));
+    }
+
+    fn resolve(&mut self, expr: &mut ScalarExpr) {
+        self.volatile |= self.values.put_into_scalar(expr);
+    }
+}
+
+/// Lets the optimizer check whether the statement was cancelled.
+pub fn plan_check(cancel: &CancelHandle) -> impl Fn() -> Result<(), SqlError> {
+    || cancel.check()
+}
+
+/// The error (0A000) for reading a view in the transaction that creates it.
+pub(crate) fn unreadable_yet() -> SqlError {
+    SqlError::unsupported(
+        "reading a view in the transaction that creates it",
+        "COMMIT first; the view's dataflow is started by the commit.",
+    )
+}
+
+/// Evaluates an expression without columns. `time` is the value of `mz_now()`.
+pub fn evaluate_constant<T>(
+    expr: &ScalarExpr,
+    params: &[(Row, SqlType)],
+    time: Timestamp,
+    ctx: &plan::scalar::EvalCtx,
+    read: impl FnOnce(Datum<'_>) -> Result<T>,
+) -> Result<T> {
+    let mut bound = expr.clone();
+    bound.bind(params);
+    bound.fix_time(time);
+    let arena = repr::RowArena::new();
+    let datum = plan::guarded(|| bound.eval(ctx, &[], &arena)).map_err(SqlError::from)?;
+    read(datum)
+}

@@ -1,0 +1,1147 @@
+//! Executes one-shot queries: reads their rows from tables, replicas or a temporary dataflow, and
+//! sorts, limits and projects them.
+
+mod first;
+mod locked;
+pub mod past;
+pub(crate) mod read;
+mod relations;
+pub mod view;
+
+use crate::introspection;
+use crate::prepare::compile::{compile_dataflow, evaluate_constant, unreadable_yet};
+use crate::prepare::{self, Sources};
+use crate::sequence::answered_numbers;
+use crate::steps::rows_in_steps;
+use crate::transaction::settings::set_and_report;
+use crate::transaction::snapshot::statement_read_point;
+use catalog::{Catalog, ItemKind};
+use controller::desired::name_imports;
+use node::lead::{PeekRequest, TransientQuery};
+use once;
+use optimizer::optimize::{
+    BoundAccess, BoundPath, BoundSelect, Execution, SelectExec, SelectPath, TableAccess,
+    is_row_by_row, row_by_row,
+};
+use past::plan_for_past;
+use plan::memory::Pool;
+use plan::mfp::MfpPlan;
+use plan::{Dataflow, Finishing, Mfp, ScalarExpr, eval};
+use planner::plans::{AsOfPlan, Effect};
+use read::RowReader;
+use relations::GatewayRelations;
+use repr::error::{ErrorKind, Result};
+use repr::{ColumnType, Datum, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::read_point::{ReadPoint, latest_state};
+use session::context::Context;
+use session::statement::compiled::{Compiled, CompiledSelect, LastBlock};
+use session::statement::cost::{is_cheap, is_small};
+use session::statement::output::{Output, RESULT_BYTES_MAX, RowSet, gather};
+use session::statement::params::Params;
+use session::statement::prepared::Prepared;
+use session::statement::scan::{ScannedRows, TableScan};
+use session::statement::values::with_values;
+use session::transaction::failure::Failure;
+use session::transaction::{Block, Queued, Transaction};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use syntax::ast::SnapshotId;
+use view::{TableView, columns_changed};
+
+/// Tables with up to this many rows are scanned without `block_in_place`.
+pub const INLINE_SCAN_ROWS: u64 = 10_000;
+
+type Rows = Vec<(Row, Diff)>;
+
+/// Limits for each step of a query that is computed on this node.
+pub(crate) struct Budget {
+    pub rows_max: usize,
+    pub bytes_max: usize,
+    /// Whether a query that exceeds the limits can be retried in a CLUSTER.
+    pub has_clusters: bool,
+}
+
+/// When the rows of a query are computed while they are sent.
+enum OneByOne {
+    /// They are copied, which cannot fail.
+    Now,
+    IfLarge,
+}
+
+/// Allows everything that fits into an answer.
+const ANY_ANSWER: Budget = Budget {
+    rows_max: usize::MAX,
+    bytes_max: RESULT_BYTES_MAX as usize,
+    has_clusters: true,
+};
+
+/// For the rows of a table that could as well be computed while they are sent.
+const BEFORE_STREAMING: Budget = Budget {
+    bytes_max: 64 * 1024 * 1024,
+    has_clusters: false,
+    ..ANY_ANSWER
+};
+
+/// Limits for queries that are computed here because their CLUSTER is unreachable. The interpreter
+/// works row by row, which is slow, and several sessions may use it at once. This is enough to
+/// query tables of a million rows.
+const WITHOUT_CLUSTER: Budget = Budget {
+    rows_max: 2_000_000,
+    bytes_max: 256 * 1024 * 1024,
+    has_clusters: false,
+};
+
+pub async fn select(
+    session: &mut Session,
+    select: &CompiledSelect,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let rows = select_set(session, select, params, point, "SELECT").await?;
+    Ok(Output::Rows(rows))
+}
+
+/// Executes a query and returns its answer, ready to be sent.
+pub async fn select_set(
+    session: &mut Session,
+    select: &CompiledSelect,
+    params: &Params,
+    point: &ReadPoint,
+    tag: &'static str,
+) -> Result<RowSet, Failure> {
+    let desc = Arc::clone(&select.desc);
+    let rows = match one_by_one(&session.txn, select, point) {
+        None => select_rows(session, select, params, point).await?,
+        Some(OneByOne::Now) => {
+            let rows = scanned(session, select, params, point)?;
+            return Ok(RowSet::scanned(desc, rows, tag));
+        }
+        // Most answers are small, and known to be free of errors before the first row is sent.
+        Some(OneByOne::IfLarge) => {
+            let budget = &BEFORE_STREAMING;
+            match budgeted_rows(session, select, params, point, budget).await {
+                Err(Failure::Sql(error))
+                    if matches!(
+                        error.kind(),
+                        ErrorKind::LimitExceeded | ErrorKind::OutOfMemory
+                    ) =>
+                {
+                    let rows = scanned(session, select, params, point)?;
+                    return Ok(RowSet::scanned(desc, rows, tag));
+                }
+                rows => rows?,
+            }
+        }
+    };
+    Ok(RowSet::new(desc, rows, tag).held_of(&session.memory)?)
+}
+
+/// Whether the rows of a query can be computed while they are sent: it scans a large table, and
+/// returns the rows in any order.
+fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> Option<OneByOne> {
+    let CompiledSelect {
+        exec,
+        limit: None,
+        offset: None,
+        as_of: None,
+        unoptimized: _,
+        effects,
+        desc: _,
+    } = select
+    else {
+        return None;
+    };
+    let mut shards = exec.shards.iter();
+    let (Some(shard), None) = (shards.next(), shards.next()) else {
+        return None;
+    };
+    let copies = match &exec.path {
+        SelectPath::Table {
+            access: TableAccess::Scan,
+            mfp,
+            ..
+        } => mfp.expressions.is_empty() && mfp.predicates.is_empty() && mfp.temporal.is_empty(),
+        SelectPath::Interpret { mir } if is_row_by_row(mir) => false,
+        _ => return None,
+    };
+    let finishing = &exec.finishing;
+    let in_any_order =
+        finishing.order_by.is_empty() && finishing.limit.is_none() && finishing.offset == 0;
+    let (state, _) = txn.view(point);
+    let is_large = state
+        .shard(*shard)
+        .is_some_and(|shard| shard.rows() > INLINE_SCAN_ROWS);
+    if !(effects.is_empty() && in_any_order && is_large) {
+        return None;
+    }
+    Some(match copies {
+        true => OneByOne::Now,
+        false => OneByOne::IfLarge,
+    })
+}
+
+/// The rows of a query for which [`Session::one_by_one`] holds.
+fn scanned(
+    session: &mut Session,
+    select: &CompiledSelect,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<ScannedRows, Failure> {
+    let exec = &select.exec;
+    let bound = bind_reads(session, exec, params, point, None)?;
+    let mfp = match bound.path {
+        BoundPath::Table { mfp, .. } => Some(mfp),
+        BoundPath::Interpret { mir } => row_by_row(&mir),
+        _ => None,
+    };
+    let (Some(mfp), Some(shard)) = (mfp, exec.shards.first()) else {
+        return Err(SqlError::internal("the query does not read one table").into());
+    };
+    let mfp = Mfp::clone(&mfp).project(exec.finishing.project.iter().copied());
+    let (state, ts) = session.txn.view(point);
+    let scan = TableScan::new(state, *shard, ts, mfp, session.context.eval.clone());
+    let scan = scan.map_err(|error| SqlError::internal(format!("{error:?}")))?;
+    Ok(ScannedRows::new(scan, session.cancel.clone()))
+}
+
+/// Computes a query from this node's copy of the tables, because its CLUSTER is unreachable or
+/// has compacted the read point. Only with `serializable` isolation. Views are exact, so the
+/// answer is the one that the CLUSTER would give at this read point.
+pub async fn select_without_cluster(
+    session: &mut Session,
+    prepared: &Prepared,
+    params: &Params,
+    point: &ReadPoint,
+    unreachable: SqlError,
+) -> Result<Output, Failure> {
+    let source = prepared.source.clone();
+    let planned = prepare::planner(session).plan(point, source, Sources::Tables);
+    // If the query cannot be planned for this node, the client needs to know why its CLUSTER
+    // could not answer.
+    let Ok((here, _)) = planned else {
+        return Err(unreachable.into());
+    };
+    let Compiled::Select(select) = &here.compiled else {
+        return Err(unreachable.into());
+    };
+    let rows = budgeted_rows(session, select, params, point, &WITHOUT_CLUSTER);
+    let rows = rows.await.map_err(|failure| match failure {
+            Failure::Sql(error) if error.kind() == ErrorKind::OutOfMemory => {
+                let message = &unreachable.message;
+                let refused = SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "the query is too large to be computed on this node alone");
+                let why = error.detail.as_ref().unwrap_or(&error.message);
+                refused.with_detail(format!("{message}. {why}")).with_hint(format!(
+                    "Without its cluster, each step of a query is limited to {} rows and {} bytes. Make the query more selective, or create an indexed view for it in advance.",
+                    WITHOUT_CLUSTER.rows_max, WITHOUT_CLUSTER.bytes_max
+                )).into()
+            }
+            other => other,
+        })?;
+    let desc = Arc::clone(&select.desc);
+    let rows = RowSet::new(desc, rows, "SELECT");
+    Ok(Output::Rows(rows.held_of(&session.memory)?))
+}
+
+/// Executes a query and returns its rows, sorted, limited and projected.
+pub async fn select_rows(
+    session: &mut Session,
+    select: &CompiledSelect,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    budgeted_rows(session, select, params, point, &ANY_ANSWER).await
+}
+
+async fn budgeted_rows(
+    session: &mut Session,
+    select: &CompiledSelect,
+    params: &Params,
+    point: &ReadPoint,
+    budget: &Budget,
+) -> Result<Vec<Row>, Failure> {
+    // A retry of the statement must not repeat its side effects, such as `pg_sleep`.
+    if !std::mem::replace(&mut session.txn.effects_done, true) {
+        for effect in &select.effects {
+            run_effect(session, effect, params, point.ts).await?;
+        }
+    }
+    let ts = match &select.as_of {
+        Some(as_of) => {
+            Some(as_of_timestamp(&session.adapter, &session.context, as_of, params, point).await?)
+        }
+        None => None,
+    };
+    if ts.is_some_and(|ts| ts > point.ts) {
+        check_definitions(&session.adapter, &select.exec, point)?;
+    }
+    let past = match ts {
+        Some(ts) => plan_for_past(session, select, ts, point)?,
+        None => None,
+    };
+    let select = past.as_deref().unwrap_or(select);
+    let finishing = finishing(&session.context, select, params, ts.unwrap_or(point.ts))?;
+    let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
+    let exec = &select.exec;
+    if let Some(locked) = select.effects.iter().find_map(Effect::locked_rows) {
+        let rows = locked::select_locked(session, exec, locked, finishing, params, point, budget);
+        return Box::pin(rows).await;
+    }
+    let rows = finished_rows(session, exec, finishing, params, point, ts, budget).await?;
+    if let Some(steps) = select.effects.iter().find_map(Effect::row_steps) {
+        return Box::pin(rows_in_steps(session, steps, rows, params, point)).await;
+    }
+    let mut effects = select.effects.iter();
+    let calls = effects.find_map(|effect| match effect {
+        Effect::Sequences(calls) => Some(calls),
+        Effect::Sleep(_)
+        | Effect::SetConfig { .. }
+        | Effect::ExportSnapshot
+        | Effect::Lock(_)
+        | Effect::Steps(_) => None,
+    });
+    let Some(calls) = calls else {
+        return Ok(rows);
+    };
+    session.txn.history.note_calls(select, &rows);
+    Box::pin(answered_numbers(session, calls, rows, params, point)).await
+}
+
+/// The rows of a query with the arguments of its calls of sequences and locks, which are not made.
+pub async fn rows_before_calls(
+    session: &mut Session,
+    select: &CompiledSelect,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    let finishing = finishing(&session.context, select, params, point.ts)?;
+    let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
+    finished_rows(
+        session,
+        &select.exec,
+        finishing,
+        params,
+        point,
+        None,
+        &ANY_ANSWER,
+    )
+    .await
+}
+
+/// The LIMIT of a query.
+pub(crate) fn rows_wanted(
+    context: &Context,
+    select: &CompiledSelect,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Option<u64>> {
+    let finishing = finishing(context, select, params, point.ts)?;
+    let finishing = finishing.as_ref().unwrap_or(&select.exec.finishing);
+    Ok(finishing.limit)
+}
+
+/// Computes the rows of a plan, sorted, limited and projected.
+async fn finished_rows(
+    session: &mut Session,
+    exec: &SelectExec,
+    finishing: &Finishing,
+    params: &Params,
+    point: &ReadPoint,
+    ts: Option<Timestamp>,
+    budget: &Budget,
+) -> Result<Vec<Row>, Failure> {
+    // What a failed statement has asked for is void.
+    session.context.settings.take_asked();
+    let rows = rows_within(session, exec, finishing, params, point, ts, budget).await?;
+    for asked in session.context.settings.take_asked() {
+        set_and_report(session, &asked.name, &asked.value, asked.local)?;
+    }
+    let finished = match exec.path {
+        SelectPath::Constant { .. } | SelectPath::Table { .. } | SelectPath::Interpret { .. } => {
+            finishing.finish_in_order(rows)?
+        }
+        SelectPath::Peek { .. } | SelectPath::Dataflow { .. } => finishing.finish(rows)?,
+    };
+    Ok(gather(finished.map(Ok), &session.cancel, &session.memory)?)
+}
+
+/// Maximum size of a CLUSTER's answer. It must also fit into the memory that this node has for
+/// queries.
+fn answer_bytes_max(memory: &Arc<Pool>) -> u64 {
+    RESULT_BYTES_MAX.min(memory.bytes_max() as u64)
+}
+
+/// The finishing with the values of LIMIT and OFFSET, if they are given by parameters;
+/// otherwise `None`.
+fn finishing(
+    context: &Context,
+    select: &CompiledSelect,
+    params: &Params,
+    ts: Timestamp,
+) -> Result<Option<Finishing>> {
+    if select.limit.is_none() && select.offset.is_none() {
+        return Ok(None);
+    }
+    let mut finishing = Finishing::clone(&select.exec.finishing);
+    if select.limit.is_some() {
+        finishing.limit = limit(context, select.limit.as_ref(), params, ts)?;
+    }
+    if select.offset.is_some() {
+        finishing.offset = offset(context, select.offset.as_ref(), params, ts)?;
+    }
+    Ok(Some(finishing))
+}
+
+/// The value of LIMIT; `None` for all rows.
+pub(crate) fn limit(
+    context: &Context,
+    expr: Option<&ScalarExpr>,
+    params: &Params,
+    ts: Timestamp,
+) -> Result<Option<u64>> {
+    row_count(
+        context,
+        expr,
+        ("LIMIT", SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE),
+        params,
+        ts,
+    )
+}
+
+pub(crate) fn offset(
+    context: &Context,
+    expr: Option<&ScalarExpr>,
+    params: &Params,
+    ts: Timestamp,
+) -> Result<u64> {
+    let offset = row_count(
+        context,
+        expr,
+        (
+            "OFFSET",
+            SqlState::INVALID_ROW_COUNT_IN_RESULT_OFFSET_CLAUSE,
+        ),
+        params,
+        ts,
+    )?;
+    Ok(offset.unwrap_or(0))
+}
+
+fn row_count(
+    context: &Context,
+    expr: Option<&ScalarExpr>,
+    (what, if_negative): (&str, SqlState),
+    params: &Params,
+    ts: Timestamp,
+) -> Result<Option<u64>> {
+    let Some(expr) = expr else { return Ok(None) };
+    evaluate_constant(expr, params, ts, &context.eval, |datum| match datum {
+        Datum::Null => Ok(None),
+        Datum::Int64(n) => u64::try_from(n)
+            .map(Some)
+            .map_err(|_| SqlError::new(if_negative, format!("{what} must not be negative"))),
+        other => Err(SqlError::internal(format!("{what} is {other:?}"))),
+    })
+}
+
+async fn run_effect(
+    session: &mut Session,
+    effect: &Effect,
+    params: &Params,
+    ts: Timestamp,
+) -> Result<()> {
+    match effect {
+        Effect::Sleep(seconds) => {
+            let seconds = evaluate_constant(seconds, params, ts, &session.context.eval, |d| {
+                Ok(if d.is_null() { 0.0 } else { d.unwrap_float64() })
+            })?;
+            if seconds > 0.0 {
+                let time = Duration::from_secs_f64(seconds.min(1e9));
+                session.adapter.host.clock.sleep(time).await;
+            }
+            Ok(())
+        }
+        Effect::SetConfig { name, value, local } => set_and_report(session, name, value, *local),
+        Effect::ExportSnapshot => {
+            let point = statement_read_point(session).await?;
+            let id = SnapshotId {
+                pid: session.key.pid,
+                ts,
+            };
+            session.adapter.exported.lock().insert(id, point);
+            session.txn.exported.push(id);
+            Ok(())
+        }
+        // They need the rows.
+        Effect::Sequences(_) | Effect::Lock(_) | Effect::Steps(_) => Ok(()),
+    }
+}
+
+/// Evaluates an AS OF clause. If its time is in the future, waits for it.
+pub async fn as_of_timestamp(
+    adapter: &Adapter,
+    context: &Context,
+    as_of: &AsOfPlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Timestamp> {
+    let ts = as_of_time(context, as_of, params, point)?;
+    adapter.env.wait_for_named_time(ts).await?;
+    Ok(ts)
+}
+
+/// Evaluates an AS OF clause. Its time may be in the future.
+pub fn as_of_time(
+    context: &Context,
+    as_of: &AsOfPlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Timestamp> {
+    let asked = time(context, &as_of.time, params, point, "AS OF")?;
+    Ok(match as_of.at_least {
+        true => asked.max(point.ts),
+        false => asked,
+    })
+}
+
+/// Evaluates the time given in a clause.
+pub(crate) fn time(
+    context: &Context,
+    time: &ScalarExpr,
+    params: &Params,
+    point: &ReadPoint,
+    clause: &str,
+) -> Result<Timestamp> {
+    evaluate_constant(time, params, point.ts, &context.eval, |datum| match datum {
+        Datum::Null => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("{clause} requires a time that is not null"),
+        )),
+        datum => Ok(datum.unwrap_mz_timestamp()),
+    })
+}
+
+/// Returns the rows of a plan before finishing, read at `as_of`, or by default as the
+/// transaction sees them. Records what was read.
+pub async fn rows(
+    session: &mut Session,
+    exec: &SelectExec,
+    params: &Params,
+    point: &ReadPoint,
+    as_of: Option<Timestamp>,
+) -> Result<Rows, Failure> {
+    rows_within(
+        session,
+        exec,
+        &exec.finishing,
+        params,
+        point,
+        as_of,
+        &ANY_ANSWER,
+    )
+    .await
+}
+
+/// Returns at least those rows that `finishing` needs.
+async fn rows_within(
+    session: &mut Session,
+    exec: &SelectExec,
+    finishing: &Finishing,
+    params: &Params,
+    point: &ReadPoint,
+    as_of: Option<Timestamp>,
+    budget: &Budget,
+) -> Result<Rows, Failure> {
+    let bound = bind_reads(session, exec, params, point, as_of)?;
+    let view = match as_of {
+        Some(ts) => chosen_view(&session.adapter, &session.txn, &exec.shards, ts, point)?,
+        None => own_view(&session.txn, point),
+    };
+    match bound.path {
+        BoundPath::Constant { rows } => Ok(rows?),
+        BoundPath::Table {
+            shard, access, mfp, ..
+        } => {
+            let plan = prepared_block(session, &mfp);
+            Ok(read_table(
+                session, &view, shard, &access, &plan, finishing, budget,
+            )?)
+        }
+        BoundPath::Interpret { mir } => {
+            if exec
+                .depends_on
+                .iter()
+                .any(|id| introspection::asks_leaders(*id))
+            {
+                session.adapter.clusters.refresh_leader_reports().await;
+            }
+            let mut read = exec.depends_on.iter();
+            if read.any(|id| introspection::asks_replicas(*id)) {
+                session.adapter.clusters.refresh_build_reports().await;
+            }
+            let unordered = finishing.order_by.is_empty();
+            // With an OFFSET, rows are read in a fixed order: clients that fetch page after
+            // page expect the same order for each page.
+            let skips = (finishing.offset > 0).then_some(u64::MAX);
+            let wanted = finishing.wanted().or(skips).filter(|_| unordered);
+            match interpret(session, &mir, &view, budget, wanted) {
+                Err(error)
+                    if error.kind() == ErrorKind::OutOfMemory
+                        && budget.has_clusters
+                        && as_of.is_none()
+                        && may_fit_a_cluster(&session.context, &session.txn, exec, point) =>
+                {
+                    Box::pin(rows_in_cluster(session, &mir, point, budget, error)).await
+                }
+                rows => Ok(rows?),
+            }
+        }
+        BoundPath::Peek {
+            export,
+            on,
+            cluster,
+            keys,
+            mfp,
+        } => {
+            if keys.as_ref().is_some_and(Vec::is_empty) {
+                return Ok(vec![]);
+            }
+            let unordered = finishing.order_by.is_empty();
+            let catalog = point.state.catalog();
+            let plan = catalog.item(export);
+            let request = PeekRequest {
+                export: catalog.dataflow_of(export),
+                plan_hash: plan
+                    .and_then(|item| item.plan())
+                    .map_or(0, |plan| plan.hash),
+                keys,
+                ts: as_of.unwrap_or(point.ts),
+                mfp,
+                limit: finishing.wanted().filter(|_| unordered),
+                bytes_max: answer_bytes_max(&session.memory),
+                catalog_version: catalog.version,
+                relaxed: session.context.settings.relaxed_reads(),
+            };
+            let in_order = (!unordered && finishing.limit.is_some()).then(|| request.clone());
+            let mut rows = session.adapter.clusters.peek(cluster, request).await;
+            if let Err(error) = &rows
+                && error.kind() == ErrorKind::LimitExceeded
+                && let Some(request) = in_order
+                && let Some(columns) = catalog.item(on).and_then(|item| item.columns())
+                && columns.len() == request.mfp.input_arity
+            {
+                let types = columns.iter();
+                let types = types.map(|c| ColumnType::new(c.ty.clone(), c.nullable));
+                let (types, error) = (types.collect(), error.clone());
+                let first =
+                    first::first_rows(&session.adapter, cluster, request, types, finishing, error);
+                rows = Box::pin(first).await;
+            }
+            match rows {
+                Ok(rows) => Ok(rows),
+                // The index's dataflow was given up or no longer runs. Plan again without the
+                // index: the table has the same rows.
+                Err(error)
+                    if (error.kind().is_not_there() || error.kind() == ErrorKind::OutOfMemory)
+                        && session.adapter.clusters.lose_index(export) =>
+                {
+                    Err(Failure::PlanOutdated(named(error, catalog)))
+                }
+                Err(error) => Err(Box::pin(unread(
+                    &session.adapter,
+                    &session.context,
+                    error,
+                    exec,
+                    point,
+                    as_of,
+                ))
+                .await),
+            }
+        }
+        BoundPath::Dataflow {
+            dataflow,
+            arity,
+            cluster,
+            ..
+        } => {
+            let query = TransientQuery {
+                dataflow: with_current_imports(dataflow, point.state.catalog()),
+                ts: as_of.unwrap_or(point.ts),
+                arity,
+                bytes_max: answer_bytes_max(&session.memory),
+                catalog_version: point.state.catalog().version,
+                relaxed: session.context.settings.relaxed_reads(),
+            };
+            match session.adapter.clusters.query(cluster, query).await {
+                Ok(rows) => Ok(rows),
+                Err(error) => Err(Box::pin(unread(
+                    &session.adapter,
+                    &session.context,
+                    error,
+                    exec,
+                    point,
+                    as_of,
+                ))
+                .await),
+            }
+        }
+    }
+}
+
+/// Whether a query that exceeds the memory for queries on this node may be retried in a
+/// CLUSTER. A CLUSTER reads only committed data, so the transaction must not have changed these
+/// tables.
+fn may_fit_a_cluster(
+    context: &Context,
+    txn: &Transaction,
+    exec: &SelectExec,
+    point: &ReadPoint,
+) -> bool {
+    context.execution() == Execution::Auto
+        && !exec.shards.is_empty()
+        && !exec.depends_on.iter().any(|id| id.is_system())
+        && !txn.has_own(&exec.shards, point)
+}
+
+/// Computes a plan over tables in a temporary dataflow.
+async fn rows_in_cluster(
+    session: &mut Session,
+    mir: &plan::Mir,
+    point: &ReadPoint,
+    budget: &Budget,
+    too_large: SqlError,
+) -> Result<Rows, Failure> {
+    let transient = session.adapter.transient_id();
+    let catalog = Arc::clone(point.state.catalog());
+    let (planned, _) = with_values(session, &catalog, |values| {
+        compile_dataflow(mir.clone(), values, transient)
+    });
+    match planned {
+        Ok(exec) if matches!(&exec.path, SelectPath::Dataflow { .. }) => {
+            let params = Params::default();
+            let rows = rows_within(
+                session,
+                &exec,
+                &exec.finishing,
+                &params,
+                point,
+                None,
+                budget,
+            );
+            match rows.await {
+                // The attempt on this node has outlasted the read window, and a retry would, too.
+                Err(Failure::SnapshotTooOld(_)) => Err(too_large.into()),
+                rows => rows,
+            }
+        }
+        Ok(_) | Err(_) => Err(too_large.into()),
+    }
+}
+
+/// Binds the parameters of a plan, and records what it reads.
+pub(crate) fn bind_reads(
+    session: &mut Session,
+    exec: &SelectExec,
+    params: &Params,
+    point: &ReadPoint,
+    as_of: Option<Timestamp>,
+) -> Result<BoundSelect, Failure> {
+    let mut bound = exec.bind(params, &session.context.eval)?;
+    bound.fix_time(as_of.unwrap_or(point.ts));
+    check_readable(&session.txn, exec)?;
+    remember_reads(&mut session.txn, exec, &bound.path);
+    check_queues(&session.adapter, &session.txn)?;
+    Ok(bound)
+}
+
+/// Converts a CLUSTER's refusal into the statement's failure.
+async fn unread(
+    adapter: &Adapter,
+    context: &Context,
+    error: SqlError,
+    exec: &SelectExec,
+    point: &ReadPoint,
+    as_of: Option<Timestamp>,
+) -> Failure {
+    // The statement took longer than the read window, or the transaction's lease was lost.
+    if error.is_compacted() && as_of.is_none() {
+        return Failure::SnapshotTooOld(
+            SqlError::new(SqlState::SERIALIZATION_FAILURE, "snapshot too old")
+                .with_detail(error.message.clone()),
+        );
+    }
+    let not_there = error.kind().is_not_there();
+    if !not_there && !error.is_compacted() {
+        return Failure::Sql(error);
+    }
+    let catalog = point.state.catalog();
+    let outdated = not_there && is_outdated(adapter, context, &error, exec, catalog).await;
+    let error = named(error, catalog);
+    match outdated {
+        true => Failure::PlanOutdated(error),
+        false => Failure::Sql(error),
+    }
+}
+
+/// Whether an object that the plan depends on has changed since planning. The CLUSTER's leader
+/// may have applied the change before this node.
+async fn is_outdated(
+    adapter: &Adapter,
+    context: &Context,
+    error: &SqlError,
+    exec: &SelectExec,
+    planned: &Catalog,
+) -> bool {
+    let now = if does_without_cluster(context, error) {
+        // The query will be computed on this node. Do not wait for a majority: there may be
+        // none.
+        latest_state(adapter)
+    } else if let Ok(point) = adapter.read_points.join().await {
+        point
+    } else {
+        return false;
+    };
+    let version = |catalog: &Catalog, id| catalog.item(id).map(|item| item.version);
+    let now = now.state.catalog();
+    let mut relations = exec.depends_on.iter().filter(|id| !id.is_system());
+    relations.any(|id| version(planned, *id) != version(now, *id))
+}
+
+/// For a read at a later time than that of its plan: what it reads must not have changed in
+/// between. This node has applied that time.
+fn check_definitions(
+    adapter: &Adapter,
+    exec: &SelectExec,
+    point: &ReadPoint,
+) -> Result<(), Failure> {
+    let latest = latest_state(adapter);
+    let (planned, now) = (point.state.catalog(), latest.state.catalog());
+    let read = exec.depends_on.iter().filter_map(|id| planned.item(*id));
+    let mut read = read.filter(|item| is_definition(&item.kind));
+    match read.all(|old| {
+        now.item(old.id)
+            .is_some_and(|new| new.version == old.version)
+    }) {
+        true => Ok(()),
+        false => Err(Failure::CatalogMoved),
+    }
+}
+
+/// Refuses to read views and indexes that were created in this transaction: their dataflows
+/// start at COMMIT.
+fn check_readable(txn: &Transaction, exec: &SelectExec) -> Result<()> {
+    if exec.depends_on.iter().any(|id| txn.unreadable.contains(id)) {
+        return Err(unreadable_yet());
+    }
+    Ok(())
+}
+
+/// Records the reads of a transaction that may still write.
+fn remember_reads(txn: &mut Transaction, exec: &SelectExec, path: &BoundPath) {
+    // A single SELECT commits nothing, so there is nothing to check at commit.
+    if !txn.may_write() || txn.block == Block::Auto && !txn.writing {
+        return;
+    }
+    txn.reads.catalog |= exec.depends_on.iter().any(|id| id.is_system());
+    remember_definitions(txn, exec);
+    match path {
+        BoundPath::Table {
+            shard,
+            access: BoundAccess::Lookup { space, keys },
+            ..
+        } => {
+            txn.reads
+                .keys
+                .extend(keys.iter().map(|key| (*shard, *space, key.clone())));
+        }
+        BoundPath::Peek { .. } if planted::is("h31v") => {}
+        BoundPath::Constant { .. }
+        | BoundPath::Table {
+            access: BoundAccess::Scan,
+            ..
+        }
+        | BoundPath::Interpret { .. }
+        | BoundPath::Peek { .. }
+        | BoundPath::Dataflow { .. } => {
+            txn.reads.shards.extend(exec.shards.iter().copied());
+        }
+    }
+}
+
+/// Makes an autocommit statement queue behind those that wait to change what it reads. If it
+/// overtook them, they would conflict again.
+pub fn check_queues(adapter: &Adapter, txn: &Transaction) -> Result<(), Failure> {
+    let fair = &adapter.fair;
+    let is_new = txn.block == Block::Auto && txn.queued == Queued::No;
+    if !fair.is_busy() || !txn.writing || !is_new {
+        return Ok(());
+    }
+    let mut reads = txn.reads.all_contended().into_iter();
+    match reads.find(|of| fair.is_queued(*of)) {
+        Some(of) => Err(Failure::Queued(of)),
+        None => Ok(()),
+    }
+}
+
+/// Records the versions of the objects that were read: what was read through a view is valid
+/// only while the view has the same definition.
+fn remember_definitions(txn: &mut Transaction, exec: &SelectExec) {
+    let Some(point) = &txn.read_point else {
+        return;
+    };
+    let catalog = point.state.catalog();
+    for id in &exec.depends_on {
+        if let Some(item) = catalog.item(*id)
+            && is_definition(&item.kind)
+        {
+            txn.schema.insert(*id, item.version);
+        }
+    }
+}
+
+/// The tables as this transaction sees them.
+fn own_view(txn: &Transaction, point: &ReadPoint) -> TableView {
+    let (state, ts) = txn.view(point);
+    TableView {
+        state: Arc::clone(state),
+        ts,
+        check_since: false,
+    }
+}
+
+/// The tables at a time that the client has chosen.
+///
+/// # Errors
+/// If these tables did not have the columns of the plan at that time, or have others now.
+pub fn chosen_view(
+    adapter: &Adapter,
+    txn: &Transaction,
+    shards: &BTreeSet<ShardId>,
+    ts: Timestamp,
+    point: &ReadPoint,
+) -> Result<TableView, Failure> {
+    let (planned, _) = txn.view(point);
+    let state = adapter.env.storage().view();
+    for shard in shards {
+        let (Some(planned), Some(now)) = (planned.shard(*shard), state.shard(*shard)) else {
+            continue;
+        };
+        if planned.layout() != now.layout() {
+            return Err(Failure::CatalogMoved);
+        }
+        let filled = now.layout().filled();
+        if ts < filled {
+            return Err(columns_changed(ts, filled).into());
+        }
+    }
+    Ok(TableView {
+        state,
+        ts,
+        check_since: true,
+    })
+}
+
+fn read_table(
+    session: &Session,
+    view: &TableView,
+    shard: ShardId,
+    access: &BoundAccess,
+    plan: &MfpPlan,
+    finishing: &Finishing,
+    budget: &Budget,
+) -> Result<Rows> {
+    let bytes_max = budget.bytes_max as u64;
+    let reader = RowReader::new(plan, finishing, &session.memory, bytes_max);
+    match access {
+        BoundAccess::Lookup { space, keys } => view.lookup(shard, *space, keys, reader),
+        BoundAccess::Scan if view.row_count(shard) <= INLINE_SCAN_ROWS => {
+            view.scan(shard, reader, &session.cancel)
+        }
+        BoundAccess::Scan => {
+            host::turn::block_in_place(|| view.scan(shard, reader, &session.cancel))
+        }
+    }
+}
+
+/// Compiles an MFP. The last one is cached: executions of the same plan without parameters
+/// share it.
+pub(crate) fn prepared_block(session: &mut Session, mfp: &Arc<Mfp>) -> Arc<MfpPlan> {
+    if let Some(last) = &session.last_block
+        && last.derived_at == session.context.derived_at
+        && Arc::ptr_eq(&last.mfp, mfp)
+    {
+        return Arc::clone(&last.plan);
+    }
+    let plan = Arc::new(MfpPlan::with_ctx(
+        Mfp::clone(mfp),
+        session.context.eval.clone(),
+    ));
+    session.last_block = Some(LastBlock {
+        mfp: Arc::clone(mfp),
+        derived_at: session.context.derived_at,
+        plan: Arc::clone(&plan),
+    });
+    plan
+}
+
+/// Shows the rows of a plan over tables one after another: see [`once::show`].
+pub(crate) fn show_rows(
+    session: &Session,
+    mir: &plan::Mir,
+    point: &ReadPoint,
+    settled: bool,
+    see: once::See<'_>,
+) -> Result<()> {
+    let view = own_view(&session.txn, point);
+    let catalog = view.state.catalog();
+    let ctx = session.context.eval_context(catalog);
+    let env = once::Env {
+        relations: &GatewayRelations::new(session, &view, catalog, &ANY_ANSWER),
+        ctx: &ctx,
+        limits: once::Limits {
+            bytes_max: ANY_ANSWER.bytes_max,
+            pool: Some(&session.memory),
+            check: &|| session.cancel.check(),
+        },
+        threads: &session.adapter.helpers,
+        time: Some(view.ts),
+    };
+    Ok(host::turn::block_in_place(|| {
+        once::show(mir, settled, &env, see)
+    })?)
+}
+
+/// Computes a plan on this node. With `wanted`, any rows of the result will do, if they are at
+/// least that many.
+fn interpret(
+    session: &Session,
+    mir: &plan::Mir,
+    view: &TableView,
+    budget: &Budget,
+    wanted: Option<u64>,
+) -> Result<Rows> {
+    let catalog = view.state.catalog();
+    let ctx = session.context.eval_context(catalog);
+    let relations = GatewayRelations::new(session, view, catalog, budget);
+    let check = || session.cancel.check();
+    let is_small = is_small(mir) || reads_little(mir, view);
+    let pool = (!is_small).then_some(&session.memory);
+    let time = Some(view.ts);
+    let by_reference = || {
+        let limits = eval::Limits {
+            rows_max: budget.rows_max,
+            bytes_max: budget.bytes_max,
+            pool,
+            check: &check,
+        };
+        let env = eval::Env {
+            collections: &relations,
+            ctx: &ctx,
+            limits,
+            time,
+        };
+        eval::eval_in_order(mir, &env)
+    };
+    let once = || {
+        let limits = once::Limits {
+            bytes_max: budget.bytes_max,
+            pool,
+            check: &check,
+        };
+        let env = once::Env {
+            relations: &relations,
+            ctx: &ctx,
+            limits,
+            threads: &session.adapter.helpers,
+            time,
+        };
+        once::run(mir, wanted, &env)
+    };
+    let evaluate = || match session.context.execution() {
+        Execution::Interpreter => by_reference(),
+        Execution::Auto | Execution::Dataflow => once(),
+    };
+    // `block_in_place` costs more than most INSERTs.
+    let rows = match is_small {
+        true => evaluate(),
+        false => host::turn::block_in_place(evaluate),
+    };
+    Ok(rows?)
+}
+
+/// Whether an object affects the results of its readers. An index does not.
+fn is_definition(kind: &ItemKind) -> bool {
+    match kind {
+        ItemKind::Table(_)
+        | ItemKind::View(_)
+        | ItemKind::MaterializedView(_)
+        | ItemKind::Source(_)
+        | ItemKind::Sink(_) => true,
+        ItemKind::Index(_) | ItemKind::Sequence(_) => false,
+    }
+}
+
+/// Makes the query's dataflow import the arrangements that are current in this catalog: an object
+/// that was planned again may have several.
+fn with_current_imports(dataflow: Arc<Dataflow>, catalog: &Catalog) -> Arc<Dataflow> {
+    let mut imports = dataflow.indexes.keys();
+    if imports.all(|item| catalog.dataflow_of(*item) == *item) {
+        return dataflow;
+    }
+    let mut dataflow = Arc::unwrap_or_clone(dataflow);
+    name_imports(&mut dataflow, |item| catalog.dataflow_of(item));
+    Arc::new(dataflow)
+}
+
+/// Replaces object ids by names in a CLUSTER's refusal. Evaluation errors are left as they are:
+/// they quote user data, in which a word like `u5` is not an id.
+pub(crate) fn named(error: SqlError, catalog: &Catalog) -> SqlError {
+    let refused = error.is_compacted() || error.kind().is_not_there();
+    let message = match refused {
+        true => with_names(&error.message, catalog),
+        false => error.message.clone(),
+    };
+    error.with_message(message)
+}
+
+fn with_names(message: &str, catalog: &Catalog) -> String {
+    let name = |word: &str| {
+        let id = word.strip_prefix('u')?.parse().ok()?;
+        let item = catalog.item(catalog.object_of(GlobalId(id)))?;
+        Some(format!("\"{}\"", item.name))
+    };
+    let words = message
+        .split(' ')
+        .map(|word| name(word).unwrap_or_else(|| word.to_owned()));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// Whether a query that failed with this error is computed on this node instead.
+pub fn does_without_cluster(context: &Context, error: &SqlError) -> bool {
+    context.settings.relaxed_reads() && error.kind() == ErrorKind::Unreachable
+}
+
+/// Whether a plan reads one small table and computes little, so that it does not block the thread
+/// for long, either.
+pub(super) fn reads_little(mir: &plan::Mir, view: &TableView) -> bool {
+    let (mut rows, mut is_simple) = (0u64, true);
+    mir.visit(&mut |node| match node {
+        plan::Mir::Get {
+            id: plan::mir::Id::Global(id),
+            ..
+        } => {
+            let item = view.state.catalog().item(*id);
+            let shard = item.and_then(|item| item.shard());
+            rows = shard
+                .map_or(u64::MAX, |shard| view.row_count(shard))
+                .saturating_add(rows);
+        }
+        plan::Mir::Map { scalars, .. } => is_simple &= scalars.iter().all(is_cheap),
+        plan::Mir::Filter { predicates, .. } => is_simple &= predicates.iter().all(is_cheap),
+        plan::Mir::Project { .. } | plan::Mir::TopK { .. } => {}
+        _ => is_simple = false,
+    });
+    is_simple && rows <= INLINE_SCAN_ROWS
+}

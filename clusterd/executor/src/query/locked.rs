@@ -1,0 +1,386 @@
+//! Locks the rows of a query: FOR UPDATE and its like.
+//!
+//! The query runs first, and the rows that it has found are locked by their keys in ENV's state. If they
+//! have changed since, or if the session had to wait for them, the query runs again: the transaction then
+//! has the locks, so the second answer stays true. With SKIP LOCKED, more rows are read than the client
+//! wants, and ENV gives the session the first ones that nobody has.
+//!
+//! What a transaction has read is checked at its commit. Of a locked table, only the rows that the
+//! client has got count as read: otherwise two workers of a job queue would always conflict.
+
+use crate::query::{Budget, finished_rows};
+use crate::transaction::locks::{self, Asked, ask_for_locks, refused};
+use catalog::ItemKind;
+use optimizer::optimize::SelectExec;
+use plan::Finishing;
+use planner::statement::{LockWait, LockedKey, LockedRows, LockedTable};
+use repr::{Datum, Row, RowArena, ShardId, SqlError, SqlState, SqlType, Timestamp};
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
+use session::locks::OwnLocks;
+use session::statement::params::Params;
+use session::transaction::failure::{Failure, Unlocked};
+use session::transaction::{Block, ReadSet, Transaction};
+use state::State;
+use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, ReadRow};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// So many rows are read beyond those that are wanted and those that are known to be locked: others lock
+/// rows at the same time.
+const SPARE_ROWS: u64 = 32;
+/// How often a statement looks for rows that others have changed and given back meanwhile.
+const MISSES_MAX: u32 = 3;
+
+/// A table whose rows are locked.
+struct Table<'a> {
+    of: &'a LockedTable,
+    /// Its name in the catalog.
+    name: String,
+    shard: ShardId,
+    key: Option<(&'a LockedKey, Vec<SqlType>)>,
+}
+
+/// The locks for one row of the answer.
+type Choice = Vec<LockTarget>;
+
+/// Runs a query with a locking clause.
+pub(super) async fn select_locked(
+    session: &mut Session,
+    exec: &SelectExec,
+    locked: &LockedRows,
+    finishing: &Finishing,
+    params: &Params,
+    point: &ReadPoint,
+    budget: &Budget,
+) -> Result<Vec<Row>, Failure> {
+    session
+        .txn
+        .check_writable(&format!("SELECT {}", locked.clause))?;
+    // A single SELECT ends before anybody could use its locks.
+    let locks = session.txn.block != Block::Auto || session.txn.writing;
+    let tables = match locks {
+        true => tables_to_lock(&session.txn, locked, point)?,
+        false => vec![],
+    };
+    let skips = locked.otherwise == LockWait::Skip && !tables.is_empty();
+    let spare = match skips {
+        true => spare_rows(&session.adapter, &session.locks, &tables),
+        false => 0,
+    };
+    let wider = Finishing {
+        limit: finishing.wanted().map(|rows| rows.saturating_add(spare)),
+        offset: 0,
+        ..finishing.clone()
+    };
+    let params = with_spare(params, locked.spare, spare);
+    let before = session.txn.reads.clone();
+    let found = finished_rows(session, exec, &wider, &params, point, None, budget);
+    let mut rows = found.await?;
+    if !tables.is_empty() {
+        let done = match skips {
+            true => {
+                let is_all = wider.limit.is_none_or(|limit| (rows.len() as u64) < limit);
+                let wanted = finishing.wanted();
+                lock_free_rows(session, &tables, &mut rows, wanted, is_all, point.ts).await
+            }
+            false => lock_rows(session, &tables, &rows, locked, point.ts).await,
+        };
+        if let Err(failure) = done {
+            // The client learns nothing about the rows.
+            session.txn.reads = before;
+            return Err(failure);
+        }
+        remember_locked(session, &tables, &before, &rows, skips, point.ts);
+    }
+    let offset = usize::try_from(finishing.offset).unwrap_or(usize::MAX);
+    let answer = rows.iter().skip(offset);
+    let answer = answer.map(|row| row.iter().take_packed(locked.arity).to_row());
+    Ok(answer.collect())
+}
+
+fn tables_to_lock<'a>(
+    txn: &Transaction,
+    locked: &'a LockedRows,
+    point: &ReadPoint,
+) -> Result<Vec<Table<'a>>, Failure> {
+    let catalog = Arc::clone(txn.view(point).0.catalog());
+    let mut tables = vec![];
+    for of in &locked.tables {
+        let item = catalog.item(of.table).ok_or(Failure::CatalogMoved)?;
+        let ItemKind::Table(table) = &item.kind else {
+            return Err(Failure::CatalogMoved);
+        };
+        // Nobody else sees a table that this transaction has created.
+        if point.state.shard(table.shard).is_none() {
+            continue;
+        }
+        let key = match &of.key {
+            None => None,
+            Some(key) => {
+                let constraint = table.keys.get(key.space as usize);
+                let constraint = constraint.ok_or(Failure::CatalogMoved)?;
+                let columns = constraint.columns.iter();
+                let types = columns.map(|c| table.columns[*c].ty.clone());
+                Some((key, types.collect()))
+            }
+        };
+        tables.push(Table {
+            of,
+            name: item.name.clone(),
+            shard: table.shard,
+            key,
+        });
+    }
+    Ok(tables)
+}
+
+/// How many rows may have to be skipped.
+fn spare_rows(adapter: &Adapter, locks: &OwnLocks, tables: &[Table<'_>]) -> u64 {
+    let view = adapter.env.storage().view();
+    let locked = tables.iter().map(|t| view.locks().rows_of(t.shard) as u64);
+    let rows = locked.sum::<u64>() + SPARE_ROWS;
+    // Each miss doubles it.
+    let rows = rows.checked_shl(locks.misses.min(32));
+    rows.unwrap_or(u64::MAX).min(i64::MAX as u64)
+}
+
+/// Locks all rows, and waits for them if others have them.
+async fn lock_rows(
+    session: &mut Session,
+    tables: &[Table<'_>],
+    rows: &[Row],
+    locked: &LockedRows,
+    since: Timestamp,
+) -> Result<(), Failure> {
+    let mut targets = BTreeMap::new();
+    for target in rows.iter().flat_map(|row| locks_of(tables, row, since)) {
+        targets.insert((target.object, target.mode), target);
+    }
+    let missing: Choice = {
+        let view = session.adapter.env.storage().view();
+        let missing = targets
+            .values()
+            .filter(|target| !has(session, &view, target));
+        // Whether the rows are the same is checked when the session has the locks.
+        let unread = |target: &LockTarget| LockTarget {
+            read: None,
+            ..target.clone()
+        };
+        missing.map(unread).collect()
+    };
+    if !missing.is_empty() {
+        let otherwise = match locked.otherwise {
+            LockWait::Refuse => Otherwise::Refuse,
+            LockWait::Wait | LockWait::Skip => Otherwise::Wait,
+        };
+        match lock_choices(session, vec![missing.clone()], otherwise).await? {
+            Asked::Locked => {}
+            Asked::Waits => return Err(Failure::Unlocked(Unlocked::Waits)),
+            Asked::Refused(NotLocked::Taken) => {
+                return Err(not_obtained(session, tables, &missing).into());
+            }
+            Asked::Refused(why) => return Err(refused(why).into()),
+        }
+    }
+    session.locks.is_newer = true;
+    check_as_read(&session.adapter, tables, targets.values(), since)
+}
+
+/// Locks the first `wanted` rows that nobody else has, and removes the others. `is_all`: the query
+/// has no further rows.
+async fn lock_free_rows(
+    session: &mut Session,
+    tables: &[Table<'_>],
+    rows: &mut Vec<Row>,
+    wanted: Option<u64>,
+    is_all: bool,
+    since: Timestamp,
+) -> Result<(), Failure> {
+    let choices = rows.iter().map(|row| locks_of(tables, row, since));
+    let choices: Vec<Choice> = choices.collect();
+    let wanted = wanted.map_or(usize::MAX, |n| usize::try_from(n).unwrap_or(usize::MAX));
+    let (mut free, mut has_changed) = (vec![], false);
+    {
+        let view = session.adapter.env.storage().view();
+        let me = locks::identity(session);
+        let is_free = view.locks().free_for(&me);
+        for (i, choice) in choices.iter().enumerate() {
+            if choice.iter().all(&is_free) {
+                match choice.iter().all(|target| view.is_as_read(target)) {
+                    true => free.push(i),
+                    false => has_changed = true,
+                }
+            }
+        }
+    }
+    let may_find_more = !is_all || has_changed && session.locks.misses < MISSES_MAX;
+    if free.len() < wanted && may_find_more {
+        return Err(Failure::Unlocked(Unlocked::Missed));
+    }
+    let most = wanted.saturating_add(SPARE_ROWS as usize);
+    let enough = match is_all && free.len() <= most {
+        true => 0,
+        false => wanted as u64,
+    };
+    free.truncate(most);
+    if !free.is_empty() && wanted > 0 {
+        let offered = free.iter().map(|i| choices[*i].clone()).collect();
+        let otherwise = Otherwise::Skip {
+            wanted: wanted as u64,
+            enough,
+        };
+        match lock_choices(session, offered, otherwise).await? {
+            Asked::Locked => {}
+            Asked::Waits | Asked::Refused(NotLocked::Taken | NotLocked::Changed) => {
+                return Err(Failure::Unlocked(Unlocked::Missed));
+            }
+            Asked::Refused(why) => return Err(refused(why).into()),
+        }
+    }
+    {
+        let view = session.adapter.env.storage().view();
+        let is_mine = |i: &usize| choices[*i].iter().all(|target| has(session, &view, target));
+        free.retain(is_mine);
+    }
+    free.truncate(wanted);
+    let mut mine = free.iter().peekable();
+    let mut i = 0;
+    rows.retain(|_| {
+        i += 1;
+        mine.next_if(|mine| **mine == i - 1).is_some()
+    });
+    session.locks.is_newer = true;
+    let locked = free.iter().flat_map(|i| &choices[*i]);
+    check_as_read(&session.adapter, tables, locked, since)
+}
+
+async fn lock_choices(
+    session: &mut Session,
+    choices: Vec<Choice>,
+    otherwise: Otherwise,
+) -> Result<Asked, SqlError> {
+    let request = LockRequest {
+        pid: session.key.pid,
+        scope: LockScope::Transaction,
+        choices,
+        otherwise,
+    };
+    ask_for_locks(session, request).await
+}
+
+fn has(session: &Session, view: &State, target: &LockTarget) -> bool {
+    let (me, scope) = (locks::identity(session), LockScope::Transaction);
+    view.locks().holds(&me, &target.object, target.mode, scope)
+}
+
+/// Fails if locked rows have changed between the read and the lock.
+fn check_as_read<'t>(
+    adapter: &Adapter,
+    tables: &[Table<'_>],
+    mut locked: impl Iterator<Item = &'t LockTarget>,
+    since: Timestamp,
+) -> Result<(), Failure> {
+    let view = adapter.env.storage().view();
+    let mut whole = tables.iter().filter(|table| table.key.is_none());
+    let is_as_read = |shard| {
+        let shard = view.shard(shard);
+        shard.is_some_and(|shard| shard.last_write() <= since)
+    };
+    let same =
+        whole.all(|table| is_as_read(table.shard)) && locked.all(|target| view.is_as_read(target));
+    match same {
+        true => Ok(()),
+        false => Err(Failure::Unlocked(Unlocked::Changed)),
+    }
+}
+
+fn not_obtained(session: &Session, tables: &[Table<'_>], wanted: &[LockTarget]) -> SqlError {
+    let view = session.adapter.env.storage().view();
+    let me = locks::identity(session);
+    let is_free = view.locks().free_for(&me);
+    let taken = wanted.iter().find(|target| !is_free(target));
+    let of = |target: &LockTarget| match target.object {
+        LockObject::Row { shard, .. } | LockObject::Rows { shard } => Some(shard),
+        LockObject::Advisory { .. } => None,
+    };
+    let shard = taken.or(wanted.first()).and_then(of);
+    let table = tables.iter().find(|table| Some(table.shard) == shard);
+    let name = table.map_or("", |table| &table.name);
+    let message = format!("could not obtain lock on row in relation \"{name}\"");
+    SqlError::new(SqlState::LOCK_NOT_AVAILABLE, message)
+}
+
+/// Replaces what the query has read of the locked tables by the rows that the client gets.
+fn remember_locked(
+    session: &mut Session,
+    tables: &[Table<'_>],
+    before: &ReadSet,
+    rows: &[Row],
+    skips: bool,
+    since: Timestamp,
+) {
+    let wants_order = session.context.settings.relaxed_reads();
+    for table in tables {
+        let is_precise =
+            table.key.is_some() && table.of.is_alone && (skips || !rows.is_empty() && !wants_order);
+        if !is_precise {
+            continue;
+        }
+        let shard = table.shard;
+        let reads = &mut session.txn.reads;
+        if !before.shards.contains(&shard) {
+            reads.shards.remove(&shard);
+        }
+        reads
+            .keys
+            .retain(|key| key.0 != shard || before.keys.contains(key));
+    }
+    for target in rows.iter().flat_map(|row| locks_of(tables, row, since)) {
+        if let (LockObject::Row { shard, space, .. }, Some(read)) = (target.object, target.read) {
+            session.txn.reads.keys.insert((shard, space, read.key));
+        }
+    }
+}
+
+fn locks_of(tables: &[Table<'_>], row: &Row, since: Timestamp) -> Choice {
+    let (arena, columns) = (RowArena::new(), row.unpack());
+    let locks = tables.iter().map(|table| {
+        let mode = table.of.mode;
+        let shard = table.shard;
+        let Some((key, types)) = &table.key else {
+            return LockTarget {
+                object: LockObject::Rows { shard },
+                mode,
+                read: None,
+            };
+        };
+        let values = key.places.iter().zip(types);
+        let values: Vec<Datum<'_>> = values
+            .map(|(place, ty)| columns[*place].key_canonical(ty, &arena))
+            .collect();
+        let row = Row::pack_slice(&values);
+        LockTarget {
+            object: LockObject::Row {
+                shard,
+                space: key.space,
+                key: row.hash64(),
+            },
+            mode,
+            read: Some(ReadRow { key: row, since }),
+        }
+    });
+    locks.collect()
+}
+
+/// The parameters of the client, and the one that tells how many rows are read in addition.
+fn with_spare(params: &Params, place: usize, spare: u64) -> Params {
+    let mut params = params.clone();
+    let spare = Datum::Int64(spare as i64);
+    params.values.truncate(place);
+    params
+        .values
+        .push((Row::pack_slice(&[spare]), SqlType::Int64));
+    params
+}

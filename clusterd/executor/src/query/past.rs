@@ -1,0 +1,48 @@
+//! Plans for reading the history that RETAIN HISTORY keeps.
+
+use crate::prepare;
+use optimizer::optimize::SelectPath;
+use repr::error::Result;
+use repr::{GlobalId, SqlError, Timestamp};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::statement::compiled::{Compiled, CompiledSelect};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Another plan for a query at `ts`, if its own reads an index that has less history than the
+/// tables.
+pub(crate) fn plan_for_past(
+    session: &Session,
+    select: &CompiledSelect,
+    ts: Timestamp,
+    point: &ReadPoint,
+) -> Result<Option<Arc<CompiledSelect>>> {
+    let read: Vec<GlobalId> = match &select.exec.path {
+        SelectPath::Peek { export, .. } => vec![*export],
+        SelectPath::Dataflow { dataflow, .. } => dataflow.indexes.keys().copied().collect(),
+        SelectPath::Constant { .. } | SelectPath::Table { .. } | SelectPath::Interpret { .. } => {
+            return Ok(None);
+        }
+    };
+    let skipped = indexes_to_skip(point, ts);
+    match &select.unoptimized {
+        Some(plan) if read.iter().any(|id| skipped.contains(id)) => {
+            match prepare::planner(session).compile_without(plan, &skipped, point)? {
+                Compiled::Select(select) => Ok(Some(select)),
+                Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => {
+                    Err(SqlError::internal("a query was not compiled"))
+                }
+            }
+        }
+        Some(_) | None => Ok(None),
+    }
+}
+
+/// The indexes that a read at `ts` leaves out. All of them have the read point.
+pub fn indexes_to_skip(point: &ReadPoint, ts: Timestamp) -> BTreeSet<GlobalId> {
+    match ts < point.ts {
+        true => point.state.indexes_without(ts),
+        false => BTreeSet::new(),
+    }
+}

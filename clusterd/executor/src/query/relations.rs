@@ -1,0 +1,320 @@
+//! The relations that a query reads on this node: system relations, made from the catalog, and
+//! tables in storage.
+//!
+//! All rows are in memory today, but the implemented traits allow reads that block: their callers
+//! run on threads that may block.
+
+use crate::introspection;
+use crate::query::Budget;
+use crate::query::view::TableView;
+use ::once::{self, Between, Index, Next, OpenIndex, See};
+use catalog::Catalog;
+use catalog::ItemKind;
+use plan::eval::Collections;
+use repr::error::Result;
+use repr::{Datum, Diff, GlobalId, Row, RowRef, ShardId, SqlError, SqlState, Timestamp};
+use session::Session;
+use session::adapter::system_relations;
+use session::adapter::system_relations::{SystemIndex, SystemRelation};
+use session::registry::CancelHandle;
+use state::shard::{Ordered, Shard};
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range};
+use std::sync::{Arc, OnceLock};
+
+type Rows = Vec<(Row, Diff)>;
+
+pub(crate) struct GatewayRelations<'a> {
+    session: &'a Session,
+    view: &'a TableView,
+    catalog: &'a Arc<Catalog>,
+    budget: &'a Budget,
+    /// System relations that the query has read. Their rows are computed once per query.
+    made: RefCell<BTreeMap<GlobalId, Arc<SystemRelation>>>,
+}
+
+impl<'a> GatewayRelations<'a> {
+    pub fn new(
+        session: &'a Session,
+        view: &'a TableView,
+        catalog: &'a Arc<Catalog>,
+        budget: &'a Budget,
+    ) -> Self {
+        GatewayRelations {
+            session,
+            view,
+            catalog,
+            budget,
+            made: RefCell::default(),
+        }
+    }
+
+    fn shard_of(&self, id: GlobalId) -> Option<ShardId> {
+        self.catalog.item(id).and_then(|item| item.shard())
+    }
+
+    /// The rows of a table, unless there are more than the query may read.
+    fn shard(&self, id: GlobalId) -> Result<&Arc<Shard>> {
+        let unknown = || SqlError::internal(format!("{id} has no rows of its own"));
+        let id = self.shard_of(id).ok_or_else(unknown)?;
+        let shard = self.view.check(id)?;
+        let rows = shard.rows();
+        match rows > self.budget.rows_max as u64 {
+            true => Err(too_large(format!(
+                "A table that the query reads has {rows} rows."
+            ))),
+            false => Ok(shard),
+        }
+    }
+
+    fn system_relation(&self, id: GlobalId) -> Result<Arc<SystemRelation>> {
+        if let Some(made) = self.made.borrow().get(&id) {
+            return Ok(Arc::clone(made));
+        }
+        let relation = match self.session.txn.given.get(&id) {
+            Some(given) => Arc::new(SystemRelation::new(Arc::clone(given))),
+            None => introspection::system_relation(self.session, id, self.catalog, self.view)?,
+        };
+        self.made.borrow_mut().insert(id, Arc::clone(&relation));
+        Ok(relation)
+    }
+
+    fn system_rows(&self, id: GlobalId) -> Result<Arc<Rows>> {
+        self.system_relation(id)
+            .map(|relation| Arc::clone(&relation.rows))
+    }
+
+    /// All rows of a table.
+    fn table(&self, id: GlobalId) -> Result<Rows> {
+        let shard = self.shard(id)?.id();
+        self.session.cancel.check()?;
+        match self.view.all(shard, self.budget.bytes_max as u64)? {
+            Some(rows) => Ok(rows),
+            None => Err(too_large(format!(
+                "A table that the query reads has more than {} bytes.",
+                self.budget.bytes_max
+            ))),
+        }
+    }
+}
+
+fn too_large(detail: String) -> SqlError {
+    SqlError::new(SqlState::OUT_OF_MEMORY, "out of memory").with_detail(detail)
+}
+
+impl Collections for GatewayRelations<'_> {
+    fn rows(&self, id: GlobalId) -> std::result::Result<Arc<Rows>, SqlError> {
+        let found = match id.is_system() {
+            true => self.system_rows(id),
+            false => self.table(id).map(Arc::new),
+        };
+        found
+    }
+}
+
+impl once::Relations for GatewayRelations<'_> {
+    fn size(&self, id: GlobalId) -> std::result::Result<u64, SqlError> {
+        let size = match id.is_system() {
+            true => self.system_rows(id).map(|rows| rows.len() as u64),
+            false => self.shard(id).map(|shard| shard.rows()),
+        };
+        size
+    }
+
+    fn scan(&self, id: GlobalId, see: See<'_>) -> std::result::Result<Next, SqlError> {
+        if id.is_system() {
+            for (row, diff) in self.system_rows(id)?.iter() {
+                if see(row.as_ref(), *diff)? == Next::Enough {
+                    return Ok(Next::Enough);
+                }
+            }
+            return Ok(Next::More);
+        }
+        let mut cursor = self.shard(id)?.cursor(self.view.ts);
+        while let Some((row, diff)) = cursor.next() {
+            if see(row, diff)? == Next::Enough {
+                return Ok(Next::Enough);
+            }
+        }
+        Ok(Next::More)
+    }
+
+    fn parts<'a>(
+        &'a self,
+        id: GlobalId,
+    ) -> std::result::Result<Option<Box<dyn once::Parts + 'a>>, SqlError> {
+        if id.is_system() {
+            return Ok(None);
+        }
+        let parts = self.shard(id)?.parts(self.view.ts);
+        Ok(parts.map(|parts| Box::new(TableParts(parts)) as Box<dyn once::Parts>))
+    }
+
+    fn sample(&self, id: GlobalId, rows: usize, see: See<'_>) -> std::result::Result<(), SqlError> {
+        let mut result = Ok(());
+        let mut take = |row: RowRef<'_>, diff: Diff| {
+            if result.is_ok() {
+                result = see(row, diff).map(drop);
+            }
+        };
+        match id.is_system() {
+            true => {
+                let all = self.system_rows(id)?;
+                let every = all.len().div_ceil(rows.max(1)).max(1);
+                let taken = all.iter().step_by(every);
+                taken.for_each(|(row, diff)| take(row.as_ref(), *diff));
+            }
+            false => {
+                let shard = self.shard(id)?;
+                shard.sample(self.view.ts, rows, take);
+            }
+        }
+        result
+    }
+
+    /// The PRIMARY KEY and UNIQUE constraints of a table, and the columns of its indexes. It does
+    /// not matter which CLUSTER maintains an index, because only the table is read.
+    fn indexes(&self, id: GlobalId) -> Vec<Index> {
+        if id.is_system() {
+            return system_relations::indexes(id);
+        }
+        let Some(ItemKind::Table(table)) = self.catalog.item(id).map(|item| &item.kind) else {
+            return vec![];
+        };
+        let keys = table.keys.iter().map(|key| Index {
+            columns: key.columns.clone(),
+            is_unique: !key.kind.is_deferrable(),
+        });
+        let indexes = self.catalog.indexes_on(id).map(|(_, index)| Index {
+            columns: index.keys.iter().map_while(|key| key.column).collect(),
+            is_unique: false,
+        });
+        let indexes = indexes.filter(|index| !index.columns.is_empty());
+        keys.chain(indexes).collect()
+    }
+
+    fn open<'a>(
+        &'a self,
+        id: GlobalId,
+        index: &Index,
+    ) -> std::result::Result<Box<dyn OpenIndex + 'a>, SqlError> {
+        if id.is_system() {
+            let relation = self.system_relation(id)?;
+            let column = index.columns[0];
+            return Ok(Box::new(SystemIndex { relation, column }));
+        }
+        let shard = self.shard(id)?;
+        let spaces = match self.catalog.item(id).map(|item| &item.kind) {
+            Some(ItemKind::Table(table)) => table.keys.as_slice(),
+            _ => &[],
+        };
+        let is_whole = |key: &catalog::KeyConstraint| key.columns == index.columns;
+        Ok(Box::new(TableIndex {
+            shard,
+            ts: self.view.ts,
+            columns: index.columns.clone(),
+            space: spaces.iter().position(is_whole),
+            ordered: OnceLock::new(),
+            cancel: &self.session.cancel,
+        }))
+    }
+}
+
+struct TableParts(state::shard::Parts);
+
+impl once::Parts for TableParts {
+    fn count(&self) -> usize {
+        self.0.len()
+    }
+
+    fn scan(&self, numbers: Range<usize>, see: See<'_>) -> std::result::Result<Next, SqlError> {
+        let mut result = Ok(Next::More);
+        self.0.scan(numbers, |row, diff| {
+            result = see(row, diff);
+            matches!(result, Ok(Next::More))
+        });
+        result
+    }
+}
+
+struct TableIndex<'a> {
+    shard: &'a Shard,
+    ts: Timestamp,
+    columns: Vec<usize>,
+    /// The key space of exactly these columns, if there is one.
+    space: Option<usize>,
+    /// The rows in order. Created on demand, because lookups of whole keys do not need it.
+    ordered: OnceLock<Ordered>,
+    cancel: &'a CancelHandle,
+}
+
+impl TableIndex<'_> {
+    /// Returns the rows in order. They may have to be sorted first.
+    fn ordered(&self) -> std::result::Result<&Ordered, SqlError> {
+        if let Some(ordered) = self.ordered.get() {
+            return Ok(ordered);
+        }
+        let go_on = || self.cancel.check().is_ok();
+        match self.shard.ordered(&self.columns, self.ts, &go_on) {
+            Some(ordered) => Ok(self.ordered.get_or_init(|| ordered)),
+            None => {
+                let ended = self.cancel.check().err();
+                Err(ended.unwrap_or_else(SqlError::cancelled))
+            }
+        }
+    }
+}
+
+impl OpenIndex for TableIndex<'_> {
+    fn find(&self, key: RowRef<'_>, see: See<'_>) -> std::result::Result<Next, SqlError> {
+        let mut result = Ok(Next::More);
+        let mut take = |row: RowRef<'_>, diff: Diff| {
+            if let Ok(Next::More) = result {
+                result = see(row, diff);
+            }
+            matches!(result, Ok(Next::More))
+        };
+        match self.space {
+            Some(space) if key.arity() == self.columns.len() => {
+                self.shard.lookup(space, key, self.ts, |row, diff| {
+                    take(row, diff);
+                });
+            }
+            _ => self.ordered()?.find(&key.unpack(), take),
+        }
+        result
+    }
+
+    fn count(&self, between: &Between) -> std::result::Result<u64, SqlError> {
+        let (from, to) = (unpacked(&between.from), unpacked(&between.to));
+        Ok(self.ordered()?.count(&(slice(&from), slice(&to))) as u64)
+    }
+
+    fn scan(
+        &self,
+        between: &Between,
+        backwards: bool,
+        see: See<'_>,
+    ) -> std::result::Result<Next, SqlError> {
+        let (from, to) = (unpacked(&between.from), unpacked(&between.to));
+        let mut result = Ok(Next::More);
+        let range = (slice(&from), slice(&to));
+        let go_on = || self.cancel.check().is_ok();
+        self.ordered()?
+            .scan(&range, backwards, &go_on, |row, diff| {
+                result = see(row, diff);
+                matches!(result, Ok(Next::More))
+            });
+        self.cancel.check()?;
+        result
+    }
+}
+
+fn unpacked(bound: &Bound<Row>) -> Bound<Vec<Datum<'_>>> {
+    bound.as_ref().map(Row::unpack)
+}
+
+fn slice<'a>(bound: &'a Bound<Vec<Datum<'a>>>) -> Bound<&'a [Datum<'a>]> {
+    bound.as_ref().map(Vec::as_slice)
+}

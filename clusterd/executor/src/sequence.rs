@@ -1,0 +1,573 @@
+//! `nextval` and the other functions of sequences, and where those of locks and notifications are
+//! called.
+//!
+//! A plan has no value in the columns that call them, and says how to compute it ([`SequenceCalls`]).
+//! Here the values are computed when the rows are there, for one row after another.
+
+use crate::advisory::{advisory_lock, unlock_all};
+use crate::notify;
+use crate::transaction::commit::next_token;
+use crate::transaction::locks::locks_held;
+use crate::transaction::rejection;
+use crate::transaction::scratch::empty_txn;
+use catalog::grants::Privileges;
+use catalog::{Catalog, Item, Sequence, SequencePosition};
+use plan::memory::Share;
+use plan::scalar::EvalCtx;
+use plan::scalar::sequence_calls::{SequenceAnswers, SequenceCall};
+use plan::{Finishing, ScalarExpr};
+use planner::statement::{CalledValue, SequenceCalls};
+use repr::error::Result;
+use repr::{Datum, Diff, GlobalId, Notice, Row, RowArena, SqlError, SqlState, SqlType};
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::read_point::ReadPoint;
+use session::adapter::sequences::{Refused, Taken};
+use session::context::Context;
+use session::numbers::{CURRENT, NEXT, SessionNumbers};
+use session::rights::{check_cancels, check_sequence};
+use session::statement::params::Params;
+use session::transaction::failure::Failure;
+use session::transaction::{Block, Transaction};
+use state::command::CatalogOp;
+use state::{Outcome, Txn};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// So many rows are completed before other tasks may use the thread.
+const PIECE_ROWS: usize = 1024;
+
+/// What every row of a statement needs for its calls.
+pub(super) struct Calls<'a> {
+    of: Cow<'a, SequenceCalls>,
+    catalog: Arc<Catalog>,
+    ctx: EvalCtx,
+    answers: Arc<SequenceAnswers>,
+    /// Sequences that give exactly one number to each row: those for all rows are taken together.
+    by_row: BTreeMap<GlobalId, u64>,
+    /// The table that gets the rows.
+    written: Option<GlobalId>,
+}
+
+/// The value of a column.
+enum Value {
+    Plain(Datum<'static>),
+    Packed(Row),
+}
+
+/// Completes the rows of a DML statement, in the order in which PostgreSQL would.
+pub(crate) async fn written_numbers(
+    session: &mut Session,
+    calls: &SequenceCalls,
+    rows: Vec<(Row, Diff)>,
+    table: GlobalId,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<(Row, Diff)>, Failure> {
+    let finishing = Finishing::trivial(rows.first().map_or(0, |(row, _)| row.arity()));
+    let rows = finishing.finish_in_order(rows)?;
+    let rows = session::statement::output::gather(rows.map(Ok), &session.cancel, &session.memory)?;
+    let rows = complete(session, calls, rows, Some(table), params, point).await?;
+    if !is_only_node(&session.adapter) {
+        // Another node may have set the sequence, which this one has not heard of yet.
+        session.txn.sequences.rely_on(session.numbers.relied_on());
+    }
+    Ok(rows.into_iter().map(|row| (row, 1)).collect())
+}
+
+/// Completes the rows of an answer. No commit checks their numbers.
+pub(crate) async fn answered_numbers(
+    session: &mut Session,
+    calls: &SequenceCalls,
+    rows: Vec<Row>,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    hear_of_others(session).await?;
+    complete(session, calls, rows, None, params, point).await
+}
+
+/// Lets this node apply everything that was committed before the statement began.
+pub(super) async fn hear_of_others(session: &mut Session) -> Result<(), Failure> {
+    // Outside of a block, the statement has just requested its read point.
+    let is_new = session.txn.block == Block::Auto && !session.context.settings.relaxed_reads();
+    if !is_new && !is_only_node(&session.adapter) {
+        session.adapter.read_points.join().await?;
+    }
+    session.locks.are_known = true;
+    Ok(())
+}
+
+/// Completes the rows of a COPY FROM. It cannot run again, so its numbers are not checked later
+/// either.
+pub async fn copied_rows(
+    session: &mut Session,
+    calls: &SequenceCalls,
+    rows: Vec<Row>,
+    table: GlobalId,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    if !is_only_node(&session.adapter) {
+        session.adapter.read_points.join().await?;
+    }
+    complete(session, calls, rows, Some(table), params, point).await
+}
+
+/// Whether this is the only member of ENV's group: then nothing happens that it has not applied.
+fn is_only_node(adapter: &Adapter) -> bool {
+    let status = adapter.env.group().status();
+    let status = status.borrow();
+    status.voters.len() == 1 && status.members.len() <= 1
+}
+
+/// `written`: the table that gets the rows.
+async fn complete(
+    session: &mut Session,
+    calls: &SequenceCalls,
+    rows: Vec<Row>,
+    written: Option<GlobalId>,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Vec<Row>, Failure> {
+    let calls = Calls {
+        written,
+        ..prepare_calls(&session.context, &session.txn, calls, params, point)
+    };
+    let plain = calls.of.columns.iter().flat_map(|column| &column.values);
+    let plain: BTreeSet<GlobalId> = plain
+        .filter_map(|value| match value {
+            CalledValue::Next { sequence, .. } => Some(*sequence),
+            CalledValue::Expr(_) => None,
+        })
+        .collect();
+    for sequence in plain {
+        check_sequence(session, sequence, NEXT, &calls.catalog, written)?;
+    }
+    {
+        let view = session.adapter.env.storage().view();
+        session
+            .numbers
+            .forget_before(|id| view.sequence(id).map(|value| value.set_at));
+    }
+    let count = rows.len();
+    let (mut completed, mut bytes) = (Vec::with_capacity(count), 0);
+    let mut share: Option<Share> = None;
+    let mut values = vec![];
+    for (i, row) in rows.into_iter().enumerate() {
+        if i % PIECE_ROWS == PIECE_ROWS - 1 {
+            session.memory.hold(&mut share, bytes)?;
+            session.cancel.check()?;
+            tokio::task::yield_now().await;
+        }
+        for column in &calls.of.columns {
+            let value = match column.value_for(&row) {
+                None => continue,
+                Some(CalledValue::Next { sequence, ty }) => {
+                    let wanted = calls.by_row.get(sequence).map_or(1, |_| count - i);
+                    let next = next_number(session, *sequence, wanted, &calls.catalog);
+                    Value::Plain(integer(next.await?, ty)?)
+                }
+                Some(CalledValue::Expr(expr)) => evaluate(session, expr, &row, &calls).await?,
+            };
+            values.push((column.column, value));
+        }
+        let row = with_values(&row, calls.of.arity, &values);
+        values.clear();
+        bytes += row.byte_len() + size_of::<Row>();
+        completed.push(row);
+    }
+    Ok(completed)
+}
+
+fn prepare_calls<'a>(
+    context: &Context,
+    txn: &Transaction,
+    calls: &'a SequenceCalls,
+    params: &Params,
+    point: &ReadPoint,
+) -> Calls<'a> {
+    let mut by_row: BTreeMap<GlobalId, u64> = BTreeMap::new();
+    for column in &calls.columns {
+        if let (None, [CalledValue::Next { sequence, .. }]) = (column.which, &*column.values) {
+            *by_row.entry(*sequence).or_default() += 1;
+        }
+    }
+    by_row.retain(|_, columns| *columns == 1);
+    let catalog = Arc::clone(txn.view(point).0.catalog());
+    let answers = Arc::new(SequenceAnswers::default());
+    // Most defaults are nothing but `nextval`.
+    let (of, ctx) = match calls.exprs().next() {
+        None => (Cow::Borrowed(calls), context.eval.clone()),
+        Some(_) => {
+            let mut of = calls.clone();
+            for expr in of.exprs_mut() {
+                expr.bind(params);
+                expr.fix_time(point.ts);
+            }
+            (Cow::Owned(of), context.eval_context(&catalog))
+        }
+    };
+    let ctx = EvalCtx {
+        sequences: Some(Arc::clone(&answers)),
+        ..ctx
+    };
+    Calls {
+        of,
+        catalog,
+        ctx,
+        answers,
+        by_row,
+        written: None,
+    }
+}
+
+/// For expressions that call such functions without being columns of an answer.
+pub(super) fn calls_at(context: &Context, txn: &Transaction, point: &ReadPoint) -> Calls<'static> {
+    let catalog = Arc::clone(txn.view(point).0.catalog());
+    let answers = Arc::new(SequenceAnswers::default());
+    let ctx = EvalCtx {
+        sequences: Some(Arc::clone(&answers)),
+        ..context.eval_context(&catalog)
+    };
+    let none = SequenceCalls {
+        arity: 0,
+        columns: vec![],
+    };
+    Calls {
+        of: Cow::Owned(none),
+        catalog,
+        ctx,
+        answers,
+        by_row: BTreeMap::new(),
+        written: None,
+    }
+}
+
+/// The value of an expression over one row, as a row of one column.
+pub(super) async fn value(
+    session: &mut Session,
+    expr: &ScalarExpr,
+    row: &Row,
+    calls: &Calls<'_>,
+) -> Result<Row, Failure> {
+    match evaluate(session, expr, row, calls).await? {
+        Value::Plain(datum) => Ok(Row::pack_slice(&[datum])),
+        Value::Packed(value) => Ok(value),
+    }
+}
+
+async fn evaluate(
+    session: &mut Session,
+    expr: &ScalarExpr,
+    row: &Row,
+    calls: &Calls<'_>,
+) -> Result<Value, Failure> {
+    calls.answers.begin();
+    loop {
+        let value = calls.answers.evaluate(|| value_of(expr, row, &calls.ctx));
+        match value {
+            Ok(value) => return Ok(Value::Packed(value?)),
+            Err(call) => {
+                let answer = answer(session, call, &calls.catalog, calls.written).await?;
+                calls.answers.answer(answer);
+            }
+        }
+    }
+}
+
+async fn answer(
+    session: &mut Session,
+    call: SequenceCall,
+    catalog: &Catalog,
+    written: Option<GlobalId>,
+) -> Result<Option<i64>, Failure> {
+    let id = |oid: u32| GlobalId(u64::from(oid));
+    let needed = match &call {
+        SequenceCall::Next { sequence } => Some((id(*sequence), NEXT, written)),
+        SequenceCall::Current { sequence } | SequenceCall::Reached { sequence } => {
+            Some((id(*sequence), CURRENT, None))
+        }
+        SequenceCall::Set { sequence, .. } => Some((id(*sequence), Privileges::UPDATE, None)),
+        SequenceCall::Last => session
+            .numbers
+            .last_sequence()
+            .map(|of| (of, CURRENT, None)),
+        SequenceCall::Lock(_)
+        | SequenceCall::UnlockAll
+        | SequenceCall::Notify { .. }
+        | SequenceCall::Stop { .. } => None,
+    };
+    if let Some((sequence, enough, written)) = needed {
+        check_sequence(session, sequence, enough, catalog, written)?;
+    }
+    match call {
+        SequenceCall::Next { sequence } => {
+            Ok(Some(next_number(session, id(sequence), 1, catalog).await?))
+        }
+        SequenceCall::Current { sequence } => {
+            found(catalog, id(sequence))?;
+            Ok(Some(session.numbers.current(id(sequence), catalog)?))
+        }
+        SequenceCall::Last => Ok(Some(session.numbers.last(catalog)?)),
+        SequenceCall::Set {
+            sequence,
+            value,
+            is_called,
+        } => {
+            let to = SequencePosition {
+                last_value: value,
+                is_called,
+            };
+            set_sequence(session, id(sequence), to, catalog).await?;
+            Ok(Some(value))
+        }
+        SequenceCall::Reached { sequence } => {
+            found(catalog, id(sequence))?;
+            let position = sequence_position(&session.adapter, &session.txn, id(sequence));
+            let position = position.filter(|position| position.is_called);
+            Ok(position.map(|position| position.last_value))
+        }
+        SequenceCall::Lock(call) => Box::pin(advisory_lock(session, call)).await,
+        SequenceCall::UnlockAll => {
+            Box::pin(unlock_all(session)).await?;
+            Ok(None)
+        }
+        SequenceCall::Notify { channel, payload } => {
+            notify::notify(session, channel, payload)?;
+            Ok(None)
+        }
+        SequenceCall::Stop { pid, terminate } => {
+            check_cancels(&session.adapter, &session.context, pid, terminate)?;
+            let found = match terminate {
+                true => session.adapter.sessions.end_by_pid(pid),
+                false => session.adapter.sessions.cancel_by_pid(pid),
+            };
+            if !found {
+                let message = format!("PID {pid} is not a PostgreSQL server process");
+                session
+                    .messages
+                    .notice(Notice::warning(SqlState::WARNING, message));
+            }
+            Ok(Some(found.into()))
+        }
+    }
+}
+
+/// The next number of a sequence. If the statement has none left, it takes up to `wanted`.
+async fn next_number(
+    session: &mut Session,
+    id: GlobalId,
+    wanted: usize,
+    catalog: &Catalog,
+) -> Result<i64, Failure> {
+    if session.txn.sequences.position(id).is_some() {
+        session.txn.check_writable("nextval()")?;
+        let (item, sequence) = found(catalog, id)?;
+        let next = session.txn.sequences.next(id, sequence);
+        let number = next.ok_or_else(|| ended(item, sequence))?;
+        session.numbers.got(id, number);
+        note_uncommitted(&session.txn, &mut session.numbers, id);
+        return Ok(number);
+    }
+    loop {
+        if let Some(number) = session.numbers.next(id) {
+            return Ok(number);
+        }
+        take_numbers(session, id, wanted, catalog).await?;
+    }
+}
+
+async fn take_numbers(
+    session: &mut Session,
+    id: GlobalId,
+    wanted: usize,
+    catalog: &Catalog,
+) -> Result<(), Failure> {
+    session.txn.check_writable("nextval()")?;
+    let (item, sequence) = found(catalog, id)?;
+    check_decided(&session.txn, id)?;
+    match session.adapter.sequences.take(id, wanted as u64) {
+        Taken::Numbers(numbers) => session.numbers.add(id, numbers),
+        Taken::Soon(reservation) => match reservation.done().await {
+            Ok(reserved) if reserved.count == 0 => return Err(ended(item, sequence).into()),
+            Ok(_) => {}
+            Err(Refused::Dropped) => return Err(Failure::CatalogMoved),
+            Err(Refused::Failed(error)) => return Err(error.into()),
+        },
+        Taken::Dropped => return Err(Failure::CatalogMoved),
+    }
+    Ok(())
+}
+
+/// Refuses to use a sequence whose definition this transaction has changed. Others still use the
+/// old one.
+fn check_decided(txn: &Transaction, id: GlobalId) -> Result<()> {
+    match txn.sequences.is_undecided(id) {
+        true => Err(SqlError::unsupported(
+            "using a sequence in the transaction that alters it",
+            "COMMIT first, or add RESTART to ALTER SEQUENCE.",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// `setval`. When this returns, no node gives out numbers that were reserved before.
+async fn set_sequence(
+    session: &mut Session,
+    id: GlobalId,
+    to: SequencePosition,
+    catalog: &Catalog,
+) -> Result<(), Failure> {
+    session.txn.check_writable("setval()")?;
+    let (item, sequence) = found(catalog, id)?;
+    let Sequence { min, max, .. } = *sequence;
+    if !(min..=max).contains(&to.last_value) {
+        let message = format!(
+            "setval: value {} is out of bounds for sequence \"{}\" ({min}..{max})",
+            to.last_value, item.name
+        );
+        return Err(SqlError::new(SqlState::NUMERIC_VALUE_OUT_OF_RANGE, message).into());
+    }
+    if session.txn.sequences.position(id).is_some() {
+        session.txn.sequences.start(id, to);
+    } else {
+        check_decided(&session.txn, id)?;
+        commit_position(session, item, to).await?;
+    }
+    if to.is_called {
+        session.numbers.set(id, to.last_value);
+        note_uncommitted(&session.txn, &mut session.numbers, id);
+    }
+    Ok(())
+}
+
+/// A sequence that this transaction has created is forgotten if it is rolled back.
+fn note_uncommitted(txn: &Transaction, numbers: &mut SessionNumbers, id: GlobalId) {
+    let before = txn.read_point.as_ref();
+    if before.is_some_and(|point| point.state.catalog().item(id).is_none()) {
+        numbers.mark_uncommitted(id);
+    }
+}
+
+/// Sets a sequence at once, whatever becomes of the transaction.
+async fn commit_position(
+    session: &mut Session,
+    item: &Item,
+    to: SequencePosition,
+) -> Result<(), Failure> {
+    let txn = Txn {
+        token: next_token(session),
+        // The numbers that the transaction has got so far are valid until now.
+        checks: Vec::from_iter(
+            session
+                .txn
+                .sequences
+                .take_check(item.id)
+                .into_iter()
+                .chain(locks_held(session)),
+        ),
+        catalog_ops: vec![CatalogOp::SetSequence {
+            sequence: item.id,
+            to: Some(to),
+        }],
+        ..empty_txn(&session.context)
+    };
+    // Its outcome is decided by the log, so it cannot be cancelled.
+    let committing = session.cancel.commit();
+    let outcome = session.adapter.committer.commit(txn).await;
+    drop(committing);
+    match outcome.map_err(Failure::Final)? {
+        Outcome::Committed { ts } => {
+            session.last_commit = ts;
+            Ok(())
+        }
+        Outcome::CatalogMoved | Outcome::SequenceMoved { .. } => Err(Failure::CatalogMoved),
+        other => {
+            let state = session.adapter.env.storage().view();
+            Err(Failure::Rejected(rejection::rejection(
+                &session.context,
+                &session.txn,
+                other,
+                &state,
+            )))
+        }
+    }
+}
+
+/// How far a sequence has come, as this session sees it.
+pub fn sequence_position(
+    adapter: &Adapter,
+    txn: &Transaction,
+    id: GlobalId,
+) -> Option<SequencePosition> {
+    if let Some(own) = txn.sequences.position(id) {
+        return Some(own);
+    }
+    let view = adapter.env.storage().view();
+    let value = view.sequence(id)?;
+    Some(adapter.sequences.position(id, value))
+}
+
+fn value_of(expr: &ScalarExpr, row: &Row, ctx: &EvalCtx) -> Result<Row, SqlError> {
+    let (arena, columns) = (RowArena::new(), row.unpack());
+    plan::guarded(|| {
+        let value = expr.eval(ctx, &columns, &arena)?;
+        Ok(Row::pack_slice(&[value]))
+    })
+}
+
+fn with_values(row: &Row, arity: usize, values: &[(usize, Value)]) -> Row {
+    let mut columns = row.unpack();
+    columns.truncate(arity);
+    for (column, value) in values {
+        columns[*column] = match value {
+            Value::Plain(datum) => *datum,
+            Value::Packed(value) => value.column(0),
+        };
+    }
+    Row::pack_slice(&columns)
+}
+
+/// A number as a value of an integer type.
+fn integer(number: i64, ty: &SqlType) -> Result<Datum<'static>> {
+    let out_of_range = |name: &str| {
+        SqlError::new(
+            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+            format!("{name} out of range"),
+        )
+    };
+    match ty {
+        SqlType::Int16 => i16::try_from(number)
+            .map(Datum::Int16)
+            .map_err(|_| out_of_range("smallint")),
+        SqlType::Int32 => i32::try_from(number)
+            .map(Datum::Int32)
+            .map_err(|_| out_of_range("integer")),
+        _ => Ok(Datum::Int64(number)),
+    }
+}
+
+/// The sequence with this id.
+fn found(catalog: &Catalog, id: GlobalId) -> Result<(&Item, &Sequence)> {
+    let item = catalog.item(id).ok_or_else(|| {
+        let message = format!("relation with OID {} does not exist", id.0);
+        SqlError::new(SqlState::UNDEFINED_TABLE, message)
+    })?;
+    let sequence = item.sequence().ok_or_else(|| {
+        let message = format!("\"{}\" is not a sequence", item.name);
+        SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+    })?;
+    Ok((item, sequence))
+}
+
+fn ended(item: &Item, sequence: &Sequence) -> SqlError {
+    let (what, value) = match sequence.increment > 0 {
+        true => ("maximum", sequence.max),
+        false => ("minimum", sequence.min),
+    };
+    let name = &item.name;
+    let message = format!("nextval: reached {what} value of sequence \"{name}\" ({value})");
+    SqlError::new(SqlState::SEQUENCE_GENERATOR_LIMIT_EXCEEDED, message)
+}

@@ -1,0 +1,176 @@
+//! SUBSCRIBE: plans the subscription and starts it.
+
+pub mod query;
+pub mod start;
+
+use crate::prepare;
+use crate::prepare::authorize::check_usage;
+use crate::query::past::indexes_to_skip;
+use crate::query::{as_of_time, chosen_view};
+use controller::desired::name_imports;
+use futures::FutureExt;
+use optimizer::optimize::{ExportSpec, bind_dataflow_settings, bind_mir};
+use plan::Dataflow;
+use plan::lir::ExportKind;
+use planner::plans::SubscribePlan;
+use query::Query;
+use repr::error::Result;
+use repr::{Notice, RowPacker, SqlError, SqlState};
+use session::adapter::read_point::ReadPoint;
+use session::statement::params::Params;
+use session::statement::subscription::basis::{Basis, is_plain};
+use session::statement::subscription::{Batch, Changes, Shape, Subscription};
+use session::statement::values::with_values;
+use session::transaction::failure::Failure;
+use session::{Session, rights};
+use start::Kept;
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+pub async fn subscribe(
+    session: &mut Session,
+    plan: &SubscribePlan,
+    params: &Params,
+    point: &ReadPoint,
+    _limit: Option<usize>,
+) -> Result<Subscription, Failure> {
+    if session.txn.has_effects() {
+        return Err(SqlError::unsupported(
+            "SUBSCRIBE in a transaction that has written",
+            "COMMIT first.",
+        )
+        .into());
+    }
+    let catalog = Arc::clone(point.state.catalog());
+    let admission =
+        rights::admission(&session.context, &session.txn, plan.mir.depends_on(), point)?;
+    let (named, is_plain) = (plan.mir.depends_on(), is_plain(&plan.mir, &catalog));
+    let mut plan = plan.clone();
+    let (_, looked_up) = with_values(session, &catalog, |values| {
+        values.put_into(&mut plan.mir);
+        let times = plan.as_of.iter_mut().map(|as_of| &mut as_of.time);
+        times.chain(&mut plan.up_to).for_each(|time| {
+            values.put_into_scalar(time);
+        });
+    });
+    session.txn.reads.catalog |= looked_up;
+    let as_of = match &plan.as_of {
+        Some(as_of) => as_of_time(&session.context, as_of, params, point)?,
+        None => point.ts,
+    };
+    let up_to = match &plan.up_to {
+        None => None,
+        Some(expr) => {
+            let up_to = crate::query::time(&session.context, expr, params, point, "UP TO")?;
+            if up_to < as_of {
+                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("subscription lower bound (`AS OF`) is greater than its upper bound (`UP TO`): {as_of} > {up_to}")).into());
+            }
+            Some(up_to)
+        }
+    };
+    let mut subscription = Subscription {
+        start: None,
+        as_of,
+        begin: as_of,
+        batch: None,
+        changes: None,
+        desc: Arc::new(plan.output_desc()),
+        up_to,
+        clock: Arc::clone(&session.adapter.host.clock),
+        ready: VecDeque::new(),
+        ready_bytes: 0,
+        ended: false,
+        failed: None,
+        shape: Shape {
+            progress: plan.progress,
+            arity: plan.desc.types.len(),
+            packer: RowPacker::new(),
+        },
+    };
+    if up_to == Some(as_of) {
+        session.messages.notice(Notice::plain(format!(
+            "the subscription is empty: AS OF and UP TO are the same time, {as_of}"
+        )));
+        subscription.batch = Some(Batch {
+            updates: vec![].into_iter(),
+            upper: up_to,
+        });
+        return Ok(subscription);
+    }
+    session.adapter.env.wait_for_named_time(as_of).await?;
+    let cluster = session.context.with_view(&catalog, |view| {
+        let cluster = view.cluster(None)?.id;
+        check_usage(cluster, view).map(|()| cluster)
+    })?;
+    let mir = Arc::unwrap_or_clone(bind_mir(&Arc::new(plan.mir), params));
+    let query = Query {
+        mir,
+        export: ExportSpec::Subscribe {
+            id: session.adapter.transient_id(),
+            types: plan.desc.types.clone(),
+            with_snapshot: plan.snapshot,
+        },
+        cluster,
+        skipped: indexes_to_skip(point, as_of),
+        any_time: plan.as_of.is_some(),
+        is_past: up_to.is_some_and(|up_to| up_to <= point.ts),
+    };
+    let (planned, looked_up) = with_values(session, &catalog, |values| {
+        host::turn::block_in_place(|| prepare::planner(session).limited(|| query.plan(values)))
+    });
+    session.txn.reads.catalog |= looked_up;
+    let planned = planned??;
+    let begin = planned.begin(as_of, point);
+    subscription.begin = begin;
+    let mut exec = planned.exec;
+    chosen_view(&session.adapter, &session.txn, &exec.shards, begin, point)?;
+    // Fixes the settings that affect the result: later changes in the session have no effect.
+    bind_dataflow_settings(&mut exec.dataflow, &session.context.eval.format);
+    // Taken before the tables are read, so that their history is not compacted in the meantime.
+    let lease = session.adapter.leases.subscribe(begin);
+    if plan.snapshot
+        && let Some(kept) = Kept::find(&exec)
+    {
+        // A time chosen with AS OF may be later than the read point, so it needs the newest
+        // state. For the read point itself its own state is used, because the newest one may
+        // have compacted it.
+        let state = match plan.as_of {
+            Some(_) => session.adapter.env.storage().view(),
+            None => Arc::clone(&point.state),
+        };
+        subscription.start = kept.read(&state, &session.adapter, cluster, begin);
+    }
+    let basis =
+        (!exec.shards.is_empty()).then(|| Basis::new(named, is_plain, &exec.dataflow, &catalog));
+    let mut dataflow = exec.dataflow;
+    if subscription.start.is_some() {
+        leave_out_start(&mut dataflow);
+    }
+    name_imports(&mut dataflow, |item| catalog.dataflow_of(item));
+    dataflow.as_of = Some(begin);
+    dataflow.until = up_to;
+    let handle = session
+        .adapter
+        .clusters
+        .subscribe(cluster, dataflow, catalog.version)
+        .await?;
+    subscription.changes = Some(Changes {
+        handle,
+        lease,
+        early: None,
+        early_bytes: 0,
+        basis,
+        unchecked: None,
+        adapter: Arc::clone(&session.adapter),
+        admission,
+    });
+    Ok(subscription)
+}
+
+fn leave_out_start(dataflow: &mut Dataflow) {
+    for export in &mut dataflow.exports {
+        if let ExportKind::Subscribe { with_snapshot, .. } = &mut export.kind {
+            *with_snapshot = false;
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! What a session does with its transaction.
+//!
+//! - Begin and end: [`block`], [`savepoint`], [`settings`].
+//! - Reads: [`snapshot`] chooses the read point.
+//! - Own changes: [`scratch`] collects writes and shows them to later statements, [`catalog_ops`] does so for DDL. [`references`] checks what the writes owe to foreign keys.
+//! - Locks: [`locks`] asks ENV for them and waits.
+//! - Commit: [`commit`] sends the transaction, [`stage`] and [`bulk`] send a large one in chunks, and [`rejection`] has the errors. [`temporary`] does what ON COMMIT says, [`slots`] drops the replication slots of dropped sources.
+
+pub mod block;
+pub mod bulk;
+pub mod catalog_ops;
+pub mod commit;
+pub mod locks;
+pub(crate) mod places;
+pub mod references;
+pub mod rejection;
+pub mod savepoint;
+pub mod scratch;
+pub mod settings;
+mod slots;
+pub mod snapshot;
+pub mod stage;
+pub mod temporary;

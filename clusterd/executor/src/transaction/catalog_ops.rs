@@ -1,0 +1,158 @@
+//! Adds operations on the catalog to a transaction, and checks what they mean for history and sinks.
+
+use crate::transaction::scratch::apply_to_scratch;
+use crate::transaction::scratch::empty_txn;
+use catalog::{Catalog, Item};
+use optimizer::optimize::OptimizerCatalog;
+use repr::error::Result;
+use repr::{Notice, SqlError, SqlState};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::context::Context;
+use session::messages::Messages;
+use session::rights::default_grants;
+use session::transaction::{Block, Transaction};
+use state::Txn;
+use state::command::CatalogOp;
+use std::sync::Arc;
+
+/// Adds operations to the transaction, whose later statements see them. `has_new_dataflow` says
+/// whether an item that is updated can be read only after COMMIT, which starts its dataflow.
+pub fn add_ops(
+    session: &mut Session,
+    mut ops: Vec<CatalogOp>,
+    point: &ReadPoint,
+    has_new_dataflow: impl Fn(&Item) -> bool,
+) -> Result<()> {
+    check_keeps_sinks(session.txn.view(point).0.catalog(), &ops)?;
+    warn_of_lost_history(&session.txn, &mut session.messages, &ops, point);
+    ops.extend(default_grants(session.txn.view(point).0.catalog(), &ops));
+    if session.txn.block != Block::Auto {
+        show_ops(&session.context, &mut session.txn, &ops, point)?;
+        let created = ops.iter().filter_map(|op| match op {
+            CatalogOp::CreateItem(item) if item.plan().is_some() => Some(item.id),
+            CatalogOp::UpdateItem(item) if has_new_dataflow(item) => Some(item.id),
+            _ => None,
+        });
+        Arc::make_mut(&mut session.txn.unreadable).extend(created);
+        for op in &ops {
+            if let CatalogOp::CreateItem(item) = op
+                && let Some(sequence) = item.sequence()
+            {
+                session.txn.sequences.start(item.id, sequence.beginning());
+            }
+        }
+    }
+    session.txn.catalog_ops.extend(ops);
+    Ok(())
+}
+
+/// Applies operations to the state that this transaction reads.
+pub fn show_ops(
+    context: &Context,
+    txn: &mut Transaction,
+    ops: &[CatalogOp],
+    point: &ReadPoint,
+) -> Result<()> {
+    let step = Txn {
+        catalog_ops: ops.to_vec(),
+        ..empty_txn(context)
+    };
+    apply_to_scratch(context, txn, point, step)
+}
+
+/// Whether an update gives the item another dataflow.
+pub fn has_other_dataflow(catalog: &Catalog, item: &Item) -> bool {
+    let old = catalog.item(item.id).and_then(|old| old.plan());
+    item.plan().map(|plan| plan.hash) != old.map(|plan| plan.hash)
+}
+
+/// Refuses to give an object with retained history a new dataflow, which begins without history.
+/// `change` says what the statement does to the object with this name.
+pub fn check_keeps_history(
+    txn: &Transaction,
+    ops: &[CatalogOp],
+    point: &ReadPoint,
+    change: impl Fn(&str) -> String,
+) -> Result<()> {
+    let catalog = txn.view(point).0.catalog();
+    check_keeps_sinks(catalog, ops)?;
+    match losing_history(txn, ops, catalog).first() {
+        None => Ok(()),
+        Some(Item { name, .. }) => {
+            let message = format!("cannot {}: its history would be lost", change(name));
+            let hint = format!("First RESET (RETAIN HISTORY) of \"{name}\".");
+            Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message).with_hint(hint))
+        }
+    }
+}
+
+/// Warns of the retained history that a statement ends because it asks for other rows.
+pub fn warn_of_lost_history(
+    txn: &Transaction,
+    messages: &mut Messages,
+    ops: &[CatalogOp],
+    point: &ReadPoint,
+) {
+    let catalog = Arc::clone(txn.view(point).0.catalog());
+    for Item { name, .. } in losing_history(txn, ops, &catalog) {
+        let message = format!("the retained history of \"{name}\" begins again");
+        messages.notice(Notice::warning(SqlState::WARNING, message));
+    }
+}
+
+/// The objects with RETAIN HISTORY that cannot be read at earlier times after these operations.
+fn losing_history<'a>(txn: &Transaction, ops: &[CatalogOp], catalog: &'a Catalog) -> Vec<&'a Item> {
+    let ends_any =
+        |op: &CatalogOp| matches!(op, CatalogOp::UpdateItem(_) | CatalogOp::ChangeTable { .. });
+    if !ops.iter().any(ends_any) {
+        return vec![];
+    }
+    // A dataflow that this transaction has made has no history yet.
+    let retaining = catalog.retentions.keys();
+    let retaining = retaining.filter(|id| !txn.unreadable.contains(*id));
+    let items = retaining.filter_map(|id| catalog.item(*id));
+    let items = items.filter(|item| ops.iter().any(|op| ends_history(catalog, op, item)));
+    items.map(|item| &**item).collect()
+}
+
+/// Whether an operation gives an object a new dataflow, which begins without the old one's rows, or
+/// rewrites a table that the object is or reads.
+fn ends_history(catalog: &Catalog, op: &CatalogOp, object: &Item) -> bool {
+    match op {
+        CatalogOp::UpdateItem(item) => item.id == object.id && has_other_dataflow(catalog, item),
+        CatalogOp::ChangeTable {
+            item, fills: true, ..
+        } => {
+            item.id == object.id
+                || object
+                    .input_shards()
+                    .any(|shard| item.shard() == Some(shard))
+        }
+        _ => false,
+    }
+}
+
+/// Refuses to end the history of what a sink reads: it would lose changes.
+pub fn check_keeps_sinks(catalog: &Catalog, ops: &[CatalogOp]) -> Result<()> {
+    let is_dropped = |sink: &Item| {
+        ops.iter()
+            .any(|op| matches!(op, CatalogOp::DropItems(ids) if ids.contains(&sink.id)))
+    };
+    for sink in catalog.items.sources() {
+        if let Some(read) = sink.sink().and_then(|sink| catalog.item(sink.from))
+            && ops.iter().any(|op| ends_history(catalog, op, read))
+            && !is_dropped(sink)
+        {
+            let message = format!(
+                "cannot change \"{}\" like this: sink {} would lose changes",
+                read.name, sink.name
+            );
+            return Err(
+                SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                    .with_hint("Drop the sink first, and create it again with a new topic."),
+            );
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,433 @@
+//! Locks: asking ENV for them, waiting, and giving them back.
+//!
+//! Locks are in ENV's state, so each change of them is a log entry, and they end with the session
+//! whatever becomes of this node. A commit of a session with locks is conditional on still having
+//! them, and a read checks it in the state that it reads. So no statement takes effect at a time when
+//! another session had the lock.
+//!
+//! A statement that has to wait ends its attempt and gives its snapshot back. It runs again when it has
+//! the lock.
+
+use crate::transaction::block::reset_transaction;
+use crate::transaction::commit::next_token;
+use crate::transaction::rejection;
+use crate::transaction::scratch::{apply_to_scratch, empty_txn};
+use crate::transaction::snapshot::fix_read_point;
+use catalog::lock_mode::LockMode;
+use node::outcome::unknown_outcome;
+use repr::error::Result;
+use repr::{Diff, Row, ShardId, SqlError, SqlState};
+use session::adapter::fair::Contended;
+use session::adapter::mail::{Inbox, lost_locks};
+use session::adapter::read_point::{ReadPoint, latest_state};
+use session::context::Context;
+use session::locks::OwnLocks;
+use session::transaction::failure::{Failure, Unlocked};
+use session::transaction::{Block, Queued, Transaction, consolidate};
+use session::{Session, guard};
+use state::command::{CatalogOp, Check, Write};
+use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock};
+use state::{Outcome, State, Txn};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a session that waits for a lock checks whether its node has lost the majority.
+const CONTACT_EVERY: Duration = Duration::from_secs(10);
+/// A transaction that has written more keeps its read point when it gets a lock.
+const MOVED_BYTES_MAX: usize = 1024 * 1024;
+
+/// The answer to a request for locks.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Asked {
+    Locked,
+    /// See [`Session::wait_for_locks`].
+    Waits,
+    Refused(NotLocked),
+}
+
+/// The name of this session in ENV's state.
+pub(crate) fn identity(session: &Session) -> catalog::session::Session {
+    catalog::session::Session {
+        gateway: session.adapter.gateway,
+        number: session.key.number,
+    }
+}
+
+pub(crate) fn inbox(session: &mut Session) -> Arc<Inbox> {
+    let number = session.key.number;
+    let inbox = &mut session.inbox;
+    Arc::clone(inbox.get_or_insert_with(|| session.adapter.mail.inbox(number)))
+}
+
+/// Fails if others may have got this session's locks before the state that a statement reads.
+pub fn check_locks(session: &Session, state: &State) -> Result<()> {
+    let Some(since) = session.locks.since else {
+        return Ok(());
+    };
+    let held = state.locks().since(&identity(session));
+    match state.applied() >= since && held != Some(since) {
+        true => Err(lost_locks()),
+        false => Ok(()),
+    }
+}
+
+/// The condition for commits of a session with locks.
+pub(crate) fn locks_held(session: &Session) -> Option<Check> {
+    let since = session.locks.since?;
+    Some(Check::LocksHeld {
+        session: identity(session),
+        since,
+    })
+}
+
+/// Commits changes of the session's locks.
+async fn change_locks(
+    session: &mut Session,
+    ops: Vec<CatalogOp>,
+    checks: Vec<Check>,
+) -> Result<Outcome> {
+    let txn = Txn {
+        token: next_token(session),
+        catalog_ops: ops,
+        checks,
+        ..empty_txn(&session.context)
+    };
+    // Its outcome is decided by the log, so it cannot be cancelled.
+    let committing = session.cancel.commit();
+    let outcome = session.adapter.committer.commit(txn).await;
+    drop(committing);
+    match outcome? {
+        Outcome::NotLocked(NotLocked::Lost) => Err(lost_locks()),
+        Outcome::TokenExpired => Err(unknown_outcome().into_fatal()),
+        outcome => Ok(outcome),
+    }
+}
+
+pub(crate) async fn ask_for_locks(session: &mut Session, request: LockRequest) -> Result<Asked> {
+    inbox(session);
+    match request.scope {
+        LockScope::Transaction => session.locks.asked_in_transaction = true,
+        LockScope::Session => {
+            let target = request.choices.iter().flatten().next();
+            session.locks.asked = target.map(|target| (target.object, target.mode));
+        }
+    }
+    let request = vec![CatalogOp::Lock(Box::new(request))];
+    let checks = Vec::from_iter(locks_held(session));
+    let ts = match change_locks(session, request, checks).await? {
+        Outcome::Committed { ts } => ts,
+        Outcome::NotLocked(why) => {
+            session.locks.asked = None;
+            return Ok(Asked::Refused(why));
+        }
+        other => {
+            let state = session.adapter.env.storage().view();
+            return Err(rejection::rejection(
+                &session.context,
+                &session.txn,
+                other,
+                &state,
+            ));
+        }
+    };
+    session.adapter.env.wait_for_time(ts).await?;
+    let waits = {
+        let view = session.adapter.env.storage().view();
+        view.locks().is_waiting(&identity(session))
+    };
+    if waits {
+        session.locks.waits = true;
+        return Ok(Asked::Waits);
+    }
+    see_locks(session)?;
+    Ok(Asked::Locked)
+}
+
+/// Learns from ENV's state which locks the session has.
+fn see_locks(session: &mut Session) -> Result<()> {
+    let view = session.adapter.env.storage().view();
+    let (locks, me) = (view.locks(), identity(session));
+    let since = locks.since(&me);
+    if since.is_none() && session.locks.since.is_some() && !session.locks.counts.is_empty() {
+        return Err(lost_locks());
+    }
+    session.locks.since = since;
+    session.locks.in_transaction = locks.holds_for_transaction(&me);
+    Ok(())
+}
+
+/// Waits until the session has the locks that it has asked for.
+pub(crate) async fn wait_for_locks(session: &mut Session) -> Result<()> {
+    let (inbox, me) = (inbox(session), identity(session));
+    let clock = Arc::clone(&session.adapter.host.clock);
+    let limit = session.context.settings.lock_timeout();
+    let deadline = limit.map(|limit| clock.now() + limit);
+    let late = async {
+        match deadline {
+            Some(deadline) => clock.sleep_until(deadline).await,
+            None => std::future::pending().await,
+        }
+    };
+    let mut late = std::pin::pin!(late);
+    loop {
+        let waits = {
+            let view = session.adapter.env.storage().view();
+            view.locks().is_waiting(&me)
+        };
+        if !waits {
+            break;
+        }
+        tokio::select! {
+            biased;
+            error = session.cancel.ended_early() => return Err(error),
+            () = inbox.news() => {}
+            () = &mut late => return Err(SqlError::new(
+                SqlState::LOCK_NOT_AVAILABLE,
+                "canceling statement due to lock timeout",
+            )),
+            () = clock.sleep(CONTACT_EVERY) => {
+                if let Some(error) = session.adapter.env.cut_off().await {
+                    return Err(error);
+                }
+            }
+        }
+    }
+    session.locks.waits = false;
+    see_locks(session)?;
+    match session.locks.since {
+        Some(_) => Ok(()),
+        None => Err(lost_locks()),
+    }
+}
+
+/// Prepares the next attempt at a statement that did not get its locks.
+pub async fn try_again(session: &mut Session, why: Unlocked) -> Result<()> {
+    session.numbers.use_again();
+    session.locks.use_again();
+    if session.txn.block == Block::Auto {
+        // The snapshot would keep old rows in memory for as long as the session waits.
+        let (effects_done, queued) = (session.txn.effects_done, session.txn.queued);
+        reset_transaction(session, Block::Auto);
+        (session.txn.effects_done, session.txn.queued) = (effects_done, queued);
+    }
+    match why {
+        Unlocked::Waits => wait_for_locks(session).await?,
+        Unlocked::Missed => {
+            session.locks.misses += 1;
+            // This node may not know yet who has locked the rows.
+            session.adapter.read_points.join().await?;
+        }
+        Unlocked::Changed => {}
+    }
+    let moved = renew_read_point(session);
+    match why {
+        Unlocked::Changed if !moved => Err(SqlError::conflict()),
+        Unlocked::Changed | Unlocked::Waits | Unlocked::Missed => Ok(()),
+    }
+}
+
+/// Lets a block that has got a lock see what others have committed before they gave it back.
+/// Returns false if the block has read something that has changed since: then it keeps its read
+/// point.
+pub fn renew_read_point(session: &mut Session) -> bool {
+    session.locks.is_newer = false;
+    let Some(old) = session.txn.read_point.clone() else {
+        return true;
+    };
+    let new = latest_state(&session.adapter);
+    let is_same = new.state.catalog().version == old.state.catalog().version;
+    let keeps_catalog = session.txn.catalog_ops.is_empty()
+        && (is_same || !session.txn.reads.catalog && session.txn.history.use_nothing());
+    let savepoints_see_writes = session.txn.savepoints.are_open() && session.txn.scratch.is_some();
+    if new.ts <= old.ts {
+        return false;
+    }
+    let mut writes = session.txn.writes.values();
+    if !keeps_catalog
+        || savepoints_see_writes
+        || writes.any(|writes| writes.bulk.is_some())
+        || !session.txn.may_write()
+        || session.txn.write_bytes > MOVED_BYTES_MAX
+    {
+        return false;
+    }
+    let conditions = Txn {
+        schema: session.txn.schema.iter().map(|(id, v)| (*id, *v)).collect(),
+        checks: session.txn.checks(),
+        ..empty_txn(&session.context)
+    };
+    if !new.state.accepts(&conditions) {
+        return false;
+    }
+    let scratch = session.txn.scratch.take();
+    if scratch.is_some() && write_again(&session.context, &mut session.txn, &new).is_err() {
+        session.txn.scratch = scratch;
+        return false;
+    }
+    fix_read_point(session, new);
+    true
+}
+
+/// Applies the transaction's writes to another state.
+fn write_again(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
+    let writes = txn.writes.iter().map(|(shard, writes)| Write {
+        shard: *shard,
+        updates: consolidate(writes.updates.clone()),
+        truncate: writes.truncate,
+    });
+    let step = Txn {
+        writes: writes.collect(),
+        ..empty_txn(context)
+    };
+    let done = apply_to_scratch(context, txn, point, step);
+    if done.is_err() {
+        txn.scratch = None;
+    }
+    done
+}
+
+/// Waits for sessions that have locked rows which this transaction changes.
+pub(crate) async fn wait_for_written_rows(session: &mut Session) -> Result<(), Failure> {
+    loop {
+        let rows: BTreeSet<LockObject> = {
+            let view = session.adapter.env.storage().view();
+            let me = identity(session);
+            let writes = session.txn.writes.iter();
+            let locked = writes.flat_map(|(shard, writes)| {
+                let changes_many = writes.truncate || writes.bulk.is_some();
+                view.locks_in_the_way(&me, *shard, changes_many, &writes.updates)
+            });
+            locked.collect()
+        };
+        if rows.is_empty() {
+            return Ok(());
+        }
+        // The others in a round must not wait for this one.
+        if matches!(session.txn.queued, Queued::InRound { .. }) {
+            let table = session.txn.writes.keys().next();
+            let of = table.map_or(Contended::CATALOG, |table| Contended::writes(*table));
+            return Err(Failure::Apart(of));
+        }
+        // The end of a pipeline does not run under a guard.
+        let _running = (!session.cancel.is_running()).then(|| guard::sending(session));
+        if ask_for_rows(session, rows).await? == Asked::Waits {
+            // Whoever has the locks may wait for this statement's turn.
+            if session.txn.queued != Queued::No {
+                return Err(Failure::Unlocked(Unlocked::Waits));
+            }
+            wait_for_locks(session).await?;
+        }
+    }
+}
+
+/// Waits in a block for sessions that have locked rows which its statement is about to change.
+///
+/// # Errors
+/// After that, the statement runs again, to see what the others have made of the rows.
+pub(crate) async fn lock_changed_rows(
+    session: &mut Session,
+    table: ShardId,
+    updates: &[(Row, Diff)],
+) -> Result<(), Failure> {
+    let rows = {
+        let view = session.adapter.env.storage().view();
+        view.locks_in_the_way(&identity(session), table, false, updates)
+    };
+    if rows.is_empty() {
+        return Ok(());
+    }
+    Err(Failure::Unlocked(
+        match ask_for_rows(session, rows).await? {
+            Asked::Waits => Unlocked::Waits,
+            Asked::Locked | Asked::Refused(_) => Unlocked::Missed,
+        },
+    ))
+}
+
+async fn ask_for_rows(session: &mut Session, rows: BTreeSet<LockObject>) -> Result<Asked> {
+    let target = |object| LockTarget {
+        object,
+        mode: LockMode::Update,
+        read: None,
+    };
+    let request = LockRequest {
+        pid: session.key.pid,
+        scope: LockScope::Transaction,
+        choices: vec![rows.into_iter().map(target).collect()],
+        otherwise: Otherwise::Wait,
+    };
+    match ask_for_locks(session, request).await? {
+        Asked::Refused(why) => Err(refused(why)),
+        asked => Ok(asked),
+    }
+}
+
+/// Whether the locks of the transaction end now: also when it has failed for good.
+fn has_ended_locks(txn: &Transaction, locks: &OwnLocks) -> bool {
+    let is_lost = txn.failed && !txn.savepoints.are_open();
+    locks.asked_in_transaction && (txn.block == Block::Auto || is_lost)
+}
+
+/// Gives back the locks of a transaction that has ended, and ends requests of statements that have
+/// failed.
+///
+/// # Errors
+/// Fatal ones: ENV cannot be told, so only the end of the session ends its locks.
+pub async fn settle_locks(session: &mut Session) -> Result<()> {
+    let ends = has_ended_locks(&session.txn, &session.locks);
+    let mut back = vec![];
+    if session.locks.waits {
+        back.push(Unlock::Request);
+    }
+    if ends {
+        back.push(Unlock::Transaction);
+    }
+    if let Some((object, mode)) = session.locks.asked {
+        back.push(Unlock::One(object, mode));
+    }
+    if back.is_empty() {
+        return Ok(());
+    }
+    let back = back.into_iter().map(CatalogOp::Unlock).collect();
+    let done = Box::pin(change_locks(session, back, vec![])).await;
+    done.map_err(|error| error.into_fatal())?;
+    (session.locks.asked, session.locks.waits) = (None, false);
+    match ends {
+        true => session.locks.end_transaction(),
+        false => session.locks.forget_since(),
+    }
+    Ok(())
+}
+
+/// Gives back locks that do not end with the transaction.
+///
+/// # Errors
+/// As [`Session::settle_locks`].
+pub(crate) async fn give_back(session: &mut Session, what: Unlock) -> Result<()> {
+    let done = change_locks(session, vec![CatalogOp::Unlock(what)], vec![]).await;
+    done.map_err(|error| error.into_fatal())?;
+    session.locks.forget_since();
+    Ok(())
+}
+
+/// The error for a request that was refused for another reason than that others have the lock.
+pub(crate) fn refused(why: NotLocked) -> SqlError {
+    match why {
+        NotLocked::Deadlock => SqlError::new(SqlState::DEADLOCK_DETECTED, "deadlock detected")
+            .with_detail("The session would wait for others that wait for locks of this session.")
+            .with_hint("Take locks in the same order everywhere, and run the transaction again."),
+        NotLocked::TooMany => {
+            let most = state::state::LOCKS_MAX;
+            SqlError::new(
+                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                "the session has too many locks",
+            )
+            .with_detail(format!("A session may have {most} locks."))
+            .with_hint("Lock fewer rows at a time, for example with LIMIT.")
+        }
+        NotLocked::Taken => SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "could not obtain lock"),
+        NotLocked::Changed => SqlError::conflict(),
+        NotLocked::Lost => lost_locks(),
+    }
+}

@@ -1,0 +1,294 @@
+//! Carries out the actions of foreign keys, and checks the keys. [`session::transaction::references`] explains what is noted, and why.
+
+mod actions;
+
+use crate::transaction::rejection::{self, values_text};
+use crate::transaction::scratch::show_writes;
+use catalog::ItemKind;
+use catalog::rules::ForeignKey;
+use repr::error::Result;
+use repr::{GlobalId, Notice, Row, SqlError, SqlState, Timestamp};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::context::Context;
+use session::statement::output::Output;
+use session::transaction::references::link::{Link, Referred};
+use session::transaction::references::{KEYS_LISTED_MAX, Name, ROWS_PER_CHECK, Side};
+use session::transaction::{Block, Transaction};
+use state::Outcome;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Ends a statement: carries out the actions of foreign keys and checks the keys that the
+/// statement has referred to or removed.
+pub fn settle_references(session: &mut Session, point: &ReadPoint) -> Result<()> {
+    match session.txn.references.noted.count() {
+        0 => Ok(()),
+        count if count > KEYS_LISTED_MAX => host::turn::block_in_place(|| settle(session, point)),
+        _ => settle(session, point),
+    }
+}
+
+fn settle(session: &mut Session, point: &ReadPoint) -> Result<()> {
+    let mut owed: BTreeMap<(Side, Name), Vec<Row>> = BTreeMap::new();
+    // Actions write rows, which may lead to further actions.
+    while session.txn.references.noted.count() > 0 {
+        let noted = std::mem::take(&mut session.txn.references.noted);
+        for (name, keys) in noted.referenced {
+            let owed = owed.entry((Side::Referenced, name)).or_default();
+            owed.extend(keys.in_order());
+        }
+        for (name, keys) in noted.removed {
+            let left = actions::act(session, name, keys, point)?;
+            owed.entry((Side::Removed, name)).or_default().extend(left);
+        }
+    }
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    for ((side, name), keys) in owed {
+        let Some(link) = Link::named(&catalog, name) else {
+            continue;
+        };
+        // Outside of a block the statement ends with its commit.
+        let references = &mut session.txn.references;
+        if session.txn.block != Block::Auto
+            && references.is_deferred(link.key.id, link.key.deferral)
+        {
+            let deferred = references.deferred.entry((side, name));
+            deferred.or_default().extend(keys);
+            continue;
+        }
+        for key in keys {
+            check_key(session, &link, &key, side, point)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks the keys that were left to COMMIT.
+pub fn settle_deferred(session: &mut Session) -> Result<()> {
+    let Some(point) = session.txn.read_point.clone() else {
+        return Ok(());
+    };
+    settle_references(session, &point)?;
+    let deferred = std::mem::take(&mut session.txn.references.deferred);
+    check_deferred(session, deferred, &point)
+}
+
+fn check_deferred(
+    session: &mut Session,
+    deferred: BTreeMap<(Side, Name), BTreeSet<Row>>,
+    point: &ReadPoint,
+) -> Result<()> {
+    if deferred.is_empty() {
+        return Ok(());
+    }
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    for ((side, name), keys) in deferred {
+        // The table or the foreign key may have been dropped since.
+        let Some(link) = Link::named(&catalog, name) else {
+            continue;
+        };
+        for key in keys {
+            check_key(session, &link, &key, side, point)?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the transaction has not left duplicates of these keys, or of any.
+fn check_unchecked(session: &Session, keys: Option<&[GlobalId]>, point: &ReadPoint) -> Result<()> {
+    let (state, ts) = session.txn.view(point);
+    let deferred = session.txn.references.were_unchecked.iter();
+    for (table, key) in deferred.filter(|(_, key)| keys.is_none_or(|keys| keys.contains(key))) {
+        // The table or the constraint may have been dropped since.
+        let Some(ItemKind::Table(table)) = state.catalog().item(*table).map(|item| &item.kind)
+        else {
+            continue;
+        };
+        let space = table.keys.iter().position(|known| known.id == *key);
+        let (Some(shard), Some(space)) = (state.shard(table.shard), space) else {
+            continue;
+        };
+        for row in session.txn.rows_added_to(table.shard) {
+            session.cancel.check()?;
+            let Some(key) = shard.key_spaces()[space].key(row.as_ref()) else {
+                continue;
+            };
+            let mut count = 0;
+            shard.lookup(space, key.as_ref(), ts, |_, diff| count += diff);
+            if count > 1 {
+                let (shard, space) = (table.shard, space as u32);
+                let found = Outcome::UniqueViolation { shard, space, key };
+                return Err(rejection::rejection(
+                    &session.context,
+                    &session.txn,
+                    found,
+                    state,
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// SET CONSTRAINTS: for these keys and foreign keys, or for all.
+pub fn set_constraints(
+    session: &mut Session,
+    keys: Option<&[GlobalId]>,
+    deferred: bool,
+    point: &ReadPoint,
+) -> Result<Output> {
+    if session.txn.block == Block::Auto {
+        let message = "SET CONSTRAINTS can only be used in transaction blocks";
+        session.messages.notice(Notice::warning(
+            SqlState::NO_ACTIVE_SQL_TRANSACTION,
+            message,
+        ));
+    }
+    let may_be_undone = session.txn.savepoints.are_open();
+    let references = &mut session.txn.references;
+    match keys {
+        None => {
+            references.modes.all_deferred = Some(deferred);
+            references.modes.some_deferred.clear();
+        }
+        Some(keys) => {
+            let keys = keys.iter().map(|key| (*key, deferred));
+            references.modes.some_deferred.extend(keys);
+        }
+    }
+    if !deferred {
+        let all = std::mem::take(&mut references.deferred).into_iter();
+        let (now, mut later): (BTreeMap<_, _>, BTreeMap<_, _>) =
+            all.partition(|((_, (_, id)), _)| keys.is_none_or(|keys| keys.contains(id)));
+        if may_be_undone {
+            // A rollback to a savepoint may remove what satisfies them now.
+            later.extend(now.clone());
+        }
+        references.deferred = later;
+        check_deferred(session, now, point)?;
+        check_unchecked(session, keys, point)?;
+    }
+    Ok(Output::Complete("SET CONSTRAINTS".to_owned()))
+}
+
+/// Checks that rows refer to this key only if it exists, and makes the commit depend on it.
+fn check_key(
+    session: &mut Session,
+    link: &Link<'_>,
+    key: &Row,
+    side: Side,
+    point: &ReadPoint,
+) -> Result<()> {
+    session.cancel.check()?;
+    let (state, ts) = session.txn.view(point);
+    let state = Arc::clone(state);
+    let exists = link.exists(&state, key, ts);
+    if side == Side::Removed {
+        return match exists || link.rows(&state, key, ts, &session.cancel)?.is_empty() {
+            true => Ok(()),
+            false => Err(dangling(&session.context, link, key, side)),
+        };
+    }
+    if exists {
+        depend_on(&mut session.txn, link, key, point, point.ts);
+        return Ok(());
+    }
+    // The rows may be gone again.
+    if session.txn.is_read_back() && link.rows(&state, key, ts, &session.cancel)?.is_empty() {
+        return Ok(());
+    }
+    // Another transaction may have inserted the key after this one began. PostgreSQL accepts
+    // that, too.
+    let latest = session.adapter.env.storage().view();
+    let is_known = link.is_known(point.state.catalog());
+    if is_known
+        && !session.txn.references.has_removed(link, key)
+        && link.exists(&latest, key, latest.last_ts())
+    {
+        depend_on(&mut session.txn, link, key, point, latest.last_ts());
+        return Ok(());
+    }
+    // A duplicate key would have been noticed before this.
+    show_writes(&session.context, &mut session.txn, point)?;
+    Err(dangling(&session.context, link, key, side))
+}
+
+/// Makes the commit depend on a key that exists at `since`.
+fn depend_on(
+    txn: &mut Transaction,
+    link: &Link<'_>,
+    key: &Row,
+    point: &ReadPoint,
+    since: Timestamp,
+) {
+    // The table must still have the same keys.
+    if let Some(parent) = point.state.catalog().item(link.parent.id) {
+        txn.schema.insert(parent.id, parent.version);
+    }
+    if link.is_known(point.state.catalog()) {
+        let keys = txn.references.referenced.entry(link.constraint());
+        keys.or_default().add(key.clone(), since);
+    } else {
+        // Others do not know the foreign key yet, so they do not tell which keys they remove.
+        let (shard, space) = link.key_space();
+        txn.reads.keys.insert((shard, space, key.clone()));
+    }
+}
+
+/// Checks that all rows of a table keep a new foreign key.
+pub fn check_references(
+    session: &mut Session,
+    table: GlobalId,
+    key: &ForeignKey,
+    point: &ReadPoint,
+) -> Result<()> {
+    let (state, ts) = session.txn.view(point);
+    let state = Arc::clone(state);
+    let link = Link::new(state.catalog(), table, key).ok_or_else(SqlError::conflict)?;
+    let shards = [link.child_table.shard, link.parent_table.shard];
+    session.txn.reads.shards.extend(shards);
+    let rows = state.shard(link.child_table.shard);
+    let mut rows = rows.ok_or_else(SqlError::conflict)?.cursor(ts);
+    host::turn::block_in_place(|| {
+        for number in 0usize.. {
+            if number.is_multiple_of(ROWS_PER_CHECK) {
+                session.cancel.check()?;
+            }
+            let Some((row, _)) = rows.next() else {
+                break;
+            };
+            match link.referred(row) {
+                Referred::Key(key) if !link.exists(&state, &key, ts) => {
+                    return Err(dangling(&session.context, &link, &key, Side::Referenced));
+                }
+                Referred::Mixed => return Err(link.mixed()),
+                Referred::Key(_) | Referred::Nothing => {}
+            }
+        }
+        Ok(())
+    })
+}
+
+/// The error (23503) for rows that refer to a key that does not exist.
+fn dangling(context: &Context, link: &Link<'_>, key: &Row, side: Side) -> SqlError {
+    let (child, parent, name) = (&link.child.name, &link.parent.name, &link.key.name);
+    let key = values_text(context, link.columns(side), &link.in_order(key));
+    let (message, detail) = match side {
+        Side::Referenced => (
+            format!(
+                "insert or update on table \"{child}\" violates foreign key constraint \"{name}\""
+            ),
+            format!("Key {key} is not present in table \"{parent}\"."),
+        ),
+        Side::Removed => (
+            format!(
+                "update or delete on table \"{parent}\" violates foreign key constraint \"{name}\" on table \"{child}\""
+            ),
+            format!("Key {key} is still referenced from table \"{child}\"."),
+        ),
+    };
+    SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
+        .with_detail(detail)
+        .with_violated(link.violated())
+}

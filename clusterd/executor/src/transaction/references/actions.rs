@@ -1,0 +1,186 @@
+//! ON DELETE and ON UPDATE: changes of the rows that refer to a key which is gone.
+
+use crate::transaction::scratch;
+use catalog::Catalog;
+use catalog::rules::Action;
+use optimizer::optimize::looks_into_catalog;
+use planner::statement::{RowRules, default_value};
+use repr::error::Result;
+use repr::{Datum, Diff, Row, RowArena, SqlError};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::statement::new_rows::new_rows_by;
+use session::statement::values::with_values;
+use session::transaction::Transaction;
+use session::transaction::references::link::Link;
+use session::transaction::references::noted::RemovedKey;
+use session::transaction::references::{KEYS_LISTED_MAX, Name, Side};
+use state::shard::KeySpace;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Rows that refer to a key, and what becomes of them.
+struct Affected {
+    rows: Vec<(Row, Diff)>,
+    action: Action,
+    /// The referenced columns of the updated row. `None` if it was deleted.
+    new: Option<Row>,
+}
+
+/// Carries out the action of a foreign key for keys that are gone. Returns the keys that rows
+/// may still refer to, and must not.
+pub(super) fn act(
+    session: &mut Session,
+    name: Name,
+    keys: Vec<RemovedKey>,
+    point: &ReadPoint,
+) -> Result<Vec<Row>> {
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let mut left = vec![];
+    let Some(link) = Link::named(&catalog, name) else {
+        return Ok(left);
+    };
+    let (state, ts) = session.txn.view(point);
+    let state = Arc::clone(state);
+    let is_known = link.is_known(point.state.catalog());
+    // All rows are found before the first one is changed: keys may change places.
+    let mut affected = vec![];
+    for RemovedKey { key, new } in keys {
+        if is_known && !link.exists(&state, &key, ts) {
+            let removed = session.txn.references.removed.entry(link.constraint());
+            removed.or_default().add(key.clone(), point.ts);
+        }
+        let action = match new {
+            None => link.key.on_delete,
+            Some(_) => link.key.on_update,
+        };
+        if action == Action::NoAction {
+            left.push(key);
+            continue;
+        }
+        let rows = link.rows(&state, &key, ts, &session.cancel)?;
+        if rows.is_empty() {
+            continue;
+        }
+        if action == Action::Restrict {
+            return Err(crate::transaction::references::dangling(
+                &session.context,
+                &link,
+                &key,
+                Side::Removed,
+            ));
+        }
+        if action == Action::SetDefault {
+            // The default may be the key that is gone.
+            left.push(key);
+        }
+        affected.push(Affected { rows, action, new });
+    }
+    if !affected.is_empty() {
+        change_referring(session, &link, &catalog, affected, point)?;
+    }
+    Ok(left)
+}
+
+fn change_referring(
+    session: &mut Session,
+    link: &Link<'_>,
+    catalog: &Arc<Catalog>,
+    affected: Vec<Affected>,
+    point: &ReadPoint,
+) -> Result<()> {
+    depend_on_rows(&mut session.txn, link, &affected);
+    let rules = RowRules::new(catalog, link.child, |_| true)?;
+    session.txn.reads.catalog |= rules.exprs().any(looks_into_catalog);
+    let new_rows = new_rows_by(session, rules, link.child, catalog);
+    let defaults = match affected.iter().any(|a| a.action == Action::SetDefault) {
+        true => defaults(session, link, catalog, point)?,
+        false => Row::empty(),
+    };
+    let mut updates = vec![];
+    for Affected { rows, action, new } in affected {
+        for (row, count) in rows {
+            let changed = match (action, &new) {
+                (Action::Cascade, None) => None,
+                (action, new) => {
+                    let changed = changed(link, &row, action, new.as_ref(), &defaults)?;
+                    Some(new_rows.pass(changed)?)
+                }
+            };
+            updates.push((row, -count));
+            updates.extend(changed.map(|row| (row, count)));
+        }
+    }
+    let shard = link.child_table.shard;
+    scratch::write(session, point, link.child, shard, updates, false)
+}
+
+/// Makes the commit depend on the rows that are about to change.
+fn depend_on_rows(txn: &mut Transaction, link: &Link<'_>, affected: &[Affected]) {
+    let shard = link.child_table.shard;
+    let spaces = KeySpace::of_table(link.child_table).unwrap_or_default();
+    let mut keys = BTreeSet::new();
+    for (row, _) in affected.iter().flat_map(|a| &a.rows) {
+        let key = spaces.iter().zip(0..).find_map(|(space, number)| {
+            let key = space.key(row.as_ref())?;
+            Some((shard, number, key))
+        });
+        match key {
+            Some(key) if keys.len() < KEYS_LISTED_MAX => keys.insert(key),
+            Some(_) | None => {
+                txn.reads.shards.insert(shard);
+                return;
+            }
+        };
+    }
+    txn.reads.keys.extend(keys);
+}
+
+/// The defaults of the foreign key's columns.
+fn defaults(
+    session: &Session,
+    link: &Link<'_>,
+    catalog: &Arc<Catalog>,
+    point: &ReadPoint,
+) -> Result<Row> {
+    let (planned, _) = with_values(session, catalog, |values| {
+        let mut defaults = vec![];
+        for column in &link.key.columns {
+            let mut value = default_value(values.view, link.child, *column)?;
+            values.put_into_scalar(&mut value);
+            value.fix_time(point.ts);
+            defaults.push(value);
+        }
+        Ok::<_, SqlError>(defaults)
+    });
+    let (planned, arena) = (planned?, RowArena::new());
+    let ctx = session.context.eval_context(catalog);
+    let values = planned.iter().map(|value| value.eval(&ctx, &[], &arena));
+    let values: Vec<Datum<'_>> = plan::guarded(|| values.collect())?;
+    Ok(Row::pack_slice(&values))
+}
+
+/// A referring row after SET NULL, SET DEFAULT or the CASCADE of an update.
+fn changed(
+    link: &Link<'_>,
+    row: &Row,
+    action: Action,
+    new: Option<&Row>,
+    defaults: &Row,
+) -> Result<Row> {
+    let arena = RowArena::new();
+    let mut columns = row.unpack();
+    let given = &link.key.set_columns;
+    for (place, column) in link.key.columns.iter().enumerate() {
+        // A list of columns is for deletions only.
+        if new.is_none() && !given.is_empty() && !given.contains(column) {
+            continue;
+        }
+        columns[*column] = match (action, new) {
+            (Action::Cascade, Some(new)) => link.own_value(place, new.column(place), &arena)?,
+            (Action::SetDefault, _) => defaults.column(place),
+            (_, _) => Datum::Null,
+        };
+    }
+    Ok(Row::pack_slice(&columns))
+}

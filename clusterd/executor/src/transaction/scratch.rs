@@ -1,0 +1,189 @@
+//! A transaction's own writes, and its scratch state, which its later statements read.
+
+use crate::transaction::rejection;
+use catalog::Item;
+use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
+use repr::error::Result;
+use repr::{Diff, Level, NumericError, Row, ShardId, SqlError};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::context::Context;
+use session::transaction::{Block, Transaction, consolidate};
+use state::command::{Command, Token, Write};
+use state::state::{ROW_OVERHEAD_BYTES, STORED_BYTES_MAX};
+use state::{Batch, Outcome, Txn};
+use std::sync::Arc;
+
+/// First sequence number of the tokens for steps on a transaction's scratch state. They never reach
+/// the log.
+const SCRATCH_SEQ: u64 = 1 << 62;
+
+/// Maximum number of rows in a table, with multiplicity. Sums of such numbers do not overflow.
+const ROWS_MAX: u64 = STORED_BYTES_MAX / ROW_OVERHEAD_BYTES;
+
+/// Adds changes to the transaction. If later statements can read them, they are also applied to
+/// the scratch state: then the statement that violates a key is the one that fails.
+///
+/// For an updated row, `updates` has the old version directly followed by the new one, as often
+/// as the old one: that is how foreign keys tell an update from a deletion. So a [`gap`] stands
+/// between a deletion and an insertion.
+pub fn write(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    shard: ShardId,
+    updates: Vec<(Row, Diff)>,
+    truncate: bool,
+) -> Result<()> {
+    if updates.is_empty() && !truncate {
+        return Ok(());
+    }
+    if let Some(pending) = &mut session.txn.pending {
+        pending.add(item, shard, updates);
+        return Ok(());
+    }
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    session
+        .txn
+        .note_references(&catalog, item, &updates, truncate)?;
+    write_unlinked(session, point, item, shard, updates, truncate)
+}
+
+/// The same for changes that foreign keys do not depend on.
+pub fn write_unlinked(
+    session: &mut Session,
+    point: &ReadPoint,
+    item: &Item,
+    shard: ShardId,
+    updates: Vec<(Row, Diff)>,
+    truncate: bool,
+) -> Result<()> {
+    check_level(point, updates.iter().map(|(row, _)| row))?;
+    let bytes: usize = updates.iter().map(|(row, _)| row.byte_len() + 16).sum();
+    let too_many = updates
+        .iter()
+        .any(|(_, diff)| diff.unsigned_abs() > ROWS_MAX);
+    let write_bytes = session.txn.write_bytes + bytes;
+    if too_many || write_bytes > TRANSACTION_BYTES_MAX {
+        return Err(transaction_too_large());
+    }
+    let held = session.txn.held_bytes(write_bytes);
+    session.memory.hold(&mut session.txn.memory, held)?;
+    if session.txn.block != Block::Auto {
+        session.txn.references.note_keys(item);
+    }
+    if session.txn.is_read_back() {
+        show_writes(&session.context, &mut session.txn, point)?;
+        let write = Write {
+            shard,
+            updates: consolidate(updates.clone()),
+            truncate,
+        };
+        let step = Txn {
+            writes: vec![write],
+            ..empty_txn(&session.context)
+        };
+        if let Err(error) = apply_to_scratch(&session.context, &mut session.txn, point, step) {
+            // The client learns which keys are taken, and may go on from a savepoint.
+            if session.txn.savepoints.are_open() {
+                session.txn.remember_keys(shard, &updates);
+            }
+            return Err(error);
+        }
+    }
+    session.txn.write_bytes = write_bytes;
+    session.txn.rely_on(point, item.id);
+    if truncate {
+        session.txn.forget_writes(shard);
+    }
+    let pending = session.txn.writes.entry(shard).or_default();
+    pending.truncate |= truncate;
+    pending.updates.extend(updates);
+    Ok(())
+}
+
+/// Applies what was written before the transaction needed a scratch state.
+pub fn show_writes(context: &Context, txn: &mut Transaction, point: &ReadPoint) -> Result<()> {
+    if txn.scratch.is_some() || txn.writes.is_empty() {
+        return Ok(());
+    }
+    let writes = txn.writes.iter().map(|(shard, pending)| Write {
+        shard: *shard,
+        updates: consolidate(pending.updates.clone()),
+        truncate: pending.truncate,
+    });
+    let step = Txn {
+        writes: writes.collect(),
+        ..empty_txn(context)
+    };
+    apply_to_scratch(context, txn, point, step)
+}
+
+/// Applies a step of this transaction to its scratch state.
+pub fn apply_to_scratch(
+    context: &Context,
+    txn: &mut Transaction,
+    point: &ReadPoint,
+    step: Txn,
+) -> Result<()> {
+    // Each step needs a token of its own. Otherwise S would treat it as a repetition.
+    let step = Txn {
+        token: Token {
+            seq: SCRATCH_SEQ + txn.steps,
+            ..step.token
+        },
+        ..step
+    };
+    txn.steps += 1;
+    let base = txn.scratch.get_or_insert_with(|| Arc::clone(&point.state));
+    let scratch = Arc::make_mut(base);
+    // Others may lock these rows until the commit.
+    scratch.forget_locks();
+    scratch.defer_keys(txn.references.unchecked());
+    let index = scratch.applied() + 1;
+    let applied = scratch.apply(
+        index,
+        &Command::Batch(Batch {
+            wall_us: 0,
+            txns: vec![step],
+        }),
+    );
+    match applied.outcomes.into_iter().next() {
+        Some(Outcome::Committed { .. }) => Ok(()),
+        Some(outcome) => {
+            let state = Arc::clone(base);
+            Err(rejection::rejection(context, txn, outcome, &state))
+        }
+        None => Err(SqlError::internal("a step without an outcome")),
+    }
+}
+
+pub fn empty_txn(context: &Context) -> Txn {
+    let token = Token {
+        session: *context.session(),
+        seq: SCRATCH_SEQ,
+        base: u64::MAX,
+    };
+    Txn {
+        token,
+        schema: vec![],
+        catalog_ops: vec![],
+        checks: vec![],
+        writes: vec![],
+        staged: 0,
+    }
+}
+
+/// Refuses values that nodes of an older release cannot read: for them, numerics of more than 38
+/// digits are out of range.
+///
+/// Plans need no such check: while there is such a node, the planner refuses functions that produce
+/// such values.
+pub fn check_level<'a>(point: &ReadPoint, rows: impl IntoIterator<Item = &'a Row>) -> Result<()> {
+    let level = point.state.catalog().level;
+    let newer = |row: &Row| row.iter().any(|datum| datum.level() > level);
+    match level < Level::NEWEST && rows.into_iter().any(newer) {
+        true => Err(SqlError::from(NumericError::Overflow).into()),
+        false => Ok(()),
+    }
+}

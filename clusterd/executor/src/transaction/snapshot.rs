@@ -1,0 +1,102 @@
+//! The snapshot at which a session plans and reads.
+
+use repr::error::Result;
+use repr::{SqlError, SqlState};
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::read_point::{ReadPoint, latest_state};
+use session::rights::confirm_rights;
+use session::statement::access::needs_read_point;
+use session::transaction::{Block, Transaction};
+use std::time::Duration;
+use syntax::ast::Statement;
+
+/// How long a `serializable` read waits for this node to apply the session's own last commit.
+const OWN_COMMITS_WITHIN: Duration = Duration::from_secs(2);
+
+/// The transaction's read point, which the first statement requests.
+pub async fn statement_read_point(session: &mut Session) -> Result<ReadPoint> {
+    if let Some(point) = &session.txn.read_point {
+        return Ok(point.clone());
+    }
+    let point = if session.context.settings.relaxed_reads() {
+        own_commits(session).await?;
+        confirm_rights(session).await?;
+        match session.txn.behind {
+            true => recent_state(&session.adapter).await,
+            false => latest_state(&session.adapter),
+        }
+    } else {
+        session.adapter.read_points.join().await?
+    };
+    fix_read_point(session, point.clone());
+    Ok(point)
+}
+
+/// Used when this node lags so far behind that the CLUSTERs have compacted its latest state.
+/// Catches up with ENV's leader if that can be reached.
+async fn recent_state(adapter: &Adapter) -> ReadPoint {
+    let joined = adapter.read_points.join().await;
+    joined.unwrap_or_else(|_| latest_state(adapter))
+}
+
+/// Waits for this node to apply the session's last commit, so that the session sees its own
+/// writes. A node that is cut off may never apply it.
+async fn own_commits(session: &Session) -> Result<()> {
+    let Adapter { env, host, .. } = &*session.adapter;
+    tokio::select! {
+        biased;
+        heard = env.wait_for_time(session.last_commit) => heard,
+        () = host.clock.sleep(OWN_COMMITS_WITHIN) => Err(SqlError::new(
+            SqlState::CANNOT_CONNECT_NOW,
+            "this node has not applied the session's last write yet",
+        )
+        .with_hint("Try again, or reconnect to read this node's data.")),
+    }
+}
+
+/// The read point at which a statement is planned.
+pub(crate) async fn planning_point(
+    session: &mut Session,
+    statement: &Statement,
+) -> Result<ReadPoint> {
+    match &session.txn.read_point {
+        Some(point) => Ok(point.clone()),
+        None if !needs_read_point(statement) || planted::is("h33") => {
+            Ok(latest_state(&session.adapter))
+        }
+        None => barrier_point(session).await,
+    }
+}
+
+/// A read point requested after the statement arrived, for planning: that of the transaction,
+/// or a new one that is not kept.
+pub async fn barrier_point(session: &mut Session) -> Result<ReadPoint> {
+    match &session.txn.read_point {
+        Some(point) => Ok(point.clone()),
+        None if session.txn.block == Block::Explicit => statement_read_point(session).await,
+        None if session.context.settings.relaxed_reads() => Ok(latest_state(&session.adapter)),
+        None => session.adapter.read_points.join().await,
+    }
+}
+
+/// The transaction's read point. If there is none, the latest state of this node.
+pub fn known_point(adapter: &Adapter, txn: &Transaction) -> ReadPoint {
+    match &txn.read_point {
+        Some(point) => point.clone(),
+        None => latest_state(adapter),
+    }
+}
+
+pub fn local_read_point(session: &mut Session) -> ReadPoint {
+    let point = latest_state(&session.adapter);
+    fix_read_point(session, point.clone());
+    point
+}
+
+pub(super) fn fix_read_point(session: &mut Session, point: ReadPoint) {
+    if session.txn.block != Block::Auto {
+        session.adapter.leases.open(session.key.number, point.ts);
+    }
+    session.txn.read_point = Some(point);
+}

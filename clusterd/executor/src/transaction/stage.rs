@@ -1,0 +1,188 @@
+//! Staging: a large transaction sends its writes to the log in chunks, which are invisible until
+//! the commit refers to them.
+
+use crate::transaction::commit::{CHUNK_BYTES, next_token};
+use crate::transaction::places::take_deletions;
+use crate::transaction::rejection;
+use crate::transaction::scratch::empty_txn;
+use repr::error::Result;
+use repr::{Diff, Level, Row, ShardId, SqlError, SqlState};
+use session::Session;
+use session::adapter::Adapter;
+use session::transaction::ROW_BYTES;
+use state::command::{Command, Token, Write};
+use state::{Outcome, Txn};
+use std::collections::{BTreeMap, VecDeque};
+
+/// Stages the writes of a large transaction, except for the last chunk, which stays in the
+/// transaction.
+pub(crate) async fn stage(session: &mut Session, txn: &mut Txn) -> Result<()> {
+    if txn.staged == 0 {
+        txn.token = staging_token(session).await;
+    }
+    let mut chunks = into_chunks(std::mem::take(&mut txn.writes));
+    let mut is_full = false;
+    while let Some(chunk) = chunks.pop_front() {
+        if chunks.is_empty() {
+            txn.writes = chunk;
+            break;
+        }
+        let command = Command::Stage {
+            token: txn.token,
+            number: txn.staged,
+            writes: chunk,
+        };
+        match (send_staged(session, txn, &command).await, command) {
+            (Ok(()), _) => {}
+            (Err(error), Command::Stage { writes, .. })
+                if error.kind().is_no_space() && !is_full && knows_places(&session.adapter) =>
+            {
+                // Deletions by position take little space in the log, so they are accepted when
+                // the disk is nearly full.
+                is_full = true;
+                txn.staged -= 1;
+                let left = writes.into_iter().chain(chunks.into_iter().flatten());
+                let left = stage_places(session, txn, left.collect()).await?;
+                chunks = into_chunks(left);
+            }
+            (Err(error), _) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
+/// A token for a transaction that may take long. That of a session which ENV does not know
+/// expires when many other sessions end, so this first commits an empty transaction.
+pub async fn staging_token(session: &mut Session) -> Token {
+    Box::pin(unstage(session)).await;
+    next_token(session)
+}
+
+/// Drops the chunks of an abandoned attempt. S drops them when it decides any later transaction
+/// of the session, so this commits an empty one.
+pub async fn unstage(session: &mut Session) {
+    let token = next_token(session);
+    let empty = Txn {
+        token,
+        ..empty_txn(&session.context)
+    };
+    // If this fails, S drops the chunks at the session's next transaction or when it ends.
+    let _ = session.adapter.committer.commit(empty).await;
+}
+
+fn knows_places(adapter: &Adapter) -> bool {
+    adapter.env.storage().view().catalog().level >= Level(1)
+}
+
+/// Stages deletions by position and returns the other writes.
+async fn stage_places(session: &Session, txn: &mut Txn, writes: Vec<Write>) -> Result<Vec<Write>> {
+    let state = session.adapter.env.storage().view();
+    let at = state.last_ts();
+    // Positions refer to the table at time `at`, which must stay readable until the chunks are
+    // applied.
+    let _held = session.adapter.leases.subscribe(at);
+    let mut others = vec![];
+    let mut by_shard: BTreeMap<ShardId, Vec<(Row, Diff)>> = BTreeMap::new();
+    for write in writes {
+        match write.truncate {
+            true => others.push(write),
+            false => by_shard
+                .entry(write.shard)
+                .or_default()
+                .extend(write.updates),
+        }
+    }
+    for (shard, mut updates) in by_shard {
+        let places = match state.shard(shard) {
+            Some(rows) => host::turn::block_in_place(|| take_deletions(rows, at, &mut updates)),
+            None => vec![],
+        };
+        for (first, runs) in places {
+            let command = Command::StageDeletes {
+                token: txn.token,
+                number: txn.staged,
+                shard,
+                at,
+                first,
+                runs,
+            };
+            send_staged(session, txn, &command).await?;
+        }
+        if !updates.is_empty() {
+            others.push(Write {
+                shard,
+                updates,
+                truncate: false,
+            });
+        }
+    }
+    Ok(others)
+}
+
+async fn send_staged(session: &Session, txn: &mut Txn, command: &Command) -> Result<()> {
+    txn.staged += 1;
+    match session
+        .adapter
+        .env
+        .propose(command)
+        .await?
+        .into_iter()
+        .next()
+    {
+        None | Some(Outcome::Committed { .. }) => Ok(()),
+        // This is only a warning. A transaction with checks may turn out to be in conflict with
+        // the one that wrote the duplicate, so the commit decides which error it is.
+        Some(Outcome::UniqueViolation { .. }) if !txn.checks.is_empty() => Ok(()),
+        Some(Outcome::TooLarge { limit_bytes }) => Err(SqlError::new(
+            SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+            "the transaction is too large",
+        )
+        .with_hint(format!(
+            "Split it: at most {limit_bytes} bytes can be written before COMMIT."
+        ))),
+        Some(outcome) => {
+            let state = session.adapter.env.storage().view();
+            Err(rejection::rejection(
+                &session.context,
+                &session.txn,
+                outcome,
+                &state,
+            ))
+        }
+    }
+}
+
+/// Splits writes into chunks of about [`CHUNK_BYTES`].
+pub fn into_chunks(writes: Vec<Write>) -> VecDeque<Vec<Write>> {
+    let (mut chunks, mut chunk, mut bytes) = (VecDeque::new(), vec![], 0);
+    for write in writes {
+        let (shard, mut truncate) = (write.shard, write.truncate);
+        let mut updates = vec![];
+        // Deletions first: a key that moves to another row must not look like a duplicate in the
+        // chunks sent so far.
+        let (gone, new): (Vec<_>, Vec<_>) =
+            write.updates.into_iter().partition(|(_, diff)| *diff < 0);
+        for (row, diff) in gone.into_iter().chain(new) {
+            if bytes >= CHUNK_BYTES {
+                chunk.push(Write {
+                    shard,
+                    updates: std::mem::take(&mut updates),
+                    truncate: std::mem::take(&mut truncate),
+                });
+                chunks.push_back(std::mem::take(&mut chunk));
+                bytes = 0;
+            }
+            bytes += row.byte_len() + ROW_BYTES;
+            updates.push((row, diff));
+        }
+        if truncate || !updates.is_empty() {
+            chunk.push(Write {
+                shard,
+                updates,
+                truncate,
+            });
+        }
+    }
+    chunks.push_back(chunk);
+    chunks
+}

@@ -1,0 +1,444 @@
+//! DO: runs a block of PL/pgSQL.
+//!
+//! The statements run like those that clients send, in the transaction of the DO statement. Variables are their parameters ([`variables`]). A block with
+//! exception handlers is a savepoint: when one of them catches an error, what the block has done is undone first.
+
+mod loops;
+mod raise;
+mod variables;
+
+use crate::run;
+use crate::run::commit::finish_pipeline;
+use executor::prepare::{parse_held, prepare_statement};
+use executor::transaction::block::{begin_pipeline, fail_transaction};
+use executor::transaction::rejection::text_of;
+use executor::transaction::savepoint::{
+    begin_subtransaction, end_subtransaction, undo_subtransaction,
+};
+use planner::Variable;
+use repr::error::Result;
+use repr::{Datum, Row, SqlError, SqlState, SqlType};
+use session::statement::output::{Output, RowSet};
+use session::statement::params::Params;
+use session::statement::prepared::Source;
+use session::transaction::{Block as Transaction, controls_transaction};
+use session::{Session, guard};
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use syntax::ast::{Block, BlockStatement, Command, Destination, Handler, Statement, Target};
+use syntax::parse::Parsed;
+use variables::{Fields, Slot, Variables};
+
+/// Clients cannot name it, because it is not an identifier of theirs.
+const SAVEPOINT: &str = " DO";
+
+type Running<'s, T> = Pin<Box<dyn Future<Output = Result<T>> + Send + 's>>;
+
+/// What a running DO statement knows.
+struct Frame {
+    variables: Variables,
+    /// How many rows the last statement has returned or changed.
+    row_count: i64,
+    /// The errors whose handlers are running.
+    caught: Vec<SqlError>,
+}
+
+/// What comes after a statement.
+enum Flow {
+    Next,
+    /// EXIT or CONTINUE of the loop or block with this label, or of the innermost loop.
+    Leave {
+        goes_on: bool,
+        label: Option<String>,
+    },
+    Return,
+}
+
+pub(crate) fn run_do<'s>(session: &'s mut Session, block: &'s Block) -> Running<'s, Output> {
+    Box::pin(async move {
+        let is_alone = session.txn.block == Transaction::Auto;
+        begin_pipeline(session);
+        let limit = session.context.settings.statement_timeout();
+        let mut frame = Frame {
+            variables: Variables::default(),
+            row_count: 0,
+            caught: vec![],
+        };
+        let running = session.cancel.running(limit);
+        let done = match run_block(session, block, &mut frame).await {
+            Ok(Flow::Leave { .. }) => Err(no_loop()),
+            done => done.map(drop),
+        };
+        drop(running);
+        if is_alone {
+            if done.is_err() {
+                fail_transaction(session);
+            }
+            let ended = finish_pipeline(session).await;
+            done.and(ended)?;
+        } else {
+            done?;
+        }
+        Ok(Output::Complete("DO".to_owned()))
+    })
+}
+
+fn run_block<'s>(
+    session: &'s mut Session,
+    block: &'s Block,
+    frame: &'s mut Frame,
+) -> Running<'s, Flow> {
+    Box::pin(async move {
+        let outside = frame.variables.len();
+        for declaration in &block.variables {
+            variables::declare_variable(session, declaration, frame).await?;
+        }
+        let done = run_body(session, block, frame).await;
+        frame.variables.truncate(outside);
+        Ok(match done? {
+            Flow::Leave {
+                goes_on: false,
+                label: Some(label),
+            } if block.label.as_ref() == Some(&label) => Flow::Next,
+            flow => flow,
+        })
+    })
+}
+
+async fn run_body(session: &mut Session, block: &Block, frame: &mut Frame) -> Result<Flow> {
+    let Block {
+        label: _,
+        variables: _,
+        statements,
+        handlers,
+    } = block;
+    if handlers.is_empty() {
+        return run_each(session, statements, frame).await;
+    }
+    begin_subtransaction(session, SAVEPOINT)?;
+    let inside = frame.variables.len();
+    let error = match run_each(session, statements, frame).await {
+        Ok(flow) => {
+            end_subtransaction(&mut session.context, &mut session.txn, SAVEPOINT)?;
+            return Ok(flow);
+        }
+        Err(error) => error,
+    };
+    let catches = |handler: &&Handler| {
+        let mut conditions = handler.conditions.iter();
+        conditions.any(|condition| condition.catches(error.sqlstate))
+    };
+    let handler = handlers.iter().find(catches).filter(|_| !error.fatal);
+    let Some(handler) = handler else {
+        return Err(error);
+    };
+    if error.sqlstate == SqlState::QUERY_CANCELED {
+        session.cancel.resume();
+    }
+    undo_subtransaction(session, SAVEPOINT)?;
+    end_subtransaction(&mut session.context, &mut session.txn, SAVEPOINT)?;
+    frame.variables.truncate(inside);
+    // The message is kept twice.
+    let texts = [&error.detail, &error.hint].into_iter().flatten();
+    let bytes = 2 * error.message.len() + texts.map(String::len).sum::<usize>();
+    let _charge = session.kept.charge(bytes)?;
+    frame
+        .variables
+        .push(Slot::text("sqlstate", error.sqlstate.as_str()));
+    frame.variables.push(Slot::text("sqlerrm", &error.message));
+    frame.caught.push(error);
+    let done = run_each(session, &handler.statements, frame).await;
+    frame.caught.pop();
+    frame.variables.truncate(inside);
+    done
+}
+
+async fn run_each(
+    session: &mut Session,
+    statements: &[BlockStatement],
+    frame: &mut Frame,
+) -> Result<Flow> {
+    for statement in statements {
+        match run_one(session, statement, frame).await? {
+            Flow::Next => {}
+            flow => return Ok(flow),
+        }
+    }
+    Ok(Flow::Next)
+}
+
+fn run_one<'s>(
+    session: &'s mut Session,
+    statement: &'s BlockStatement,
+    frame: &'s mut Frame,
+) -> Running<'s, Flow> {
+    Box::pin(async move {
+        // A block may execute itself.
+        plan::stack::check()?;
+        session.cancel.check()?;
+        match statement {
+            BlockStatement::Null => {}
+            BlockStatement::Sql { statement, into } => {
+                let output = run_statement(session, statement, frame).await?;
+                take_rows(session, output, into.as_ref(), frame).await?;
+                frame.variables.found(frame.row_count > 0);
+            }
+            BlockStatement::Perform(query) => {
+                let output = run_statement(session, query, frame).await?;
+                take_rows(session, output, None, frame).await?;
+                frame.variables.found(frame.row_count > 0);
+            }
+            BlockStatement::Execute { command, into } => {
+                let output = run_command(session, command, frame).await?;
+                take_rows(session, output, into.as_ref(), frame).await?;
+            }
+            BlockStatement::Assign { target, value } => {
+                let (value, ty) = value_of(session, value, frame).await?;
+                variables::assign(session, target, value, &ty, frame).await?;
+            }
+            BlockStatement::If {
+                branches,
+                otherwise,
+            } => {
+                let mut chosen = otherwise;
+                for (condition, statements) in branches {
+                    if holds(session, condition, frame).await? {
+                        chosen = statements;
+                        break;
+                    }
+                }
+                return run_each(session, chosen, frame).await;
+            }
+            BlockStatement::Loop(of) => return loops::run_loop(session, of, frame).await,
+            BlockStatement::Leave {
+                goes_on,
+                label,
+                when,
+            } => {
+                let leaves = match when {
+                    Some(condition) => holds(session, condition, frame).await?,
+                    None => true,
+                };
+                if leaves {
+                    return Ok(Flow::Leave {
+                        goes_on: *goes_on,
+                        label: label.clone(),
+                    });
+                }
+            }
+            BlockStatement::Return => return Ok(Flow::Return),
+            BlockStatement::RowCount(target) => {
+                let count = Row::pack_slice(&[Datum::Int64(frame.row_count)]);
+                variables::assign(session, target, count, &SqlType::Int64, frame).await?;
+            }
+            BlockStatement::Raise(raise) => raise::raise(session, raise, frame).await?,
+            BlockStatement::RaiseAgain => {
+                let caught = frame.caught.last().cloned();
+                return Err(caught.unwrap_or_else(|| {
+                    let message =
+                        "RAISE without parameters cannot be used outside an exception handler";
+                    SqlError::new(
+                        SqlState::STACKED_DIAGNOSTICS_ACCESSED_WITHOUT_ACTIVE_HANDLER,
+                        message,
+                    )
+                }));
+            }
+            BlockStatement::Block(block) => return run_block(session, block, frame).await,
+        }
+        Ok(Flow::Next)
+    })
+}
+
+/// Runs a statement that sees the variables.
+async fn run_statement(session: &mut Session, parsed: &Parsed, frame: &Frame) -> Result<Output> {
+    let (names, values) = frame.variables.as_parameters();
+    run_statement_with(session, parsed.clone(), names, values).await
+}
+
+/// Runs a statement with parameters, of which the first ones may have names.
+async fn run_statement_with(
+    session: &mut Session,
+    parsed: Parsed,
+    variables: Arc<[Variable]>,
+    values: Vec<(Row, SqlType)>,
+) -> Result<Output> {
+    if is_refused(&parsed.statement) {
+        return Err(SqlError::unsupported(
+            "this statement in DO",
+            "Transactions, COPY and SUBSCRIBE are statements of their own.",
+        ));
+    }
+    session.txn.accepts(&parsed.statement)?;
+    let (bytes, mut memory) = (values.iter().map(|(row, _)| row.byte_len()), None);
+    // They are copies of the variables.
+    session.memory.hold(&mut memory, 2 * bytes.sum::<usize>())?;
+    let declared = values.iter().map(|(_, ty)| Some(ty.clone())).collect();
+    let source = Source {
+        variables,
+        ..Source::new(parsed.statement, &parsed.text, declared)
+    };
+    let guard = guard::guard(session);
+    let prepared = guard
+        .run(pin!(prepare_statement(session, source, false)))
+        .await;
+    match prepared {
+        Ok(prepared) => run::run(session, prepared, &Params::from(values)).await,
+        Err(error) => {
+            fail_transaction(session);
+            Err(error)
+        }
+    }
+}
+
+/// Runs what EXECUTE names. It does not see the variables, only the values in USING.
+async fn run_command(session: &mut Session, command: &Command, frame: &Frame) -> Result<Output> {
+    let Some(text) = text_value(session, &command.text, frame).await? else {
+        let message = "query string argument of EXECUTE is null";
+        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message));
+    };
+    let (mut values, mut charges) = (vec![], vec![]);
+    for value in &command.using {
+        let (value, ty) = value_of(session, value, frame).await?;
+        charges.push(session.kept.charge(value.byte_len())?);
+        values.push((value, ty));
+    }
+    let mut output = Output::Empty;
+    let (statements, _memory) = parse_held(session, &text)?;
+    for parsed in statements {
+        output = run_statement_with(session, parsed, Arc::default(), values.clone()).await?;
+    }
+    Ok(output)
+}
+
+/// Counts the rows of a result, and gives the first one to the variables after INTO.
+async fn take_rows(
+    session: &mut Session,
+    output: Output,
+    into: Option<&Destination>,
+    frame: &mut Frame,
+) -> Result<()> {
+    let mut rows = match output {
+        Output::Rows(rows) => rows,
+        Output::Complete(tag) => {
+            let count = tag.rsplit(' ').next().and_then(|count| count.parse().ok());
+            frame.row_count = count.unwrap_or(0);
+            return match into {
+                None => Ok(()),
+                Some(_) => Err(SqlError::new(
+                    SqlState::SYNTAX_ERROR,
+                    "INTO used with a command that cannot return data",
+                )),
+            };
+        }
+        Output::Empty => {
+            frame.row_count = 0;
+            return Ok(());
+        }
+        Output::CopyIn(_) | Output::CopyOut(_) | Output::Backup(_) | Output::Subscribe(_) => {
+            return Err(SqlError::internal("a statement in DO streams its result"));
+        }
+    };
+    let Some(into) = into else {
+        frame.row_count = rows
+            .rest()
+            .try_fold(0, |count, row| row.map(|_| count + 1))?;
+        return Ok(());
+    };
+    let (first, second) = (rows.next_row()?, rows.next_row()?);
+    if second.is_some() && (into.strict || rows.is_of_write()) {
+        return Err(
+            SqlError::new(SqlState::TOO_MANY_ROWS, "query returned more than one row")
+                .with_hint("Make sure the query returns a single row, or use LIMIT 1."),
+        );
+    }
+    if first.is_none() && into.strict {
+        return Err(SqlError::new(
+            SqlState::NO_DATA_FOUND,
+            "query returned no rows",
+        ));
+    }
+    frame.row_count = i64::from(first.is_some());
+    assign_row(session, &into.targets, first, &rows, frame).await
+}
+
+/// The value of an expression with its type.
+async fn value_of(session: &mut Session, query: &Parsed, frame: &Frame) -> Result<(Row, SqlType)> {
+    let Output::Rows(mut rows) = run_statement(session, query, frame).await? else {
+        return Err(SqlError::internal("an expression has no value"));
+    };
+    let [ty] = &rows.desc.types[..] else {
+        let count = rows.desc.types.len();
+        let message = format!("query returned {count} columns");
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+    };
+    let ty = ty.ty.clone();
+    let value = rows.next_row()?;
+    if rows.next_row()?.is_some() {
+        return Err(SqlError::new(
+            SqlState::CARDINALITY_VIOLATION,
+            "query returned more than one row",
+        ));
+    }
+    let value = value.unwrap_or_else(|| Row::pack_slice(&[Datum::Null]));
+    Ok((value, ty))
+}
+
+async fn text_value(
+    session: &mut Session,
+    query: &Parsed,
+    frame: &Frame,
+) -> Result<Option<String>> {
+    let (value, ty) = value_of(session, query, frame).await?;
+    let value = value.column(0);
+    Ok((!value.is_null()).then(|| text_of(&session.context, &ty, value)))
+}
+
+/// Whether a condition is true. NULL is not.
+async fn holds(session: &mut Session, condition: &Parsed, frame: &Frame) -> Result<bool> {
+    Ok(text_value(session, condition, frame).await?.as_deref() == Some("t"))
+}
+
+/// Assigns the columns of a row: all to a record, else one to each target. Without a row they get NULL.
+async fn assign_row(
+    session: &mut Session,
+    targets: &[Target],
+    row: Option<Row>,
+    rows: &RowSet,
+    frame: &mut Frame,
+) -> Result<()> {
+    let types = rows.desc.types.iter().map(|column| column.ty.clone());
+    let fields = rows.desc.names.iter().cloned().zip(types);
+    let fields: Fields = fields
+        .enumerate()
+        .map(|(n, (name, ty))| {
+            let value = row.as_ref().map_or(Datum::Null, |row| row.column(n));
+            (name, Row::pack_slice(&[value]), ty)
+        })
+        .collect();
+    if let [target] = targets
+        && frame.variables.is_record(target)
+    {
+        return variables::assign_record(session, target, fields, frame).await;
+    }
+    let mut fields = fields.into_iter();
+    for target in targets {
+        let (value, ty) = match fields.next() {
+            Some((_, value, ty)) => (value, ty),
+            None => (Row::pack_slice(&[Datum::Null]), SqlType::Text),
+        };
+        variables::assign(session, target, value, &ty, frame).await?;
+    }
+    Ok(())
+}
+
+fn no_loop() -> SqlError {
+    let message = "EXIT cannot be used outside a loop, unless it has a label";
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
+}
+
+/// Statements that end the transaction, or whose result is a stream.
+fn is_refused(statement: &Statement) -> bool {
+    controls_transaction(statement)
+        || matches!(statement, Statement::Copy(copy) if copy.streams())
+        || matches!(statement, Statement::Backup | Statement::Subscribe(_))
+}

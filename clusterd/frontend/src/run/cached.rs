@@ -1,0 +1,139 @@
+//! Simple queries that share plans: statements that differ only in literals have one entry in the
+//! plan cache.
+
+use crate::run;
+use executor::prepare::{self, Sources};
+use executor::transaction::block::fail_transaction;
+use executor::transaction::snapshot::{known_point, statement_read_point};
+use repr::error::Result;
+use repr::{Row, RowArena, SqlType};
+use session::adapter::plan_cache;
+use session::adapter::read_point::ReadPoint;
+use session::statement::output::Output;
+use session::statement::params::Params;
+use session::statement::prepared::{Prepared, Source};
+use session::{Session, guard};
+use std::pin::pin;
+use std::sync::Arc;
+use syntax::parse::Parsed;
+
+/// Runs a statement through the plan cache, where statements that differ only in literals share
+/// a plan. `None`: the cache cannot be used, and nothing was run.
+pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Output>> {
+    if let Some(prepared) = session.controls.get(sql) {
+        return Some(run::run(session, prepared, &Params::default()).await);
+    }
+    if session.txn.failed {
+        return None;
+    }
+    let lifted = plan_cache::lift(sql)?;
+    // Plans for an older catalog version are not used: each run would have to plan again, and
+    // the result columns may have changed.
+    let point = known_point(&session.adapter, &session.txn);
+    let catalog = point.state.catalog();
+    session.context.check_temporary_schema(&point.state).ok()?;
+    let key = lifted.key(session.context.plan_key(catalog));
+    let newest = catalog.version;
+    // Planning may wait, and must not hold a state meanwhile.
+    drop(point);
+    let prepared =
+        match session.adapter.plans.get(&key).filter(|p| {
+            p.catalog_version == newest && prepare::planner(session).has_same_indexes(p)
+        }) {
+            Some(prepared) => prepared,
+            None => {
+                let guard = guard::guard(session);
+                let cancel = Arc::clone(&session.cancel);
+                let planned = async {
+                    let planned = plan_lifted(session, &lifted).await?;
+                    // Without the cache the statement is planned under a new guard, which would
+                    // ignore a cancel and restart the timeout.
+                    if planned.is_none() {
+                        cancel.check()?;
+                    }
+                    Ok(planned)
+                };
+                let planned = guard.run(pin!(planned)).await;
+                match planned {
+                    Ok(prepared) => {
+                        let prepared = prepared?;
+                        session.adapter.plans.put(key, Arc::clone(&prepared));
+                        prepared
+                    }
+                    Err(error) => {
+                        fail_transaction(session);
+                        return Some(Err(error));
+                    }
+                }
+            }
+        };
+    let params = literal_params(session, &lifted.literals, &prepared.param_types);
+    match params {
+        Ok(params) => Some(run::run(session, prepared, &params.into()).await),
+        // Without the cache the error is reported as in PostgreSQL, with its position.
+        Err(_) => None,
+    }
+}
+
+/// Plans a statement whose literals were replaced by parameters. `None`: the plan cannot be
+/// shared.
+///
+/// # Errors
+/// If there is no read point. Errors in the statement itself give `None`: they are found again
+/// and reported when it is run without the cache.
+async fn plan_lifted(
+    session: &mut Session,
+    lifted: &plan_cache::Lifted<'_>,
+) -> Result<Option<Arc<Prepared>>> {
+    let parsed = prepare::parse(session, &lifted.text).ok();
+    let Some([parsed]) = parsed.and_then(|parsed| <[Parsed; 1]>::try_from(parsed).ok()) else {
+        return Ok(None);
+    };
+    let point = statement_read_point(session).await?;
+    Ok(plan_shared(session, lifted, parsed, &point))
+}
+
+fn plan_shared(
+    session: &Session,
+    lifted: &plan_cache::Lifted<'_>,
+    parsed: Parsed,
+    point: &ReadPoint,
+) -> Option<Arc<Prepared>> {
+    let declared = lifted
+        .literals
+        .iter()
+        .map(plan_cache::Literal::declared)
+        .collect();
+    let source = Source::new(parsed.statement, &lifted.text, declared);
+    let (mut prepared, volatile) = prepare::planner(session)
+        .plan(point, source, Sources::Any)
+        .ok()?;
+    // The cache outlives the session, and has a limit of its own.
+    prepared.memory = None;
+    (!volatile && prepared.param_types.len() == lifted.literals.len()).then(|| Arc::new(prepared))
+}
+
+fn literal_params(
+    session: &Session,
+    literals: &[plan_cache::Literal<'_>],
+    types: &[SqlType],
+) -> Result<Vec<(Row, SqlType)>> {
+    let arena = RowArena::new();
+    literals
+        .iter()
+        .zip(types)
+        .map(|(literal, ty)| {
+            let datum = match literal {
+                plan_cache::Literal::Int4(n) => repr::Datum::Int32(*n),
+                plan_cache::Literal::Int8(n) => repr::Datum::Int64(*n),
+                plan_cache::Literal::Unknown(text) => repr::format::read_datum(
+                    ty,
+                    text,
+                    &prepare::planner(session).input_format(),
+                    &arena,
+                )?,
+            };
+            Ok((Row::pack_slice(&[datum]), ty.clone()))
+        })
+        .collect()
+}

@@ -1,0 +1,309 @@
+//! Statements about the session itself: transactions, settings, prepared statements, cursors.
+
+use crate::run;
+use crate::run::commit::commit_block;
+use crate::run::replay::remember_failure;
+use crate::run::retry::run_with_retries;
+use executor::advisory::unlock_all;
+use executor::notify;
+use executor::prepare::named::execute_arguments;
+use executor::prepare::prepare_statement;
+use executor::transaction::block::{
+    self, prepare_transaction, rollback_block, set_mode, set_transaction,
+};
+use executor::transaction::savepoint::{release_savepoint, roll_back_to, set_savepoint};
+use executor::transaction::settings::{follow_identity, set_and_report};
+use plan::ScalarExpr;
+use planner::Plan;
+use planner::plans::ControlPlan;
+use repr::error::Result;
+use repr::{Datum, Notice, Row, SqlError, SqlState};
+use session::Session;
+use session::adapter::read_point::latest_state;
+use session::context::Context;
+use session::rights::is_identity;
+use session::settings::{self, setting_text};
+use session::statement::output::{Output, RowSet, no_op};
+use session::statement::params::Params;
+use session::statement::portal::close_portals;
+use session::statement::prepared::{Made, Prepared, Source, Statements};
+use session::transaction::Block;
+use session::transaction::failure::Failure;
+use session::transaction::notifications::Listening;
+use std::sync::Arc;
+use syntax::ast::{Discard, SetValue, Statement};
+
+pub(crate) async fn run_control(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+) -> Result<Output, Failure> {
+    let plan = match prepared.compiled.plan() {
+        Some(Plan::Control(plan)) => plan,
+        Some(Plan::NoOp { tag, .. }) if tag.is_empty() => return Ok(Output::Empty),
+        Some(Plan::NoOp { tag, notices }) => return Ok(no_op(&mut session.messages, tag, notices)),
+        Some(Plan::Query(_) | Plan::Write(_) | Plan::Ddl(_) | Plan::Admin(_)) | None => {
+            return Err(SqlError::internal("a statement was taken for a control statement").into());
+        }
+    };
+    if let ControlPlan::SetVariable { name, .. } = plan
+        && is_identity(name)
+        && !session.context.settings.relaxed_reads()
+    {
+        // The role may have been made, or changed, on another node.
+        session.adapter.read_points.join().await?;
+    }
+    let done = match plan {
+        ControlPlan::Begin { modes, tag } => {
+            let begun = block::begin(session, modes);
+            begun.map(|()| Output::Complete((*tag).to_owned()))
+        }
+        ControlPlan::Commit { chain } => commit_block(session, *chain).await,
+        ControlPlan::Rollback { chain } => rollback_block(session, *chain),
+        ControlPlan::SetTransaction { modes, scope } => set_transaction(session, modes, *scope),
+        ControlPlan::SetVariable { name, value, local } => {
+            set_variable(session, name, value, *local)
+        }
+        ControlPlan::ResetVariable { name } => reset_variable(session, name.as_deref()),
+        ControlPlan::ShowVariable { name } => show_variable(&session.context, name, prepared),
+        ControlPlan::ShowAll => Ok(show_all(&session.context, prepared)),
+        ControlPlan::Prepare(prepare) => {
+            session.statements.check_new(&prepare.name)?;
+            let declared = prepare.declared.clone();
+            let source = Source::new(prepare.statement.clone(), &prepare.text, declared);
+            let statement = prepare_statement(session, source, true).await?;
+            let made = Made {
+                at: session.adapter.now(),
+                by: Some(Arc::clone(&prepared.source.text)),
+            };
+            let name = prepare.name.clone();
+            session
+                .statements
+                .add(name, statement, made, &session.kept)?;
+            Ok(Output::Complete("PREPARE".to_owned()))
+        }
+        ControlPlan::Execute { name, args } => {
+            return execute_named(session, name, args, params).await;
+        }
+        ControlPlan::Deallocate { name } => {
+            deallocate_named(&mut session.statements, name.as_deref())
+        }
+        ControlPlan::Discard(what) => return Box::pin(discard(session, *what)).await,
+        ControlPlan::Fetch(fetch) => crate::run::cursor::fetch(session, fetch).await,
+        ControlPlan::Close { name } => session.cursors.close(name.as_deref()),
+        ControlPlan::Savepoint { name } => set_savepoint(session, name),
+        ControlPlan::ReleaseSavepoint { name } => {
+            release_savepoint(&mut session.context, &mut session.txn, name)
+        }
+        ControlPlan::RollbackTo { name } => roll_back_to(session, name),
+        ControlPlan::PrepareTransaction => prepare_transaction(session),
+        ControlPlan::Listen { channel } => {
+            Box::pin(notify::listen(session, Listening::To(channel.clone()))).await
+        }
+        ControlPlan::Unlisten { channel } => {
+            Box::pin(notify::listen(session, Listening::NoMore(channel.clone()))).await
+        }
+        ControlPlan::Notify { channel, payload } => {
+            return Box::pin(run_notify(session, channel, payload)).await;
+        }
+    };
+    Ok(done?)
+}
+
+fn set_variable(
+    session: &mut Session,
+    name: &str,
+    value: &SetValue,
+    local: bool,
+) -> Result<Output> {
+    if local && session.txn.block == Block::Auto {
+        session.messages.notice(Notice::warning(
+            SqlState::NO_ACTIVE_SQL_TRANSACTION,
+            "SET LOCAL can only be used in transaction blocks",
+        ));
+        return Ok(Output::Complete("SET".to_owned()));
+    }
+    match value {
+        SetValue::Default if local && session.context.settings.default_of_mode(name).is_none() => {
+            let before = session.context.settings.reported();
+            session.context.settings.reset_local(name)?;
+            if is_identity(name) {
+                follow_identity(&session.adapter, &mut session.context, name, true)?;
+            }
+            session.report_changes(&before);
+            return Ok(Output::Complete("SET".to_owned()));
+        }
+        SetValue::Default => {
+            return reset_variable(session, Some(name)).map(|_| Output::Complete("SET".to_owned()));
+        }
+        SetValue::Values(values) => {
+            let text = setting_text(name, values);
+            set_and_report(session, name, &text, local)?;
+        }
+    }
+    if name.eq_ignore_ascii_case("cluster") {
+        warn_unknown_cluster(session);
+    }
+    Ok(Output::Complete("SET".to_owned()))
+}
+
+fn warn_unknown_cluster(session: &mut Session) {
+    let name = session.context.settings.known("cluster").to_owned();
+    if session
+        .adapter
+        .env
+        .storage()
+        .view()
+        .catalog()
+        .cluster_by_name(&name)
+        .is_none()
+    {
+        session
+            .messages
+            .notice(Notice::plain(format!("cluster \"{name}\" does not exist")));
+    }
+}
+
+fn reset_variable(session: &mut Session, name: Option<&str>) -> Result<Output> {
+    let before = session.context.settings.reported();
+    match name {
+        // Checked like SET, because modes cannot be changed after the first query of a
+        // transaction.
+        Some(name) if let Some(default) = session.context.settings.default_of_mode(name) => {
+            set_mode(&mut session.context, &mut session.txn, name, &default)?;
+        }
+        Some(name) => {
+            session.context.settings.reset(name)?;
+            if is_identity(name) {
+                follow_identity(&session.adapter, &mut session.context, name, false)?;
+            }
+        }
+        None => {
+            // As in PostgreSQL, the role stays.
+            let roles = ["session_authorization", "role"];
+            let roles = roles.map(|name| (name, session.context.settings.known(name).to_owned()));
+            session.context.settings.reset_all();
+            for (name, value) in roles {
+                session.context.settings.set(name, &value, false)?;
+            }
+            follow_identity(&session.adapter, &mut session.context, "role", false)?;
+        }
+    }
+    session.report_changes(&before);
+    Ok(Output::Complete("RESET".to_owned()))
+}
+
+fn show_variable(context: &Context, name: &str, prepared: &Prepared) -> Result<Output> {
+    let Some(value) = context.settings.get(name) else {
+        return Err(settings::unknown(name));
+    };
+    let desc = prepared
+        .desc
+        .clone()
+        .ok_or_else(|| SqlError::internal("SHOW without columns"))?;
+    Ok(Output::Rows(
+        RowSet::new(desc, vec![Row::pack_slice(&[Datum::String(value)])], "SHOW").without_count(),
+    ))
+}
+
+fn show_all(context: &Context, prepared: &Prepared) -> Output {
+    let rows = context
+        .settings
+        .all()
+        .iter()
+        .map(|(name, value, help)| {
+            Row::pack_slice(&[
+                Datum::String(name),
+                Datum::String(value),
+                Datum::String(help),
+            ])
+        })
+        .collect();
+    let desc = prepared.desc.clone().unwrap_or_default();
+    Output::Rows(RowSet::new(desc, rows, "SHOW").without_count())
+}
+
+// Prepared statements by name.
+
+async fn execute_named(
+    session: &mut Session,
+    name: &str,
+    args: &[ScalarExpr],
+    params: &Params,
+) -> Result<Output, Failure> {
+    let (prepared, values) = execute_arguments(session, name, args, params).await?;
+    // Not through `run`, because the EXECUTE statement already runs under a guard.
+    if session.txn.reads.catalog {
+        // The values are valid only at this read point. If the attempt fails, the EXECUTE
+        // statement is retried, which evaluates them again.
+        let done = Box::pin(run::attempt(session, &prepared, &values, false)).await;
+        return done.inspect_err(|failure| remember_failure(session, &prepared, failure));
+    }
+    Ok(Box::pin(run_with_retries(session, prepared, &values)).await?)
+}
+
+fn deallocate_named(statements: &mut Statements, name: Option<&str>) -> Result<Output> {
+    match name {
+        Some(name) if !statements.remove(name) => Err(SqlError::new(
+            SqlState::INVALID_SQL_STATEMENT_NAME,
+            format!("prepared statement \"{name}\" does not exist"),
+        )),
+        Some(_) => Ok(Output::Complete("DEALLOCATE".to_owned())),
+        None => {
+            statements.clear();
+            Ok(Output::Complete("DEALLOCATE ALL".to_owned()))
+        }
+    }
+}
+
+async fn discard(session: &mut Session, what: Discard) -> Result<Output, Failure> {
+    let tag = match what {
+        Discard::All => {
+            session.statements.clear();
+            close_portals(&mut session.portals);
+            session.cursors.clear();
+            session.numbers.clear();
+            notify::listen(session, Listening::NoMore(None)).await?;
+            unlock_all(session).await?;
+            reset_variable(session, Some("session_authorization"))?;
+            reset_variable(session, None)?;
+            discard_temporary(session).await?;
+            "DISCARD ALL"
+        }
+        Discard::Plans => "DISCARD PLANS",
+        Discard::Sequences => {
+            session.numbers.clear();
+            "DISCARD SEQUENCES"
+        }
+        Discard::Temp => "DISCARD TEMP",
+    };
+    Ok(Output::Complete(tag.to_owned()))
+}
+
+/// Runs DISCARD TEMP, if the session may have temporary objects.
+async fn discard_temporary(session: &mut Session) -> Result<()> {
+    let latest = latest_state(&session.adapter).state;
+    let id = session.context.session();
+    if latest.catalog().temporary_schema(id).is_none() {
+        return Ok(());
+    }
+    drop(latest);
+    let statement = Statement::Discard(Discard::Temp);
+    let source = Source::new(statement, "DISCARD TEMP", vec![]);
+    let prepared = prepare_statement(session, source, false).await?;
+    Box::pin(run_with_retries(session, prepared, &Params::default())).await?;
+    Ok(())
+}
+
+/// NOTIFY as a statement. Outside of a block it commits at once.
+pub(crate) async fn run_notify(
+    session: &mut Session,
+    channel: &str,
+    payload: &str,
+) -> Result<Output, Failure> {
+    notify::notify(session, channel.to_owned(), payload.to_owned())?;
+    if session.txn.block == Block::Auto {
+        crate::run::commit::commit(session).await?;
+    }
+    Ok(Output::Complete("NOTIFY".to_owned()))
+}

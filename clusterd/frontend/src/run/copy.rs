@@ -1,0 +1,282 @@
+//! COPY (PostgreSQL 15, COPY, "File Formats").
+//!
+//! An attempt at the statement moves no data: it returns a [`CopyIn`] or a [`CopyOut`], and may be repeated. Then the connection exchanges the data with the client, or
+//! `transfer.rs` with files or S3.
+
+pub(super) mod transfer;
+
+use crate::run::commit::commit_or_error;
+use catalog::{Item, ItemKind};
+use copy_format::decode::DecodedRow;
+use copy_format::decode::LineDecoder;
+use copy_format::encode::RowEncoder;
+use copy_format::origins::Origins;
+use executor::dml;
+use executor::dml::with::run_in_parts;
+use executor::prepare::compile_part;
+use executor::query::select_set;
+use executor::sequence::copied_rows;
+use executor::transaction::references::settle_references;
+use executor::transaction::scratch;
+use plan::scalar::catalog_fns::has_names;
+use planner::plans::{CopyFormat, CopyFromPlan, CopyOptions, CopyToPlan, CopyToSource, QueryPlan};
+use planner::statement::SequenceCalls;
+use repr::error::Result;
+use repr::{Encoding, GlobalId, Row, SqlError, SqlState};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::messages::Messages;
+use session::statement::compiled::Compiled;
+use session::statement::copy::{CopyIn, CopyOut, CopyRows};
+use session::statement::new_rows::{self, NewRows};
+use session::statement::output::{Output, RowSet};
+use session::statement::params::Params;
+use session::statement::values::with_values;
+use session::transaction::copied_keys::CopiedKeys;
+use session::transaction::failure::Failure;
+use session::transaction::{Block, Transaction};
+use std::sync::Arc;
+
+pub(crate) fn copy_from(
+    session: &mut Session,
+    plan: &CopyFromPlan,
+    point: &ReadPoint,
+) -> Result<CopyIn> {
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let item = catalog.item(plan.table).ok_or_else(SqlError::conflict)?;
+    if !matches!(item.kind, ItemKind::Table(_)) {
+        let message = format!("cannot copy to \"{}\": it is not a table", item.name);
+        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+    }
+    if plan.options.freeze && !is_fresh(&session.txn, item, point) {
+        return Err(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            "cannot perform COPY FREEZE because the table was not created or truncated in the current subtransaction",
+        ));
+    }
+    // Values of types such as `regclass` are names, which are looked up in the catalog.
+    let named = |c: &repr::ColumnType| has_names(&c.ty);
+    session.txn.reads.catalog |= plan.desc.types.iter().any(named);
+    // Errors in the data depend on the table's columns, and a savepoint may survive them.
+    session.txn.rely_on(point, item.id);
+    let mut plan = plan.clone();
+    complete_options(session, &mut plan.options);
+    let (_, looked_up) = with_values(session, &catalog, |values| {
+        let called = plan.sequences.iter_mut();
+        let called = called.flat_map(SequenceCalls::exprs_mut);
+        for expr in plan.row.iter_mut().chain(&mut plan.selection).chain(called) {
+            values.put_into_scalar(expr);
+            expr.fix_time(point.ts);
+        }
+        for expr in plan.rules.exprs_mut() {
+            values.put_into_scalar(expr);
+        }
+    });
+    session.txn.reads.catalog |= looked_up;
+    let calls = plan.sequences.take();
+    let rules = std::mem::take(&mut plan.rules);
+    // Other rules may look at numbers that the rows do not have yet.
+    let at_once = match &calls {
+        None => rules.clone(),
+        Some(calls) => rules.not_null_except(|column| is_called(calls, column)),
+    };
+    let sequences = calls.map(|calls| {
+        (
+            calls,
+            new_rows::new_rows(&session.context, &Arc::new(rules), item, &catalog),
+        )
+    });
+    let memory = &session.memory;
+    let decoder = LineDecoder::new(
+        &plan,
+        &item.name,
+        session.context.eval_context(&catalog),
+        memory,
+    );
+    Ok(CopyIn {
+        columns: plan.desc.types.len(),
+        format_code: (plan.options.format == CopyFormat::Binary).into(),
+        decoder,
+        point: point.clone(),
+        item: Arc::clone(item),
+        new_rows: new_rows::new_rows(&session.context, &Arc::new(at_once), item, &catalog),
+        sequences,
+        remote: transfer::remote(session, plan.place.as_deref(), &plan.options, point)?,
+    })
+}
+
+/// Whether the transaction has created or truncated the table.
+fn is_fresh(txn: &Transaction, item: &Item, point: &ReadPoint) -> bool {
+    item.shard().is_some_and(|shard| {
+        let writes = txn.writes.get(&shard);
+        point.state.shard(shard).is_none() || writes.is_some_and(|writes| writes.truncate)
+    })
+}
+
+/// Completes and checks the rows that have arrived since the last call.
+pub(crate) fn check_copied(messages: &mut Messages, copy: &mut CopyIn) -> Result<()> {
+    for notice in copy.decoder.take_notices() {
+        messages.notice(notice);
+    }
+    let (rows, origins) = copy.decoder.new_rows();
+    pass_all(rows, &copy.new_rows, origins)
+}
+
+/// Writes all rows of a COPY FROM and returns their number.
+pub(crate) async fn finish_copy(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
+    let ended = copy.decoder.end();
+    check_copied(&mut session.messages, &mut copy)?;
+    ended?;
+    let (mut rows, origins) = copy.decoder.into_rows();
+    let ItemKind::Table(table) = &copy.item.kind else {
+        return Err(SqlError::internal(
+            "COPY into something that is not a table",
+        ));
+    };
+    if let Some((calls, new_rows)) = &copy.sequences {
+        copied_numbers(session, calls, &mut rows, copy.item.id, &copy.point).await?;
+        pass_all(&mut rows, new_rows, &origins)?;
+    }
+    let count = rows.len() as u64;
+    session.txn.copied = CopiedKeys::of(&rows, origins, table);
+    let updates = rows.into_iter().map(|row| (row.row, 1)).collect();
+    scratch::write(
+        session,
+        &copy.point,
+        &copy.item,
+        table.shard,
+        updates,
+        false,
+    )?;
+    settle_references(session, &copy.point)?;
+    if session.txn.block == Block::Auto {
+        commit_or_error(session).await?;
+    }
+    session.txn.copied = None;
+    Ok(count)
+}
+
+async fn copied_numbers(
+    session: &mut Session,
+    calls: &SequenceCalls,
+    rows: &mut [DecodedRow],
+    table: GlobalId,
+    point: &ReadPoint,
+) -> Result<()> {
+    session.numbers.begin_statement();
+    let take = |row: &mut DecodedRow| std::mem::replace(&mut row.row, Row::empty());
+    let given = rows.iter_mut().map(take).collect();
+    let params = Params::default();
+    let completed = Box::pin(copied_rows(session, calls, given, table, &params, point)).await;
+    let completed = completed.map_err(Failure::into_error)?;
+    for (row, completed) in rows.iter_mut().zip(completed) {
+        row.row = completed;
+    }
+    Ok(())
+}
+
+pub(crate) async fn copy_to(
+    session: &mut Session,
+    plan: &CopyToPlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let remote = transfer::remote(session, plan.place.as_deref(), &plan.options, point)?;
+    let (desc, source) = match &plan.source {
+        CopyToSource::Subscribe(subscribe) => {
+            let subscription =
+                executor::subscribe::subscribe(session, subscribe, params, point, None).await?;
+            (
+                Arc::clone(&subscription.desc),
+                CopyRows::Subscribe(Box::new(subscription)),
+            )
+        }
+        CopyToSource::Select(select) => {
+            let select = planner::Plan::Query(QueryPlan::Select((**select).clone()));
+            let rows = run_here(session, select, params, point).await?;
+            (Arc::clone(&rows.desc), CopyRows::Rows(rows))
+        }
+        CopyToSource::Statement(plan) => {
+            let plan = (**plan).clone();
+            let rows = run_here(session, plan, params, point).await?;
+            (Arc::clone(&rows.desc), CopyRows::Rows(rows))
+        }
+    };
+    let columns = desc.arity();
+    let names = session
+        .context
+        .names_for(&desc, session.txn.view(point).0.catalog());
+    session.txn.reads.catalog |= names.is_some();
+    let mut options = plan.options.clone();
+    complete_options(session, &mut options);
+    let mut encoder = RowEncoder::new(desc, options, session.format_context());
+    encoder.names = names;
+    Ok(Output::CopyOut(Box::new(CopyOut {
+        columns,
+        encoder,
+        source,
+        remote,
+    })))
+}
+
+fn complete_options(session: &Session, options: &mut CopyOptions) {
+    let of_client = session.settings().client_encoding();
+    match options.format {
+        // Values are sent as in other messages. PostgreSQL ignores the option here, too.
+        CopyFormat::Binary => options.encoding = Some(of_client),
+        CopyFormat::Text | CopyFormat::Csv => {
+            options.encoding.get_or_insert(of_client);
+        }
+        CopyFormat::Json | CopyFormat::Parquet => options.encoding = Some(Encoding::default()),
+    }
+}
+
+/// Compiles and runs the query inside a COPY, and returns its rows.
+async fn run_here(
+    session: &mut Session,
+    plan: planner::Plan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<RowSet, Failure> {
+    let compiled = compile_part(session, plan, point)?;
+    match compiled {
+        Compiled::Select(select) => select_set(session, &select, params, point, "COPY").await,
+        Compiled::Dml(dml) => match dml::dml(session, &dml, params, point).await? {
+            Output::Rows(rows) => Ok(rows),
+            _ => Err(SqlError::new(
+                SqlState::FEATURE_NOT_SUPPORTED,
+                "COPY query must have a RETURNING clause",
+            )
+            .into()),
+        },
+        Compiled::With(with) => {
+            match Box::pin(run_in_parts(session, &with, params, point)).await? {
+                Output::Rows(rows) => Ok(rows),
+                _ => Err(SqlError::new(
+                    SqlState::FEATURE_NOT_SUPPORTED,
+                    "COPY query must have a RETURNING clause",
+                )
+                .into()),
+            }
+        }
+        Compiled::Plan(_) => {
+            Err(SqlError::internal("COPY of something that is not a query").into())
+        }
+    }
+}
+
+fn pass_all<'r>(
+    rows: impl IntoIterator<Item = &'r mut DecodedRow>,
+    new_rows: &NewRows,
+    origins: &Origins,
+) -> Result<()> {
+    for row in rows {
+        let given = std::mem::replace(&mut row.row, Row::empty());
+        row.row = new_rows.pass(given).map_err(|e| row.locate(e, origins))?;
+    }
+    Ok(())
+}
+
+fn is_called(calls: &SequenceCalls, column: usize) -> bool {
+    calls.columns.iter().any(|called| called.column == column)
+}

@@ -1,0 +1,315 @@
+//! Moves the data of a COPY from or to files or S3.
+//!
+//! Decoding and encoding go in steps. Other tasks leave the thread during a step, and a cancellation is noticed between two.
+
+use crate::run::commit::finish_pipeline;
+use crate::run::copy::{check_copied, finish_copy};
+use crate::run::retry::run_with_retries;
+use copy_format::encode::RowEncoder;
+use copy_format::files::Files;
+use copy_format::objects;
+use copy_format::store::{Export, FileEncoder, Input, Parquet, Store};
+use executor::transaction::block::{abandon_pipeline, begin_pipeline};
+use host::turn::block_in_place;
+use planner::plans::{CopyFormat, CopyOptions};
+use planner::statement::CopyPlace;
+use repr::error::Result;
+use repr::{Row, SqlError};
+use session::adapter::read_point::ReadPoint;
+use session::messages::Messages;
+use session::registry::CancelHandle;
+use session::statement::copy::{CopyIn, CopyOut, CopyRows, Remote};
+use session::statement::output::{Output, RowSet};
+use session::statement::params::Params;
+use session::statement::prepared::Prepared;
+use session::transaction::Block;
+use session::{Session, guard};
+use std::pin::pin;
+use std::sync::Arc;
+use syntax::ast::{Copy, CopySource};
+use upstream::Options;
+
+/// What is read at a time. For S3 this is one request.
+const READ_BYTES: usize = 8 << 20;
+/// What one step decodes or encodes.
+const STEP_BYTES: usize = 512 << 10;
+/// The same in rows of Parquet.
+const STEP_ROWS: usize = 4096;
+/// What files of gzip and Zstandard begin with.
+const COMPRESSED: [&[u8]; 2] = [b"\x1f\x8b\x08", b"\x28\xb5\x2f\xfd"];
+
+pub(super) fn remote(
+    session: &Session,
+    place: Option<&CopyPlace>,
+    options: &CopyOptions,
+    point: &ReadPoint,
+) -> Result<Option<Remote>> {
+    let Some(place) = place else {
+        return Ok(None);
+    };
+    let parquet = (options.format == CopyFormat::Parquet).then(objects::parquet);
+    let (parquet, adapter) = (parquet.transpose()?, &session.adapter);
+    let store = match place.connection {
+        None => Box::new(Files::of(&adapter.config, &adapter.host)?),
+        Some(id) => {
+            let state = session.txn.view(point).0;
+            objects::s3(Options::by_id(adapter.outside(state), id)?, &adapter.host)?
+        }
+    };
+    Ok(Some(Remote {
+        store,
+        place: place.clone(),
+        options: options.clone(),
+        parquet,
+    }))
+}
+
+/// Runs a COPY whose data does not go through the client.
+pub(crate) async fn run_copy(
+    session: &mut Session,
+    copy: &Copy,
+    prepared: Arc<Prepared>,
+    params: &Params,
+) -> Result<Output> {
+    // The rows of DELETE ... RETURNING must not be lost with a failed export, so the commit comes after it.
+    let commits_last =
+        matches!(copy.source, CopySource::Statement(_)) && session.txn.block == Block::Auto;
+    if commits_last {
+        begin_pipeline(session);
+    }
+    let guard = guard::guard(session);
+    let statement = async {
+        // Retries are over when this returns.
+        let count = match run_with_retries(session, prepared, params).await? {
+            Output::CopyIn(copy) => load(session, *copy).await?,
+            Output::CopyOut(copy) => export(&session.cancel, *copy).await?,
+            _ => return Err(SqlError::internal("COPY has another result")),
+        };
+        if commits_last {
+            finish_pipeline(session).await?;
+        }
+        Ok(Output::Complete(format!("COPY {count}")))
+    };
+    let done = guard.run(pin!(statement)).await;
+    if commits_last && done.is_err() {
+        abandon_pipeline(session);
+    }
+    done
+}
+
+async fn load(session: &mut Session, mut copy: CopyIn) -> Result<u64> {
+    let remote = copy.remote.take().ok_or_else(no_place)?;
+    for input in remote.store.select(&remote.place, &remote.options).await? {
+        copy.decoder.begin_file(input.name());
+        let loaded = match remote.parquet {
+            Some(parquet) => load_parquet(session, &mut copy, parquet, &*input).await,
+            None => load_lines(&session.cancel, &mut session.messages, &mut copy, &*input).await,
+        };
+        loaded.map_err(|error| copy.decoder.locate_file(error))?;
+    }
+    finish_copy(session, copy).await
+}
+
+async fn load_lines(
+    cancel: &Arc<CancelHandle>,
+    messages: &mut Messages,
+    copy: &mut CopyIn,
+    input: &dyn Input,
+) -> Result<()> {
+    for start in (0..input.size()).step_by(READ_BYTES) {
+        let end = input.size().min(start.saturating_add(READ_BYTES as u64));
+        let bytes = input.read(start..end).await?;
+        if start == 0 && COMPRESSED.iter().any(|magic| bytes.starts_with(magic)) {
+            let hint = "Decompress it first, or use Parquet.";
+            return Err(SqlError::unsupported("COPY from a compressed file", hint));
+        }
+        for piece in bytes.chunks(STEP_BYTES) {
+            decode_step(cancel, messages, copy, |copy| copy.decoder.push(piece)).await?;
+        }
+    }
+    decode_step(cancel, messages, copy, |copy| copy.decoder.end()).await
+}
+
+async fn load_parquet(
+    session: &mut Session,
+    copy: &mut CopyIn,
+    parquet: &dyn Parquet,
+    input: &dyn Input,
+) -> Result<()> {
+    let desc = copy.decoder.desc().clone();
+    let file = parquet.open(input, &desc).await?;
+    for group in 0..file.groups() {
+        let (ranges, mut share, mut chunks) = (file.ranges(group)?, None, vec![]);
+        let bytes: u64 = ranges.iter().map(|range| range.end - range.start).sum();
+        session.memory.hold(&mut share, bytes as usize)?;
+        for range in ranges {
+            chunks.push(input.read(range).await?);
+        }
+        let mut rows = file.rows(group, chunks)?;
+        let mut step = |copy: &mut CopyIn| {
+            for _ in 0..STEP_ROWS {
+                match rows.next() {
+                    Some(values) => copy.decoder.push_values(values)?,
+                    None => return Ok(false),
+                }
+            }
+            Ok(true)
+        };
+        while decode_step(&session.cancel, &mut session.messages, copy, &mut step).await? {}
+    }
+    Ok(())
+}
+
+async fn decode_step<T>(
+    cancel: &Arc<CancelHandle>,
+    messages: &mut Messages,
+    copy: &mut CopyIn,
+    decode: impl FnOnce(&mut CopyIn) -> Result<T>,
+) -> Result<T> {
+    between_steps(cancel).await?;
+    block_in_place(|| {
+        let decoded = decode(copy);
+        // An error in an earlier line comes first.
+        check_copied(messages, copy).and(decoded)
+    })
+}
+
+/// Also lets the connection notice that its client has gone.
+async fn between_steps(cancel: &Arc<CancelHandle>) -> Result<()> {
+    tokio::task::yield_now().await;
+    cancel.check()
+}
+
+async fn export(cancel: &Arc<CancelHandle>, copy: CopyOut) -> Result<u64> {
+    let (Some(remote), CopyRows::Rows(rows)) = (copy.remote, copy.source) else {
+        return Err(no_place());
+    };
+    let mut export = remote.store.export(&remote.place, &remote.options).await?;
+    let mut cutter = Cutter {
+        rows,
+        next: None,
+        encoder: copy.encoder,
+        parquet: remote.parquet,
+        file_bytes_max: remote
+            .place
+            .connection
+            .map_or(u64::MAX, |_| remote.place.file_bytes_max),
+        file: None,
+        file_bytes: 0,
+    };
+    let done = write_files(cancel, &mut cutter, &mut *export).await;
+    if done.is_err() {
+        export.abandon().await;
+    }
+    done
+}
+
+async fn write_files(
+    cancel: &Arc<CancelHandle>,
+    cutter: &mut Cutter,
+    export: &mut dyn Export,
+) -> Result<u64> {
+    let mut piece = vec![];
+    loop {
+        piece.clear();
+        let after = block_in_place(|| cutter.step(&mut piece))?;
+        export.write(&piece).await?;
+        if after != After::More {
+            export.end_file().await?;
+        }
+        between_steps(cancel).await?;
+        if after == After::End {
+            let count = cutter.rows.sent() as u64;
+            return export.finish(count).await.map(|()| count);
+        }
+    }
+}
+
+fn no_place() -> SqlError {
+    SqlError::internal("COPY without a file")
+}
+
+/// Turns rows into files, piece by piece. Without rows there is one file, which shows the columns.
+struct Cutter {
+    rows: RowSet,
+    /// A row that was read ahead, to see whether another file is needed.
+    next: Option<Row>,
+    encoder: RowEncoder,
+    parquet: Option<&'static dyn Parquet>,
+    file_bytes_max: u64,
+    file: Option<Box<dyn FileEncoder>>,
+    /// Of `file`, in earlier pieces.
+    file_bytes: u64,
+}
+
+/// What follows a piece.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum After {
+    More,
+    NextFile,
+    End,
+}
+
+impl Cutter {
+    fn step(&mut self, piece: &mut Vec<u8>) -> Result<After> {
+        let mut file = match (self.file.take(), self.parquet) {
+            (Some(file), _) => file,
+            (None, Some(parquet)) => parquet.create(self.encoder.desc())?,
+            (None, None) => Box::new(Lines::begin(&self.encoder, piece)?),
+        };
+        let (pending, mut is_full) = (file.pending_bytes(), false);
+        let after = loop {
+            let row = match self.next.take() {
+                Some(row) => Some(row),
+                None => self.rows.next_row()?,
+            };
+            match row {
+                None => break After::End,
+                Some(row) if is_full => {
+                    self.next = Some(row);
+                    break After::NextFile;
+                }
+                Some(row) => file.row(&row, &mut self.encoder, piece)?,
+            }
+            let bytes = piece.len() + file.pending_bytes();
+            is_full = self.file_bytes + bytes as u64 >= self.file_bytes_max;
+            if !is_full && (bytes >= pending + STEP_BYTES || piece.len() >= STEP_BYTES) {
+                self.file_bytes += piece.len() as u64;
+                self.file = Some(file);
+                return Ok(After::More);
+            }
+        };
+        self.file_bytes = 0;
+        file.finish(&self.encoder, piece).map(|()| after)
+    }
+}
+
+/// The formats that a client can get, too. It has the buffer for one row.
+struct Lines(Vec<u8>);
+
+impl Lines {
+    fn begin(rows: &RowEncoder, out: &mut Vec<u8>) -> Result<Lines> {
+        let mut line = vec![];
+        rows.header(&mut line);
+        out.extend_from_slice(&rows.in_encoding(&line)?);
+        Ok(Lines(line))
+    }
+}
+
+impl FileEncoder for Lines {
+    fn row(&mut self, row: &Row, rows: &mut RowEncoder, out: &mut Vec<u8>) -> Result<()> {
+        self.0.clear();
+        rows.row(row, &mut self.0)?;
+        out.extend_from_slice(&rows.in_encoding(&self.0)?);
+        Ok(())
+    }
+
+    fn pending_bytes(&self) -> usize {
+        0
+    }
+
+    fn finish(self: Box<Self>, rows: &RowEncoder, out: &mut Vec<u8>) -> Result<()> {
+        rows.trailer(out);
+        Ok(())
+    }
+}

@@ -1,0 +1,173 @@
+//! DECLARE, FETCH and MOVE.
+
+use executor::introspection::latest_names;
+use executor::prepare::{block_in_place_if, compile_part};
+use executor::query::select_set;
+use planner::plans::{DeclarePlan, DeclareSource, FetchPlan, QueryPlan};
+use repr::error::Result;
+use repr::{Row, SqlError, SqlState};
+use session::adapter::read_point::ReadPoint;
+use session::statement::compiled::Compiled;
+use session::statement::cursor::scroll::Scroll;
+use session::statement::cursor::{Cursor, LONG_ROWS, Source, cannot_be_run};
+use session::statement::output::{Output, RowSet, gather};
+use session::statement::params::Params;
+use session::transaction::Block;
+use session::transaction::failure::Failure;
+use session::{Session, rights};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(crate) async fn declare(
+    session: &mut Session,
+    declare: &DeclarePlan,
+    text: &Arc<str>,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    if session.txn.block == Block::Auto && !declare.hold {
+        return Err(SqlError::new(
+            SqlState::NO_ACTIVE_SQL_TRANSACTION,
+            "DECLARE CURSOR can only be used in transaction blocks",
+        )
+        .into());
+    }
+    if session.cursors.get(&declare.name).is_some() {
+        return Err(SqlError::new(
+            SqlState::DUPLICATE_CURSOR,
+            format!("cursor \"{}\" already exists", declare.name),
+        )
+        .into());
+    }
+    if session.cursors.is_full() {
+        return Err(
+            SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "too many cursors")
+                .with_hint("CLOSE those that are not needed.")
+                .into(),
+        );
+    }
+    if declare.binary {
+        return Err(SqlError::unsupported(
+            "DECLARE BINARY CURSOR",
+            "Ask for binary results in the protocol instead.",
+        )
+        .into());
+    }
+    let reads = match &declare.source {
+        DeclareSource::Select(select) => select.mir.depends_on(),
+        DeclareSource::Subscribe(subscribe) => subscribe.mir.depends_on(),
+    };
+    let admission = rights::admission(&session.context, &session.txn, reads, point)?;
+    let source = match &declare.source {
+        DeclareSource::Select(select) => {
+            let plan = planner::Plan::Query(QueryPlan::Select((**select).clone()));
+            let compiled = compile_part(session, plan, point)?;
+            let Compiled::Select(select) = compiled else {
+                return Err(SqlError::internal("a cursor's query was not compiled").into());
+            };
+            let mut rows = select_set(session, &select, params, point, "FETCH").await?;
+            rows.names = session
+                .context
+                .names_for(&rows.desc, session.txn.view(point).0.catalog());
+            session.txn.reads.catalog |= rows.names.is_some();
+            match declare.scroll == Some(true) {
+                true => Source::Scroll(Scroll::new(rows, &session.cancel, &session.memory)?),
+                false => Source::Rows(rows),
+            }
+        }
+        DeclareSource::Subscribe(subscribe) => {
+            let subscription =
+                executor::subscribe::subscribe(session, subscribe, params, point, None).await?;
+            Source::Subscribe(Box::new(subscription))
+        }
+    };
+    session.cursors.insert(
+        declare.name.clone(),
+        Cursor {
+            hold: declare.hold,
+            kept: session.txn.block == Block::Auto,
+            savepoints: session.txn.savepoints.count(),
+            broken: false,
+            never_scrolls: declare.scroll == Some(false),
+            position: 0,
+            statement: Arc::clone(text),
+            declared_at: session.adapter.now(),
+            source,
+            admission,
+        },
+    );
+    Ok(Output::Complete("DECLARE CURSOR".to_owned()))
+}
+
+pub(crate) async fn fetch(session: &mut Session, fetch: &FetchPlan) -> Result<Output> {
+    let unknown = || {
+        SqlError::new(
+            SqlState::INVALID_CURSOR_NAME,
+            format!("cursor \"{}\" does not exist", fetch.name),
+        )
+    };
+    let cursor = session.cursors.get_mut(&fetch.name).ok_or_else(unknown)?;
+    if cursor.broken {
+        return Err(cannot_be_run(&fetch.name));
+    }
+    let latest = session.adapter.env.storage().view();
+    cursor.admission.check(latest.catalog())?;
+    if let Source::Scroll(scroll) = &mut cursor.source {
+        return Ok(match fetch.is_move {
+            true => Output::Complete(format!("MOVE {}", scroll.go(fetch.direction).count())),
+            false => Output::Rows(scroll.fetch(fetch.direction)),
+        });
+    }
+    let (skipped, max) = cursor.onward(fetch.direction)?;
+    cursor.position = cursor.position.saturating_add(skipped).saturating_add(max);
+    let [skipped, max] = [skipped, max].map(|n| usize::try_from(n).unwrap_or(usize::MAX));
+    let desc = cursor.desc();
+    let rows: Vec<Row> = match &mut cursor.source {
+        Source::Rows(rows) if fetch.is_move => {
+            let skip = || {
+                without_first(rows.rest(), skipped)
+                    .take(max)
+                    .try_fold(0, |count, row| row.map(|_| count + 1))
+            };
+            let skipped = block_in_place_if(max.max(skipped) > LONG_ROWS, skip);
+            cursor.broken = skipped.is_err();
+            let skipped: usize = skipped?;
+            return Ok(Output::Complete(format!("MOVE {skipped}")));
+        }
+        Source::Rows(rows) => {
+            let fetched = block_in_place_if(max.max(skipped) > LONG_ROWS, || {
+                let rows = without_first(rows.rest(), skipped).take(max);
+                gather(rows, &session.cancel, &session.memory)
+            });
+            cursor.broken = fetched.is_err();
+            fetched?
+        }
+        Source::Scroll(_) => vec![],
+        Source::Subscribe(subscription) => {
+            let timeout = fetch.timeout_us.map(Duration::from_micros);
+            subscription.fetch(max, timeout).await?
+        }
+    };
+    if fetch.is_move {
+        return Ok(Output::Complete(format!("MOVE {}", rows.len())));
+    }
+    let mut rows = RowSet::new(desc, rows, "FETCH");
+    rows.names = match &cursor.source {
+        Source::Rows(declared) => declared.names.clone(),
+        Source::Scroll(_) => None,
+        // Its rows may be newer than the transaction's snapshot.
+        Source::Subscribe(_) => latest_names(session, &rows.desc),
+    };
+    Ok(Output::Rows(rows))
+}
+
+/// Leaves out the first rows, but not their errors.
+fn without_first<T>(
+    rows: impl Iterator<Item = Result<T>>,
+    count: usize,
+) -> impl Iterator<Item = Result<T>> {
+    let kept = rows
+        .enumerate()
+        .filter(move |(i, row)| *i >= count || row.is_err());
+    kept.map(|(_, row)| row)
+}

@@ -1,0 +1,401 @@
+//! EXPLAIN: plans as text, and EXPLAIN TIMESTAMP.
+
+use catalog::{Column, ItemKind};
+use executor::introspection::sources::source_line;
+use executor::prepare::compile::{ViewDefinitions, plan_check};
+use executor::{prepare, query};
+use node::lead::{describe, frontiers_of};
+use node::named;
+use optimizer::optimize::{
+    CatalogOracle, SelectExec, SelectPath, TableAccess, explain_optimized, explain_physical,
+};
+use plan::Finishing;
+use plan::explain::{Names, explain_dataflow};
+use planner::Plan;
+use planner::plans::{
+    ConflictPlan, DdlPlan, ExplainPlan, QueryPlan, SelectPlan, WithPlan, WritePlan,
+};
+use planner::statement::PAIRS;
+use protocol::cluster::ClusterInfo;
+use repr::error::Result;
+use repr::{Datum, GlobalId, RelationDesc, Row, SqlError, SqlType, Timestamp};
+use session::Session;
+use session::adapter::read_point::ReadPoint;
+use session::context::Context;
+use session::statement::compiled::Compiled;
+use session::statement::output::{Output, RowSet};
+use session::statement::params::Params;
+use session::transaction::failure::Failure;
+use session::transaction::{Block, Transaction};
+use std::fmt::Write;
+use std::sync::Arc;
+use syntax::ast::{ExplainFormat, ExplainStage};
+
+pub(crate) async fn explain(
+    session: &mut Session,
+    explain: &ExplainPlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<Output, Failure> {
+    let text = match explain.stage {
+        ExplainStage::Raw => match &explain.raw {
+            Some(hir) => {
+                let catalog = CatalogNames(point.state.catalog());
+                planner::explain_hir::explain_hir(hir, &catalog)
+            }
+            None => {
+                return Err(SqlError::unsupported(
+                    "EXPLAIN RAW PLAN of this statement",
+                    "EXPLAIN RAW PLAN of a query.",
+                )
+                .into());
+            }
+        },
+        ExplainStage::Decorrelated | ExplainStage::Optimized | ExplainStage::Physical => {
+            let text = || explain_statement(session, explain, point);
+            host::turn::block_in_place(|| prepare::planner(session).limited(text))??
+        }
+        ExplainStage::Timestamp => explain_timestamp(session, explain, params, point).await?,
+    };
+    let (text, ty) = match explain.format {
+        ExplainFormat::Text => (text, SqlType::Text),
+        ExplainFormat::Json => {
+            let lines: Vec<&str> = text.lines().collect();
+            let text = serde_json::json!([{ "Plan": lines }]).to_string();
+            (text, SqlType::Json)
+        }
+    };
+    let desc = RelationDesc::from_columns([("QUERY PLAN", repr::ColumnType::new(ty, false))]);
+    let rows = text
+        .lines()
+        .map(|line| Row::pack_slice(&[Datum::String(line)]))
+        .collect();
+    Ok(Output::Rows(
+        RowSet::new(Arc::new(desc), rows, "EXPLAIN").without_count(),
+    ))
+}
+
+fn compiled_query(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> Result<Compiled> {
+    let (compiled, _) = prepare::planner(session).compile((*explain.target).clone(), point)?;
+    Ok(compiled)
+}
+
+/// The plans of all queries of a statement.
+fn explain_statement(
+    session: &Session,
+    explain: &ExplainPlan,
+    point: &ReadPoint,
+) -> Result<String> {
+    if let Plan::Write(WritePlan::With(with)) = &*explain.target {
+        return explain_with(session, explain, with, point);
+    }
+    let mut text = explain_plan(session, explain, point)?;
+    if let Plan::Write(WritePlan::Insert(insert)) = &*explain.target
+        && let Some(conflict) = &insert.on_conflict
+    {
+        text += &explain_conflict(session, explain, insert.table, conflict, point)?;
+    }
+    Ok(text)
+}
+
+fn explain_with(
+    session: &Session,
+    explain: &ExplainPlan,
+    with: &WithPlan,
+    point: &ReadPoint,
+) -> Result<String> {
+    let explain = |plan: &Plan| {
+        let explain = ExplainPlan {
+            target: Box::new(plan.clone()),
+            raw: None,
+            ..*explain
+        };
+        explain_statement(session, &explain, point)
+    };
+    let mut text = String::new();
+    for part in with.before.iter().chain(&with.after) {
+        let plan = indented(&explain(&part.plan)?);
+        let _ = write!(text, "With {} as {}\n{plan}", part.name, part.returned);
+    }
+    Ok(text + &explain(&with.main)?)
+}
+
+fn explain_conflict(
+    session: &Session,
+    explain: &ExplainPlan,
+    table: GlobalId,
+    conflict: &ConflictPlan,
+    point: &ReadPoint,
+) -> Result<String> {
+    let (state, _) = session.txn.view(point);
+    let keys = match state.catalog().item(table).map(|item| &item.kind) {
+        Some(ItemKind::Table(table)) => table.keys.as_slice(),
+        _ => &[],
+    };
+    let arbiters = conflict.arbiters.iter().filter_map(|key| keys.get(*key));
+    let arbiters: Vec<_> = arbiters.map(|key| key.name.as_str()).collect();
+    let head = format!("On conflict with {}", arbiters.join(", "));
+    let Some(update) = &conflict.update else {
+        return Ok(format!("{head}: do nothing\n"));
+    };
+    let update = SelectPlan {
+        finishing: Finishing::trivial(update.rows.arity()),
+        mir: update.rows.clone(),
+        limit: None,
+        offset: None,
+        desc: RelationDesc::empty(),
+        as_of: None,
+        effects: vec![],
+    };
+    let explain = ExplainPlan {
+        target: Box::new(Plan::Query(QueryPlan::Select(update))),
+        raw: None,
+        ..*explain
+    };
+    let plan = explain_plan(session, &explain, point)?;
+    Ok(format!("{head}: update\n{}", indented(&plan)))
+}
+
+fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> Result<String> {
+    if explain.stage == ExplainStage::Decorrelated {
+        let names = CatalogNames(point.state.catalog());
+        let query = query_of(&explain.target);
+        let query = query.ok_or_else(|| not_explained(&explain.target))?;
+        return Ok(plan::explain::explain_mir(query, &names));
+    }
+    let catalog = Arc::clone(point.state.catalog());
+    let definitions = ViewDefinitions::default();
+    let built = session.adapter.clusters.built_indexes();
+    let mut oracle = CatalogOracle::new(&catalog, &definitions);
+    let check = plan_check(&session.cancel);
+    oracle.check = &check;
+    let names = CatalogNames(&catalog);
+    let cluster = session
+        .context
+        .with_view(&catalog, |view| view.cluster(None).map(|c| c.id))?;
+    if explain.stage == ExplainStage::Optimized
+        && let Some(mir) = query_of(&explain.target)
+    {
+        let finishing = match &*explain.target {
+            Plan::Query(QueryPlan::Select(select)) => Some(&select.finishing),
+            _ => None,
+        };
+        oracle.built = finishing.is_some().then_some(&built.indexes);
+        return Ok(explain_optimized(
+            mir.clone(),
+            finishing,
+            &oracle,
+            cluster,
+            &names,
+        )?);
+    }
+    if let Plan::Ddl(DdlPlan::CreateMaterializedView(create)) = &*explain.target {
+        let spec = optimizer::optimize::ExportSpec::MaterializedView {
+            id: create.item.id,
+            types: create.desc.types.clone(),
+            preferred_key: None,
+        };
+        let exec = optimizer::optimize::optimize_dataflow(
+            &create.item.name,
+            create.mir.clone(),
+            &spec,
+            &oracle,
+            cluster,
+        )?;
+        return Ok(explain_dataflow(&exec.dataflow, &names));
+    }
+    let compiled = compiled_query(session, explain, point)?;
+    let exec = match &compiled {
+        Compiled::Select(select) => &select.exec,
+        Compiled::Dml(dml) => &dml.exec,
+        Compiled::With(_) | Compiled::Plan(_) => return Err(not_explained(&explain.target)),
+    };
+    Ok(explain_physical(exec, &names))
+}
+
+async fn explain_timestamp(
+    session: &Session,
+    explain: &ExplainPlan,
+    params: &Params,
+    point: &ReadPoint,
+) -> Result<String> {
+    let compiled = compiled_query(session, explain, point)?;
+    let Compiled::Select(select) = &compiled else {
+        return Err(not_explained(&explain.target));
+    };
+    let env = &session.adapter.env;
+    let mut text = String::new();
+    let (ts, mode) = match &select.as_of {
+        Some(as_of) => (
+            query::as_of_timestamp(&session.adapter, &session.context, as_of, params, point)
+                .await?,
+            "AS OF",
+        ),
+        None => (point.ts, how_determined(&session.context, &session.txn)),
+    };
+    let _ = writeln!(text, "                query timestamp: {ts}");
+    let _ = writeln!(text, "         how it was determined: {mode}");
+    let _ = writeln!(
+        text,
+        "                      gateway: node {}, incarnation {}",
+        session.adapter.gateway.node.0, session.adapter.gateway.incarnation
+    );
+    let _ = writeln!(
+        text,
+        "                   ENV leader: node {}, term {}, applied index {}",
+        env.leader().map_or(0, |n| n.0),
+        env.term(),
+        point.state.applied()
+    );
+    let _ = writeln!(
+        text,
+        "              catalog version: {}",
+        point.state.catalog().version
+    );
+    let info = match &select.exec.path {
+        SelectPath::Peek { cluster, .. } | SelectPath::Dataflow { cluster, .. } => {
+            session.adapter.clusters.info(*cluster).await
+        }
+        SelectPath::Constant { .. } | SelectPath::Interpret { .. } | SelectPath::Table { .. } => {
+            None
+        }
+    };
+    explain_inputs(&select.exec, point, info.as_ref(), &mut text);
+    let items = point.state.catalog().items.values();
+    let is_read = |item: &&std::sync::Arc<catalog::Item>| {
+        item.shard()
+            .is_some_and(|shard| select.exec.shards.contains(&shard))
+    };
+    for table in items.filter(is_read) {
+        if let Some(line) = source_line(&session.adapter, &point.state, table) {
+            let _ = writeln!(text, "                       upstream: {line}");
+        }
+    }
+    Ok(text)
+}
+
+fn how_determined(context: &Context, txn: &Transaction) -> &'static str {
+    match (context.settings.relaxed_reads(), txn.block) {
+        (true, Block::Auto) => "newest local state, no read point",
+        (false, Block::Auto) => "read point: ReadIndex at ENV's leader",
+        (true, Block::Implicit | Block::Explicit) => {
+            "newest local state at the transaction's first read, no read point"
+        }
+        (false, Block::Implicit | Block::Explicit) => {
+            "the transaction's read point: ReadIndex at ENV's leader at its first read"
+        }
+    }
+}
+
+fn explain_inputs(
+    exec: &SelectExec,
+    point: &ReadPoint,
+    info: Option<&ClusterInfo>,
+    text: &mut String,
+) {
+    let catalog = point.state.catalog();
+    let export_line = |id| {
+        let dataflow = catalog.dataflow_of(id);
+        let (since, upper) = info.map_or((None, None), |info| frontiers_of(info, dataflow));
+        collection_line(&named::item(catalog, id), since, upper)
+    };
+    let served = match &exec.path {
+        SelectPath::Constant { .. } => "constant".to_owned(),
+        SelectPath::Interpret { .. } => "the gateway's storage".to_owned(),
+        SelectPath::Table {
+            access: TableAccess::Lookup { .. },
+            ..
+        } => "key lookup in the gateway's storage".to_owned(),
+        SelectPath::Table {
+            access: TableAccess::Scan,
+            ..
+        } => "scan of the gateway's storage".to_owned(),
+        SelectPath::Peek {
+            cluster, export, ..
+        } => {
+            let _ = writeln!(text, "{}", export_line(*export));
+            let export = named::item(catalog, *export);
+            format!("peek of {export}; {}", describe(catalog, *cluster, info))
+        }
+        SelectPath::Dataflow {
+            cluster, dataflow, ..
+        } => {
+            for import in dataflow.indexes.keys() {
+                let _ = writeln!(text, "{}", export_line(*import));
+            }
+            format!("temporary dataflow; {}", describe(catalog, *cluster, info))
+        }
+    };
+    let _ = writeln!(text, "                    served by: {served}");
+    for shard in &exec.shards {
+        let table = named::shard(catalog, *shard);
+        let since = point.state.since(*shard);
+        let _ = writeln!(
+            text,
+            "{}",
+            collection_line(&table, since, Some(point.state.upper()))
+        );
+    }
+}
+
+/// Names of catalog objects, as shown in plans.
+struct CatalogNames<'a>(&'a catalog::Catalog);
+
+impl Names for CatalogNames<'_> {
+    fn object(&self, id: repr::GlobalId) -> Option<String> {
+        match self.0.item(id) {
+            Some(item) => {
+                let schema = self.0.schemas.get(&item.schema)?;
+                Some(format!("{}.{}", schema.name, item.name))
+            }
+            None if id == PAIRS => Some("the stored and the proposed rows".to_owned()),
+            None => planner::builtin::by_id(id).map(|r| format!("{}.{}", r.schema, r.name)),
+        }
+    }
+
+    fn columns(&self, id: repr::GlobalId) -> Option<Vec<String>> {
+        match self.0.item(id) {
+            Some(item) => item
+                .columns()
+                .map(|columns| columns.iter().map(shown_name).collect()),
+            None => planner::builtin::by_id(id).map(|r| r.desc.names.clone()),
+        }
+    }
+}
+
+fn shown_name(column: &Column) -> String {
+    match column.is_dropped() {
+        true => "(dropped)".to_owned(),
+        false => column.name.clone(),
+    }
+}
+
+fn collection_line(name: &str, since: Option<Timestamp>, upper: Option<Timestamp>) -> String {
+    let show = |t: Option<Timestamp>| t.map_or_else(|| "unknown".to_owned(), |t| t.to_string());
+    format!("{name:>29}: since {}, upper {}", show(since), show(upper))
+}
+
+fn query_of(plan: &Plan) -> Option<&plan::Mir> {
+    match plan {
+        Plan::Query(QueryPlan::Select(select)) => Some(&select.mir),
+        Plan::Write(WritePlan::Insert(p)) => Some(&p.rows),
+        Plan::Write(WritePlan::Update(p)) => Some(&p.rows),
+        Plan::Write(WritePlan::Delete(p)) => Some(&p.rows),
+        Plan::Write(WritePlan::Merge(p)) => Some(&p.rows),
+        Plan::Ddl(DdlPlan::CreateMaterializedView(p)) => Some(&p.mir),
+        Plan::Query(QueryPlan::Subscribe(p)) => Some(&p.mir),
+        _ => None,
+    }
+}
+
+fn indented(text: &str) -> String {
+    text.lines().map(|line| format!("  {line}\n")).collect()
+}
+
+fn not_explained(plan: &Plan) -> SqlError {
+    let _ = plan;
+    SqlError::unsupported(
+        "EXPLAIN of this statement",
+        "EXPLAIN a query, INSERT, UPDATE, DELETE or CREATE MATERIALIZED VIEW.",
+    )
+}

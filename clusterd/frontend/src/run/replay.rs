@@ -1,0 +1,476 @@
+//! Commits transaction blocks that have changed or read the catalog while others have changed it.
+//!
+//! S accepts such a block only if the catalog still has the version at which the block was planned:
+//! ids, free names and dependencies may have changed since. So any two concurrent blocks with DDL
+//! would conflict. To avoid that, the block's statements are planned again with the newest catalog,
+//! and their answers are compared. If every name refers to the same object, and every tag and
+//! notice is the same, the client cannot tell the difference, and the new plans are committed.
+//! Planning is a pure function of the catalog and the statement, so this covers everything that a
+//! statement looks up, including names that did *not* exist. Reads of tables are checked by S as
+//! usual. Rows are not written or checked again, so the tables that they were checked for must be the
+//! same, with the same rules (`tables`).
+//!
+//! The client has also received the answers of statements that it has undone with ROLLBACK TO, and
+//! of those that have failed. So they are planned again like all others. Their changes of the
+//! catalog are then undone at the same point as before.
+
+mod tables;
+
+use catalog::Catalog;
+use ddl::change_catalog;
+use executor::prepare::authorize::Occasion;
+use executor::prepare::{self, Sources, current_plan};
+use executor::query::{rows_before_calls, select_rows};
+use executor::transaction::commit::send_transaction;
+use executor::transaction::snapshot::known_point;
+use host::BoxFuture;
+use planner::Plan;
+use planner::plans::{CreateTableAsPlan, DdlPlan};
+use planner::statement::{SequenceCalls, TypeStep};
+use repr::error::Result;
+use repr::{GlobalId, SqlError};
+use session::Session;
+use session::adapter::Adapter;
+use session::adapter::fair::{Contended, Turn};
+use session::adapter::read_point::{ReadPoint, latest_state};
+use session::registry::CancelHandle;
+use session::statement::access::needs_read_point;
+use session::statement::compiled::Compiled;
+use session::statement::output::{Output, no_op};
+use session::statement::params::Params;
+use session::statement::prepared::{Prepared, Source};
+use session::transaction::failure::{Failure, Lost};
+use session::transaction::history::{
+    Answer, Made, PlannedStep, Step, hash_of, is_of_catalog, locks_by_catalog, remember_refusal,
+    survivor, uses,
+};
+use std::collections::BTreeSet;
+use std::hash::Hash;
+use std::sync::Arc;
+use tables::Catalogs;
+
+/// How often the statements are planned again. Changes of the catalog are queued, so only other
+/// nodes can cause a conflict in between.
+const REPLAYS_MAX: usize = 100;
+
+/// Number of characters of a statement that an error shows.
+const STATEMENT_CHARS_SHOWN: usize = 200;
+
+/// Records a statement of a block after it has run.
+pub(crate) fn remember_step(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+    point: &ReadPoint,
+    output: &Output,
+    notices: usize,
+) {
+    if !session.txn.history.complete {
+        return;
+    }
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let locked = session.txn.history.locked.take();
+    let answer = match (locked, locks_of(&prepared.compiled), output) {
+        (Some(hash), Some(_), Output::Rows(rows)) if rows.names.is_none() => {
+            let params = params.clone();
+            Some(Answer::Locked { params, hash })
+        }
+        (_, _, _) => answer_of(session, prepared, params, &catalog, output, notices),
+    };
+    session.txn.history.ops = session.txn.catalog_ops.len();
+    match answer {
+        Some(answer) => session.txn.history.push(Step::Planned(PlannedStep {
+            prepared: Arc::clone(prepared),
+            catalog,
+            answer,
+        })),
+        None => session.txn.history.give_up(),
+    }
+}
+
+/// Records what a failed statement of a block has told the client about the catalog, if
+/// ROLLBACK TO can bring the block back.
+pub(crate) fn remember_failure(session: &mut Session, prepared: &Arc<Prepared>, failure: &Failure) {
+    let Some(point) = survivor(&session.txn, failure.error()) else {
+        return;
+    };
+    if !needs_read_point(&prepared.source.statement) {
+        return;
+    }
+    let current = match current_plan(session, prepared, &point) {
+        Ok(current) => current,
+        Err(error) => return remember_refusal(session, &prepared.source, &error),
+    };
+    let catalog = Arc::clone(session.txn.view(&point).0.catalog());
+    match uses(&current.compiled, &catalog).filter(|_| !current.reads_catalog) {
+        Some(used) => {
+            used.iter()
+                .for_each(|(id, _)| session.txn.rely_on(&point, *id));
+            session.txn.history.push(Step::Planned(PlannedStep {
+                prepared: current,
+                catalog,
+                answer: Answer::OfRows,
+            }));
+        }
+        None => {
+            session.txn.reads.catalog = true;
+            session.txn.history.give_up();
+        }
+    }
+}
+
+/// `None` if the statement cannot be checked later.
+fn answer_of(
+    session: &Session,
+    prepared: &Prepared,
+    params: &Params,
+    catalog: &Catalog,
+    output: &Output,
+    notices: usize,
+) -> Option<Answer> {
+    let compiled = &prepared.compiled;
+    match output {
+        Output::Complete(tag) if changes_catalog(compiled) => {
+            let mut tag = tag.clone();
+            if let Some(create) = table_with_rows(compiled) {
+                // Its rows are kept, so planning it again must find the same relations.
+                uses(compiled, catalog).filter(|_| !prepared.reads_catalog)?;
+                create.tag.clone_into(&mut tag);
+            }
+            Some(Answer::Changed {
+                tag,
+                notices: session.messages.notices_since(notices),
+                ops: session.txn.ops_since(session.txn.history.ops),
+            })
+        }
+        // Object names in these rows are looked up only when the rows are sent.
+        Output::Rows(rows) if rows.names.is_some() => None,
+        Output::Rows(rows) if reads_only_catalog(compiled) => Some(Answer::OfCatalog {
+            params: params.clone(),
+            hash: hash_of(rows.remaining()),
+        }),
+        _ if prepared.reads_catalog => None,
+        _ => uses(compiled, catalog).map(|_| Answer::OfRows),
+    }
+}
+
+/// Commits a block that depends on the whole catalog.
+pub fn commit_with_catalog(session: &mut Session) -> BoxFuture<'_, Result<(), Failure>> {
+    Box::pin(replay_until_committed(session))
+}
+
+async fn replay_until_committed(session: &mut Session) -> Result<(), Failure> {
+    let mut turn = None;
+    for _ in 0..REPLAYS_MAX {
+        if turn.is_none() && session.adapter.fair.is_queued(Contended::CATALOG) {
+            turn = Some(catalog_turn(&session.adapter, &session.cancel).await?);
+        }
+        let planned_at = session.txn.catalog_version();
+        if latest_state(&session.adapter).state.catalog().version != planned_at {
+            plan_again(session).await?;
+        }
+        let kept = session.txn.keep();
+        match (send_transaction(session).await, kept) {
+            (Err(Failure::Conflict(lost)), Some(kept)) if lost.of == Contended::CATALOG => {
+                session.txn = kept;
+            }
+            (done, _) => return done,
+        }
+        session.adapter.metrics.retries.inc();
+        if turn.is_none() {
+            turn = Some(catalog_turn(&session.adapter, &session.cancel).await?);
+        }
+        plan_again(session).await?;
+    }
+    Err(Failure::Conflict(Lost::CATALOG))
+}
+
+/// Waits for the turn to change the catalog. Cancellation is checked here, because a commit at
+/// the end of a pipeline does not run under a guard.
+async fn catalog_turn(adapter: &Arc<Adapter>, cancel: &Arc<CancelHandle>) -> Result<Turn> {
+    tokio::select! {
+        biased;
+        turn = adapter.turn(Contended::CATALOG) => Ok(turn),
+        error = cancel.ended_early() => Err(error),
+    }
+}
+
+/// Plans the block's statements again with the newest catalog.
+///
+/// # Errors
+/// 40001 if one of them would have had another answer.
+async fn plan_again(session: &mut Session) -> Result<(), Failure> {
+    let mut history = std::mem::take(&mut session.txn.history);
+    if !history.complete {
+        return Err(Failure::Conflict(Lost::CATALOG));
+    }
+    let point = session.adapter.read_points.join().await?;
+    let old = Arc::clone(
+        session
+            .txn
+            .view(&known_point(&session.adapter, &session.txn))
+            .0
+            .catalog(),
+    );
+    let tables = session.txn.tables_with_rows(&old);
+    let before = session.txn.forget_catalog_changes();
+    // Planning the statements again does not show the tables that their foreign keys refer to.
+    let same = |(id, version): (&GlobalId, &u64)| {
+        let item = point.state.catalog().item(*id);
+        item.is_some_and(|item| item.version == *version)
+    };
+    let has_links = session.txn.references.tables().next().is_some();
+    if has_links && !before.schema.iter().all(same) {
+        return Err(Failure::Conflict(Lost::CATALOG));
+    }
+    let mut made = Made::default();
+    let mut seen = history.seen_again();
+    for (index, step) in history.steps.iter_mut().enumerate() {
+        if let Some(seen) = seen.get_mut(&index) {
+            *seen = Some((session.txn.own_catalog(), made.clone()));
+        }
+        let notices = session.messages.notice_count();
+        let same = match step {
+            Step::Planned(step) => step_again(session, step, &point, &mut made).await,
+            Step::Refused {
+                source,
+                context,
+                error,
+            } => refused_again(session, source, *context, error, &point),
+            Step::Undo { to } => {
+                if let Some(Some((catalog, then))) = seen.get(to).cloned() {
+                    session.txn.restore_catalog(catalog);
+                    made = then;
+                }
+                Ok(true)
+            }
+        };
+        // The client has received these notices when the statement ran.
+        session.messages.forget_notices(notices);
+        let reason = match same {
+            Ok(true) => continue,
+            Ok(false) => "its meaning or its answer is different".to_owned(),
+            // Cancelled, timed out, or no leader: this says nothing about the statement.
+            Err(Failure::Sql(error)) if error.kind().is_intervention() => {
+                return Err(error.into());
+            }
+            Err(failure) => failure.into_error().message.clone(),
+        };
+        return Err(outdated(step.text(), &reason).into());
+    }
+    let catalogs = Catalogs {
+        old: &old,
+        new: session.txn.view(&point).0.catalog(),
+        ids: &made.ids,
+    };
+    if !tables.into_iter().all(|table| catalogs.keep_rows_of(table)) {
+        return Err(Failure::Conflict(Lost::CATALOG));
+    }
+    let writes = made.translate(before.writes);
+    session.txn.reads.shards = made.shards_now(&session.txn.reads.shards);
+    session
+        .txn
+        .restore(writes, before.schema, before.write_bytes);
+    session.txn.sequences = before.sequences.renumbered(&made.ids);
+    session.numbers.renumber(&made.ids);
+    session.txn.planned_at = Some(point.state.catalog().version);
+    session.txn.history = history;
+    Ok(())
+}
+
+/// Returns whether a statement that could not be planned still gives the same error.
+fn refused_again(
+    session: &Session,
+    source: &Source,
+    context: u64,
+    error: &SqlError,
+    point: &ReadPoint,
+) -> Result<bool, Failure> {
+    match prepare::planner(session).plan(point, source.clone(), Sources::Any) {
+        Ok(_) => Ok(false),
+        Err(now) if now.kind().is_intervention() => Err(now.into()),
+        Err(now) => Ok(session.context.hash == context
+            && (now.sqlstate, &now.message) == (error.sqlstate, &error.message)),
+    }
+}
+
+/// Plans a statement again. Returns whether its meaning and its answer are still the same.
+async fn step_again(
+    session: &mut Session,
+    step: &mut PlannedStep,
+    point: &ReadPoint,
+    made: &mut Made,
+) -> Result<bool, Failure> {
+    let old = &step.prepared;
+    let (again, _) = prepare::planner(session).plan(point, old.source.clone(), Sources::Any)?;
+    // Names are resolved according to the settings, which the block may have changed since.
+    let names_nothing = matches!(
+        &again.compiled,
+        Compiled::Plan(plan) if matches!(**plan, Plan::Ddl(DdlPlan::CreateSchema { .. }))
+    );
+    let means_the_same = old.context == again.context || names_nothing;
+    if !means_the_same || old.param_types != again.param_types {
+        return Ok(false);
+    }
+    let planner = prepare::planner(session);
+    planner.authorize(&again.compiled, &[], point, Occasion::Commit)?;
+    let catalog = Arc::clone(session.txn.view(point).0.catalog());
+    let same = match &mut step.answer {
+        Answer::OfRows => {
+            let used = uses(&old.compiled, &step.catalog).map(|used| made.renumber(used));
+            let same = used == uses(&again.compiled, &catalog) && same_columns(old, &again);
+            same || planted::is("h12b")
+        }
+        Answer::OfCatalog { params, hash } => {
+            let Compiled::Select(select) = &again.compiled else {
+                return Ok(false);
+            };
+            let rows = select_rows(session, select, params, point).await?;
+            hash_of(&rows) == *hash
+        }
+        Answer::Locked { params, hash } => {
+            let Compiled::Select(select) = &again.compiled else {
+                return Ok(false);
+            };
+            locks_of(&old.compiled) == locks_by_catalog(select)
+                && hash_of(&rows_before_calls(session, select, params, point).await?) == *hash
+        }
+        Answer::Changed { tag, notices, ops } => {
+            let Compiled::Plan(plan) = &again.compiled else {
+                return Ok(false);
+            };
+            let used = uses(&old.compiled, &step.catalog).map(|used| made.renumber(used));
+            if used != uses(&again.compiled, &catalog) {
+                return Ok(false);
+            }
+            let count = session.messages.notice_count();
+            let first = session.txn.catalog_ops.len();
+            session.txn.replaying = Some(ops.clone());
+            let output = match &**plan {
+                Plan::Ddl(plan) => Box::pin(change_catalog(session, plan, point)).await,
+                Plan::NoOp { tag, notices } => Ok(no_op(&mut session.messages, tag, notices)),
+                Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_) => {
+                    Err(SqlError::internal("a statement was taken for DDL").into())
+                }
+            };
+            session.txn.replaying = None;
+            let output = output?;
+            let before = std::mem::replace(ops, session.txn.ops_since(first));
+            let same = matches!(output, Output::Complete(now) if now == *tag)
+                && session.messages.notices_since(count) == *notices;
+            // An ALTER has checked the rows of the tables as they were.
+            let now = session.txn.view(point).0.catalog();
+            let altered = altered_by(&old.compiled, &step.catalog);
+            let same = same && made.renumber(altered) == altered_by(&again.compiled, now);
+            same && made.follow(&before, ops)
+        }
+    };
+    // If the catalog changes once more, the next comparison is with this plan.
+    step.prepared = Arc::new(again);
+    step.catalog = Arc::clone(session.txn.view(point).0.catalog());
+    Ok(same)
+}
+
+/// The error (40001) for a block with a statement that another transaction has made invalid.
+fn outdated(statement: &str, reason: &str) -> SqlError {
+    let start: String = statement.chars().take(STATEMENT_CHARS_SHOWN).collect();
+    SqlError::conflict().with_detail(format!(
+        "Another transaction has changed the catalog since this statement ran: {start}. Now: {reason}."
+    ))
+}
+
+fn same_columns(old: &Prepared, new: &Prepared) -> bool {
+    match (&old.desc, &new.desc) {
+        (Some(old), Some(new)) => old.names == new.names && old.types == new.types,
+        (None, None) => true,
+        (Some(_), None) | (None, Some(_)) => false,
+    }
+}
+
+/// Whether the statement changes the catalog, or would change it if the catalog were different.
+fn changes_catalog(compiled: &Compiled) -> bool {
+    let plan = match compiled.plan() {
+        Some(Plan::Ddl(plan)) => plan,
+        Some(Plan::NoOp { .. }) => return true,
+        Some(Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_)) | None => {
+            return false;
+        }
+    };
+    match plan {
+        DdlPlan::CreateTable(_)
+        | DdlPlan::CreateTableAs(_)
+        | DdlPlan::CreateView(_)
+        | DdlPlan::CreateSource(_)
+        | DdlPlan::CreateMaterializedView(_)
+        | DdlPlan::CreateIndex(_)
+        | DdlPlan::CreateSchema { .. }
+        | DdlPlan::CreateDatabase { .. }
+        | DdlPlan::CreateCluster(_)
+        | DdlPlan::AlterCluster(_)
+        | DdlPlan::RenameCluster { .. }
+        | DdlPlan::Drop(_)
+        | DdlPlan::DiscardTemp(_)
+        | DdlPlan::Alter(_)
+        | DdlPlan::AlterSchema { .. }
+        | DdlPlan::AlterDatabase(_)
+        | DdlPlan::Comment { .. }
+        | DdlPlan::CreateTableLike { .. }
+        | DdlPlan::Replan { .. }
+        | DdlPlan::Retain { .. }
+        | DdlPlan::CreateSequence(_)
+        | DdlPlan::AlterSequence(_)
+        | DdlPlan::Type(_)
+        | DdlPlan::External(_) => true,
+        // The client has the token of the first run.
+        DdlPlan::Role(role) => !role.shows_token(),
+        DdlPlan::CreateTableFromPrepared { .. }
+        | DdlPlan::CreateRetaining { .. }
+        | DdlPlan::Truncate { .. }
+        | DdlPlan::Lock { .. }
+        | DdlPlan::Ingest(_)
+        | DdlPlan::CreateSink(_) => false,
+    }
+}
+
+/// The relations whose rows an ALTER may have checked or changed, with their new versions.
+fn altered_by(compiled: &Compiled, catalog: &Catalog) -> BTreeSet<(GlobalId, u64)> {
+    let Compiled::Plan(plan) = compiled else {
+        return BTreeSet::new();
+    };
+    let altered = match &**plan {
+        Plan::Ddl(DdlPlan::Alter(alter)) => vec![alter.id],
+        Plan::Ddl(DdlPlan::Type(plan)) => match &plan.step {
+            TypeStep::Alter(alter) => alter.tables_read(catalog),
+            TypeStep::Create(_) | TypeStep::Drop { .. } => vec![],
+        },
+        _ => vec![],
+    };
+    let items = altered.into_iter().filter_map(|id| catalog.item(id));
+    items.map(|item| (item.id, item.version)).collect()
+}
+
+/// CREATE TABLE AS, which also writes rows.
+fn table_with_rows(compiled: &Compiled) -> Option<&CreateTableAsPlan> {
+    match compiled {
+        Compiled::Plan(plan) => match &**plan {
+            Plan::Ddl(DdlPlan::CreateTableAs(create)) => Some(create),
+            _ => None,
+        },
+        Compiled::Select(_) | Compiled::Dml(_) | Compiled::With(_) => None,
+    }
+}
+
+/// Whether the statement is a query over system relations only, without side effects.
+fn reads_only_catalog(compiled: &Compiled) -> bool {
+    let Compiled::Select(select) = compiled else {
+        return false;
+    };
+    select.effects.is_empty() && is_of_catalog(select)
+}
+
+fn locks_of(compiled: &Compiled) -> Option<&SequenceCalls> {
+    match compiled {
+        Compiled::Select(select) => locks_by_catalog(select),
+        Compiled::Plan(_) | Compiled::Dml(_) | Compiled::With(_) => None,
+    }
+}

@@ -1,0 +1,121 @@
+//! Runs a statement as a part of a round. [`session::transaction::round`] explains rounds.
+
+use crate::run;
+use executor::dml::bulk::walks_large_table;
+use host::BoxFuture;
+use node::outcome::unknown_outcome;
+use repr::error::Result;
+use session::Session;
+use session::adapter::fair::Place;
+use session::context::Context;
+use session::statement::output::Output;
+use session::statement::params::Params;
+use session::statement::prepared::Prepared;
+use session::transaction::failure::{Failure, Lost};
+use session::transaction::round::{Fate, Round};
+use session::transaction::{Block, Queued, Transaction};
+use std::sync::Arc;
+
+/// Whether the statement may share a transaction with those of other sessions: it depends only
+/// on rows of one table, and is fast.
+pub(crate) fn joins_rounds(session: &Session, prepared: &Prepared, params: &Params) -> bool {
+    prepared.compiled.is_small_write()
+            && !prepared.reads_catalog
+            && params.names.is_empty()
+            && !session.context.settings.relaxed_reads()
+            // The commit depends on the locks of one session.
+            && !session.locks.any()
+            && !walks_large_table(&session.adapter, &prepared.compiled)
+}
+
+/// Runs one attempt of a statement in the round that it begins or was called into.
+pub(crate) fn attempt_in_round<'a>(
+    session: &'a mut Session,
+    prepared: &'a Arc<Prepared>,
+    params: &'a Params,
+    place: Place,
+) -> BoxFuture<'a, Result<Output, Failure>> {
+    Box::pin(take_part(session, prepared, params, place))
+}
+
+async fn take_part(
+    session: &mut Session,
+    prepared: &Arc<Prepared>,
+    params: &Params,
+    place: Place,
+) -> Result<Output, Failure> {
+    let clock = Arc::clone(&session.adapter.host.clock);
+    let mut round = match place {
+        Place::First(turn) => Box::new(Round::begin(turn, clock.now())),
+        Place::Next(round) => round,
+    };
+    let of = round.turn.of();
+    round.statements += 1;
+    let shared = round.statements > 1 || round.turn.has_next();
+    let empty = Transaction::new(Block::Auto, false);
+    session.txn = std::mem::replace(&mut round.txn, empty);
+    session.txn.queued = Queued::InRound { shared };
+    let done = run::attempt(session, prepared, params, false).await;
+    let mut fate = round.fate.subscribe();
+    // From here on other sessions may commit its writes, so it can no longer be cancelled.
+    let committing = session.cancel.commit();
+    round.txn = take_transaction(&session.context, &mut session.txn);
+    if let Some(last) = round.hand_on(clock.now()) {
+        commit_round(session, last).await;
+    }
+    // If the sender was dropped, the last value is final.
+    let decided = |fate: &Fate| !matches!(fate, Fate::Open | Fate::Sent);
+    let _ = fate.wait_for(decided).await;
+    drop(committing);
+    let fate = fate.borrow().clone();
+    match (fate, done) {
+        (Fate::Committed(ts), done) => {
+            session.last_commit = session.last_commit.max(ts);
+            done
+        }
+        (Fate::Failed(error), _) => Err(Failure::Final(error)),
+        (Fate::Refused, _) => Err(Failure::Apart(of)),
+        (Fate::Conflict(table), _) => Err(Failure::Conflict(Lost { of, table })),
+        (Fate::Sent, Ok(_)) => Err(Failure::Final(unknown_outcome())),
+        // Nothing was written, or at least not by this statement.
+        (Fate::Open, _) | (Fate::Sent, Err(_)) => Err(Failure::Queued(of)),
+    }
+}
+
+fn take_transaction(context: &Context, txn: &mut Transaction) -> Transaction {
+    let empty = Transaction::new(Block::Auto, context.settings.read_only_by_default());
+    std::mem::replace(txn, empty)
+}
+
+async fn commit_round(session: &mut Session, round: Box<Round>) {
+    let Round {
+        txn,
+        statements,
+        begun: _,
+        fate,
+        turn,
+    } = *round;
+    let read_at = txn.ts().unwrap_or_default();
+    session.txn = txn;
+    fate.send_replace(Fate::Sent);
+    let committed = match session.txn.has_effects() {
+        true => crate::run::commit::commit(session)
+            .await
+            .map(|()| session.last_commit),
+        false => Ok(read_at),
+    };
+    // The next round may begin before the clients of this one are answered.
+    drop(turn);
+    fate.send_replace(match committed {
+        Ok(ts) => Fate::Committed(ts),
+        Err(Failure::Final(error)) => Fate::Failed(error),
+        Err(Failure::Rejected(error) | Failure::Sql(error)) if statements == 1 => {
+            Fate::Failed(error)
+        }
+        Err(Failure::Rejected(_) | Failure::Sql(_) | Failure::Apart(_)) => Fate::Refused,
+        Err(Failure::Conflict(lost)) => Fate::Conflict(lost.table),
+        Err(_) => Fate::Conflict(None),
+    });
+    // A round without effects has not been committed, which would have reset the transaction.
+    drop(take_transaction(&session.context, &mut session.txn));
+}

@@ -1,0 +1,171 @@
+//! Statements that arrive as text: the simple query protocol and HTTP.
+
+use crate::run;
+use crate::run::commit::finish_pipeline;
+use crate::run::portal::run_portal;
+use bytes::Bytes;
+use executor::prepare::{self, parse_held, prepare_statement};
+use executor::transaction::block::{abandon_pipeline, begin_pipeline, fail_transaction};
+use host::BoxFuture;
+use repr::SqlError;
+use repr::error::Result;
+use session::adapter::read_point::latest_state;
+use session::adapter::{Adapter, SessionStart};
+use session::login::Login;
+use session::rights::without_hidden_values;
+use session::statement::output::Output;
+use session::statement::params::Params;
+use session::statement::portal::no_portal;
+use session::statement::prepared::Source;
+use session::{Session, guard};
+use std::pin::pin;
+use std::sync::Arc;
+use syntax::ast::Statement;
+use syntax::parse::Parsed;
+
+/// Runs a script for an HTTP request and returns the output of every statement.
+pub fn run_request<'a>(
+    adapter: &'a Arc<Adapter>,
+    login: Login,
+    start: SessionStart,
+    text: &'a str,
+) -> BoxFuture<'a, Result<Vec<Output>>> {
+    Box::pin(async move {
+        let mut session = Session::enter(Arc::clone(adapter), login, start)?;
+        let outputs = run_script(&mut session, text).await;
+        session.close().await;
+        outputs
+    })
+}
+
+/// Runs one statement with parameters in text format.
+pub fn run_request_with<'a>(
+    adapter: &'a Arc<Adapter>,
+    login: Login,
+    start: SessionStart,
+    text: &'a str,
+    params: Vec<Option<Bytes>>,
+) -> BoxFuture<'a, Result<Vec<Output>>> {
+    Box::pin(async move {
+        let mut session = Session::enter(Arc::clone(adapter), login, start)?;
+        let output = run_with(&mut session, text, &params).await;
+        session.close().await;
+        output.map(|output| vec![output])
+    })
+}
+
+/// Plans and runs one statement of a simple query.
+pub fn run_simple(session: &mut Session, parsed: Parsed) -> BoxFuture<'_, Result<Output>> {
+    Box::pin(async move {
+        session.txn.accepts(&parsed.statement)?;
+        let guard = guard::guard(session);
+        let source = Source::new(parsed.statement, &parsed.text, vec![]);
+        let prepared = guard
+            .run(pin!(prepare_statement(session, source, false)))
+            .await;
+        let prepared = prepared.and_then(|prepared| match prepared.param_types.is_empty() {
+            true => Ok(prepared),
+            false => {
+                let state = latest_state(&session.adapter).state;
+                let planner = prepare::planner(session);
+                Err(planner.refused_parameters(state.catalog(), &prepared.source))
+            }
+        });
+        match prepared {
+            Ok(prepared) => {
+                session.controls.keep(&parsed.text, &prepared);
+                run::run(session, prepared, &Params::default()).await
+            }
+            Err(error) => {
+                fail_transaction(session);
+                Err(error)
+            }
+        }
+    })
+}
+
+/// Runs statements one after another up to the first error, as the simple protocol does. If one
+/// of them streams its result, all are refused before anything runs.
+pub fn run_script<'a>(
+    session: &'a mut Session,
+    text: &'a str,
+) -> BoxFuture<'a, Result<Vec<Output>>> {
+    Box::pin(async move {
+        let outputs = run_statements(session, text).await;
+        end_request(session, outputs)
+    })
+}
+
+/// After an error, ends the implicit transaction of a request. A block stays open, as failed.
+fn end_request<T>(session: &mut Session, done: Result<T>) -> Result<T> {
+    let done = done.map_err(|error| without_hidden_values(session, error));
+    if done.is_err() {
+        fail_transaction(session);
+        abandon_pipeline(session);
+    }
+    done
+}
+
+async fn run_statements(session: &mut Session, text: &str) -> Result<Vec<Output>> {
+    session.set_active(text);
+    let (statements, _memory) = parse_held(session, text)?;
+    if statements.iter().any(|p| streams_result(&p.statement)) {
+        return Err(no_stream());
+    }
+    if statements.len() > 1 {
+        begin_pipeline(session);
+    }
+    let mut outputs = vec![];
+    for statement in statements {
+        let mut output = run_simple(session, statement).await?;
+        if let Output::Rows(rows) = &mut output {
+            rows.gather(&session.cancel, &session.memory)?;
+        }
+        outputs.push(output);
+    }
+    finish_pipeline(session).await?;
+    Ok(outputs)
+}
+
+/// Runs one statement with parameters in text format. A statement that streams its result is
+/// refused.
+pub async fn run_with(
+    session: &mut Session,
+    text: &str,
+    params: &[Option<Bytes>],
+) -> Result<Output> {
+    let output = run_bound(session, text, params).await;
+    end_request(session, output)
+}
+
+async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) -> Result<Output> {
+    session.set_active(text);
+    executor::prepare::named::prepare(session, String::new(), text, &[]).await?;
+    if streams_result(&session.statements.get("")?.source.statement) {
+        return Err(no_stream());
+    }
+    crate::run::portal::bind(session, String::new(), "", &[], params, vec![])?;
+    let portal = session.portals.remove("").ok_or_else(|| no_portal(""))?;
+    let mut output = run_portal(session, &portal).await?;
+    if let Output::Rows(rows) = &mut output {
+        rows.gather(&session.cancel, &session.memory)?;
+    }
+    finish_pipeline(session).await?;
+    Ok(output)
+}
+
+fn streams_result(statement: &Statement) -> bool {
+    match statement {
+        Statement::Prepare(prepare) => streams_result(&prepare.statement),
+        Statement::Copy(copy) => copy.streams(),
+        statement => matches!(statement, Statement::Backup | Statement::Subscribe(_)),
+    }
+}
+
+/// The error for statements that stream their result, where a request has a single response.
+pub fn no_stream() -> SqlError {
+    SqlError::unsupported(
+        "COPY, BACKUP and SUBSCRIBE over HTTP",
+        "Use the Postgres protocol, or GET /subscribe.",
+    )
+}

@@ -1,0 +1,461 @@
+//! Sends requests to ENV's leader, whichever node it is.
+//!
+//! A request goes to the leader known to this node's group membership. If that leader is gone or
+//! refuses, the request is sent to the next one, until its patience ends. Retries are safe: a
+//! ReadIndex has no effect, and S executes a transaction once however often its token arrives
+//! (H13). So an election delays a statement but does not fail it.
+
+use super::{Env, leader_full};
+use crate::outcome::unknown_outcome_after;
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use host::Instant;
+use mesh::{CallError, Delivery, Message};
+use protocol::{Kind, Lane, ProposeAnswer, ReadPointAnswer, ReadPointCall};
+use raft::{ProposeError, ReadError};
+use repr::error::Result;
+use repr::{NodeId, SqlError, SqlState, Timestamp};
+use state::{Command, Outcome};
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Maximum time for a leader that is alive; one that is not is detected by the transport, or by the
+/// election of another.
+const ANSWER_WITHIN: Duration = Duration::from_secs(60);
+/// Pause between attempts.
+const RETRY_PAUSE: Duration = Duration::from_millis(3);
+/// The reason given when this node is on the minority side of a partition.
+const NO_MAJORITY: &str = "this node cannot reach a majority of the voters";
+
+/// A log entry that the leader has applied.
+#[derive(Clone, Debug)]
+pub struct Applied {
+    pub index: u64,
+    /// One per transaction.
+    pub outcomes: Vec<Outcome>,
+}
+
+/// Why an attempt failed.
+struct Failed {
+    reason: String,
+    /// The request may have been executed.
+    perhaps_done: bool,
+}
+
+impl Failed {
+    fn not_done(reason: impl ToString) -> Failed {
+        Failed {
+            reason: reason.to_string(),
+            perhaps_done: false,
+        }
+    }
+
+    fn perhaps(reason: impl ToString) -> Failed {
+        Failed {
+            reason: reason.to_string(),
+            perhaps_done: true,
+        }
+    }
+}
+
+impl From<CallError> for Failed {
+    fn from(error: CallError) -> Failed {
+        match error.delivery() {
+            Delivery::Never => Failed::not_done(error),
+            Delivery::Unknown => Failed::perhaps(error),
+        }
+    }
+}
+
+/// The result of an attempt: an answer, a definite error, or a reason to retry.
+type Attempt<T> = std::result::Result<Result<T>, Failed>;
+
+impl Env {
+    /// Waits until the local state includes everything that was acknowledged before this call,
+    /// confirmed by a quorum.
+    pub async fn read_index(&self) -> Result<()> {
+        let reason = tokio::select! {
+            biased;
+            asked = self.read_index_in_time() => match asked {
+                Ok(answer) => return self.found(answer),
+                Err(failed) => failed.reason,
+            },
+            () = self.is_in_minority() => NO_MAJORITY.to_owned(),
+        };
+        Err(self.unread(&reason))
+    }
+
+    /// The error of a read that found no leader.
+    fn unread(&self, reason: &str) -> SqlError {
+        self.abandoned.store(true, Ordering::Relaxed);
+        no_leader(reason).with_hint(
+            "Try again, or SET default_transaction_isolation = 'serializable' to read what this node has.",
+        )
+    }
+
+    /// The error for statements that depend on other nodes, if this node cannot reach a majority of
+    /// the voters: a new statement would get the same.
+    pub async fn cut_off(&self) -> Option<SqlError> {
+        match self.hears_majority(self.silence_max()).await {
+            true => None,
+            false => Some(self.unread(NO_MAJORITY)),
+        }
+    }
+
+    /// Like [`Env::wait_for_time`], but for a time chosen by the client: a node without a majority
+    /// would wait for ever, so this returns an error.
+    pub async fn wait_for_named_time(&self, ts: Timestamp) -> Result<()> {
+        let cut_off = async {
+            loop {
+                self.host.clock.sleep(2 * self.election()).await;
+                if let Some(error) = self.cut_off().await {
+                    return error;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            reached = self.wait_for_time(ts) => reached,
+            error = cut_off => Err(error),
+        }
+    }
+
+    /// Retries until there is an answer or the request's patience ends.
+    async fn read_index_in_time(&self) -> Attempt<()> {
+        let deadline = self.deadline();
+        loop {
+            let asked = self.leader();
+            // All statements that share this attempt have arrived before it is sent.
+            let failed = match self.try_read_index().await {
+                Ok(answer) => return Ok(answer),
+                Err(failed) => failed,
+            };
+            if !self.pause_until(deadline, asked).await {
+                return Err(failed);
+            }
+        }
+    }
+
+    /// Whether the last request found no leader.
+    fn is_lost(&self) -> bool {
+        self.abandoned.load(Ordering::Relaxed)
+    }
+
+    /// How long no majority may answer before this node counts as cut off. One election time-out is
+    /// enough if the last request found no leader.
+    fn silence_max(&self) -> Duration {
+        match self.is_lost() {
+            true => self.election(),
+            false => 2 * self.election(),
+        }
+    }
+
+    /// The longest election time-out. `Election::leader_wait`, and so [`Env::patience`], is a
+    /// multiple of it.
+    fn election(&self) -> Duration {
+        self.patience / 8
+    }
+
+    /// Resolves when a request has waited for an election time-out and then no majority of the
+    /// voters has answered pings for two more ([`Env::silence_max`]): this node could not reach a
+    /// new leader either. If a majority answers, a failover is in progress and the request waits
+    /// for its end.
+    async fn is_in_minority(&self) {
+        let clock = &self.host.clock;
+        let (election, silence) = (self.election(), self.silence_max());
+        if !self.is_lost() {
+            clock.sleep(election).await;
+        }
+        while self.hears_majority(silence).await {
+            clock.sleep(election).await;
+        }
+    }
+
+    /// Whether a majority of the voters answers pings within this time; this node's own vote counts
+    /// if it has one.
+    async fn hears_majority(&self, silence: Duration) -> bool {
+        let own = self.node().0;
+        let voters = self.group.status().borrow().voters.clone();
+        let wanted = voters.len() / 2 + usize::from(!voters.contains(&own));
+        let heard: FuturesUnordered<_> = voters
+            .into_iter()
+            .filter(|voter| *voter != own)
+            .map(|voter| self.hear(NodeId(voter), self.election() / 2))
+            .collect();
+        tokio::select! {
+            biased;
+            () = heard.take(wanted).collect() => true,
+            () = self.host.clock.sleep(silence) => false,
+        }
+    }
+
+    /// Pings a node until it answers.
+    async fn hear(&self, node: NodeId, within: Duration) {
+        let clock = &*self.host.clock;
+        while mesh::ping(&*self.transport, clock, node, Lane::Control, within)
+            .await
+            .is_err()
+        {
+            clock.sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    async fn try_read_index(&self) -> Attempt<()> {
+        match self.leader_elsewhere()? {
+            None if planted::is("h3") && self.group.has_quorum() => Ok(Ok(())),
+            // The view is published before the group reports the entry as applied.
+            None => match self.while_confirmed(pin!(self.group.read_index())).await {
+                None => Err(Failed::not_done(ReadError::NoQuorum)),
+                Some(Ok(_)) => Ok(Ok(())),
+                Some(Err(ReadError::Closed { .. })) => Ok(Err(SqlError::shutdown())),
+                Some(Err(error @ (ReadError::NotLeader { .. } | ReadError::NoQuorum))) => {
+                    Err(Failed::not_done(error))
+                }
+            },
+            Some(leader) => {
+                let applied = self.group.applied().borrow().map_or(0, |pos| pos.index);
+                let voted_term = self.group.voted_term();
+                let call = Bytes::from(ReadPointCall { voted_term }.encode());
+                let bytes = self.ask(leader, Kind::READ_POINT, call).await?;
+                match ReadPointAnswer::decode(&bytes).map_err(Failed::not_done)? {
+                    // The leader's disk and those of its voters were reset to an older state, so
+                    // this node's state is not comparable.
+                    ReadPointAnswer::At { index } if index < applied => Err(Failed::not_done(
+                        "the leader lacks entries that this node has applied",
+                    )),
+                    ReadPointAnswer::At { index } => match self.applied_in_time(index).await {
+                        Some(applied) => Ok(applied),
+                        None => Err(Failed::not_done(
+                            "this node does not receive the leader's entries",
+                        )),
+                    },
+                    ReadPointAnswer::NotLeader { .. } => {
+                        Err(Failed::not_done("the leader has changed"))
+                    }
+                    ReadPointAnswer::NoQuorum => Err(Failed::not_done(ReadError::NoQuorum)),
+                    ReadPointAnswer::Stopping => Err(Failed::not_done("the leader is stopping")),
+                }
+            }
+        }
+    }
+
+    /// Commits a command and waits until it is applied on this node. Commands that are not
+    /// idempotent must carry tokens.
+    pub async fn propose(&self, command: &Command) -> Result<Vec<Outcome>> {
+        let applied = self.propose_at(command).await?;
+        self.wait_applied(applied.index).await?;
+        Ok(applied.outcomes)
+    }
+
+    /// Encodes a command. Errors: it is larger than some node may be able to read; such an entry
+    /// would stop that node at every start.
+    fn encode(&self, command: &Command) -> Result<Bytes> {
+        let bytes = Bytes::from(command.encode());
+        let limit = Command::bytes_max(self.storage().view().catalog().level);
+        match bytes.len() > limit {
+            true => Err(too_large(bytes.len() as u64, limit as u64)),
+            false => Ok(bytes),
+        }
+    }
+
+    /// Proposes a decision of ENV's leader, in a single attempt: if this leader has been deposed,
+    /// its decision must not reach the next one.
+    pub async fn propose_as_leader(&self, command: &Command) -> Result<()> {
+        let bytes = self.encode(command)?;
+        match self.while_confirmed(pin!(self.group.propose(bytes))).await {
+            Some(Ok(_)) => Ok(()),
+            Some(Err(error)) => Err(no_leader(&error.to_string())),
+            None => Err(no_leader("no quorum confirms the entry")),
+        }
+    }
+
+    /// Commits a command and waits until the leader has applied it, so that its outcomes are final.
+    /// This node applies it slightly later, see [`Env::wait_applied`]; any later read point
+    /// includes it.
+    pub async fn propose_at(&self, command: &Command) -> Result<Applied> {
+        // The committer has checked the transactions of a batch one by one.
+        if !matches!(command, Command::Batch(_)) {
+            self.check_command(command)?;
+        }
+        let bytes = self.encode(command)?;
+        let deadline = self.deadline();
+        let mut perhaps_done = false;
+        loop {
+            let asked = self.leader();
+            let failed = match self.try_propose(bytes.clone()).await {
+                // An earlier attempt may have committed the command, even if this one was refused.
+                Ok(Err(error)) if perhaps_done => {
+                    return Err(unknown_outcome_after(&error.message));
+                }
+                Ok(answer) => return self.found(answer),
+                Err(failed) => failed,
+            };
+            perhaps_done |= failed.perhaps_done;
+            if !self.pause_until(deadline, asked).await {
+                self.abandoned.store(true, Ordering::Relaxed);
+                return Err(match perhaps_done {
+                    true => unknown_outcome_after(&failed.reason),
+                    false => no_leader(&failed.reason)
+                        .with_hint("Try again; reads in serializable mode still work."),
+                });
+            }
+        }
+    }
+
+    async fn try_propose(&self, command: Bytes) -> Attempt<Applied> {
+        match self.leader_elsewhere()? {
+            None => match self
+                .while_confirmed(pin!(self.group.propose(command)))
+                .await
+            {
+                None => Err(Failed::perhaps("no quorum confirms the entry")),
+                Some(Ok(done)) => Ok(Ok(Applied {
+                    index: done.pos.index,
+                    outcomes: done.response,
+                })),
+                Some(Err(ProposeError::TooLarge { bytes, limit })) => {
+                    Ok(Err(too_large(bytes as u64, limit as u64)))
+                }
+                Some(Err(ProposeError::Closed)) => Ok(Err(SqlError::shutdown())),
+                Some(Err(error @ ProposeError::NotLeader { .. })) => Err(Failed::not_done(error)),
+                Some(Err(ProposeError::Unknown { reason })) => Err(Failed::perhaps(reason)),
+            },
+            Some(leader) => {
+                let bytes = self.ask(leader, Kind::PROPOSE, command).await?;
+                match ProposeAnswer::decode(&bytes).map_err(Failed::perhaps)? {
+                    ProposeAnswer::Applied { index, outcomes } => {
+                        Ok(Ok(Applied { index, outcomes }))
+                    }
+                    ProposeAnswer::NotLeader { .. } => {
+                        Err(Failed::not_done("the leader has changed"))
+                    }
+                    ProposeAnswer::TooLarge { bytes, limit } => Ok(Err(too_large(bytes, limit))),
+                    ProposeAnswer::DiskFull => Ok(Err(leader_full())),
+                    ProposeAnswer::Unknown { reason } => Err(Failed::perhaps(reason)),
+                    ProposeAnswer::Stopping => Err(Failed::not_done("the leader is stopping")),
+                }
+            }
+        }
+    }
+
+    fn deadline(&self) -> Instant {
+        let patience = match self.is_lost() {
+            true => self.patience / 10,
+            false => self.patience,
+        };
+        self.host.clock.now() + patience
+    }
+
+    fn found<T>(&self, answer: Result<T>) -> Result<T> {
+        if self.is_lost() {
+            self.abandoned.store(false, Ordering::Relaxed);
+        }
+        answer
+    }
+
+    /// Runs `work`, which needs this node to lead, and gives up when no quorum has responded for
+    /// the patience of a request: otherwise an entry without a quorum would wait for ever.
+    pub(super) async fn while_confirmed<T>(
+        &self,
+        mut work: impl Future<Output = T> + Unpin,
+    ) -> Option<T> {
+        let mut deadline = self.deadline();
+        loop {
+            let left = deadline.since(self.host.clock.now()).max(RETRY_PAUSE);
+            tokio::select! {
+                biased;
+                done = &mut work => return Some(done),
+                () = self.host.clock.sleep(left) => {}
+            }
+            if !self.group.has_quorum() {
+                return None;
+            }
+            // The quorum responds, so the work is only slow, because of a full disk queue or a
+            // loaded machine.
+            deadline = self.host.clock.now() + self.patience;
+        }
+    }
+
+    /// The leader, if it is another node.
+    fn leader_elsewhere(&self) -> std::result::Result<Option<NodeId>, Failed> {
+        match self.leader() {
+            None => Err(Failed::not_done("there is no leader at the moment")),
+            Some(leader) if leader == self.node() => Ok(None),
+            Some(leader) => Ok(Some(leader)),
+        }
+    }
+
+    /// Sends a request to a leader, and gives up as soon as another leader is known.
+    async fn ask(
+        &self,
+        leader: NodeId,
+        kind: Kind,
+        body: Bytes,
+    ) -> std::result::Result<Bytes, Failed> {
+        let message = Message::new(Lane::Control, kind, body);
+        let call = self.transport.call(leader, message, ANSWER_WITHIN);
+        let mut status = self.group.status();
+        let term = status.borrow().term;
+        // The same node may lead again in a later term without knowing the request.
+        let deposed = status.wait_for(|status| {
+            status.term > term && status.leader.is_some()
+                || status.leader.is_some_and(|l| l != leader.0)
+        });
+        tokio::select! {
+            biased;
+            answer = call => Ok(answer?),
+            _ = deposed => Err(Failed::perhaps("the leader has changed")),
+        }
+    }
+
+    /// Waits until this node has applied the entry; `None` if that takes longer than the patience
+    /// of a request.
+    pub async fn applied_in_time(&self, index: u64) -> Option<Result<()>> {
+        let patience = self.deadline().since(self.host.clock.now());
+        tokio::select! {
+            biased;
+            applied = self.wait_applied(index) => Some(applied),
+            () = self.host.clock.sleep(patience) => None,
+        }
+    }
+
+    /// Waits until this node has applied the entry.
+    pub async fn wait_applied(&self, index: u64) -> Result<()> {
+        let applied = self.group.wait_applied(index).await;
+        applied.map(drop).map_err(|_| SqlError::shutdown())
+    }
+
+    /// Pauses between attempts, at most until a leader other than `asked` is known. Returns false
+    /// if the deadline has passed.
+    async fn pause_until(&self, deadline: Instant, asked: Option<NodeId>) -> bool {
+        if self.host.clock.now() >= deadline {
+            return false;
+        }
+        let mut status = self.group.status();
+        let other = status.wait_for(|status| {
+            let leader = status.leader.map(NodeId);
+            leader.is_some() && leader != asked
+        });
+        tokio::select! {
+            biased;
+            Ok(_) = other => {}
+            () = self.host.clock.sleep(RETRY_PAUSE) => {}
+        }
+        true
+    }
+}
+
+fn no_leader(reason: &str) -> SqlError {
+    SqlError::new(
+        SqlState::CANNOT_CONNECT_NOW,
+        "the environment has no reachable leader",
+    )
+    .with_detail(reason.to_owned())
+}
+
+fn too_large(bytes: u64, limit: u64) -> SqlError {
+    let text = format!("a log entry of {bytes} bytes is larger than {limit} bytes");
+    SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, text)
+}

@@ -1,0 +1,15 @@
+//! One process as a member of its environment.
+//!
+//! What this is: [`env`] connects the state machine to ENV's Raft group and commits transactions; [`lead`] runs the controller of each CLUSTER that this node leads, and routes reads to leaders; [`replica`] runs the replicas that are placed here; [`membership`] has the duties of ENV's leader and the health of other nodes; [`backup`] is the format of backups.
+//!
+//! What this is not: no SQL and no sessions (crates `session` and `executor`), no listening sockets and no start-up (crate `server`).
+
+pub mod backup;
+pub mod env;
+pub mod fatal;
+pub mod lead;
+pub mod membership;
+pub mod named;
+pub mod outcome;
+pub mod raft_peers;
+pub mod replica;

@@ -1,0 +1,578 @@
+//! The tables of a source, as its runner sees them. A sink has none, and commits only its position.
+//!
+//! The source is a relation whose rows say how far it has come and who runs it ([`Progress`]). Each
+//! commit replaces them together with the rows of the tables, on condition that nobody else has
+//! written them since. So a runner that was deposed, and does not know it, changes nothing.
+//!
+//! A runner that does not learn the outcome of a commit counts as deposed. The claim of the next one
+//! either sees that commit or makes it fail.
+
+use super::MadeFor;
+use super::report::status_name;
+use ::upstream::runner::RunnerId;
+use catalog::Item;
+use catalog::session::Session;
+use connect::{Claim, Failure, State as Stage, Status, TableChanges, TableId, Target, TargetError};
+use executor::transaction::stage::into_chunks;
+use host::BoxFuture;
+use node::outcome::unknown_outcome;
+use repr::error::ErrorKind;
+use repr::{Diff, GlobalId, PgTimestamp, Row, ShardId, SqlError, SqlState, Timestamp};
+use session::adapter::Adapter;
+use state::command::{Check, Command, Token, Write};
+use state::progress::{Progress, SourceProgress, TableProgress};
+use state::state::STORED_BYTES_MAX;
+use state::{Outcome, State, Txn};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use tokio::sync::{Mutex, oneshot, watch};
+
+/// An error in the row of a source is cut to this length: it may quote a value.
+const ERROR_BYTES_MAX: usize = 2000;
+
+const SLOT_HINT: &str = "The upstream server first waits for all transactions that are writing. See pg_stat_activity there.";
+
+pub(super) struct Tables {
+    adapter: Arc<Adapter>,
+    source: GlobalId,
+    shard: ShardId,
+    name: String,
+    pub is_sink: bool,
+    /// All tables of the source, each with the copy that it is to have.
+    copies: BTreeMap<GlobalId, u64>,
+    runner: RunnerId,
+    status: watch::Receiver<Status>,
+    /// Rows and bytes per second.
+    rates: parking_lot::Mutex<(u64, u64)>,
+    /// Locked during each commit, so that the runner has one in flight.
+    known: Mutex<Known>,
+}
+
+/// What the runner knows.
+#[derive(Default)]
+struct Known {
+    is_claimed: bool,
+    /// The rows of the source.
+    progress: Progress,
+    /// As far as it knows, nobody has written them after this time.
+    since: Timestamp,
+    /// The number of its last token.
+    seq: u64,
+    /// Whether ENV knows the session that stages chunks.
+    has_copy_session: bool,
+    /// The token of the next commit of rows and the number of its chunks, if any was sent.
+    staged: Option<(Token, u32)>,
+    /// Tells what has become of all chunks so far.
+    sending: Option<oneshot::Receiver<Result<(), NotStaged>>>,
+}
+
+#[derive(Clone)]
+enum NotStaged {
+    Error(SqlError),
+    Refused(Outcome),
+}
+
+/// A commit.
+#[derive(Default)]
+struct Step {
+    position: Option<String>,
+    /// What the source is to say of its tables; `None`: the same as before.
+    tables: Option<BTreeMap<GlobalId, TableProgress>>,
+    writes: Vec<Write>,
+    staged: Option<(Token, u32)>,
+}
+
+fn failure(error: SqlError) -> TargetError {
+    match error.kind() {
+        kind if kind.is_no_space() => TargetError::Full(Box::new(error)),
+        // A single row is larger than an entry.
+        _ if error.sqlstate == SqlState::PROGRAM_LIMIT_EXCEEDED => {
+            TargetError::Refused(Box::new(error))
+        }
+        _ => TargetError::Unavailable(Box::new(error)),
+    }
+}
+
+/// The time of a commit, or what its outcome means for the runner.
+fn committed(outcome: Outcome) -> Result<Timestamp, TargetError> {
+    let refused = |why: String| {
+        TargetError::Refused(Box::new(SqlError::new(
+            SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+            why,
+        )))
+    };
+    Err(match outcome {
+        Outcome::Committed { ts } => return Ok(ts),
+        Outcome::Conflict { .. } | Outcome::TokenExpired => TargetError::Deposed,
+        Outcome::CatalogMoved => failure(SqlError::conflict()),
+        Outcome::NotLocked(_) => failure(SqlError::new(
+            SqlState::LOCK_NOT_AVAILABLE,
+            "a session has locked rows",
+        )),
+        Outcome::NoSpace => failure(node::env::leader_full()),
+        Outcome::TooLarge { limit_bytes } if limit_bytes == state::state::STAGED_BYTES_MAX => {
+            refused(format!(
+                "a transaction can write at most {limit_bytes} bytes"
+            ))
+        }
+        Outcome::TooLarge { limit_bytes } => {
+            let what = match limit_bytes == STORED_BYTES_MAX {
+                true => "tables",
+                false => "open transactions",
+            };
+            let message = format!("all {what} together hold at most {limit_bytes} bytes");
+            failure(SqlError::new(SqlState::DISK_FULL, message))
+        }
+        Outcome::UniqueViolation { .. } => refused("a key would occur twice".to_owned()),
+        Outcome::Invalid { reason } => refused(reason),
+        other @ (Outcome::NameTaken { .. }
+        | Outcome::Reserved(_)
+        | Outcome::SequenceMoved { .. }) => refused(format!("unexpected outcome {other:?}")),
+    })
+}
+
+fn cut(mut text: String) -> String {
+    text.truncate(text.floor_char_boundary(ERROR_BYTES_MAX));
+    text
+}
+
+impl Tables {
+    pub fn new(
+        adapter: &Arc<Adapter>,
+        source: &Item,
+        made_for: &MadeFor,
+        runner: RunnerId,
+        status: watch::Receiver<Status>,
+    ) -> Tables {
+        Tables {
+            adapter: Arc::clone(adapter),
+            source: source.id,
+            shard: source.shard().expect("a source has a shard"),
+            name: made_for.name.clone(),
+            is_sink: source.sink().is_some(),
+            copies: made_for.copies.clone(),
+            runner,
+            status,
+            rates: parking_lot::Mutex::default(),
+            known: Mutex::default(),
+        }
+    }
+
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    pub fn set_rates(&self, rates: (u64, u64)) {
+        *self.rates.lock() = rates;
+    }
+
+    pub async fn failed_count(&self) -> usize {
+        let known = self.known.lock().await;
+        let tables = known.progress.tables.values();
+        tables.filter(|table| table.error.is_some()).count()
+    }
+
+    /// Shows the status in the row of the source, as every commit does.
+    pub async fn show(&self) -> Result<(), TargetError> {
+        let mut known = self.known.lock().await;
+        let step = known.step();
+        if !known.is_claimed || known.progress.source == Some(self.row(step.position.clone())) {
+            return Ok(());
+        }
+        self.send(&mut known, step).await
+    }
+
+    fn row(&self, position: Option<String>) -> SourceProgress {
+        let status = self.status.borrow();
+        let (rows_per_second, bytes_per_second) = *self.rates.lock();
+        let behind_since = status.behind_since(self.adapter.host.clock.wall_us());
+        let behind_since = behind_since.and_then(|us| i64::try_from(us).ok());
+        let waits = (status.state == Stage::CreatingSlot).then(|| SLOT_HINT.to_owned());
+        SourceProgress {
+            status: status_name(status.state).to_owned(),
+            error: status.error.clone().map(cut),
+            hint: status.hint.clone().map(cut).or(waits),
+            position,
+            runner: self.runner.to_string(),
+            rows: status.rows,
+            bytes: status.bytes,
+            rows_per_second,
+            bytes_per_second,
+            lag_bytes: status.lag_bytes,
+            behind_since: behind_since.and_then(|us| PgTimestamp::from_unix_micros(us).ok()),
+        }
+    }
+
+    fn token(&self, known: &mut Known, session: Session) -> Token {
+        known.seq += 1;
+        Token {
+            session,
+            seq: known.seq,
+            base: self.adapter.env.storage().view().applied(),
+        }
+    }
+
+    /// Runs a request to ENV on the threads of sessions. A lone request does Raft's work on the
+    /// thread that waits for it, and that must not be one that runners keep busy.
+    async fn at_env<T: Send + 'static, F: Future<Output = Result<T, SqlError>> + Send + 'static>(
+        &self,
+        request: impl FnOnce(Arc<Adapter>) -> F,
+    ) -> Result<T, SqlError> {
+        let (reply, answer) = oneshot::channel();
+        let request = request(Arc::clone(&self.adapter));
+        let task = async move { drop(reply.send(request.await)) };
+        drop(
+            self.adapter
+                .host
+                .spawn
+                .spawn("source-request", Box::pin(task)),
+        );
+        answer.await.unwrap_or_else(|_| Err(unknown_outcome()))
+    }
+
+    /// The state with every commit that was acknowledged before this call.
+    async fn latest(&self) -> Result<Arc<State>, TargetError> {
+        let point = self.at_env(|adapter| async move { adapter.read_points.join().await });
+        Ok(point.await.map_err(failure)?.state)
+    }
+
+    async fn send_txn(&self, txn: Txn) -> Result<Timestamp, TargetError> {
+        match self
+            .at_env(|adapter| async move { adapter.committer.commit(txn).await })
+            .await
+        {
+            Ok(outcome) => committed(outcome),
+            Err(error) if error.kind() == ErrorKind::UnknownOutcome => Err(TargetError::Deposed),
+            Err(error) => Err(failure(error)),
+        }
+    }
+
+    /// An empty transaction of the session that stages chunks. ENV drops those that it has.
+    async fn commit_nothing(&self, known: &mut Known) -> Result<Timestamp, TargetError> {
+        let empty = Txn {
+            token: self.token(known, self.runner.copy_session()),
+            schema: vec![],
+            catalog_ops: vec![],
+            checks: vec![],
+            writes: vec![],
+            staged: 0,
+        };
+        self.send_txn(empty).await
+    }
+
+    fn writes(&self, changes: Vec<TableChanges>) -> Result<Vec<Write>, TargetError> {
+        let state = self.adapter.env.storage().view();
+        let write = |changes: TableChanges| {
+            Ok(Write {
+                shard: shard_of(&state, changes.table)?,
+                updates: changes.rows,
+                truncate: changes.truncate,
+            })
+        };
+        changes.into_iter().map(write).collect()
+    }
+
+    /// Sends chunks of the next commit, after those of earlier calls. They wait for these on the
+    /// threads of sessions, so ENV is kept busy while the runner decodes more rows.
+    async fn send_chunks(&self, chunks: VecDeque<Vec<Write>>) -> Result<(), TargetError> {
+        if chunks.is_empty() {
+            return Ok(());
+        }
+        let mut known = self.known.lock().await;
+        if !known.has_copy_session {
+            // The token of a session that ENV does not know expires when many other sessions end.
+            self.commit_nothing(&mut known).await?;
+            known.has_copy_session = true;
+        }
+        let (token, first) = match known.staged {
+            Some(staged) => staged,
+            None => (self.token(&mut known, self.runner.copy_session()), 0),
+        };
+        known.staged = Some((token, first + chunks.len() as u32));
+        let (arrived, sending) = oneshot::channel();
+        let earlier = known.sending.replace(sending);
+        drop(known);
+        let sent = self.at_env(|adapter| async move {
+            if let Some(earlier) = earlier
+                && let Ok(Err(refusal)) = earlier.await
+            {
+                let _ = arrived.send(Err(refusal.clone()));
+                return Ok(Err(refusal));
+            }
+            let sent = propose_chunks(&adapter, token, first, chunks).await;
+            let _ = arrived.send(sent.clone());
+            Ok(sent)
+        });
+        match sent.await.map_err(failure)? {
+            Ok(()) => Ok(()),
+            Err(NotStaged::Error(error)) => Err(failure(error)),
+            Err(NotStaged::Refused(outcome)) => committed(outcome).map(drop),
+        }
+    }
+
+    /// Replaces the rows of the source, with everything else that belongs to the step.
+    async fn send(&self, known: &mut Known, step: Step) -> Result<(), TargetError> {
+        let Step {
+            position,
+            tables,
+            mut writes,
+            staged,
+        } = step;
+        let row = self.row(position);
+        let mut updates: Vec<(Row, Diff)> = vec![(row.to_row(), 1)];
+        updates.extend(known.progress.source.iter().map(|old| (old.to_row(), -1)));
+        if let Some(tables) = &tables {
+            for (rows, diff) in [(&known.progress.tables, -1), (tables, 1)] {
+                updates.extend(rows.iter().map(|(id, table)| (table.to_row(*id), diff)));
+            }
+        }
+        writes.push(Write {
+            shard: self.shard,
+            updates,
+            truncate: false,
+        });
+        let (token, staged) = staged.unwrap_or_else(|| (self.token(known, self.runner.session), 0));
+        // It names no versions: the columns of these tables never change, and a dropped one has no shard.
+        let txn = Txn {
+            token,
+            schema: vec![],
+            catalog_ops: vec![],
+            checks: vec![Check::ShardUnchanged {
+                shard: self.shard,
+                since: known.since,
+            }],
+            writes,
+            staged,
+        };
+        known.since = self.send_txn(txn).await?;
+        known.progress.source = Some(row);
+        if let Some(tables) = tables {
+            known.progress.tables = tables;
+        }
+        Ok(())
+    }
+
+    /// What the source says of its tables, after these were copied or have failed.
+    fn marked(
+        &self,
+        known: &Known,
+        ids: &[TableId],
+        why: Option<&Failure>,
+    ) -> BTreeMap<GlobalId, TableProgress> {
+        let mark = |id: &TableId| {
+            let progress = TableProgress {
+                copy: self.copies[id],
+                error: why.map(|why| cut(why.message.clone())),
+                hint: why.and_then(|why| why.hint.clone()),
+            };
+            (*id, progress)
+        };
+        let mut tables = known.progress.tables.clone();
+        tables.extend(ids.iter().map(mark));
+        tables
+    }
+
+    /// Ends the sessions of a runner on another node. If that is dead, its chunks would stay.
+    async fn end_sessions(&self, earlier: RunnerId) {
+        let sessions = vec![earlier.session, earlier.copy_session()];
+        let command = Command::EndSessions { sessions };
+        // Otherwise they end when their node starts again.
+        let _ = self
+            .at_env(|adapter| async move { adapter.env.propose(&command).await })
+            .await;
+    }
+}
+
+impl Known {
+    /// A step that changes nothing.
+    fn step(&self) -> Step {
+        let source = self.progress.source.as_ref();
+        Step {
+            position: source.and_then(|source| source.position.clone()),
+            ..Step::default()
+        }
+    }
+}
+
+async fn propose_chunks(
+    adapter: &Adapter,
+    token: Token,
+    first: u32,
+    chunks: VecDeque<Vec<Write>>,
+) -> Result<(), NotStaged> {
+    for (writes, number) in chunks.into_iter().zip(first..) {
+        let command = Command::Stage {
+            token,
+            number,
+            writes,
+        };
+        let outcomes = adapter.env.propose(&command).await;
+        match outcomes.map_err(NotStaged::Error)?.into_iter().next() {
+            // A later chunk may delete the other row: the commit decides.
+            None | Some(Outcome::UniqueViolation { .. }) => {}
+            Some(outcome) => return Err(NotStaged::Refused(outcome)),
+        }
+    }
+    Ok(())
+}
+
+fn shard_of(state: &State, table: TableId) -> Result<ShardId, TargetError> {
+    let shard = state.catalog().item(table).and_then(|item| item.shard());
+    // It was dropped, so another runner is about to start.
+    shard.ok_or(TargetError::Deposed)
+}
+
+impl Drop for Tables {
+    fn drop(&mut self) {
+        if self.known.get_mut().seq > 0 {
+            self.adapter.end_session(self.runner.session.number);
+            self.adapter.end_session(self.runner.copy_session().number);
+        }
+    }
+}
+
+impl Target for Tables {
+    fn claim(&self) -> BoxFuture<'_, Result<Claim, TargetError>> {
+        Box::pin(async move {
+            let mut known = self.known.lock().await;
+            let state = self.latest().await?;
+            if upstream::copies(state.catalog(), self.source) != self.copies {
+                return Err(TargetError::Deposed);
+            }
+            known.progress = Progress::read(&state, self.shard);
+            known.since = state.last_ts();
+            drop(state);
+            let earlier = known.progress.source.as_ref();
+            let earlier = earlier.and_then(|source| RunnerId::parse(&source.runner));
+            if let Some(earlier) = earlier.filter(|earlier| earlier.era == self.runner.era) {
+                if earlier.is_later_than(&self.runner) {
+                    return Err(TargetError::Deposed);
+                }
+                // Its commits fail from then on. If one came in between, the claim fails once.
+                if earlier.session.gateway.node != self.adapter.gateway.node {
+                    self.end_sessions(earlier).await;
+                }
+            }
+            // Tables that were dropped, or are to be copied anew, lose their rows in the source.
+            let mut tables = known.progress.tables.clone();
+            tables.retain(|id, table| self.copies.get(id) == Some(&table.copy));
+            let with_error = |has_it: bool| {
+                let tables = tables
+                    .iter()
+                    .filter(|(_, table)| table.error.is_some() == has_it);
+                tables.map(|(id, _)| *id).collect()
+            };
+            let mut step = known.step();
+            let claim = Claim {
+                position: step.position.clone(),
+                copied: with_error(false),
+                failed: with_error(true),
+            };
+            step.tables = Some(tables);
+            self.send(&mut known, step).await?;
+            known.is_claimed = true;
+            Ok(claim)
+        })
+    }
+
+    fn verify_claim(&self) -> BoxFuture<'_, Result<(), TargetError>> {
+        Box::pin(async move {
+            let source = Progress::read(&*self.latest().await?, self.shard).source;
+            match source.is_some_and(|source| source.runner == self.runner.to_string()) {
+                true => Ok(()),
+                false => Err(TargetError::Deposed),
+            }
+        })
+    }
+
+    fn lookup(
+        &self,
+        table: TableId,
+        keys: Vec<Row>,
+    ) -> BoxFuture<'_, Result<Vec<Option<Row>>, TargetError>> {
+        Box::pin(async move {
+            // This node may not have applied the last commit yet.
+            let since = self.known.lock().await.since;
+            let env = &self.adapter.env;
+            env.wait_for_time(since).await.map_err(failure)?;
+            let state = env.storage().view();
+            let shard = state.shard(shard_of(&state, table)?);
+            let shard = shard.ok_or(TargetError::Deposed)?;
+            let find = |key: &Row| {
+                let mut found = None;
+                shard.lookup(0, key.as_ref(), state.last_ts(), |row, count| {
+                    if count > 0 {
+                        found = Some(row.to_row());
+                    }
+                });
+                found
+            };
+            Ok(keys.iter().map(find).collect())
+        })
+    }
+
+    fn stage(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>> {
+        Box::pin(async move { self.send_chunks(into_chunks(self.writes(changes)?)).await })
+    }
+
+    fn unstage(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let mut known = self.known.lock().await;
+            if let Some(sending) = known.sending.take() {
+                // Calls that were dropped may still be sending.
+                let _ = sending.await;
+            }
+            if known.staged.take().is_none() {
+                return;
+            }
+            // If this fails, the chunks go with the next ones, or with the session.
+            let _ = self.commit_nothing(&mut known).await;
+        })
+    }
+
+    fn commit(
+        &self,
+        changes: Vec<TableChanges>,
+        position: String,
+        copied: Vec<TableId>,
+    ) -> BoxFuture<'_, Result<(), TargetError>> {
+        Box::pin(async move {
+            let mut chunks = into_chunks(self.writes(changes)?);
+            let writes = chunks.pop_back().unwrap_or_default();
+            self.send_chunks(chunks).await?;
+            let mut known = self.known.lock().await;
+            let step = Step {
+                position: Some(position),
+                tables: (!copied.is_empty()).then(|| self.marked(&known, &copied, None)),
+                writes,
+                staged: known.staged,
+            };
+            self.send(&mut known, step).await?;
+            known.staged = None;
+            Ok(())
+        })
+    }
+
+    fn give_up<'a>(
+        &'a self,
+        tables: &'a [TableId],
+        why: &'a Failure,
+    ) -> BoxFuture<'a, Result<(), TargetError>> {
+        Box::pin(async move {
+            let mut known = self.known.lock().await;
+            let step = Step {
+                tables: Some(self.marked(&known, tables, Some(why))),
+                ..known.step()
+            };
+            self.send(&mut known, step).await?;
+            let (error, hint) = (cut(why.message.clone()), why.hint.as_deref());
+            tracing::error!(
+                source = self.name,
+                error,
+                hint,
+                "a table of a source has failed"
+            );
+            Ok(())
+        })
+    }
+}

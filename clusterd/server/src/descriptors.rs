@@ -1,0 +1,105 @@
+//! Limits connections by the number of file descriptors that this process may open.
+//!
+//! The log, snapshots and the mesh must always be able to open files, because otherwise the node
+//! cannot write. So the number of client connections is limited to fewer than there are
+//! descriptors.
+
+use anyhow::{Context, Result, ensure};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use session::registry::SESSIONS_MAX;
+
+/// Enough for all sessions and everything else. A higher limit is not changed.
+const WANTED: u64 = 8_192;
+/// With fewer descriptors a node could not work.
+const LEAST: u64 = 64;
+/// Reserved for the log, snapshots, the mesh and the runtime, which use a few dozen.
+const RESERVE: usize = 128;
+/// Connections of the SQL port whose clients have not logged in yet.
+const STRANGERS_MAX: usize = 1_000;
+/// Connections of the HTTP port: probes, metrics, and as many statements as one node runs at a
+/// time.
+const HTTP_MAX: usize = 256;
+
+/// Maximum numbers of client connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Places {
+    /// Sessions of the SQL port.
+    pub sql: usize,
+    /// Its connections before there is a session.
+    pub strangers: usize,
+    pub http: usize,
+}
+
+impl Places {
+    /// Raises the limit of open files to what this process needs, if the system allows that, and
+    /// divides it.
+    ///
+    /// # Errors
+    /// If the limit is too low for a node.
+    pub fn take() -> Result<Places> {
+        let limit = raise().context("reading the limit of open files")?;
+        ensure!(
+            limit >= LEAST,
+            "this process may open only {limit} files, and a node needs {LEAST} at least: raise the limit (ulimit -n)"
+        );
+        let places = Places::within(usize::try_from(limit).unwrap_or(usize::MAX));
+        if places.sql < SESSIONS_MAX {
+            tracing::warn!(
+                limit,
+                sessions = places.sql,
+                "the limit of open files (ulimit -n) permits fewer than {SESSIONS_MAX} sessions"
+            );
+        }
+        Ok(places)
+    }
+
+    fn within(limit: usize) -> Places {
+        let left = limit - RESERVE.min(limit / 2);
+        let http = HTTP_MAX.min(left / 4);
+        let strangers = STRANGERS_MAX.min(left / 8);
+        Places {
+            sql: SESSIONS_MAX.min(left - http - strangers),
+            strangers,
+            http,
+        }
+    }
+}
+
+/// Raises the limit, and returns the one in effect.
+fn raise() -> rustix::io::Result<u64> {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    // `None` means no limit.
+    let (now, most) = (current.unwrap_or(u64::MAX), maximum.unwrap_or(u64::MAX));
+    let wanted = WANTED.min(most);
+    if now >= wanted {
+        return Ok(now);
+    }
+    let raised = Rlimit {
+        current: Some(wanted),
+        maximum,
+    };
+    setrlimit(Resource::Nofile, raised)?;
+    Ok(wanted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_leave_enough_for_the_node_itself() {
+        let within = |limit| {
+            let Places {
+                sql,
+                strangers,
+                http,
+            } = Places::within(limit);
+            (sql, strangers, http)
+        };
+        assert_eq!(within(64), (20, 4, 8));
+        assert_eq!(within(1_024), (560, 112, 224));
+        let all = (SESSIONS_MAX, STRANGERS_MAX, HTTP_MAX);
+        assert_eq!(within(WANTED as usize), all);
+        assert_eq!(within(usize::MAX), all);
+    }
+}

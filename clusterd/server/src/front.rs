@@ -1,0 +1,173 @@
+//! The SQL and HTTP ports of a node, which are open before it serves.
+//!
+//! A start may have to wait for other nodes or read a long log. Meanwhile SQL clients immediately
+//! get the error that the node is starting, as from Postgres, and HTTP probes get 503, instead of
+//! waiting in the listen backlog.
+
+use super::descriptors::Places;
+use super::socket::{self, Socket};
+use frontend::pgwire::{self, Arrival, Via};
+use host::Host;
+use repr::Network;
+use session::adapter::Adapter;
+use session::login::places::SessionPlaces;
+use session::login::strangers::Strangers;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+use tls::Tls;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use web::faults::Injected;
+use web::serving::Serving;
+
+/// Pause after a connection could not be accepted, most likely because the machine is out of file
+/// descriptors or memory.
+const ACCEPT_AGAIN: Duration = Duration::from_millis(100);
+
+pub(super) struct Front {
+    pub sql: SocketAddr,
+    pub http: SocketAddr,
+    serving: Serving,
+}
+
+/// Sockets and settings of the ports.
+pub(super) struct Ports {
+    pub sql: TcpListener,
+    pub sockets: Vec<Socket>,
+    pub http: TcpListener,
+    pub places: Places,
+    /// See [`web::router`].
+    pub http_hosts: Vec<String>,
+    /// Load balancers that tell the addresses of their clients.
+    pub proxies: Arc<[Network]>,
+    pub tls: Arc<Tls>,
+    pub faults: Option<Injected>,
+}
+
+impl Front {
+    /// Accepts connections on both ports from now on, until the server stops.
+    pub fn open(
+        host: &Host,
+        ports: Ports,
+        serving: Serving,
+        stopping: watch::Receiver<bool>,
+    ) -> std::io::Result<Front> {
+        let Ports {
+            sql,
+            sockets,
+            http,
+            places,
+            http_hosts,
+            proxies,
+            tls,
+            faults,
+        } = ports;
+        let front = Front {
+            sql: sql.local_addr()?,
+            http: http.local_addr()?,
+            serving: serving.clone(),
+        };
+        let mut router = web::router(serving.clone(), http_hosts, places.http);
+        if let Some(faults) = faults {
+            tracing::warn!(
+                "fault injection is on: anyone who can reach the HTTP port can disconnect this node and falsify its clock"
+            );
+            router = router.merge(web::faults::router(faults));
+        }
+        let entrance = Entrance {
+            host: host.clone(),
+            serving,
+            tls: Arc::clone(&tls),
+            strangers: Strangers::new(places.strangers),
+            sessions: Arc::new(SessionPlaces::new(places.sql)),
+            stopping,
+        };
+        let sockets = sockets
+            .into_iter()
+            .map(|socket| Listener::Socket(socket, front.sql.port()));
+        for listener in sockets.chain([Listener::Tcp(sql, Arc::clone(&proxies))]) {
+            let accept = entrance.clone().accept(listener);
+            drop(host.spawn.spawn("accept-sql", Box::pin(accept)));
+        }
+        let answer = web::serve::run(host.clone(), (http, tls, proxies), router, places.http);
+        drop(host.spawn.spawn("http", Box::pin(answer)));
+        Ok(front)
+    }
+
+    /// Starts serving statements.
+    pub fn serve(&self, adapter: Arc<Adapter>) {
+        self.serving.serve(adapter);
+    }
+}
+
+/// Where clients of the Postgres protocol connect.
+enum Listener {
+    /// With the load balancers that tell the addresses of their clients.
+    Tcp(TcpListener, Arc<[Network]>),
+    /// With the port in its name.
+    Socket(Socket, u16),
+}
+
+impl Listener {
+    /// The next connection, the address that it counts for, and how it has come.
+    async fn accept(&self) -> std::io::Result<(TcpStream, IpAddr, Via)> {
+        match self {
+            Listener::Tcp(listener, proxies) => {
+                let (stream, from) = listener.accept().await?;
+                Ok((stream, from.ip(), Via::Tcp(Arc::clone(proxies))))
+            }
+            Listener::Socket(socket, port) => {
+                let (stream, uid) = socket.accept().await?;
+                let account = host::turn::block_in_place(|| socket::account(uid));
+                Ok((
+                    stream,
+                    Ipv4Addr::UNSPECIFIED.into(),
+                    Via::Socket(account, *port),
+                ))
+            }
+        }
+    }
+}
+
+/// What all listeners of the Postgres protocol share.
+#[derive(Clone)]
+struct Entrance {
+    host: Host,
+    serving: Serving,
+    tls: Arc<Tls>,
+    strangers: Arc<Strangers>,
+    sessions: Arc<SessionPlaces>,
+    stopping: watch::Receiver<bool>,
+}
+
+impl Entrance {
+    async fn accept(mut self, listener: Listener) {
+        loop {
+            let accepted = tokio::select! {
+                biased;
+                _ = self.stopping.wait_for(|stop| *stop) => return,
+                accepted = listener.accept() => accepted,
+            };
+            let (stream, from, via) = match accepted {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    tracing::warn!(%error, "could not accept a connection");
+                    self.host.clock.sleep(ACCEPT_AGAIN).await;
+                    continue;
+                }
+            };
+            let arrival = Arrival {
+                adapter: self.serving.adapter().ok_or_else(|| self.serving.stage()),
+                tls: Arc::clone(&self.tls),
+                via,
+                stranger: self.strangers.enter(from).await,
+                places: Arc::clone(&self.sessions),
+            };
+            let session = pgwire::serve(arrival, stream);
+            // The remaining work of a lone write is done after the client has its answer.
+            let session = host::turn::settling(Box::pin(session));
+            drop(self.host.spawn.spawn("session", Box::pin(session)));
+        }
+    }
+}

@@ -1,0 +1,487 @@
+//! Assembles a node. Only this file and its submodules know all parts.
+//!
+//! Every start is a recovery: the data directory is opened, the log is read, and S is rebuilt from
+//! its newest snapshot and the log after it. Then the SQL port already serves while the CLUSTERs'
+//! dataflows are rebuilt from the catalog: reads of a view wait for its dataflow, reads of tables
+//! do not.
+
+use crate::log::printable;
+use admission::EnvAdmission;
+use anyhow::{Context, Result, anyhow};
+use bootstrap::{DataDir, Invitation, Member, MemberJoinHandler, Say};
+use catalog::session::Gateway;
+use config::Config;
+use descriptors::Places;
+use environment::Introduction;
+use front::{Front, Ports};
+use host::Host;
+use mesh::{
+    AdmittedKeys, DetourTransport, EnvironmentId, FaultTransport, Faults, NodeName, QuicConfig,
+    QuicTransport, Timing, Transport,
+};
+use node::env::commit::Committer;
+use node::fatal::fatal_hook;
+use node::lead::{Clusters, Foundation};
+use node::membership::keys::{self, Keeper};
+use node::membership::{Neighbours, leases, level, members, placement, seek};
+use node::raft_peers::Groups;
+use node::replica::memory::NodeMemory;
+use parking_lot::Mutex;
+use raft::{Election, Wal};
+use removal::Removal;
+use session::adapter::read_point::ReadPoints;
+use session::adapter::{Adapter, lease};
+use socket::Socket;
+use std::net::{SocketAddr, UdpSocket};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use web::faults::Injected;
+use web::serving::Serving;
+
+mod admission;
+mod certificate;
+pub mod connector;
+mod descriptors;
+mod environment;
+mod front;
+pub mod generator;
+pub mod log;
+mod passwords;
+mod removal;
+pub mod replan;
+mod socket;
+
+/// Time for sessions to end after SIGTERM.
+const DRAIN: Duration = Duration::from_secs(5);
+/// Time for the log to take back unused numbers of sequences.
+const RETURN_WITHIN: Duration = Duration::from_secs(1);
+
+/// A running node.
+pub struct Server {
+    adapter: Arc<Adapter>,
+    wal: Arc<Wal>,
+    transport: Arc<dyn Transport>,
+    _data_dir: Arc<Mutex<DataDir>>,
+    stop: watch::Sender<bool>,
+    removal: Removal,
+}
+
+/// Information printed when the node serves.
+pub struct Banner {
+    pub data_dir: PathBuf,
+    pub sql: std::net::SocketAddr,
+    pub http: std::net::SocketAddr,
+    /// The directory of a Unix socket.
+    pub socket_dir: Option<PathBuf>,
+    pub user: String,
+}
+
+impl Server {
+    /// Starts a node and returns when it serves SQL.
+    pub async fn start(config: Config) -> Result<(Server, Banner)> {
+        let mut host = Host::real();
+        let faults = config.fault_injection.then(|| Injected::inject(&mut host));
+        // Ports come first: a port in use is the most frequent mistake, and should be found before
+        // a long recovery.
+        let mesh_socket = bind_mesh(&config)?;
+        let (sql, http) = bind_ports(&config).await?;
+        let tls = Arc::new(certificate::open(&config, &host)?);
+        let first_password = passwords::read(&config)?;
+        let sockets = Socket::open(config.socket_dir.as_deref(), sql.local_addr()?.port()).await?;
+        let socket_dir = sockets.first().map(|socket| socket.dir().to_owned());
+        let ports = Ports {
+            sockets,
+            sql,
+            http,
+            places: Places::take()?,
+            http_hosts: config.http_hosts.clone(),
+            proxies: config.proxy_protocol_from.clone().into(),
+            tls: Arc::clone(&tls),
+            faults: faults.clone(),
+        };
+        let serving = Serving::default();
+        let tell = serving.clone().tell(host.clone());
+        drop(host.spawn.spawn("tell-start", Box::pin(tell)));
+        let (stop, stopping) = watch::channel(false);
+        let front = Front::open(&host, ports, serving.clone(), stopping.clone())?;
+        let advertised = config.advertised(mesh_socket.local_addr()?);
+        let mut member = join(&config, &host, &serving, &mesh_socket, &advertised).await?;
+        let transport = start_mesh(&config, &host, &member, mesh_socket)?;
+        // Other founders may need this node to join before ENV has a majority.
+        let join_handler = MemberJoinHandler::new(&host, &member.data_dir)?;
+        transport.serve_joins(join_handler.clone());
+        let (quic, refusal) = (Arc::clone(&transport), transport.removal());
+        let transport = with_detours(&config, &host, transport, faults.map(|faults| faults.mesh));
+        let node = member.data_dir.identity().node_id();
+        let gateway = Gateway {
+            node,
+            incarnation: member.data_dir.starts(),
+        };
+        let groups = Arc::new(Groups::default());
+        let (wal, env) =
+            environment::open(&config, &host, &serving, &member, (&transport, &groups)).await?;
+        if config.trust_clock {
+            env.clocks().trust_own();
+        }
+        groups.serve(&*transport);
+        let (committer, commit_task) = Committer::new(Arc::clone(&env));
+        drop(host.spawn.spawn("group-commit", Box::pin(commit_task)));
+        let addresses =
+            members::follow_addresses(Arc::clone(&env), host.clone(), Arc::clone(&transport));
+        drop(host.spawn.spawn("addresses", Box::pin(addresses)));
+        let seek = seek::run(
+            Arc::clone(&env),
+            host.clone(),
+            Arc::clone(&quic),
+            config.join.clone(),
+        );
+        drop(host.spawn.spawn("seek", Box::pin(seek)));
+        let admitted = keys::follow_admitted(
+            env.storage().clone(),
+            admitted_keys(&member),
+            Arc::clone(&quic),
+        );
+        drop(host.spawn.spawn("admitted-keys", Box::pin(admitted)));
+        let keys = Keeper::new(
+            Arc::clone(&env),
+            host.clone(),
+            Arc::clone(&quic),
+            Arc::clone(&join_handler),
+            &member.data_dir,
+        )?;
+        keys.serve(&*transport);
+        let certificate = certificate::follow(
+            Arc::clone(&tls),
+            Arc::clone(&env),
+            Arc::clone(&keys),
+            host.clone(),
+        );
+        drop(host.spawn.spawn("certificate", Box::pin(certificate)));
+        let level = level::follow(env.storage().clone(), quic);
+        drop(host.spawn.spawn("level", Box::pin(level)));
+        env.share_commits(committer.clone());
+        env.serve();
+        let place = environment::Place {
+            gateway,
+            mesh_addr: advertised,
+            sql_addr: front.sql.to_string(),
+            http_addr: front.http.to_string(),
+            version: config.announced_version(),
+        };
+        let mut removal = Removal::new(&env, &host, refusal);
+        let introduction = Introduction {
+            env: &env,
+            host: &host,
+            serving: &serving,
+            keys: &keys,
+        };
+        tokio::select! {
+            biased;
+            error = removal.wait() => return Err(error),
+            introduced = introduction.run(&mut member, place) => introduced?,
+        }
+        join_handler.admit_with(Arc::new(EnvAdmission {
+            env: Arc::clone(&env),
+            keys: Arc::clone(&keys),
+            generation: member.data_dir.identity().generation(),
+        }));
+        drop(host.spawn.spawn("keys", Box::pin(Arc::clone(&keys).run())));
+        let Member { data_dir, .. } = member;
+
+        let read_points = ReadPoints::new(Arc::clone(&env));
+        let clusters = Clusters::start(Foundation {
+            env: Arc::clone(&env),
+            host: host.clone(),
+            wal: Arc::clone(&wal),
+            snapshots: data_dir.snapshots(),
+            election: election(&config),
+            transport: Arc::clone(&transport),
+            groups: Arc::clone(&groups),
+            memory: Some(NodeMemory::open(
+                &host,
+                data_dir.path(),
+                config.memory_limit_bytes(),
+            )),
+        });
+        let neighbours = Neighbours::new(
+            Arc::clone(&env),
+            host.clone(),
+            Arc::clone(&transport),
+            stopping.clone(),
+            fatal_hook(),
+        );
+        let place = placement::run(
+            Arc::clone(&env),
+            host.clone(),
+            Arc::clone(&neighbours),
+            Arc::clone(&clusters),
+        );
+        let (adapter, forget_task) = Adapter::new(
+            config.clone(),
+            host.clone(),
+            Arc::clone(&env),
+            Arc::clone(&read_points),
+            committer,
+            clusters,
+            Arc::clone(&neighbours),
+            gateway,
+            stopping,
+        );
+        // Nobody else sets it.
+        let _ = adapter.keys.set(Arc::clone(&keys));
+        let spawn = |name, future| drop(host.spawn.spawn(name, future));
+        spawn("read-points", Box::pin(read_points.run()));
+        spawn("forget-sessions", Box::pin(forget_task));
+        spawn("time", Box::pin(Arc::clone(&env).keep_time()));
+        spawn("report", Box::pin(Arc::clone(&env).report()));
+        spawn("neighbours", Box::pin(Arc::clone(&neighbours).run()));
+        let keep_members = members::run(Arc::clone(&env), host.clone(), Arc::clone(&neighbours));
+        spawn("members", Box::pin(keep_members));
+        spawn(
+            "raise-level",
+            Box::pin(level::run(Arc::clone(&env), host.clone())),
+        );
+        let end_leases = leases::run(Arc::clone(&env), host.clone(), neighbours);
+        spawn("leases", Box::pin(end_leases));
+        spawn("placement", Box::pin(place));
+        adapter.serve(&*transport);
+        let open = Arc::clone(&adapter);
+        let keep = lease::keep(
+            move |last_ts| open.leases.oldest(last_ts),
+            Arc::clone(&env),
+            gateway,
+            Arc::clone(&host.clock),
+        );
+        spawn("lease", Box::pin(keep));
+        spawn(
+            "sources",
+            Box::pin(crate::generator::run(Arc::clone(&adapter))),
+        );
+        spawn(
+            "connectors",
+            Box::pin(crate::connector::run(Arc::clone(&adapter))),
+        );
+        let refused = session::login::refused::tell(Arc::clone(&adapter));
+        spawn("refused-logins", Box::pin(refused));
+        let follow_roles = session::login::follow_roles(Arc::clone(&adapter));
+        spawn("roles", Box::pin(follow_roles));
+        spawn(
+            "replans",
+            Box::pin(crate::replan::run(Arc::clone(&adapter))),
+        );
+
+        if let Some(password) = first_password {
+            let set = Box::pin(passwords::set_first(Arc::clone(&adapter), password));
+            match env.storage().view().catalog().level >= repr::Level(1) {
+                true => set.await,
+                // The node has to serve until the others have started this release, too.
+                false => spawn("first-password", set),
+            }
+        }
+        passwords::check(&adapter)?;
+        let data_dir = Arc::new(Mutex::new(data_dir));
+        let mark = level::mark(env.storage().clone(), host.clone(), Arc::clone(&data_dir));
+        drop(host.spawn.spawn("mark-level", Box::pin(mark)));
+
+        let banner = Banner {
+            data_dir: config.data_dir.clone(),
+            sql: front.sql,
+            http: front.http,
+            socket_dir,
+            user: passwords::first_superuser(env.storage().view().catalog()).to_owned(),
+        };
+        certificate::renew(&tls, &env, &keys, &host);
+        front.serve(Arc::clone(&adapter));
+        Ok((
+            Server {
+                adapter,
+                wal,
+                transport,
+                _data_dir: data_dir,
+                stop,
+                removal,
+            },
+            banner,
+        ))
+    }
+
+    /// Waits until this node is no longer part of its environment, and returns advice for the user.
+    /// The node must be stopped then.
+    pub async fn removed(&self) -> anyhow::Error {
+        self.removal.clone().wait().await
+    }
+
+    /// Makes /readyz return 503, and continues to serve for `--drain-seconds`.
+    pub async fn drain(&self) {
+        let Adapter {
+            config,
+            host,
+            draining,
+            ..
+        } = &*self.adapter;
+        draining.store(true, Ordering::Relaxed);
+        let seconds = config.drain_seconds;
+        if seconds > 0 {
+            tracing::info!(
+                seconds,
+                "draining: /readyz returns 503, statements are still served"
+            );
+            host.clock.sleep(Duration::from_secs(seconds.into())).await;
+        }
+    }
+
+    /// Transfers leaderships, ends sessions with 57P01, stops the groups and closes the log.
+    pub async fn stop(self) {
+        self.adapter.draining.store(true, Ordering::Relaxed);
+        let _ = self.stop.send(true);
+        // Comes first, so that writers on other nodes need not wait for an election.
+        tokio::join!(
+            self.adapter.env.hand_over(),
+            self.adapter.clusters.hand_over()
+        );
+        self.adapter.sessions.stop();
+        let clock = &self.adapter.host.clock;
+        let all_ended = async {
+            while !self.adapter.sessions.known().is_empty() {
+                clock.sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = all_ended => {}
+            () = clock.sleep(DRAIN) => tracing::warn!("some sessions did not end in time"),
+        }
+        // Otherwise the numbers of sequences would have a gap.
+        tokio::select! {
+            biased;
+            () = self.adapter.sequences.give_all_back() => {}
+            () = clock.sleep(RETURN_WITHIN) => {}
+        }
+        self.adapter.clusters.shutdown().await;
+        self.adapter.env.shutdown().await;
+        self.transport.close("the node is stopping").await;
+        self.wal.close();
+    }
+}
+
+/// Opens the data directory. If it is empty and the configuration says so, forms or joins an
+/// environment with other nodes.
+async fn join(
+    config: &Config,
+    host: &Host,
+    serving: &Serving,
+    socket: &UdpSocket,
+    advertised: &str,
+) -> Result<Member> {
+    serving.waits("opening the data directory");
+    let invitation = Invitation {
+        addresses: config.join.clone(),
+        expect: config.bootstrap_expect,
+        token: config.join_token.clone(),
+        advertise: advertised.to_owned(),
+        held_at: config.hold_level.map(repr::Level),
+    };
+    let serving = serving.clone();
+    let say: Say = Arc::new(move |text: &str| {
+        // It may contain what other nodes have sent.
+        let text = printable(text);
+        host::print::err(format_args!("clusterd: {text}\n"));
+        serving.waits(&text);
+    });
+    Ok(Member::join(host, &config.data_dir, socket, invitation, say).await?)
+}
+
+/// Opens this node's UDP port.
+fn bind_mesh(config: &Config) -> Result<UdpSocket> {
+    let addr = config.mesh_addr;
+    mesh::bind(addr).map_err(|error| cannot_bind("--mesh-addr", addr, error))
+}
+
+/// Starts the connections to other nodes.
+fn start_mesh(
+    config: &Config,
+    host: &Host,
+    member: &Member,
+    socket: UdpSocket,
+) -> Result<Arc<QuicTransport>> {
+    let identity = member.data_dir.identity();
+    let name = NodeName {
+        environment: EnvironmentId(identity.environment_id()),
+        node: identity.node_id(),
+    };
+    let identity = mesh::Identity {
+        name,
+        generation: identity.generation(),
+        incarnation: member.data_dir.starts(),
+        process: host.rng.next_u64(),
+    };
+    let mut quic = QuicConfig::new(config.mesh_addr, identity, member.credentials.clone());
+    quic.timing = timing(config);
+    quic.admitted = Some(admitted_keys(member));
+    let transport = QuicTransport::start_on(socket, quic, host.clone())
+        .with_context(|| format!("cannot listen on --mesh-addr {}", config.mesh_addr))?;
+    Ok(Arc::new(transport))
+}
+
+/// The keys of the nodes that this one was told of when it was admitted.
+fn admitted_keys(member: &Member) -> AdmittedKeys {
+    let nodes = member.peers.nodes.iter();
+    nodes
+        .map(|(node, peer)| (*node, peer.public_key.clone()))
+        .collect()
+}
+
+/// Adds detours around broken links to the transport, and fault injection if it is enabled.
+fn with_detours(
+    config: &Config,
+    host: &Host,
+    transport: Arc<QuicTransport>,
+    faults: Option<Arc<Faults>>,
+) -> Arc<dyn Transport> {
+    let transport: Arc<dyn Transport> = match faults {
+        None => transport,
+        Some(faults) => Arc::new(FaultTransport::new(transport, faults, host.clone())),
+    };
+    let patience = timing(config).keep_alive;
+    Arc::new(DetourTransport::new(transport, host.clone(), patience))
+}
+
+async fn bind_ports(config: &Config) -> Result<(TcpListener, TcpListener)> {
+    let sql = bind("--sql-addr", config.sql_addr).await?;
+    let http = bind("--http-addr", config.http_addr).await?;
+    Ok((sql, http))
+}
+
+async fn bind(flag: &str, addr: SocketAddr) -> Result<TcpListener> {
+    let bound = TcpListener::bind(addr).await;
+    bound.map_err(|error| cannot_bind(flag, addr, error))
+}
+
+fn cannot_bind(flag: &str, addr: SocketAddr, error: std::io::Error) -> anyhow::Error {
+    match error.kind() {
+        std::io::ErrorKind::AddrInUse => anyhow!(
+            "{flag} {addr} is in use by another process: stop it, or choose another port with {flag}"
+        ),
+        _ => anyhow!(error).context(format!("cannot listen on {flag} {addr}")),
+    }
+}
+
+fn timing(config: &Config) -> Timing {
+    match election(config) {
+        Election::Lan => Timing::lan(),
+        Election::Dev => Timing::dev(),
+        Election::Wan => Timing::wan(),
+    }
+}
+
+fn election(config: &Config) -> Election {
+    match config.election.as_str() {
+        "dev" => Election::Dev,
+        "wan" => Election::Wan,
+        _ => Election::Lan,
+    }
+}

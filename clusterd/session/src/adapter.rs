@@ -1,0 +1,369 @@
+//! What the sessions of a node share.
+//!
+//! There is no coordinator: each connection is a task that plans and runs its own statements. Each part of [`Adapter`] is either a queue whose load is measured, or a lock that is held for nanoseconds. No state here is authoritative: if a gateway dies, only unacknowledged work is lost.
+
+pub mod backup;
+pub mod fair;
+pub(crate) mod helpers;
+pub mod lease;
+pub mod mail;
+mod own;
+pub mod plan_cache;
+pub mod read_point;
+pub mod sequences;
+pub mod system_relations;
+mod turn;
+
+use crate::ended::Ended;
+use crate::login::failures::Failures;
+use crate::login::policy::Policy;
+use crate::login::refused::Refused;
+use crate::registry::Sessions;
+use crate::rights::RightsHeard;
+use crate::{activity, ended, registry, settings};
+use backup::Backups;
+use bytes::Bytes;
+use catalog::logins::TokenHash;
+use catalog::session::Gateway;
+use config::Config;
+use fair::FairQueues;
+use helpers::Helpers;
+use host::metrics::{Histogram, IntCounter, SECONDS_BUCKETS, counter, histogram};
+use host::{BoxFuture, Host};
+use lease::Leases;
+use mail::Mail;
+use mesh::{Message, Refusal, Request, Transport};
+use node::env::Env;
+use node::env::commit::Committer;
+use node::lead::Clusters;
+use node::membership::Neighbours;
+use node::membership::keys::Keeper;
+use parking_lot::Mutex;
+use plan::memory::Pool;
+use plan_cache::PlanCache;
+use protocol::{Cancel, Kind, Lane};
+use read_point::{ReadPoint, ReadPoints};
+use repr::{GlobalId, PgTimestamp};
+use sequences::Sequences;
+use state::NodeStatus;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use syntax::ast::{Password, SnapshotId};
+use system_relations::ReusedRelations;
+use tokio::sync::watch;
+
+/// The parameters of a new connection.
+#[derive(Clone, Debug, Default)]
+pub struct SessionStart {
+    pub user: String,
+    pub database: Option<String>,
+    pub settings: Vec<(String, String)>,
+    /// The password, if it was sent as text.
+    pub password: Option<Password>,
+    /// The hash of the access token that the client has shown.
+    pub token: Option<TokenHash>,
+    /// The common name in the client's certificate, which was verified.
+    pub certified: Option<String>,
+    /// Where the client is, if it has come over the network.
+    pub client: Option<SocketAddr>,
+    /// Who the client is, if it has come through the Unix socket.
+    pub account: Option<Account>,
+    /// The port to which the client has connected.
+    pub port: Option<u16>,
+    /// Whether the connection uses TLS.
+    pub encrypted: bool,
+    /// How, if it is one of the Postgres protocol.
+    pub cipher: Option<tls::Cipher>,
+    /// Whether the client supports cancel keys of more than four bytes.
+    pub long_key: bool,
+    /// The operating system's default TCP keepalive settings for this connection.
+    pub tcp: settings::TcpSettings,
+    /// The client's connection, if statements are to end with it.
+    pub socket: Option<crate::socket::ClientSocket>,
+}
+
+/// An account of this machine.
+#[derive(Clone, Debug)]
+pub struct Account {
+    /// `None`: the system has no name for it.
+    pub name: Option<String>,
+    /// Whether this process belongs to it.
+    pub runs_node: bool,
+}
+
+impl SessionStart {
+    /// Whether the client is on this machine, as far as the node can tell.
+    pub(crate) fn is_local(&self) -> bool {
+        let client = self.client.map(|client| client.ip().to_canonical());
+        client.is_none_or(|address| address.is_loopback())
+    }
+
+    /// The address by which failed logins are counted.
+    pub fn source(&self) -> IpAddr {
+        let address = self.client.map(|client| client.ip());
+        address.unwrap_or(Ipv4Addr::UNSPECIFIED.into())
+    }
+}
+
+pub struct Metrics {
+    pub retries: IntCounter,
+    pub statements: IntCounter,
+    pub statement_seconds: Histogram,
+}
+
+/// Everything that the sessions of one node share.
+pub struct Adapter {
+    pub config: Config,
+    pub host: Host,
+    pub env: Arc<Env>,
+    pub read_points: Arc<ReadPoints>,
+    pub committer: Committer,
+    pub clusters: Arc<Clusters>,
+    /// Whether the other nodes answer, and their latest reports.
+    pub neighbours: Arc<Neighbours>,
+    /// The environment's keys. Set when the node starts; simulated nodes have none.
+    pub keys: OnceLock<Arc<Keeper>>,
+    pub plans: PlanCache,
+    pub system_relations: ReusedRelations,
+    /// What open transactions have exported by `pg_export_snapshot()`.
+    pub exported: Mutex<BTreeMap<SnapshotId, ReadPoint>>,
+    /// `pg_postmaster_start_time()`.
+    pub started_at: PgTimestamp,
+    /// Memory of queries that run on this node outside of CLUSTERs, and of answers that wait to be
+    /// sent.
+    pub memory: Arc<Pool>,
+    pub helpers: Helpers,
+    pub sessions: Sessions,
+    pub(crate) rights_heard: RightsHeard,
+    pub policy: Policy,
+    pub failures: Failures,
+    pub refused: Refused,
+    pub own_commits: own::OwnCommits,
+    pub leases: Leases,
+    /// Notifications, and news about the locks of this node's sessions.
+    pub mail: Arc<Mail>,
+    /// Numbers of sequences that are reserved for this node.
+    pub sequences: Arc<Sequences>,
+    pub backups: Backups,
+    pub metrics: Metrics,
+    /// Identifies this start of the process as a gateway.
+    pub gateway: Gateway,
+    /// Becomes true when the server shuts down.
+    pub stopping: watch::Receiver<bool>,
+    /// Set when the node is about to stop. Readiness checks then fail, so that load balancers send
+    /// no new clients.
+    pub draining: AtomicBool,
+    pub transient: AtomicU64,
+    /// Queues for statements that are retried after a conflict.
+    pub fair: FairQueues,
+    ended_sessions: Ended,
+}
+
+/// Queries that run outside of CLUSTERs may use the node's memory limit divided by this.
+const QUERIES_PART: u64 = 4;
+/// Time limit for forwarding a cancel request to another node.
+const CANCEL_WITHIN: Duration = Duration::from_secs(2);
+/// A node that gets no read point within this time is not ready.
+const READY_WITHIN: Duration = Duration::from_secs(2);
+
+/// The first id for temporary dataflows and subscriptions of this gateway. The ids must differ from
+/// those of other gateways and of earlier starts, because a CLUSTER's leader serves all gateways.
+/// They are greater than any id in the catalog.
+fn transient_base(gateway: Gateway) -> u64 {
+    const COUNTER_BITS: u32 = 36;
+    const START_BITS: u32 = 14;
+    const NODE_BITS: u32 = 12;
+    let start = gateway.incarnation & ((1 << START_BITS) - 1);
+    let node = gateway.node.0 & ((1 << NODE_BITS) - 1);
+    (1 << 63) | (node << (COUNTER_BITS + START_BITS)) | (start << COUNTER_BITS)
+}
+
+impl Adapter {
+    /// Returns the adapter, and the task that reports ended sessions to ENV.
+    #[allow(clippy::too_many_arguments)]
+    pub fn new(
+        config: Config,
+        host: Host,
+        env: Arc<Env>,
+        read_points: Arc<ReadPoints>,
+        committer: Committer,
+        clusters: Arc<Clusters>,
+        neighbours: Arc<Neighbours>,
+        gateway: Gateway,
+        stopping: watch::Receiver<bool>,
+    ) -> (Arc<Adapter>, impl Future<Output = ()> + Send + 'static) {
+        let (ended_sessions, receiver) = Ended::new();
+        let told = Arc::clone(&env);
+        let propose = move |command| {
+            let env = Arc::clone(&told);
+            async move { env.propose(&command).await.map(drop) }
+        };
+        let forget = ended::tell(gateway, receiver, Arc::clone(&host.clock), propose);
+        let mail = Mail::new(gateway);
+        let delivered = Arc::clone(&mail);
+        env.storage()
+            .hear(move |changes| delivered.deliver(changes));
+        let memory = clusters.memory_limit_bytes() / QUERIES_PART;
+        let memory = usize::try_from(memory).unwrap_or(usize::MAX);
+        plan::effort::limit_rows(memory);
+        let adapter = Adapter {
+            rights_heard: RightsHeard::default(),
+            sessions: Sessions::new(
+                Arc::clone(&host.rng),
+                Arc::clone(&host.clock),
+                registry::slot_of_node(gateway.node),
+            ),
+            policy: Policy::of(&config),
+            refused: Refused::default(),
+            own_commits: own::OwnCommits::default(),
+            failures: Failures::new(Arc::clone(&host.clock)),
+            sequences: Sequences::new(Arc::clone(&env), host.clone()),
+            config,
+            exported: Mutex::default(),
+            started_at: activity::now(&*host.clock),
+            host,
+            env,
+            read_points,
+            committer,
+            clusters,
+            neighbours,
+            keys: OnceLock::new(),
+            plans: PlanCache::default(),
+            system_relations: ReusedRelations::default(),
+            memory: Pool::new(memory),
+            helpers: Helpers::new(),
+            leases: Leases::default(),
+            mail,
+            backups: Backups::default(),
+            metrics: Metrics {
+                retries: counter(
+                    "clusterd_statement_retries_total",
+                    "Statements run again after a definite rejection.",
+                ),
+                statements: counter("clusterd_statements_total", "Statements run."),
+                statement_seconds: histogram(
+                    "clusterd_statement_seconds",
+                    "Time from the start of a planned statement to its answer, or to the first part of a long one.",
+                    SECONDS_BUCKETS,
+                ),
+            },
+            gateway,
+            stopping,
+            draining: AtomicBool::new(false),
+            transient: AtomicU64::new(transient_base(gateway)),
+            fair: FairQueues::default(),
+            ended_sessions,
+        };
+        (Arc::new(adapter), forget)
+    }
+
+    /// Whether this node can serve strict statements, and the Raft groups of its CLUSTERs would
+    /// keep a majority if another node was lost.
+    ///
+    /// # Errors
+    /// The reason: the node is draining, its groups are being formed, it has not caught up, or
+    /// there is no leader.
+    pub async fn readiness(&self) -> Result<(), String> {
+        // After ALTER NODE ... DRAIN, load balancers should send clients elsewhere, too.
+        let leaves = {
+            let state = self.env.storage().view();
+            let own = state.nodes().get(&self.env.node());
+            own.is_some_and(|node| node.status != NodeStatus::Active)
+        };
+        if leaves || self.draining.load(Ordering::Relaxed) {
+            return Err("draining".to_owned());
+        }
+        if !self.clusters.are_formed() {
+            return Err("not ready: the groups of clusters are being formed".to_owned());
+        }
+        tokio::select! {
+            biased;
+            point = self.read_points.join() => match point {
+                Ok(_) => Ok(()),
+                Err(error) => Err(format!("not ready: {error}")),
+            },
+            () = self.host.clock.sleep(READY_WITHIN) => Err("not ready: no read point within 2 s".to_owned()),
+        }
+    }
+
+    /// Handles a CancelRequest packet. A load balancer may send it to any node, so it is forwarded
+    /// to the node of the session.
+    pub async fn cancel(&self, pid: i32, secret: &[u8]) {
+        let slot = registry::slot_of_pid(pid);
+        if slot == registry::slot_of_node(self.gateway.node) {
+            return self.sessions.cancel(pid, secret);
+        }
+        let state = self.env.storage().view();
+        let Some(node) = state
+            .nodes()
+            .keys()
+            .find(|node| registry::slot_of_node(**node) == slot)
+        else {
+            return;
+        };
+        let body = Cancel {
+            pid,
+            secret: secret.to_vec(),
+        };
+        let message = Message::new(Lane::Control, Kind::CANCEL, body.encode());
+        // As in Postgres, the client is not told whether the request had any effect.
+        if let Err(error) = self
+            .env
+            .transport()
+            .call(*node, message, CANCEL_WITHIN)
+            .await
+        {
+            tracing::debug!(%error, %node, "forwarding a cancel request failed");
+        }
+    }
+
+    /// Registers the handlers for requests of other gateways: forwarded cancel requests, and
+    /// statements that queue for their turn.
+    pub fn serve(self: &Arc<Self>, transport: &dyn Transport) {
+        self.serve_cancels(transport);
+        self.serve_turns(transport);
+    }
+
+    fn serve_cancels(self: &Arc<Self>, transport: &dyn Transport) {
+        let adapter = Arc::downgrade(self);
+        let cancel = move |request: Request| -> BoxFuture<'static, Result<Bytes, Refusal>> {
+            let adapter = adapter.clone();
+            Box::pin(async move {
+                let Cancel { pid, secret } = Cancel::decode(&request.body)
+                    .map_err(|error| Refusal::Malformed(error.to_string()))?;
+                if let Some(adapter) = adapter.upgrade() {
+                    adapter.sessions.cancel(pid, &secret);
+                }
+                Ok(Bytes::new())
+            })
+        };
+        transport.serve_calls(Lane::Control, Kind::CANCEL, Arc::new(cancel));
+    }
+
+    /// What it takes to reach the other systems that `state` names.
+    pub fn outside<'a>(&'a self, state: &'a state::State) -> upstream::Outside<'a> {
+        upstream::Outside {
+            state,
+            node: self.gateway.node,
+            keys: self.keys.get(),
+        }
+    }
+
+    pub fn transient_id(&self) -> GlobalId {
+        GlobalId(self.transient.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// The current time for SQL: this node's clock, corrected if the other nodes' clocks disagree.
+    pub fn now(&self) -> PgTimestamp {
+        // A time that SQL cannot represent becomes 2000-01-01.
+        PgTimestamp::from_unix_micros(self.env.wall_us() as i64).unwrap_or(PgTimestamp(0))
+    }
+
+    /// Reports in the background that the session has ended, so that ENV forgets its last token.
+    pub fn end_session(&self, number: u64) {
+        self.ended_sessions.push(number);
+    }
+}

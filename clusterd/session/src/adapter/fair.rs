@@ -1,0 +1,329 @@
+//! Queues for single statements that write the same data.
+//!
+//! Transactions take no locks. If two statements change one row at the same time, one of them fails
+//! its check at commit and is retried. Before the retry it waits in a queue, and later statements
+//! wait behind it (`super::retry`). A statement whose turn it is begins a [`Round`] together with
+//! those that are already waiting.
+
+use crate::transaction::round::Round;
+use host::metrics::{IntGauge, gauge};
+use mesh::Stream;
+use parking_lot::Mutex;
+use repr::{Row, ShardId};
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::sync::oneshot;
+use xxhash_rust::xxh3::Xxh3;
+
+/// Maximum number of statements that share one commit. Their reads and writes must fit into one log
+/// entry, and the first statement must not wait long for the last.
+const ROUND_STATEMENTS_MAX: u64 = 64;
+
+/// A hash of what statements compete for. Two things with the same hash share a queue, which is
+/// slower but correct.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Contended(u64);
+
+impl Contended {
+    /// The catalog of the environment.
+    pub const CATALOG: Contended = Contended(0);
+
+    /// One key of a PRIMARY KEY or UNIQUE constraint.
+    pub fn key(shard: ShardId, space: u32, key: &Row) -> Contended {
+        Contended::of(("key", shard, space, key))
+    }
+
+    /// All rows of a table.
+    pub fn table(shard: ShardId) -> Contended {
+        Contended::of(("table", shard))
+    }
+
+    /// The right to write to a table. Any statement may write while this queue does not exist.
+    pub fn writes(shard: ShardId) -> Contended {
+        Contended::of(("writes", shard))
+    }
+
+    /// From the number sent by another node.
+    pub fn numbered(number: u64) -> Contended {
+        Contended(number)
+    }
+
+    pub fn number(self) -> u64 {
+        self.0
+    }
+
+    fn of(thing: impl Hash) -> Contended {
+        let mut hasher = Xxh3::new();
+        thing.hash(&mut hasher);
+        Contended(hasher.finish())
+    }
+}
+
+/// The queues of one node. A queue exists while a statement has its turn.
+pub struct FairQueues {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    queues: Mutex<BTreeMap<Contended, Queue>>,
+    /// Number of queues. While it is zero, statements do not look for their queue.
+    count: AtomicUsize,
+    waiting: IntGauge,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<Waiter>,
+    /// The number of the next statement that joins the queue.
+    arrived: u64,
+}
+
+struct Waiter {
+    number: u64,
+    /// Whether the statement may take part in a round that another one began.
+    joins: bool,
+    call: oneshot::Sender<Place>,
+}
+
+/// The result of waiting in a queue.
+pub enum Place {
+    /// The statement is the first in the queue.
+    First(Turn),
+    /// The statement is the next in this round.
+    Next(Box<Round>),
+}
+
+/// The right of a statement to go first. When it is dropped, the next statement in the queue gets
+/// it.
+pub struct Turn {
+    shared: Arc<Shared>,
+    of: Contended,
+    /// Statements with lower numbers were waiting when the round began.
+    until: u64,
+    /// The turn at ENV's leader. It lasts as long as the stream is open.
+    pub at_leader: Option<Stream>,
+    over: bool,
+}
+
+/// Counts a waiting statement until it is dropped.
+struct Counted<'a>(&'a IntGauge);
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.0.dec();
+    }
+}
+
+impl Default for FairQueues {
+    fn default() -> Self {
+        FairQueues {
+            shared: Arc::new(Shared {
+                queues: Mutex::default(),
+                count: AtomicUsize::new(0),
+                waiting: gauge(
+                    "clusterd_conflicting_writers",
+                    "Statements that wait for their turn, because others change the same rows or the catalog.",
+                ),
+            }),
+        }
+    }
+}
+
+impl FairQueues {
+    /// Waits in the queue. `joins`: the statement may take part in a round. Dropping the future
+    /// leaves the queue.
+    pub async fn wait(&self, of: Contended, joins: bool) -> Place {
+        let called = {
+            let mut queues = self.shared.queues.lock();
+            let Some(queue) = queues.get_mut(&of) else {
+                queues.insert(of, Queue::default());
+                self.shared.count.fetch_add(1, Ordering::Relaxed);
+                return Place::First(Turn::new(&self.shared, of));
+            };
+            let (call, called) = oneshot::channel();
+            queue.waiting.push_back(Waiter {
+                number: queue.arrived,
+                joins,
+                call,
+            });
+            queue.arrived += 1;
+            called
+        };
+        self.shared.waiting.inc();
+        let _counted = Counted(&self.shared.waiting);
+        called.await.expect("a turn is always handed on")
+    }
+
+    /// Waits for a turn that is not shared in a round.
+    pub async fn turn(&self, of: Contended) -> Turn {
+        match self.wait(of, false).await {
+            Place::First(turn) => turn,
+            Place::Next(_) => unreachable!("only those who join are called into a round"),
+        }
+    }
+
+    /// Whether any queue exists.
+    pub fn is_busy(&self) -> bool {
+        self.shared.count.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether a statement has its turn in this queue.
+    pub fn is_queued(&self, of: Contended) -> bool {
+        self.is_busy() && self.shared.queues.lock().contains_key(&of)
+    }
+}
+
+impl Turn {
+    fn new(shared: &Arc<Shared>, of: Contended) -> Turn {
+        Turn {
+            shared: Arc::clone(shared),
+            of,
+            until: 0,
+            at_leader: None,
+            over: false,
+        }
+    }
+
+    pub fn of(&self) -> Contended {
+        self.of
+    }
+
+    /// Admits the statements that are waiting now to the round; later ones have to wait for the
+    /// next. A read point requested after this call is valid for all admitted statements.
+    pub fn admit(&mut self) {
+        let queues = self.shared.queues.lock();
+        let queue = queues.get(&self.of).expect("it is somebody's turn");
+        let first = queue.waiting.front().map_or(queue.arrived, |w| w.number);
+        self.until = queue.arrived.min(first + ROUND_STATEMENTS_MAX);
+    }
+
+    /// Whether a statement is waiting.
+    pub fn has_next(&self) -> bool {
+        let queues = self.shared.queues.lock();
+        queues.get(&self.of).is_some_and(|q| !q.waiting.is_empty())
+    }
+
+    /// Removes the next statement of the round from the queue and returns the channel that wakes
+    /// it. A statement that does not join rounds ends the round, so that the queue keeps its order.
+    pub fn call_next(&mut self) -> Option<oneshot::Sender<Place>> {
+        let mut queues = self.shared.queues.lock();
+        let waiting = &mut queues.get_mut(&self.of)?.waiting;
+        while waiting.front().is_some_and(|next| next.call.is_closed()) {
+            waiting.pop_front();
+        }
+        let next = waiting.front()?;
+        (next.joins && next.number < self.until)
+            .then(|| waiting.pop_front())?
+            .map(|next| next.call)
+    }
+
+    /// Removes and returns the next statement. If there is none, it removes the queue.
+    fn leave(&self) -> Option<Waiter> {
+        let mut queues = self.shared.queues.lock();
+        let next = queues.get_mut(&self.of)?.waiting.pop_front();
+        if next.is_none() {
+            queues.remove(&self.of);
+            self.shared.count.fetch_sub(1, Ordering::Relaxed);
+        }
+        next
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        // The next statement requests its own turn at the leader.
+        self.at_leader = None;
+        if self.over {
+            return;
+        }
+        while let Some(next) = self.leave() {
+            let turn = Turn::new(&self.shared, self.of);
+            match next.call.send(Place::First(turn)) {
+                Ok(()) => return,
+                // The statement was cancelled in the meantime: call the one after it.
+                Err(Place::First(mut turn)) => turn.over = true,
+                Err(Place::Next(_)) => unreachable!("it was sent a turn"),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::FutureExt;
+
+    const THING: Contended = Contended(1);
+
+    fn is_first(place: &Option<Place>) -> bool {
+        matches!(place, Some(Place::First(_)))
+    }
+
+    #[tokio::test]
+    async fn a_queue_goes_with_the_last_one_in_it() {
+        let fair = FairQueues::default();
+        assert!(!fair.is_queued(THING));
+        let first = fair.turn(THING).await;
+        assert!(fair.is_queued(THING));
+        let mut second = Box::pin(fair.turn(THING));
+        let mut cancelled = Box::pin(fair.turn(THING));
+        let mut third = Box::pin(fair.turn(THING));
+        for waiting in [&mut second, &mut cancelled, &mut third] {
+            assert!(waiting.as_mut().now_or_never().is_none(), "not its turn");
+        }
+        drop(fair.turn(Contended(2)).await);
+        assert!(!fair.is_queued(Contended(2)));
+        drop(cancelled);
+        drop(first);
+        assert!(third.as_mut().now_or_never().is_none(), "not its turn yet");
+        let second = second.now_or_never().expect("its turn");
+        drop(second);
+        drop(third.now_or_never().expect("its turn"));
+        assert!(!fair.is_busy());
+    }
+
+    #[tokio::test]
+    async fn a_turn_that_nobody_took_is_handed_on() {
+        let fair = FairQueues::default();
+        let first = fair.turn(THING).await;
+        let mut called = Box::pin(fair.turn(THING));
+        let mut next = Box::pin(fair.turn(THING));
+        assert!(called.as_mut().now_or_never().is_none());
+        assert!(next.as_mut().now_or_never().is_none());
+        drop(first);
+        // It was called, but is cancelled before it notices.
+        drop(called);
+        drop(next.now_or_never().expect("its turn"));
+        assert!(!fair.is_busy());
+    }
+
+    #[tokio::test]
+    async fn a_round_has_those_who_waited_when_it_began_up_to_one_who_does_not_join() {
+        let fair = FairQueues::default();
+        let mut turn = fair.turn(THING).await;
+        let mut early = Box::pin(fair.wait(THING, true));
+        let mut alone = Box::pin(fair.wait(THING, false));
+        let mut behind = Box::pin(fair.wait(THING, true));
+        for waiting in [&mut early, &mut alone, &mut behind] {
+            assert!(waiting.as_mut().now_or_never().is_none());
+        }
+        turn.admit();
+        drop(turn.call_next().expect("who waited"));
+        assert!(turn.call_next().is_none(), "the next one does not join");
+        drop(turn);
+        let place = alone.now_or_never();
+        assert!(is_first(&place));
+        let Some(Place::First(mut turn)) = place else {
+            return;
+        };
+        let mut late = Box::pin(fair.wait(THING, true));
+        turn.admit();
+        assert!(late.as_mut().now_or_never().is_none());
+        drop(turn.call_next().expect("who waited"));
+        assert!(turn.call_next().is_none(), "who came later waits");
+        drop(turn);
+        assert!(is_first(&late.now_or_never()));
+    }
+}

@@ -1,0 +1,142 @@
+//! Read points: the snapshots at which strict statements read.
+//!
+//! Statements share requests for read points in rounds. A statement always joins the *next* round.
+//! A round takes all waiting statements, requests a ReadIndex from ENV's leader, waits until the
+//! local state has applied it, and gives all of them the same state. Nothing is cached, and a round
+//! in progress admits no more statements: its index may be older than a commit that they have to
+//! see.
+
+use crate::adapter::Adapter;
+use host::metrics::{BusyMeter, COUNT_BUCKETS, Histogram, SECONDS_BUCKETS, histogram};
+use node::env::Env;
+use parking_lot::Mutex;
+use repr::error::Result;
+use repr::{SqlError, SqlState, Timestamp};
+use state::State;
+use std::sync::Arc;
+use tokio::sync::{Notify, oneshot};
+
+/// Maximum number of statements that wait for one round. Further ones are rejected (53300), so that
+/// the queue is bounded.
+const WAITING_MAX: usize = 100_000;
+
+/// The snapshot at which a statement reads. It contains everything that was acknowledged before the
+/// statement began.
+#[derive(Clone)]
+pub struct ReadPoint {
+    pub ts: Timestamp,
+    /// The applied state: catalog and tables.
+    pub state: Arc<State>,
+}
+
+type Waiter = oneshot::Sender<Result<ReadPoint>>;
+
+/// Combines the requests for read points of one node.
+pub struct ReadPoints {
+    waiting: Mutex<Vec<Waiter>>,
+    arrived: Notify,
+    env: Arc<Env>,
+    batch_size: Histogram,
+    round_seconds: Histogram,
+}
+
+impl ReadPoints {
+    pub fn new(env: Arc<Env>) -> Arc<Self> {
+        Arc::new(ReadPoints {
+            waiting: Mutex::new(Vec::new()),
+            arrived: Notify::new(),
+            env,
+            batch_size: histogram(
+                "clusterd_read_point_batch_size",
+                "Statements that shared one read point round.",
+                COUNT_BUCKETS,
+            ),
+            round_seconds: histogram(
+                "clusterd_read_point_round_seconds",
+                "Time of one read point round.",
+                SECONDS_BUCKETS,
+            ),
+        })
+    }
+
+    /// Returns a read point that is requested after this call began.
+    pub async fn join(&self) -> Result<ReadPoint> {
+        let (sender, receiver) = oneshot::channel();
+        {
+            let mut waiting = self.waiting.lock();
+            if waiting.len() >= WAITING_MAX {
+                return Err(SqlError::new(
+                    SqlState::TOO_MANY_CONNECTIONS,
+                    "too many statements wait for a read point",
+                ));
+            }
+            waiting.push(sender);
+            if waiting.len() == 1 {
+                self.arrived.notify_one();
+            }
+        }
+        receiver.await.unwrap_or_else(|_| Err(SqlError::shutdown()))
+    }
+
+    /// Runs the rounds. There is one such task per node, and it never ends.
+    pub async fn run(self: Arc<Self>) {
+        let meter = BusyMeter::named("read_points");
+        meter.meter(self.serve()).await;
+    }
+
+    async fn serve(&self) {
+        let mut kept = Kept::default();
+        loop {
+            self.arrived.notified().await;
+            // The scheduler runs this task before sessions that are ready, too. Yield to them, so
+            // that they join this round: it costs the same for one statement as for many.
+            tokio::task::yield_now().await;
+            let members = std::mem::take(&mut *self.waiting.lock());
+            if members.is_empty() {
+                continue;
+            }
+            self.batch_size.observe(members.len() as f64);
+            let timer = self.round_seconds.start_timer();
+            let answer = self.ask(&mut kept).await;
+            timer.observe_duration();
+            let mut members = members;
+            if planted::is("h2") {
+                members.append(&mut *self.waiting.lock());
+            }
+            for member in members {
+                // The statement may have been cancelled, or its client disconnected.
+                let _ = member.send(answer.clone());
+            }
+        }
+    }
+    async fn ask(&self, kept: &mut Kept) -> Result<ReadPoint> {
+        if planted::is("h4")
+            && let Some((until_us, point)) = &kept.0
+            && self.env.wall_us() < *until_us
+        {
+            return Ok(point.clone());
+        }
+        self.env.read_index().await?;
+        let state = self.env.storage().view();
+        let point = ReadPoint {
+            ts: state.last_ts(),
+            state,
+        };
+        if planted::is("h4") {
+            kept.0 = Some((self.env.wall_us() + 50_000, point.clone()));
+        }
+        Ok(point)
+    }
+}
+
+/// Empty, except for the planted bug `h4`: the last answer, and until when it is reused.
+#[derive(Default)]
+struct Kept(Option<(u64, ReadPoint)>);
+
+pub fn latest_state(adapter: &Adapter) -> ReadPoint {
+    let state = adapter.env.storage().view();
+    ReadPoint {
+        ts: state.last_ts(),
+        state,
+    }
+}

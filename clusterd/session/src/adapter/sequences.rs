@@ -1,0 +1,368 @@
+//! The numbers of sequences that this node may give to its sessions.
+//!
+//! A range of numbers is reserved with one entry in ENV's log ([`Command::ReserveNumbers`]). All
+//! sessions of the node take numbers from it, one after another. The next range is requested when
+//! half of the last one is used, and it is larger if that did not take long. So `nextval` waits for
+//! the log only when a sequence is first used.
+//!
+//! A sequence that is set to another value ends all ranges reserved before. How no node gives out
+//! their numbers after that is in docs/design/0014-numbers-of-sequences.md.
+
+use catalog::{Catalog, Sequence, SequencePosition};
+use host::{Host, Instant};
+use node::env::Env;
+use parking_lot::{Mutex, RwLock};
+use repr::error::Result;
+use repr::{GlobalId, SqlError};
+use state::state::{ReservedNumbers, SequenceValue};
+use state::{Command, Outcome};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// The smallest and the largest range that is reserved ahead. After a crash, what is left of a range
+/// is lost.
+const RANGE_MIN: u64 = 32;
+const RANGE_MAX: u64 = 1 << 16;
+/// A range is larger than the last one if half of that was used within this time...
+const SHORT: Duration = Duration::from_secs(1);
+/// ... and as small as at first if it took this long.
+const LONG: Duration = Duration::from_secs(10);
+/// A range has at most this part of the numbers that are left before the sequence ends: numbers that
+/// another node holds cannot be used here.
+const PART_OF_REST: u64 = 64;
+
+/// Numbers that one statement has taken: `first`, `first + increment`, ...
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Numbers {
+    pub first: i64,
+    pub increment: i64,
+    pub count: u64,
+    /// As in [`ReservedNumbers`].
+    pub set_at: u64,
+}
+
+impl Numbers {
+    /// The number that follows the last one.
+    pub fn after(&self) -> Option<i64> {
+        let steps = i128::from(self.count) * i128::from(self.increment);
+        i64::try_from(i128::from(self.first) + steps).ok()
+    }
+}
+
+/// The answer to a request for numbers.
+pub enum Taken {
+    Numbers(Numbers),
+    /// There are none. This resolves when more are reserved.
+    Soon(Reservation),
+    /// The sequence was dropped.
+    Dropped,
+}
+
+/// The result of a reservation, once it is known.
+type Known = Option<Result<ReservedNumbers, Refused>>;
+
+#[derive(Clone, Debug)]
+pub enum Refused {
+    /// The sequence was dropped.
+    Dropped,
+    Failed(SqlError),
+}
+
+#[derive(Clone)]
+pub struct Reservation(watch::Receiver<Known>);
+
+impl Reservation {
+    /// Waits for the reservation. It may have no numbers, if the sequence has ended.
+    pub async fn done(mut self) -> Result<ReservedNumbers, Refused> {
+        let known = self.0.wait_for(Option::is_some).await;
+        let known = known.ok().and_then(|known| known.clone());
+        known.unwrap_or_else(|| Err(Refused::Failed(SqlError::shutdown())))
+    }
+}
+
+/// The ranges that this node holds, by sequence.
+pub struct Sequences {
+    env: Arc<Env>,
+    host: Host,
+    held: RwLock<BTreeMap<GlobalId, Arc<Mutex<Held>>>>,
+}
+
+/// The ranges of one sequence, in the order in which they were reserved.
+#[derive(Default)]
+struct Held {
+    /// What is left of them. `before` is the position before the first number that is left.
+    ranges: VecDeque<ReservedNumbers>,
+    request: Option<Reservation>,
+    /// How many numbers the last request has reserved ahead.
+    size: u64,
+    /// When it was answered.
+    answered: Option<Instant>,
+}
+
+impl Held {
+    fn left(&self) -> u64 {
+        self.ranges.iter().map(|range| range.count).sum()
+    }
+
+    fn take(&mut self, wanted: u64) -> Option<Numbers> {
+        let range = self.ranges.front_mut()?;
+        let taken = ReservedNumbers {
+            count: range.count.min(wanted.max(1)),
+            ..*range
+        };
+        let last_value = taken.last()?;
+        range.before = SequencePosition {
+            last_value,
+            is_called: true,
+        };
+        range.count -= taken.count;
+        match last_value.checked_add(range.increment) {
+            Some(next) if range.count > 0 => range.first = next,
+            _ => drop(self.ranges.pop_front()),
+        }
+        Some(Numbers {
+            first: taken.first,
+            increment: taken.increment,
+            count: taken.count,
+            set_at: taken.set_at,
+        })
+    }
+
+    /// Forgets ranges that were reserved before the sequence was set.
+    fn forget_before(&mut self, set_at: u64) {
+        self.ranges.retain(|range| range.set_at >= set_at);
+    }
+
+    /// The first of the last ranges that nothing separates: neither numbers that another node has
+    /// reserved, nor any other change of the sequence.
+    fn tail(&self, value: &SequenceValue) -> Option<usize> {
+        let last = self.ranges.back()?;
+        // This node may not have applied its own reservation yet.
+        if last.reserved_at < value.changed_at {
+            return None;
+        }
+        let follows = |i: usize| {
+            let before = self.ranges[i].before;
+            before.is_called && Some(before.last_value) == self.ranges[i - 1].last()
+        };
+        let first = (1..self.ranges.len()).rev().find(|i| !follows(*i));
+        Some(first.unwrap_or(0))
+    }
+
+    /// How many numbers to reserve ahead.
+    fn next_size(&self, now: Instant) -> u64 {
+        let took = self.answered.map(|answered| now.since(answered));
+        match took {
+            Some(took) if took < SHORT => self.size.saturating_mul(4).min(RANGE_MAX),
+            Some(took) if took < LONG => self.size,
+            Some(_) | None => RANGE_MIN,
+        }
+    }
+}
+
+impl Sequences {
+    pub fn new(env: Arc<Env>, host: Host) -> Arc<Sequences> {
+        Arc::new(Sequences {
+            env,
+            host,
+            held: RwLock::default(),
+        })
+    }
+
+    fn of(&self, id: GlobalId, catalog: &Catalog) -> Arc<Mutex<Held>> {
+        if let Some(held) = self.held.read().get(&id) {
+            return Arc::clone(held);
+        }
+        let mut all = self.held.write();
+        all.retain(|id, _| catalog.item(*id).is_some());
+        Arc::clone(all.entry(id).or_default())
+    }
+
+    /// Takes up to `wanted` numbers, and at least one. They are not older than the last value that
+    /// this node knows of.
+    pub fn take(self: &Arc<Self>, id: GlobalId, wanted: u64) -> Taken {
+        let view = self.env.storage().view();
+        let sequence = view.catalog().item(id).and_then(|item| item.sequence());
+        let (Some(value), Some(sequence)) = (view.sequence(id), sequence) else {
+            return Taken::Dropped;
+        };
+        let held = self.of(id, view.catalog());
+        let mut held = held.lock();
+        held.forget_before(value.set_at);
+        let taken = held.take(wanted);
+        let missing = wanted.saturating_sub(taken.map_or(0, |taken| taken.count));
+        if held.request.is_none() && (missing > 0 || held.left() < held.size / 2) {
+            held.size = within_rest(held.next_size(self.host.clock.now()), sequence, value);
+            self.reserve_more(id, &mut held, missing);
+        }
+        match (taken, &held.request) {
+            (Some(numbers), _) => Taken::Numbers(numbers),
+            (None, Some(request)) => Taken::Soon(request.clone()),
+            (None, None) => Taken::Dropped,
+        }
+    }
+
+    /// Requests a range. A task of its own waits for it: a statement may be cancelled meanwhile.
+    fn reserve_more(self: &Arc<Self>, id: GlobalId, held: &mut Held, missing: u64) {
+        let (known, reservation) = watch::channel(None);
+        held.request = Some(Reservation(reservation));
+        let wanted = match missing > held.size {
+            true => missing.saturating_add(held.size),
+            false => held.size,
+        };
+        let sequences = Arc::clone(self);
+        let reserve = async move {
+            let reserved = sequences.reserve(id, wanted).await;
+            sequences.add(id, reserved.as_ref().ok());
+            // The statement that has asked may have ended.
+            known.send_replace(Some(reserved));
+        };
+        drop(self.host.spawn.spawn("sequence-numbers", Box::pin(reserve)));
+    }
+
+    async fn reserve(&self, sequence: GlobalId, wanted: u64) -> Result<ReservedNumbers, Refused> {
+        let command = Command::ReserveNumbers { sequence, wanted };
+        let applied = self.env.propose_at(&command).await;
+        let outcomes = applied.map_err(Refused::Failed)?.outcomes;
+        match outcomes.into_iter().next() {
+            Some(Outcome::Reserved(reserved)) => Ok(reserved),
+            Some(Outcome::CatalogMoved) => Err(Refused::Dropped),
+            other => {
+                let message = format!("numbers were reserved with the outcome {other:?}");
+                Err(Refused::Failed(SqlError::internal(message)))
+            }
+        }
+    }
+
+    fn add(&self, id: GlobalId, reserved: Option<&ReservedNumbers>) {
+        let Some(held) = self.held.read().get(&id).cloned() else {
+            return;
+        };
+        let mut held = held.lock();
+        held.request = None;
+        held.answered = Some(self.host.clock.now());
+        held.ranges.extend(reserved.filter(|range| range.count > 0));
+    }
+
+    /// The position of a sequence as a user sees it. If the numbers reserved last are all here, it is
+    /// that of the number given out last, as in PostgreSQL.
+    pub fn position(&self, id: GlobalId, value: &SequenceValue) -> SequencePosition {
+        let held = self.held.read().get(&id).cloned();
+        let unused = held.and_then(|held| {
+            let mut held = held.lock();
+            held.forget_before(value.set_at);
+            let first = held.ranges.front()?.before;
+            (held.tail(value)? == 0).then_some(first)
+        });
+        unused.unwrap_or(value.position)
+    }
+
+    /// Gives unused numbers back, as far as no others were reserved after them. If that fails, they
+    /// are lost.
+    pub async fn give_back(&self, id: GlobalId) {
+        let Some(held) = self.held.read().get(&id).cloned() else {
+            return;
+        };
+        let request = held.lock().request.clone();
+        if let Some(request) = request {
+            // It has told `add` what it got.
+            let _ = request.done().await;
+        }
+        let view = self.env.storage().view();
+        let Some(value) = view.sequence(id) else {
+            return;
+        };
+        let command = {
+            let mut held = held.lock();
+            held.forget_before(value.set_at);
+            let Some(first) = held.tail(value) else {
+                return;
+            };
+            let unused = held.ranges.split_off(first);
+            let (Some(first), Some(last)) = (unused.front(), unused.back()) else {
+                return;
+            };
+            Command::ReturnNumbers {
+                sequence: id,
+                reserved_at: last.reserved_at,
+                position: first.before,
+            }
+        };
+        if let Err(error) = self.env.propose(&command).await {
+            tracing::debug!(%error, %id, "unused numbers of a sequence are lost");
+        }
+    }
+
+    /// The same for all sequences, before this node stops.
+    pub async fn give_all_back(&self) {
+        let ids: Vec<GlobalId> = self.held.read().keys().copied().collect();
+        futures::future::join_all(ids.into_iter().map(|id| self.give_back(id))).await;
+    }
+}
+
+/// Limits the size of a range near the end of the sequence.
+fn within_rest(size: u64, sequence: &Sequence, value: &SequenceValue) -> u64 {
+    let size = size.max(u64::try_from(sequence.cache).unwrap_or_default());
+    let Some(next) = sequence.next(value.position) else {
+        return 1;
+    };
+    let rest = sequence.count_from(next, u64::MAX);
+    size.min(rest / PART_OF_REST).max(1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn called(last_value: i64) -> SequencePosition {
+        SequencePosition {
+            last_value,
+            is_called: true,
+        }
+    }
+
+    fn range(first: i64, count: u64, reserved_at: u64) -> ReservedNumbers {
+        ReservedNumbers {
+            first,
+            increment: 1,
+            count,
+            before: called(first - 1),
+            set_at: 1,
+            reserved_at,
+        }
+    }
+
+    fn value(last_value: i64, changed_at: u64) -> SequenceValue {
+        SequenceValue {
+            position: called(last_value),
+            set_at: 1,
+            changed_at,
+        }
+    }
+
+    #[test]
+    fn numbers_are_taken_in_order_and_the_position_follows() {
+        let mut held = Held::default();
+        held.ranges.extend([range(1, 3, 5), range(4, 2, 7)]);
+        let firsts: Vec<_> = [2, 9, 1]
+            .map(|wanted| held.take(wanted).map(|n| (n.first, n.count)))
+            .into();
+        assert_eq!(firsts, [Some((1, 2)), Some((3, 1)), Some((4, 1))]);
+        assert_eq!(held.ranges.front().unwrap().before, called(4));
+        assert_eq!(held.take(1).unwrap().first, 5);
+        assert_eq!(held.take(1), None);
+    }
+
+    /// Only the last numbers of a sequence can be given back.
+    #[test]
+    fn the_tail_ends_where_another_node_has_reserved() {
+        let mut held = Held::default();
+        held.ranges.extend([range(1, 3, 5), range(4, 2, 7)]);
+        assert_eq!(held.tail(&value(5, 7)), Some(0));
+        assert_eq!(held.tail(&value(9, 8)), None);
+        held.ranges.push_back(range(10, 2, 9));
+        assert_eq!(held.tail(&value(11, 9)), Some(2));
+    }
+}

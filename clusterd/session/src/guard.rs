@@ -1,0 +1,77 @@
+//! Ends a statement early: when it is cancelled, at its timeout, or at shutdown.
+
+use crate::Session;
+use crate::registry::{CancelHandle, Running};
+use crate::statement::output::RowSet;
+use crate::transaction::{Block, Transaction};
+use repr::error::Result;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Ends a statement early: when it is cancelled, at its timeout, or at shutdown.
+pub struct Guard {
+    cancel: Arc<CancelHandle>,
+    timeout: Option<Duration>,
+}
+
+impl Guard {
+    /// Runs the statement. It is ended early only if its commit has not been sent. Long function
+    /// calls are interrupted, too.
+    pub async fn run<T>(self, mut statement: impl Future<Output = Result<T>> + Unpin) -> Result<T> {
+        let _running = self.cancel.running(self.timeout);
+        let mut statement = poll_fn(|context| {
+            let interrupt: Arc<CancelHandle> = Arc::clone(&self.cancel);
+            let polled = plan::interruptible(interrupt, || Pin::new(&mut statement).poll(context));
+            if polled.is_pending() {
+                self.cancel.has_waited();
+            }
+            polled
+        });
+        let reason = tokio::select! {
+            biased;
+            done = &mut statement => return done,
+            reason = self.cancel.ended_early() => reason,
+        };
+        if self.cancel.is_committing() {
+            statement.await
+        } else {
+            Err(reason)
+        }
+    }
+
+    /// As [`Guard::run`], for work that does not wait.
+    pub fn compute<T>(self, work: impl FnOnce() -> T) -> T {
+        let _running = self.cancel.running(self.timeout);
+        plan::interruptible(self.cancel, work)
+    }
+}
+
+pub fn guard(session: &Session) -> Guard {
+    Guard {
+        cancel: Arc::clone(&session.cancel),
+        timeout: session.context.settings.statement_timeout(),
+    }
+}
+
+/// Starts the statement timeout, for a new statement or for the next part of its rows, and sets
+/// what it may hold.
+pub fn start_clock(session: &mut Session) {
+    let settings = &session.context.settings;
+    let limit = settings.statement_timeout();
+    session.ends_at = limit.map(|limit| session.adapter.host.clock.now() + limit);
+    let memory = settings.memory_bytes_max();
+    session.memory.set_bytes_max(memory.unwrap_or(usize::MAX));
+}
+
+/// Marks the statement as running while its rows are sent, for the rest of its timeout.
+pub fn sending(session: &Session) -> Running {
+    session.cancel.running_until(session.ends_at)
+}
+
+/// Whether the statement can still fail while its rows are sent. A write that has already been
+/// committed cannot.
+pub fn may_still_fail(txn: &Transaction, rows: &RowSet) -> bool {
+    txn.block != Block::Auto || !rows.is_of_write()
+}

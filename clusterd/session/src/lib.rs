@@ -1,0 +1,329 @@
+//! The state of SQL sessions: [`Session`] for one client, [`adapter::Adapter`] for what the sessions of a node share.
+//!
+//! What this is: settings, rights, the open [`transaction`], prepared statements, portals and cursors ([`statement`]), and the [`login`] that creates a session. Code that needs only one of these parts is a method of that part.
+//!
+//! What this is not: nothing here plans or runs a statement. Statements are functions over a session, or over the parts of it that they need, in the crates `executor`, `ddl` and `frontend`.
+//!
+//! Each session runs its statements in its own task. Nothing else depends on its state: if the task ends at any point, only unacknowledged work is lost.
+
+pub mod activity;
+pub mod adapter;
+pub mod audit;
+pub mod context;
+pub(crate) mod ended;
+pub mod guard;
+pub mod locks;
+pub mod login;
+pub mod messages;
+pub mod numbers;
+pub mod registry;
+pub mod rights;
+pub mod secrecy;
+pub mod settings;
+pub mod socket;
+pub mod statement;
+pub mod transaction;
+
+use crate::adapter::mail::Inbox;
+use crate::adapter::{Adapter, SessionStart};
+use activity::Activity;
+use catalog::Subject;
+use catalog::grants::Privileges;
+use catalog::settings::SettingsOf;
+use context::Context;
+use locks::OwnLocks;
+use login::Login;
+use messages::Messages;
+use numbers::SessionNumbers;
+use pgwire::messages::response::TransactionStatus;
+use plan::memory::{Account, Pool};
+use planner::statement::rights::Guard;
+use registry::{CancelHandle, Registered, SessionKey};
+use repr::error::{ErrorKind, Result};
+use repr::format::FormatCtx;
+use repr::{Notice, SqlError, SqlState, Timestamp};
+use rights::{is_identity, may_set_role};
+use settings::Settings;
+use statement::compiled::LastBlock;
+use statement::control::ControlPlans;
+use statement::cursor::Cursors;
+use statement::portal::Portals;
+use statement::prepared::Statements;
+use std::sync::Arc;
+use std::time::Duration;
+use transaction::{Block, Transaction};
+
+/// The parts of a session. Code that needs only one part is a method of that part.
+pub struct Session {
+    pub adapter: Arc<Adapter>,
+    pub key: SessionKey,
+    pub cancel: Arc<CancelHandle>,
+    /// Deadline of the current or last statement (`statement_timeout`).
+    pub(crate) ends_at: Option<host::Instant>,
+    activity: Arc<Activity>,
+    pub context: Context,
+    /// The client's address; empty if it is unknown.
+    pub client: String,
+    pub txn: Transaction,
+    pub token_seq: u64,
+    /// Timestamp of the session's last commit.
+    pub last_commit: Timestamp,
+    pub statements: Statements,
+    pub controls: ControlPlans,
+    pub portals: Portals,
+    pub cursors: Cursors,
+    pub last_block: Option<LastBlock>,
+    pub numbers: SessionNumbers,
+    pub locks: OwnLocks,
+    /// `None` until it listens or asks for a lock.
+    pub inbox: Option<Arc<Inbox>>,
+    pub messages: Messages,
+    /// What its statements hold.
+    pub memory: Arc<Pool>,
+    /// What it keeps between statements, in that pool: settings, prepared statements, portals.
+    pub kept: Arc<Account>,
+}
+
+impl Session {
+    /// Checks role, password and database against a read point, and registers the session.
+    pub async fn start(adapter: Arc<Adapter>, start: SessionStart) -> Result<Session> {
+        let login = adapter.admit(&start).await?;
+        Session::enter(adapter, login, start)
+    }
+
+    /// The same for a client that has shown who it is.
+    pub fn enter(adapter: Arc<Adapter>, login: Login, start: SessionStart) -> Result<Session> {
+        let catalog = Arc::clone(&login.catalog);
+        let Some(role) = catalog.role_by_name(&start.user) else {
+            let message = format!("role \"{}\" does not exist", start.user);
+            // The client has not logged in, so it is not told which roles there are.
+            let error = SqlError::fatal(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
+                .with_hint("Connect as another role, or create this one with CREATE ROLE.");
+            return Err(login.refusal(error));
+        };
+        let details = catalog.access.of(role.id);
+        let is_client = login.proof != login::Proof::Node;
+        if is_client {
+            login::check_may_enter(&adapter, &start.user, &details)
+                .map_err(|error| login.refusal(error))?;
+        }
+        let database = login::database_of(&catalog, &start).to_owned();
+        if catalog.database_by_name(&database).is_none() {
+            let names: Vec<_> = catalog
+                .databases
+                .values()
+                .map(|d| d.name.as_str())
+                .collect();
+            let message = format!("database \"{database}\" does not exist");
+            let error = SqlError::fatal(SqlState::INVALID_CATALOG_NAME, message)
+                .with_hint(format!("Connect to one of: {}.", names.join(", ")));
+            return Err(login.refusal(error));
+        }
+        let of_database = catalog.database_by_name(&database).map(|d| d.id);
+        if let Some(id) = of_database.filter(|_| is_client) {
+            if catalog.logins.closed.contains(&id) {
+                let message =
+                    format!("database \"{database}\" is not currently accepting connections");
+                return Err(login.refusal(SqlError::fatal(
+                    SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                    message,
+                )));
+            }
+            let guard = Guard::of(&catalog, &start.user)?;
+            if guard
+                .check(Subject::Database(id), Privileges::CONNECT)
+                .is_err()
+            {
+                let message = format!("permission denied for database \"{database}\"");
+                let detail = "User does not have CONNECT privilege.";
+                return Err(
+                    SqlError::fatal(SqlState::INSUFFICIENT_PRIVILEGE, message).with_detail(detail)
+                );
+            }
+        }
+        let mut settings = Settings::new(&start.user).with_connection(start.port, start.tcp);
+        settings.set_superuser(role.superuser, false);
+        let mut messages = Messages::default();
+        // What is said of fewer sessions comes later, and at last what the client asks for.
+        let general = |database, role| {
+            let of = SettingsOf { database, role };
+            catalog.settings.get(&of).into_iter().flatten()
+        };
+        let of_role = general(None, None)
+            .chain(general(of_database, None))
+            .chain(&details.settings)
+            .chain(general(of_database, Some(role.id)))
+            .filter(|_| is_client)
+            .map(|(n, v)| (n, v, true));
+        let asked = start.settings.iter().map(|(n, v)| (n, v, false));
+        for (name, value, is_of_role) in of_role.chain(asked) {
+            let is_allowed = match is_identity(name) {
+                true => may_set_role(&catalog, &start.user, &database, value),
+                false => Ok(()),
+            };
+            match is_allowed.and_then(|()| settings.set_base(name, value)) {
+                Ok(()) => {}
+                Err(error)
+                    if error.kind() == ErrorKind::UndefinedObject || settings::is_missing(name) =>
+                {
+                    messages.notice(Notice::warning(
+                        SqlState::UNDEFINED_OBJECT,
+                        format!("{}: ignored", error.message),
+                    ));
+                }
+                // Otherwise a role could lock itself out.
+                Err(error) if is_of_role => {
+                    messages.notice(Notice::warning(
+                        SqlState::INVALID_PARAMETER_VALUE,
+                        error.message.clone(),
+                    ));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let Registered {
+            key,
+            handle: cancel,
+            activity,
+        } = adapter
+            .sessions
+            .register(&start, login.proof, &database, &catalog)?;
+        // The role may have changed since the login was checked.
+        let latest = Arc::clone(adapter.env.storage().view().catalog());
+        if !login::has_same_logins(&latest, &catalog) {
+            adapter.sessions.follow_roles(&latest);
+        }
+        settings.know_mail(Arc::clone(&adapter.mail), key.number);
+        settings.node_started_at = adapter.started_at;
+        let memory = adapter.memory.part();
+        let kept = Account::new(&memory);
+        settings.charge_to(Arc::clone(&kept));
+        cancel.attach(Arc::clone(&memory), start.socket);
+        let session = catalog::session::Session {
+            gateway: adapter.gateway,
+            number: key.number,
+        };
+        let client = start
+            .client
+            .map(|client| client.ip().to_canonical().to_string());
+        let client = client.unwrap_or_default();
+        let context = Context::new(session, key.pid, start.user, database, settings);
+        Ok(Session {
+            txn: Transaction::new(Block::Auto, false),
+            memory,
+            kept,
+            adapter,
+            context,
+            client,
+            key,
+            cancel,
+            ends_at: None,
+            activity,
+            token_seq: 0,
+            last_commit: 0,
+            statements: Statements::default(),
+            controls: ControlPlans::default(),
+            portals: Portals::default(),
+            cursors: Cursors::default(),
+            last_block: None,
+            numbers: SessionNumbers::default(),
+            locks: OwnLocks::default(),
+            inbox: None,
+            messages,
+        })
+    }
+
+    /// Ends the session and rolls back its open transaction.
+    pub async fn close(self) {
+        drop(self);
+    }
+
+    pub fn key(&self) -> &SessionKey {
+        &self.key
+    }
+
+    pub fn settings(&self) -> &Settings {
+        &self.context.settings
+    }
+
+    pub fn status(&self) -> TransactionStatus {
+        match self.txn.block {
+            Block::Explicit if self.txn.failed => TransactionStatus::Error,
+            Block::Explicit => TransactionStatus::Transaction,
+            Block::Auto | Block::Implicit => TransactionStatus::Idle,
+        }
+    }
+
+    /// Shows `query` in pg_stat_activity as the running statement.
+    pub fn set_active(&self, query: &str) {
+        self.activity.set_active(query);
+    }
+
+    /// Shows the session in pg_stat_activity as idle. Returns the transaction status for
+    /// ReadyForQuery.
+    pub fn set_idle(&self) -> TransactionStatus {
+        let status = self.status();
+        self.activity.set_idle(status);
+        status
+    }
+
+    pub fn idle_limit(&self) -> Option<Duration> {
+        match self.txn.block {
+            Block::Explicit => self.context.settings.idle_in_transaction_timeout(),
+            Block::Auto | Block::Implicit => self.context.settings.idle_timeout(),
+        }
+    }
+
+    /// What ends a session that reaches that limit.
+    pub fn idle_too_long(&self) -> SqlError {
+        match self.txn.block {
+            Block::Explicit => SqlError::fatal(
+                SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
+                "terminating connection due to idle-in-transaction timeout",
+            ),
+            Block::Auto | Block::Implicit => SqlError::fatal(
+                SqlState::IDLE_SESSION_TIMEOUT,
+                "terminating connection due to idle-session timeout",
+            ),
+        }
+    }
+
+    pub fn format_context(&self) -> FormatCtx {
+        self.context.eval.format
+    }
+
+    /// Called after settings have changed. `before` has the old values of reported settings.
+    pub fn report_changes(&mut self, before: &[(&'static str, String)]) {
+        let after = self.context.settings.reported();
+        self.messages.report_changes(before, after);
+        self.context.derive();
+    }
+}
+
+/// Cleans up however the session ends, even if an HTTP client disconnects or the task panics. A
+/// lease that remained would prevent the compaction of history.
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.withdraw_snapshots();
+        self.adapter.leases.close(self.key.number);
+        if self.inbox.is_some() {
+            self.adapter.mail.close(self.key.number);
+        }
+        if self.token_seq > 0 {
+            self.adapter.end_session(self.key.number);
+        }
+        self.adapter.sessions.remove(&self.key);
+    }
+}
+
+impl Session {
+    /// Called when the transaction that has exported snapshots ends.
+    pub fn withdraw_snapshots(&mut self) {
+        if !self.txn.exported.is_empty() {
+            let mut exported = self.adapter.exported.lock();
+            self.txn.exported.drain(..).for_each(|id| {
+                exported.remove(&id);
+            });
+        }
+    }
+}

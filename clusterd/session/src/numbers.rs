@@ -1,0 +1,227 @@
+//! What a session knows of sequences: `currval`, `lastval`, and the numbers that its running
+//! statement has taken.
+//!
+//! A statement that runs again after a conflict uses the same numbers again, so that conflicts leave
+//! no gaps.
+
+use crate::adapter::sequences::Numbers;
+use catalog::Catalog;
+use catalog::grants::Privileges;
+use repr::{GlobalId, SqlError, SqlState};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// `nextval` needs one of these.
+pub const NEXT: Privileges = Privileges::USAGE.and(Privileges::UPDATE);
+/// `currval` and `lastval` need one of these.
+pub const CURRENT: Privileges = Privileges::USAGE.and(Privileges::SELECT);
+
+#[derive(Default)]
+pub struct SessionNumbers {
+    /// The numbers got last, by sequence.
+    current: BTreeMap<GlobalId, i64>,
+    /// The sequence that has given a number last.
+    last: Option<GlobalId>,
+    /// Those that the running transaction has created.
+    uncommitted: BTreeSet<GlobalId>,
+    /// What the running statement has taken.
+    taken: Vec<Taken>,
+}
+
+struct Taken {
+    sequence: GlobalId,
+    unused: VecDeque<Numbers>,
+    used: Vec<Numbers>,
+}
+
+impl Taken {
+    fn next(&mut self) -> Option<i64> {
+        let numbers = self.unused.front_mut()?;
+        let one = Numbers {
+            count: 1,
+            ..*numbers
+        };
+        numbers.count -= 1;
+        match one.after() {
+            Some(next) if numbers.count > 0 => numbers.first = next,
+            _ => drop(self.unused.pop_front()),
+        }
+        match self.used.last_mut() {
+            Some(last)
+                if last.set_at == one.set_at
+                    && last.increment == one.increment
+                    && last.after() == Some(one.first) =>
+            {
+                last.count += 1;
+            }
+            _ => self.used.push(one),
+        }
+        Some(one.first)
+    }
+}
+
+impl SessionNumbers {
+    /// Called before the first attempt at a statement.
+    pub fn begin_statement(&mut self) {
+        self.taken.clear();
+    }
+
+    /// Called before another attempt.
+    pub fn use_again(&mut self) {
+        for taken in &mut self.taken {
+            for numbers in taken.used.drain(..).rev() {
+                taken.unused.push_front(numbers);
+            }
+        }
+    }
+
+    /// Forgets unused numbers that were reserved before their sequence was set.
+    pub fn forget_before(&mut self, set_at: impl Fn(GlobalId) -> Option<u64>) {
+        for taken in &mut self.taken {
+            let since = set_at(taken.sequence).unwrap_or(u64::MAX);
+            taken.unused.retain(|numbers| numbers.set_at >= since);
+        }
+    }
+
+    pub fn add(&mut self, sequence: GlobalId, numbers: Numbers) {
+        let known = self.taken.iter_mut().find(|t| t.sequence == sequence);
+        match known {
+            Some(taken) => taken.unused.push_back(numbers),
+            None => self.taken.push(Taken {
+                sequence,
+                unused: VecDeque::from([numbers]),
+                used: vec![],
+            }),
+        }
+    }
+
+    /// The next of the numbers that were taken.
+    pub fn next(&mut self, sequence: GlobalId) -> Option<i64> {
+        let taken = self.taken.iter_mut().find(|t| t.sequence == sequence)?;
+        let number = taken.next()?;
+        self.got(sequence, number);
+        Some(number)
+    }
+
+    /// The session has got a number.
+    pub fn got(&mut self, sequence: GlobalId, number: i64) {
+        self.last = Some(sequence);
+        self.current.insert(sequence, number);
+    }
+
+    /// The running transaction has created the sequence.
+    pub fn mark_uncommitted(&mut self, sequence: GlobalId) {
+        self.uncommitted.insert(sequence);
+    }
+
+    pub fn committed(&mut self) {
+        self.uncommitted.clear();
+    }
+
+    /// Forgets sequences that were rolled back: their ids will be used for other objects.
+    pub fn forget_uncommitted(&mut self) {
+        for id in std::mem::take(&mut self.uncommitted) {
+            self.current.remove(&id);
+            self.last.take_if(|last| *last == id);
+        }
+    }
+
+    /// `setval` also sets the session's `currval`.
+    pub fn set(&mut self, sequence: GlobalId, number: i64) {
+        self.current.insert(sequence, number);
+    }
+
+    /// The numbers of this attempt are valid if their sequences were not set after these log
+    /// indexes.
+    pub fn relied_on(&self) -> impl Iterator<Item = (GlobalId, u64)> {
+        self.taken.iter().filter_map(|taken| {
+            let set_at = taken.used.iter().map(|numbers| numbers.set_at).min()?;
+            Some((taken.sequence, set_at))
+        })
+    }
+
+    /// `currval`.
+    ///
+    /// # Errors
+    /// 55000 if the session has not got a number of this sequence.
+    pub fn current(&self, sequence: GlobalId, catalog: &Catalog) -> Result<i64, SqlError> {
+        self.current.get(&sequence).copied().ok_or_else(|| {
+            let item = catalog.item(sequence);
+            let name = item.map_or_else(|| sequence.to_string(), |item| item.name.clone());
+            let message =
+                format!("currval of sequence \"{name}\" is not yet defined in this session");
+            SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
+        })
+    }
+
+    /// The sequence that `lastval` is about.
+    pub fn last_sequence(&self) -> Option<GlobalId> {
+        self.last
+    }
+
+    /// `lastval`.
+    ///
+    /// # Errors
+    /// 55000 if the session has not got a number, or if its sequence was dropped.
+    pub fn last(&self, catalog: &Catalog) -> Result<i64, SqlError> {
+        let last = self.last.filter(|id| catalog.item(*id).is_some());
+        let number = last.and_then(|id| self.current.get(&id));
+        number.copied().ok_or_else(|| {
+            SqlError::new(
+                SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
+                "lastval is not yet defined in this session",
+            )
+        })
+    }
+
+    /// DISCARD SEQUENCES.
+    pub fn clear(&mut self) {
+        *self = SessionNumbers::default();
+    }
+
+    /// Follows sequences whose ids have changed before they were committed.
+    pub fn renumber(&mut self, ids: &BTreeMap<GlobalId, GlobalId>) {
+        let now = |id: GlobalId| ids.get(&id).copied().unwrap_or(id);
+        let current = std::mem::take(&mut self.current);
+        self.current = current.into_iter().map(|(id, n)| (now(id), n)).collect();
+        self.last = self.last.map(now);
+        let uncommitted = std::mem::take(&mut self.uncommitted);
+        self.uncommitted = uncommitted.into_iter().map(now).collect();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn numbers(first: i64, count: u64, set_at: u64) -> Numbers {
+        Numbers {
+            first,
+            increment: 2,
+            count,
+            set_at,
+        }
+    }
+
+    #[test]
+    fn another_attempt_gets_the_same_numbers() {
+        let id = GlobalId(5);
+        let mut session = SessionNumbers::default();
+        session.add(id, numbers(1, 2, 7));
+        session.add(id, numbers(11, 2, 9));
+        let mut attempt = || -> Vec<i64> {
+            session.use_again();
+            (0..3).map_while(|_| session.next(id)).collect()
+        };
+        assert_eq!(attempt(), [1, 3, 11]);
+        assert_eq!(attempt(), [1, 3, 11]);
+        let relied_on: Vec<_> = session.relied_on().collect();
+        assert_eq!(relied_on, [(id, 7)]);
+        session.use_again();
+        session.forget_before(|_| Some(8));
+        assert_eq!(session.next(id), Some(11));
+        assert_eq!(
+            session.last(&Catalog::default()).map_err(|e| e.sqlstate),
+            Err(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.into())
+        );
+    }
+}

@@ -1,0 +1,329 @@
+//! What the session's role may do, where planning cannot tell: what a statement names in its rows,
+//! and rights that change while something runs.
+
+use crate::Session;
+use crate::adapter::Adapter;
+use crate::adapter::read_point::{ReadPoint, latest_state};
+use crate::context::Context;
+use crate::transaction::{Block, Transaction};
+use catalog::grants::Privileges;
+use catalog::{Catalog, DEFAULT_ROLE, Subject};
+use host::Instant;
+use parking_lot::Mutex;
+use planner::statement::rights::{Guard, Needs};
+use repr::error::Result;
+use repr::{GlobalId, Level, SqlError, SqlState};
+use state::command::{CatalogOp, Check};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The privileges that a cursor or a subscription needs, and for which role.
+#[derive(Clone, Debug)]
+pub struct Admission {
+    user: String,
+    needs: Needs,
+    /// Its transaction has changed the catalog.
+    has_own_catalog: bool,
+    /// The version of the rights that it was checked against.
+    rights: u64,
+}
+
+impl Admission {
+    /// # Errors
+    /// 42501 if the role may no longer read one of the relations.
+    pub fn check(&mut self, catalog: &Catalog) -> Result<()> {
+        let rights = rights_version(catalog, self.has_own_catalog);
+        if rights != self.rights {
+            Guard::of(catalog, &self.user)?.check_needs(&self.needs)?;
+            self.rights = rights;
+        }
+        Ok(())
+    }
+}
+
+/// Changes when a privilege may have been lost. A new owner shows only in the version of the whole
+/// catalog. A transaction that has changed the catalog may have privileges that others do not see
+/// yet, so it is not compared with theirs after each unrelated change.
+fn rights_version(catalog: &Catalog, has_own_catalog: bool) -> u64 {
+    match has_own_catalog {
+        true => catalog.grants.changed_at(),
+        false => catalog.version,
+    }
+}
+
+/// When this node last heard from ENV's leader what roles may do. Only reads that do without the
+/// leader ask for it.
+#[derive(Default)]
+pub(crate) struct RightsHeard(Mutex<Option<Instant>>);
+
+/// How long such a read waits for the leader.
+const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
+
+/// For a read in `serializable` mode: a node that is cut off does not hear of a REVOKE.
+///
+/// # Errors
+/// 57P03 if the node has been cut off for long, and the role is no superuser.
+pub async fn confirm_rights(session: &Session) -> Result<()> {
+    let adapter = &session.adapter;
+    {
+        let state = adapter.env.storage().view();
+        if Guard::of(state.catalog(), session.context.role())?.is_superuser() {
+            return Ok(());
+        }
+    }
+    let age_max = Duration::from_secs(adapter.config.stale_rights_seconds.into());
+    let asked = adapter.host.clock.now();
+    let heard = *adapter.rights_heard.0.lock();
+    let age = heard.map(|heard| asked.since(heard));
+    if age.is_some_and(|age| age < age_max / 2) {
+        return Ok(());
+    }
+    let confirmed = tokio::select! {
+        biased;
+        point = adapter.read_points.join() => point.is_ok(),
+        () = adapter.host.clock.sleep(CONFIRM_WITHIN) => false,
+    };
+    if confirmed {
+        *adapter.rights_heard.0.lock() = Some(asked);
+        return Ok(());
+    }
+    match age.is_some_and(|age| age < age_max) {
+        true => Ok(()),
+        false => Err(SqlError::new(
+            SqlState::CANNOT_CONNECT_NOW,
+            "this node does not know whether the role may still read",
+        )
+        .with_detail(format!(
+            "It has had no contact with the other nodes for {} s.",
+            age.unwrap_or(age_max).as_secs()
+        ))
+        .with_hint("Ask another node. --stale-rights-seconds sets the limit.")),
+    }
+}
+
+/// For a read that goes on after its statement.
+pub fn admission(
+    context: &Context,
+    txn: &Transaction,
+    reads: BTreeSet<GlobalId>,
+    point: &ReadPoint,
+) -> Result<Admission> {
+    let has_own_catalog = !txn.catalog_ops.is_empty();
+    Ok(Admission {
+        user: context.role().to_owned(),
+        needs: Needs::of_reading(reads, txn.view(point).0.catalog())?,
+        has_own_catalog,
+        rights: rights_version(point.state.catalog(), has_own_catalog),
+    })
+}
+
+/// In a block: the snapshot has the rights as they were. What has been revoked since then is
+/// gone as soon as this node knows.
+pub fn check_still_allowed(session: &Session, needs: &Needs, point: &ReadPoint) -> Result<()> {
+    if session.txn.block == Block::Auto || needs.is_empty() {
+        return Ok(());
+    }
+    let latest = session.adapter.env.storage().view();
+    let version = |catalog: &Catalog| rights_version(catalog, !session.txn.catalog_ops.is_empty());
+    if version(point.state.catalog()) != version(latest.catalog()) {
+        Guard::of(latest.catalog(), session.context.role())?.check_needs(needs)?;
+    }
+    Ok(())
+}
+
+/// The details of a violated constraint show values of rows, which the role may not be allowed to
+/// read.
+pub fn without_hidden_values(session: &Session, mut error: SqlError) -> SqlError {
+    let Some(violated) = error.violated.as_ref().filter(|_| error.detail.is_some()) else {
+        return error;
+    };
+    let state = latest_state(&session.adapter).state;
+    // The error has the names that the transaction sees.
+    let catalog = match &session.txn.scratch {
+        Some(scratch) => scratch.catalog(),
+        None => state.catalog(),
+    };
+    let may_read = || {
+        let guard = Guard::of(catalog, session.context.role()).ok()?;
+        let database = catalog.database_by_name(&session.context.database)?;
+        let schema = catalog.schema_by_name(database.id, &violated.schema)?;
+        let table = catalog.item_by_name(schema.id, violated.table.as_ref()?)?;
+        let on = Subject::Item(table.id);
+        Some(guard.is_superuser() || guard.check(on, Privileges::SELECT).is_ok())
+    };
+    // A table that nobody else knows yet is the session's own.
+    if may_read() == Some(false) {
+        error.detail = None;
+    }
+    error
+}
+
+/// The condition for a commit that the role has the rights with which it was planned. The first
+/// superuser cannot lose any.
+pub fn rights_check(context: &Context, txn: &Transaction) -> Option<Check> {
+    let point = txn.read_point.as_ref()?;
+    let catalog = point.state.catalog();
+    let first = catalog.roles.get(&DEFAULT_ROLE);
+    let is_first = first.is_some_and(|role| role.name == context.role());
+    let is_known = catalog.level >= Level(1);
+    (is_known && !is_first && !txn.depends_on_catalog()).then(|| Check::RightsUnchanged {
+        version: catalog.grants.changed_at(),
+    })
+}
+
+/// # Errors
+/// 42501 unless the role has one of the privileges on the sequence. `written`: the table whose
+/// rows get new numbers, which needs no privilege on the sequences of its identity columns.
+pub fn check_sequence(
+    session: &Session,
+    id: GlobalId,
+    enough: Privileges,
+    catalog: &Catalog,
+    written: Option<GlobalId>,
+) -> Result<()> {
+    let guard = Guard::of(catalog, session.context.role())?;
+    if guard.is_superuser() {
+        return Ok(());
+    }
+    let owner = catalog.item(id).and_then(|item| item.sequence()?.owner);
+    if owner.is_some_and(|owner| owner.identity.is_some() && Some(owner.table) == written) {
+        return Ok(());
+    }
+    guard.check_any(id, enough)?;
+    // What sequences do is not undone, so the snapshot of a block is not enough.
+    let latest = session.adapter.env.storage().view();
+    let is_known = session.txn.catalog_ops.is_empty() && latest.catalog().item(id).is_some();
+    if session.txn.block != Block::Auto && is_known {
+        let guard = Guard::of(latest.catalog(), session.context.role())?;
+        guard.check_any(id, enough)?;
+    }
+    Ok(())
+}
+
+/// Whether the role may cancel what another session runs.
+pub fn check_cancels(
+    adapter: &Adapter,
+    context: &Context,
+    pid: i32,
+    terminate: bool,
+) -> Result<()> {
+    let state = adapter.env.storage().view();
+    let catalog = state.catalog();
+    let sessions = adapter.sessions.known();
+    let other = sessions.iter().find(|session| session.pid == pid);
+    let Some(role) = other.and_then(|other| catalog.role_by_name(&other.user)) else {
+        return Ok(());
+    };
+    let guard = Guard::of(catalog, context.role())?;
+    if guard.may_signal(role) {
+        return Ok(());
+    }
+    let message = match (role.superuser, terminate) {
+        (true, true) => "must be a superuser to terminate superuser process",
+        (true, false) => "must be a superuser to cancel superuser query",
+        (false, true) => {
+            "must be a member of the role whose process is being terminated or member of pg_signal_backend"
+        }
+        (false, false) => {
+            "must be a member of the role whose query is being canceled or member of pg_signal_backend"
+        }
+    };
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+}
+
+/// Whether the role may set `role` or `session_authorization` to this value.
+pub fn check_becomes(adapter: &Adapter, context: &Context, name: &str, value: &str) -> Result<()> {
+    let state = adapter.env.storage().view();
+    let of_role = name.eq_ignore_ascii_case("role");
+    match of_role {
+        true => {
+            let (user, database) = (context.session_role(), &context.database);
+            may_set_role(state.catalog(), user, database, value)
+        }
+        false => may_become(state.catalog(), &context.user, value),
+    }
+}
+
+/// Whether a session of `user` may have this value of `role`.
+pub(crate) fn may_set_role(
+    catalog: &Catalog,
+    user: &str,
+    database: &str,
+    value: &str,
+) -> Result<()> {
+    if value == "none" {
+        return Ok(());
+    }
+    let wanted = role_named(catalog, value)?;
+    let user = role_named(catalog, user)?;
+    match user.superuser || catalog.is_member(user.id, wanted.id, database) {
+        true => Ok(()),
+        false => {
+            let message = format!("permission denied to set role \"{value}\"");
+            Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
+        }
+    }
+}
+
+/// Whether a client that has logged in as `user` may have this value of `session_authorization`.
+fn may_become(catalog: &Catalog, user: &str, value: &str) -> Result<()> {
+    role_named(catalog, value)?;
+    match value == user || role_named(catalog, user)?.superuser {
+        true => Ok(()),
+        false => Err(SqlError::new(
+            SqlState::INSUFFICIENT_PRIVILEGE,
+            format!("permission denied to set session authorization \"{value}\""),
+        )),
+    }
+}
+
+fn role_named<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a catalog::Role> {
+    let role = catalog.role_by_name(name);
+    let missing = || {
+        SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            format!("role \"{name}\" does not exist"),
+        )
+    };
+    role.map(|role| &**role).ok_or_else(missing)
+}
+
+/// Whether a setting says who the session acts for.
+pub fn is_identity(name: &str) -> bool {
+    ["role", "session_authorization"]
+        .iter()
+        .any(|identity| name.eq_ignore_ascii_case(identity))
+}
+
+/// The privileges that ALTER DEFAULT PRIVILEGES has for new objects.
+pub fn default_grants(catalog: &Catalog, ops: &[CatalogOp]) -> Vec<CatalogOp> {
+    use catalog::grants::DefaultsFor;
+    let found = ops.iter().filter_map(|op| {
+        let (on, kind, schema, owner) = match op {
+            CatalogOp::CreateItem(item) => {
+                let kind = match item.sequence() {
+                    Some(_) => DefaultsFor::Sequences,
+                    None => DefaultsFor::Relations,
+                };
+                item.columns().or(item.sequence().map(|_| &[][..]))?;
+                (Subject::Item(item.id), kind, Some(item.schema), item.owner)
+            }
+            CatalogOp::CreateType(ty) => {
+                let on = Subject::Type(ty.id);
+                (on, DefaultsFor::Types, Some(ty.schema), ty.owner)
+            }
+            CatalogOp::CreateSchema(schema) => {
+                let on = Subject::Schema(schema.id);
+                (on, DefaultsFor::Schemas, None, schema.owner)
+            }
+            _ => return None,
+        };
+        let database = match op {
+            CatalogOp::CreateSchema(schema) => schema.database,
+            _ => catalog.schemas.get(&schema?)?.database,
+        };
+        let grants = catalog.grants_for_new(kind, (database, schema), owner)?;
+        Some(CatalogOp::SetGrants { on, grants })
+    });
+    found.collect()
+}

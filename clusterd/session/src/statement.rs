@@ -1,0 +1,16 @@
+//! What a session keeps of statements: their plans, parameters and results.
+
+pub mod access;
+pub mod compiled;
+pub(crate) mod control;
+pub mod copy;
+pub mod cost;
+pub mod cursor;
+pub mod new_rows;
+pub mod output;
+pub mod params;
+pub mod portal;
+pub mod prepared;
+pub mod scan;
+pub mod subscription;
+pub mod values;

@@ -1,0 +1,318 @@
+//! What a statement means for its transaction: whether it reads, writes, or has to run alone.
+
+use crate::statement::compiled::Compiled;
+use optimizer::optimize::OptimizerCatalog;
+use planner::Plan;
+use planner::plans::{AdminPlan, ControlPlan, DdlPlan, QueryPlan, WritePlan};
+use repr::GlobalId;
+use std::slice::from_ref;
+use syntax::ast::{Discard, NodeChange, ObjectKind, Statement};
+
+/// What a statement means for its transaction. The privileges that it needs are the planner's matter.
+///
+/// Queries inside COPY and DECLARE are not included: they are compiled and authorized separately.
+#[derive(Debug, Default)]
+pub struct Access<'a> {
+    /// The command tag of a statement that writes.
+    pub writes: Option<&'static str>,
+    /// The name of a statement that cannot run in a transaction block.
+    pub alone: Option<&'static str>,
+    /// The existing objects that it writes to, changes or drops.
+    pub changes: &'a [GlobalId],
+}
+
+impl<'a> Access<'a> {
+    pub fn of(compiled: &'a Compiled) -> Access<'a> {
+        match compiled {
+            Compiled::Select(_) => Access::default(),
+            Compiled::Dml(dml) => Access {
+                writes: Some(dml.kind.name()),
+                changes: from_ref(&dml.table),
+                ..Access::default()
+            },
+            Compiled::With(with) => Access {
+                // Without changes it locks something at most, which is checked when it does.
+                writes: with.changes_rows().then(|| with.main.tag()),
+                changes: &with.tables,
+                ..Access::default()
+            },
+            Compiled::Plan(plan) => Access::of_plan(plan),
+        }
+    }
+
+    pub fn of_plan(plan: &'a Plan) -> Access<'a> {
+        match plan {
+            Plan::Query(query) => match query {
+                // The statement that it explains does not run.
+                QueryPlan::Explain(explain) => Access {
+                    writes: None,
+                    alone: None,
+                    ..Access::of_plan(&explain.target)
+                },
+                QueryPlan::Select(_)
+                | QueryPlan::Subscribe(_)
+                | QueryPlan::Declare(_)
+                | QueryPlan::CopyTo(_) => Access::default(),
+            },
+            Plan::Write(write) => Access::of_write(write),
+            Plan::Ddl(ddl) => Access::of_ddl(ddl),
+            Plan::Admin(admin) => Access::of_admin(admin),
+            Plan::Control(ControlPlan::Discard(Discard::All)) => Access {
+                alone: Some("DISCARD ALL"),
+                ..Access::default()
+            },
+            // Prepared statements are authorized each time they are executed.
+            Plan::Control(_) | Plan::NoOp { .. } => Access::default(),
+        }
+    }
+
+    fn of_write(plan: &'a WritePlan) -> Access<'a> {
+        match plan {
+            // Only in EXPLAIN: otherwise they are compiled.
+            WritePlan::Insert(insert) => Access {
+                changes: from_ref(&insert.table),
+                ..writes("INSERT")
+            },
+            WritePlan::Update(update) => Access {
+                changes: from_ref(&update.table),
+                ..writes("UPDATE")
+            },
+            WritePlan::Delete(delete) => Access {
+                changes: from_ref(&delete.table),
+                ..writes("DELETE")
+            },
+            WritePlan::Merge(merge) => Access {
+                changes: from_ref(&merge.table),
+                ..writes("MERGE")
+            },
+            WritePlan::With(_) => writes("WITH"),
+            WritePlan::CopyFrom(copy) => Access {
+                changes: from_ref(&copy.table),
+                ..writes("COPY FROM")
+            },
+            WritePlan::SetConstraints { .. } => Access::default(),
+        }
+    }
+
+    pub fn of_ddl(plan: &'a DdlPlan) -> Access<'a> {
+        match plan {
+            DdlPlan::CreateTable(create) => Access {
+                changes: create.replaces.as_slice(),
+                ..writes("CREATE TABLE")
+            },
+            DdlPlan::CreateTableAs(create) => writes(create.tag),
+            DdlPlan::CreateTableFromPrepared { create, .. } => writes(create.tag),
+            DdlPlan::CreateView(create) => Access {
+                changes: create.replaces.as_slice(),
+                ..writes("CREATE VIEW")
+            },
+            DdlPlan::CreateSource(create) => Access {
+                changes: create.replaces.as_slice(),
+                ..writes("CREATE SOURCE")
+            },
+            DdlPlan::CreateSequence(_) => writes("CREATE SEQUENCE"),
+            DdlPlan::AlterSequence(alter) => Access {
+                changes: from_ref(&alter.item.id),
+                ..writes("ALTER SEQUENCE")
+            },
+            DdlPlan::Type(plan) => writes(plan.tag),
+            DdlPlan::Role(plan) => writes(plan.tag),
+            DdlPlan::External(plan) => writes(plan.tag),
+            // The upstream server is asked meanwhile.
+            DdlPlan::CreateSink(_) => Access {
+                alone: Some("CREATE SINK"),
+                ..writes("CREATE SINK")
+            },
+            DdlPlan::Ingest(plan) => Access {
+                alone: Some(plan.tag),
+                ..writes(plan.tag)
+            },
+            DdlPlan::CreateMaterializedView(_) => writes("CREATE MATERIALIZED VIEW"),
+            DdlPlan::CreateIndex(_) => writes("CREATE INDEX"),
+            DdlPlan::CreateSchema { .. } => writes("CREATE SCHEMA"),
+            DdlPlan::CreateDatabase { .. } => Access {
+                alone: Some("CREATE DATABASE"),
+                ..writes("CREATE DATABASE")
+            },
+            DdlPlan::CreateCluster(_) => writes("CREATE CLUSTER"),
+            DdlPlan::AlterCluster(_) | DdlPlan::RenameCluster { .. } => writes("ALTER CLUSTER"),
+            // DROP DATABASE cannot run in a block either. It checks that later, because the client
+            // first gets the notices of IF EXISTS.
+            DdlPlan::Drop(drop) => Access {
+                changes: &drop.ids,
+                ..writes(drop_tag(drop.kind))
+            },
+            DdlPlan::DiscardTemp(drop) => Access {
+                changes: &drop.ids,
+                ..writes("DISCARD TEMP")
+            },
+            DdlPlan::Alter(alter) => Access {
+                changes: from_ref(&alter.id),
+                ..writes(alter.tag.unwrap_or_else(|| alter_tag(alter.kind)))
+            },
+            DdlPlan::AlterSchema { .. } => writes(alter_tag(ObjectKind::Schema)),
+            DdlPlan::AlterDatabase(_) => writes(alter_tag(ObjectKind::Database)),
+            DdlPlan::CreateRetaining { create, .. } => Access::of_ddl(create),
+            DdlPlan::Replan { id, kind } | DdlPlan::Retain { id, kind, .. } => Access {
+                changes: from_ref(id),
+                ..writes(alter_tag(*kind))
+            },
+            DdlPlan::Comment { .. } => writes("COMMENT"),
+            DdlPlan::CreateTableLike { .. } => writes("CREATE TABLE"),
+            DdlPlan::Lock { tables, .. } => Access {
+                changes: tables,
+                ..Access::default()
+            },
+            DdlPlan::Truncate { tables, .. } => Access {
+                changes: tables,
+                ..writes("TRUNCATE TABLE")
+            },
+        }
+    }
+
+    fn of_admin(plan: &'a AdminPlan) -> Access<'a> {
+        match plan {
+            AdminPlan::ChangeNode(change) => {
+                let tag = match change.change {
+                    NodeChange::Drain | NodeChange::Undrain => "ALTER NODE",
+                    NodeChange::Drop { .. } => "DROP NODE",
+                };
+                Access {
+                    alone: Some(tag),
+                    ..writes(tag)
+                }
+            }
+            AdminPlan::RenewKeys(_) => Access {
+                alone: Some("ALTER SYSTEM"),
+                ..writes("ALTER SYSTEM")
+            },
+            AdminPlan::CreateJoinToken { .. } => Access {
+                alone: Some("CREATE JOIN TOKEN"),
+                ..writes("CREATE JOIN TOKEN")
+            },
+            AdminPlan::Backup => Access {
+                alone: Some("BACKUP"),
+                ..Access::default()
+            },
+            AdminPlan::Validate(_) => Access::default(),
+        }
+    }
+}
+
+fn writes<'a>(tag: &'static str) -> Access<'a> {
+    Access {
+        writes: Some(tag),
+        ..Access::default()
+    }
+}
+
+/// Whether the statement's answer depends on the catalog or on data, so that it needs a read point.
+pub fn needs_read_point(statement: &Statement) -> bool {
+    match statement {
+        Statement::Query(_)
+        | Statement::Insert(_)
+        | Statement::Update(_)
+        | Statement::Delete(_)
+        | Statement::With(_)
+        | Statement::Merge(_)
+        | Statement::CreateTable(..)
+        | Statement::CreateTableAs(_)
+        | Statement::SetConstraints { .. }
+        | Statement::CreateTableLike(_)
+        | Statement::CreateView(_)
+        | Statement::CreateIndex(_)
+        | Statement::CreateCluster(_)
+        | Statement::AlterCluster { .. }
+        | Statement::ChangeNode(_)
+        | Statement::RenewKeys(_)
+        | Statement::CreateJoinToken(_)
+        | Statement::CreateSource(_)
+        | Statement::CreateSchema(_)
+        | Statement::CreateDatabase { .. }
+        | Statement::Drop(_)
+        | Statement::Rename(_)
+        | Statement::Alter(_)
+        | Statement::Replan(_)
+        | Statement::Retain(_)
+        | Statement::Refresh(_)
+        | Statement::Truncate(_)
+        | Statement::Comment(_)
+        | Statement::Lock(_)
+        | Statement::Discard(Discard::Temp)
+        | Statement::Copy(_)
+        | Statement::Backup
+        | Statement::Subscribe(_)
+        | Statement::Explain(_)
+        | Statement::Declare(_)
+        | Statement::CreateSequence(_)
+        | Statement::AlterSequence(_)
+        | Statement::Type(_)
+        | Statement::Role(_)
+        | Statement::External(_)
+        | Statement::Ingest(_)
+        | Statement::CreateSink(_)
+        | Statement::InsertOverriding { .. } => true,
+        Statement::Show(show) => !matches!(
+            show,
+            syntax::ast::Show::Variable(_) | syntax::ast::Show::All
+        ),
+        Statement::Fetch(_)
+        | Statement::Close { .. }
+        | Statement::Prepare(_)
+        | Statement::Execute { .. }
+        | Statement::Deallocate { .. }
+        | Statement::Discard(Discard::All | Discard::Plans | Discard::Sequences)
+        | Statement::Set(_)
+        | Statement::Reset { .. }
+        | Statement::SetTransaction { .. }
+        | Statement::Begin { .. }
+        | Statement::Commit { .. }
+        | Statement::Rollback { .. }
+        | Statement::Savepoint { .. }
+        | Statement::ReleaseSavepoint { .. }
+        | Statement::RollbackTo { .. }
+        | Statement::NoOp(_)
+        | Statement::Unsupported { .. }
+        | Statement::PrepareTransaction
+        | Statement::Do(_)
+        | Statement::Listen { .. }
+        | Statement::Unlisten { .. }
+        | Statement::Notify { .. } => false,
+    }
+}
+
+pub fn drop_tag(kind: ObjectKind) -> &'static str {
+    match kind {
+        ObjectKind::Table => "DROP TABLE",
+        ObjectKind::View => "DROP VIEW",
+        ObjectKind::MaterializedView => "DROP MATERIALIZED VIEW",
+        ObjectKind::Index => "DROP INDEX",
+        ObjectKind::Source => "DROP SOURCE",
+        ObjectKind::Sink => "DROP SINK",
+        ObjectKind::Sequence => "DROP SEQUENCE",
+        ObjectKind::Schema => "DROP SCHEMA",
+        ObjectKind::Database => "DROP DATABASE",
+        ObjectKind::Cluster => "DROP CLUSTER",
+        ObjectKind::Role => "DROP ROLE",
+        ObjectKind::Secret => "DROP SECRET",
+        ObjectKind::Connection => "DROP CONNECTION",
+    }
+}
+
+pub fn alter_tag(kind: ObjectKind) -> &'static str {
+    match kind {
+        ObjectKind::Table => "ALTER TABLE",
+        ObjectKind::View => "ALTER VIEW",
+        ObjectKind::MaterializedView => "ALTER MATERIALIZED VIEW",
+        ObjectKind::Index => "ALTER INDEX",
+        ObjectKind::Source => "ALTER SOURCE",
+        ObjectKind::Sink => "ALTER SINK",
+        ObjectKind::Sequence => "ALTER SEQUENCE",
+        ObjectKind::Schema => "ALTER SCHEMA",
+        ObjectKind::Database => "ALTER DATABASE",
+        ObjectKind::Cluster => "ALTER CLUSTER",
+        ObjectKind::Role => "ALTER ROLE",
+        ObjectKind::Secret => "ALTER SECRET",
+        ObjectKind::Connection => "ALTER CONNECTION",
+    }
+}

@@ -1,0 +1,381 @@
+//! Optimized plans with parameters, which can be executed repeatedly.
+
+use crate::statement::cost::{SMALL_ROWS, is_small};
+use optimizer::optimize::{SelectExec, SelectPath, looks_into_catalog};
+use plan::mfp::MfpPlan;
+use plan::mir::{ColumnOrder, Id};
+use plan::{Mfp, Mir, ScalarExpr};
+use planner::Plan;
+use planner::plans::{
+    AsOfPlan, ControlPlan, DdlPlan, Effect, MergeClausePlan, Returning, SelectPlan,
+};
+use planner::statement::{DrawnDefault, PAIRS, RowRules, RowSteps, SequenceCalls};
+use repr::{GlobalId, RelationDesc, ShardId};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A statement that is ready to be executed. Statements other than queries and DML are not
+/// optimized.
+#[derive(Clone, Debug)]
+pub enum Compiled {
+    Select(Arc<CompiledSelect>),
+    Dml(Arc<CompiledDml>),
+    With(Arc<CompiledWith>),
+    Plan(Arc<Plan>),
+}
+
+/// A statement with data-modifying WITH queries.
+#[derive(Debug)]
+pub struct CompiledWith {
+    pub before: Vec<CompiledPart>,
+    /// A query or a DML statement.
+    pub main: Compiled,
+    pub after: Vec<CompiledPart>,
+    /// The tables to which it writes.
+    pub tables: Vec<GlobalId>,
+}
+
+/// A data-modifying WITH query, or one that locks rows.
+#[derive(Debug)]
+pub struct CompiledPart {
+    /// The relation as which other parts read the rows that it returns.
+    pub returned: GlobalId,
+    /// A DML statement or a query.
+    pub query: Compiled,
+    pub recursion: Option<CompiledRecursion>,
+}
+
+/// The rest of a WITH query that names itself. `query` gives the rows that it begins with.
+#[derive(Debug)]
+pub struct CompiledRecursion {
+    /// Reads the rows found last, and finds the next ones.
+    pub step: Compiled,
+    /// It ends when the main query has as many rows as it wants.
+    pub is_cut: bool,
+}
+
+impl CompiledPart {
+    fn queries(&self) -> impl Iterator<Item = &Compiled> {
+        let step = self.recursion.iter().map(|recursion| &recursion.step);
+        std::iter::once(&self.query).chain(step)
+    }
+}
+
+impl CompiledWith {
+    pub fn new(
+        before: Vec<CompiledPart>,
+        main: Compiled,
+        after: Vec<CompiledPart>,
+    ) -> CompiledWith {
+        let mut with = CompiledWith {
+            before,
+            main,
+            after,
+            tables: vec![],
+        };
+        let tables = with.parts().filter_map(|part| match part {
+            Compiled::Dml(dml) => Some(dml.table),
+            Compiled::Select(_) | Compiled::With(_) | Compiled::Plan(_) => None,
+        });
+        let tables: BTreeSet<GlobalId> = tables.collect();
+        with.tables = tables.into_iter().collect();
+        with
+    }
+
+    /// Whether it has more than queries.
+    pub fn changes_rows(&self) -> bool {
+        !self.tables.is_empty()
+    }
+
+    pub fn parts(&self) -> impl Iterator<Item = &Compiled> {
+        let before = self.before.iter().flat_map(CompiledPart::queries);
+        let after = self.after.iter().flat_map(CompiledPart::queries);
+        before.chain([&self.main]).chain(after)
+    }
+}
+
+#[derive(Debug)]
+pub struct CompiledSelect {
+    pub exec: SelectExec,
+    pub limit: Option<ScalarExpr>,
+    pub offset: Option<ScalarExpr>,
+    pub as_of: Option<AsOfPlan>,
+    /// With AS OF: the time decides which indexes can be read.
+    pub unoptimized: Option<Box<SelectPlan>>,
+    pub effects: Vec<Effect>,
+    pub desc: Arc<RelationDesc>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DmlKind {
+    Insert,
+    Update,
+    Delete,
+    Merge,
+}
+
+#[derive(Debug)]
+pub struct CompiledDml {
+    pub kind: DmlKind,
+    pub table: GlobalId,
+    /// Returns the new rows (INSERT), old and new rows side by side (UPDATE), the old rows (DELETE),
+    /// or all of that with the number of a clause (MERGE).
+    pub exec: SelectExec,
+    /// The order in which an INSERT writes its rows, by columns after those of the table.
+    pub order_by: Vec<ColumnOrder>,
+    /// Defaults that are still missing in the rows of an INSERT.
+    pub drawn: Vec<DrawnDefault>,
+    /// Values that call functions of sequences, which are missing, too.
+    pub sequences: Option<SequenceCalls>,
+    /// What new rows pass before they are written.
+    pub rules: Arc<RowRules>,
+    pub conflict: Option<CompiledConflict>,
+    /// The clauses of a MERGE.
+    pub clauses: Vec<MergeClausePlan>,
+    pub returning: Option<Returning>,
+    /// Whether it changes what foreign keys depend on.
+    pub links: bool,
+    /// It finds the rows that it changes by keys of rows that an earlier part of the statement has
+    /// locked.
+    pub finds_locked: bool,
+    /// Whether its rows depend on `mz_now()`.
+    pub reads_time: bool,
+}
+
+/// ON CONFLICT.
+#[derive(Debug)]
+pub struct CompiledConflict {
+    /// The key spaces of the table that decide whether a row is there already.
+    pub arbiters: Vec<u32>,
+    /// `None`: DO NOTHING.
+    pub update: Option<UpdatedRows>,
+}
+
+/// How DO UPDATE computes the new versions of stored rows.
+#[derive(Debug)]
+pub enum UpdatedRows {
+    /// From one pair of rows at a time. Returns the new row.
+    Block(Arc<Mfp>),
+    /// By a query over [`PAIRS`], because it has subqueries.
+    Query(SelectExec),
+}
+
+impl UpdatedRows {
+    pub fn new(exec: SelectExec) -> UpdatedRows {
+        if let SelectPath::Interpret { mir } = &exec.path
+            && !exec.looks_into_catalog()
+        {
+            let (mut block, base) = Mfp::extract_from(mir);
+            if matches!(base, Mir::Get { id: Id::Global(id), .. } if *id == PAIRS) {
+                // The number of the pair, by which a query's rows are recognized.
+                block.projection.pop();
+                block.optimize();
+                return UpdatedRows::Block(Arc::new(block));
+            }
+        }
+        UpdatedRows::Query(exec)
+    }
+
+    pub fn query(&self) -> Option<&SelectExec> {
+        match self {
+            UpdatedRows::Block(_) => None,
+            UpdatedRows::Query(query) => Some(query),
+        }
+    }
+}
+
+impl CompiledDml {
+    /// The query of DO UPDATE, if it has one.
+    pub fn update_query(&self) -> Option<&SelectExec> {
+        self.conflict.as_ref()?.update.as_ref()?.query()
+    }
+
+    /// Whether the rows of an INSERT come from no relation. It may still look up their keys.
+    fn reads_no_relation(&self) -> bool {
+        self.kind == DmlKind::Insert
+            && self.exec.shards.is_empty()
+            && self.exec.depends_on.is_empty()
+            && self.update_query().is_none()
+    }
+}
+
+impl DmlKind {
+    /// The name of the command.
+    pub fn name(self) -> &'static str {
+        match self {
+            DmlKind::Insert => "INSERT",
+            DmlKind::Update => "UPDATE",
+            DmlKind::Delete => "DELETE",
+            DmlKind::Merge => "MERGE",
+        }
+    }
+}
+
+impl Compiled {
+    /// The plan of a statement that has no query to compile.
+    pub fn plan(&self) -> Option<&Plan> {
+        match self {
+            Compiled::Plan(plan) => Some(plan),
+            Compiled::Select(_) | Compiled::Dml(_) | Compiled::With(_) => None,
+        }
+    }
+
+    /// The command tag of a query or DML statement.
+    pub fn tag(&self) -> &'static str {
+        match self {
+            Compiled::Select(_) | Compiled::Plan(_) => "SELECT",
+            Compiled::Dml(dml) => dml.kind.name(),
+            Compiled::With(with) => with.main.tag(),
+        }
+    }
+
+    /// Approximate size of the plan of a query or DML statement.
+    pub fn bytes(&self) -> usize {
+        let of_update = match self {
+            Compiled::Dml(dml) => dml.update_query().map_or(0, SelectExec::bytes),
+            Compiled::With(with) => with.parts().map(Compiled::bytes).sum(),
+            Compiled::Select(_) | Compiled::Plan(_) => 0,
+        };
+        self.exec().map_or(0, SelectExec::bytes) + of_update
+    }
+
+    pub fn exec(&self) -> Option<&SelectExec> {
+        match self {
+            Compiled::Select(s) => Some(&s.exec),
+            Compiled::Dml(d) => Some(&d.exec),
+            Compiled::With(_) | Compiled::Plan(_) => None,
+        }
+    }
+
+    /// Whether the statement calls functions that look up names in the session's catalog.
+    pub fn looks_into_catalog(&self) -> bool {
+        let values = match self {
+            Compiled::With(with) => return with.parts().any(Compiled::looks_into_catalog),
+            Compiled::Dml(dml) => dml.returning.as_ref().map_or(&[][..], |r| &r.exprs),
+            Compiled::Plan(plan) => match &**plan {
+                Plan::Control(ControlPlan::Execute { args, .. })
+                | Plan::Ddl(DdlPlan::CreateTableFromPrepared { args, .. }) => args.as_slice(),
+                _ => &[],
+            },
+            Compiled::Select(_) => &[],
+        };
+        let of_clauses = |dml: &CompiledDml| {
+            let mut drawn = dml.clauses.iter().flat_map(|clause| &clause.drawn);
+            drawn.any(|d| looks_into_catalog(&d.value))
+        };
+        let drawn = match self {
+            Compiled::Dml(dml) if of_clauses(dml) => return true,
+            Compiled::Dml(dml) => dml.drawn.as_slice(),
+            Compiled::With(_) | Compiled::Plan(_) | Compiled::Select(_) => &[],
+        };
+        let of_update = match self {
+            Compiled::Dml(dml) => dml.update_query(),
+            Compiled::With(_) | Compiled::Plan(_) | Compiled::Select(_) => None,
+        };
+        let rules = match self {
+            Compiled::Dml(dml) => Some(&*dml.rules),
+            Compiled::With(_) | Compiled::Plan(_) | Compiled::Select(_) => None,
+        };
+        let mut rules = rules.into_iter().flat_map(RowRules::exprs);
+        let steps = self.row_steps().into_iter().flat_map(RowSteps::exprs);
+        let called = self.sequence_calls().flat_map(SequenceCalls::exprs);
+        let mut called = called.chain(steps);
+        let mut queries = self.exec().into_iter().chain(of_update);
+        queries.any(SelectExec::looks_into_catalog)
+            || rules.any(looks_into_catalog)
+            || called.any(looks_into_catalog)
+            || values.iter().any(looks_into_catalog)
+            || drawn.iter().any(|d| looks_into_catalog(&d.value))
+    }
+
+    /// The calls of `nextval` and the like, which the session evaluates for each row.
+    pub fn sequence_calls(&self) -> impl Iterator<Item = &SequenceCalls> {
+        let (effects, written) = match self {
+            Compiled::Select(select) => (select.effects.as_slice(), None),
+            Compiled::Dml(dml) => (&[][..], dml.sequences.as_ref()),
+            Compiled::With(_) | Compiled::Plan(_) => (&[][..], None),
+        };
+        let answered = effects.iter().filter_map(|effect| match effect {
+            Effect::Sequences(calls) => Some(calls),
+            Effect::Sleep(_)
+            | Effect::SetConfig { .. }
+            | Effect::ExportSnapshot
+            | Effect::Lock(_)
+            | Effect::Steps(_) => None,
+        });
+        answered.chain(written)
+    }
+
+    /// What the session does with each row of a query.
+    fn row_steps(&self) -> Option<&RowSteps> {
+        match self {
+            Compiled::Select(select) => select.effects.iter().find_map(Effect::row_steps),
+            Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => None,
+        }
+    }
+
+    /// The shards of the tables that the statement reads.
+    pub fn shards(&self) -> Option<&BTreeSet<ShardId>> {
+        self.exec().map(|e| &e.shards)
+    }
+
+    /// Whether the plan sees a transaction's own writes. Plans that are computed on this node do.
+    pub fn overlays_writes(&self) -> bool {
+        match self.exec().map(|e| &e.path) {
+            Some(
+                SelectPath::Constant { .. }
+                | SelectPath::Table { .. }
+                | SelectPath::Interpret { .. },
+            )
+            | None => true,
+            Some(SelectPath::Peek { .. } | SelectPath::Dataflow { .. }) => false,
+        }
+    }
+
+    /// Whether this is a write that depends only on rows of one table, which is read on this node.
+    pub fn is_small_write(&self) -> bool {
+        match self {
+            Compiled::Dml(dml) if dml.conflict.is_some() => {
+                let has_few_rows = match &dml.exec.path {
+                    SelectPath::Constant { rows } => {
+                        rows.as_ref().is_ok_and(|rows| rows.len() <= SMALL_ROWS)
+                    }
+                    SelectPath::Interpret { mir } => is_small(mir),
+                    SelectPath::Table { .. }
+                    | SelectPath::Peek { .. }
+                    | SelectPath::Dataflow { .. } => false,
+                };
+                !dml.links && has_few_rows && dml.reads_no_relation()
+            }
+            Compiled::Dml(dml) => !dml.links && matches!(dml.exec.path, SelectPath::Table { .. }),
+            Compiled::Select(_) | Compiled::With(_) | Compiled::Plan(_) => false,
+        }
+    }
+
+    /// Whether this is an INSERT that reads no rows, or only those that have the keys of its own. It
+    /// needs no read point, because its commit checks everything that it relies on. For the catalog,
+    /// see [`Prepared::is_blind_insert`].
+    ///
+    /// [`Prepared::is_blind_insert`]: super::statements::Prepared::is_blind_insert
+    pub fn is_blind_insert(&self) -> bool {
+        match self {
+            Compiled::Dml(d) => {
+                !d.reads_time
+                    && d.reads_no_relation()
+                    && matches!(
+                        d.exec.path,
+                        SelectPath::Constant { .. } | SelectPath::Interpret { .. }
+                    )
+            }
+            Compiled::Select(_) | Compiled::With(_) | Compiled::Plan(_) => false,
+        }
+    }
+}
+
+/// The MFP that was compiled last for reading a table, and what it was compiled from.
+pub struct LastBlock {
+    pub mfp: Arc<Mfp>,
+    /// The version of the settings that text formats depend on.
+    pub derived_at: Option<u64>,
+    pub plan: Arc<MfpPlan>,
+}

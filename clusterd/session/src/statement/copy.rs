@@ -1,0 +1,51 @@
+//! A COPY that has begun: the rows that it reads or writes.
+
+use crate::adapter::read_point::ReadPoint;
+use crate::statement::new_rows::NewRows;
+use crate::statement::output::RowSet;
+use crate::statement::subscription::Subscription;
+use catalog::Item;
+use copy_format::decode::LineDecoder;
+use copy_format::encode::RowEncoder;
+use copy_format::store::{Parquet, Store};
+use planner::plans::CopyOptions;
+use planner::statement::{CopyPlace, SequenceCalls};
+use std::sync::Arc;
+
+/// A COPY FROM that waits for data.
+pub struct CopyIn {
+    pub columns: usize,
+    /// The format code of all columns in the protocol.
+    pub format_code: i16,
+    pub decoder: LineDecoder,
+    pub point: ReadPoint,
+    pub item: Arc<Item>,
+    /// What rows pass when they arrive.
+    pub new_rows: NewRows,
+    /// Calls that give columns their values when all rows have arrived, and what rows pass then.
+    pub sequences: Option<(SequenceCalls, NewRows)>,
+    /// `None`: the data comes from the client.
+    pub remote: Option<Remote>,
+}
+
+/// A COPY TO that is ready to send.
+pub struct CopyOut {
+    pub columns: usize,
+    pub encoder: RowEncoder,
+    pub source: CopyRows,
+    /// `None`: the data goes to the client.
+    pub remote: Option<Remote>,
+}
+
+pub enum CopyRows {
+    Rows(RowSet),
+    Subscribe(Box<Subscription>),
+}
+
+/// The other end of a COPY. Nothing there has been touched yet.
+pub struct Remote {
+    pub store: Box<dyn Store>,
+    pub place: CopyPlace,
+    pub options: CopyOptions,
+    pub parquet: Option<&'static dyn Parquet>,
+}

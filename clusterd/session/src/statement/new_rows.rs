@@ -1,0 +1,107 @@
+//! What every new row of a table passes before it is written, whichever statement writes it: its
+//! generated columns are computed, and NOT NULL and CHECK constraints are checked.
+
+use crate::Session;
+use crate::context::Context;
+use crate::statement::values::with_values;
+use crate::transaction::references::violated;
+use catalog::{Catalog, Item};
+use optimizer::optimize::looks_into_catalog;
+use plan::scalar::EvalCtx;
+use planner::statement::{Broken, RowRules};
+use repr::error::{Result, Violated};
+use repr::{Row, SqlError};
+use std::sync::Arc;
+
+/// The rules of one table, for the rows of one statement.
+#[derive(Clone)]
+pub struct NewRows {
+    rules: Arc<RowRules>,
+    table: Arc<Item>,
+    catalog: Arc<Catalog>,
+    ctx: EvalCtx,
+}
+
+/// `rules` are those of the statement's plan.
+pub fn new_rows(
+    context: &Context,
+    rules: &Arc<RowRules>,
+    table: &Arc<Item>,
+    catalog: &Arc<Catalog>,
+) -> NewRows {
+    let ctx = match rules.exprs().any(looks_into_catalog) {
+        true => context.eval_context(catalog),
+        false => context.eval.clone(),
+    };
+    NewRows {
+        rules: Arc::clone(rules),
+        table: Arc::clone(table),
+        catalog: Arc::clone(catalog),
+        ctx,
+    }
+}
+
+/// The same for rules that are not those of a compiled statement.
+pub fn new_rows_by(
+    session: &Session,
+    mut rules: RowRules,
+    table: &Arc<Item>,
+    catalog: &Arc<Catalog>,
+) -> NewRows {
+    with_values(session, catalog, |values| {
+        for expr in rules.exprs_mut() {
+            values.put_into_scalar(expr);
+        }
+    });
+    new_rows(&session.context, &Arc::new(rules), table, catalog)
+}
+
+impl NewRows {
+    /// Whether rows are stored as they are given.
+    pub fn changes_nothing(&self) -> bool {
+        self.rules.changes_nothing()
+    }
+
+    /// The row as it is stored, if it keeps all rules.
+    pub fn pass(&self, row: Row) -> Result<Row> {
+        let row = self.complete(row)?;
+        match self.rules.broken(&row, &self.ctx)? {
+            None => Ok(row),
+            Some(broken) => Err(self.refusal(broken, &row)),
+        }
+    }
+
+    /// The CHECK constraint that a stored row violates, if there is one.
+    pub fn violated_check(&self, row: &Row) -> Result<Option<&str>> {
+        Ok(match self.rules.broken(row, &self.ctx)? {
+            Some(Broken::Check(name)) => Some(name),
+            Some(Broken::NotNull(_) | Broken::Domain(_)) | None => None,
+        })
+    }
+
+    /// The row as it is stored. For rows that have passed already.
+    pub fn complete(&self, row: Row) -> Result<Row, SqlError> {
+        self.rules.complete(row, &self.ctx)
+    }
+
+    fn refusal(&self, broken: Broken<'_>, row: &Row) -> SqlError {
+        let columns = self.table.columns().unwrap_or_default();
+        let text = |(datum, column): (repr::Datum<'_>, &catalog::Column)| {
+            (!datum.is_null()).then(|| repr::format::to_text(&column.ty, datum, &self.ctx.format))
+        };
+        let values = row.iter().zip(columns);
+        let values = values.filter(|(_, column)| !column.is_dropped());
+        let values: Vec<_> = values.map(text).collect();
+        let (column, constraint) = match broken {
+            Broken::NotNull(column) => (Some(columns[column].name.clone()), None),
+            Broken::Check(name) => (None, Some(name.to_owned())),
+            // It is the domain's, not the table's.
+            Broken::Domain(rule) => return rule.error().into(),
+        };
+        broken.error(&self.table, &values).with_violated(Violated {
+            column,
+            constraint,
+            ..violated(&self.catalog, &self.table)
+        })
+    }
+}

@@ -1,0 +1,257 @@
+//! Planned statements, and the prepared statements of a session, which have names.
+
+use crate::secrecy;
+use crate::statement::compiled::Compiled;
+use plan::budget::bytes_of;
+use plan::memory::{Account, Charge, Share};
+use planner::Variable;
+use planner::statement::rights::Needs;
+use repr::error::Result;
+use repr::{Datum, PgTimestamp, RelationDesc, RowArena, SqlError, SqlState, SqlType};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use syntax::ast::Statement;
+use system_catalog::table::Table;
+
+/// A statement that can be planned.
+#[derive(Clone, Debug)]
+pub struct Source {
+    pub text: Arc<str>,
+    pub statement: Arc<Statement>,
+    /// Parameter types that were declared by the client or follow from literals; `None`: inferred.
+    pub declared: Vec<Option<SqlType>>,
+    /// The first parameters, if they are variables of a block.
+    pub variables: Arc<[Variable]>,
+}
+
+impl Source {
+    pub fn new(statement: Statement, text: &str, declared: Vec<Option<SqlType>>) -> Source {
+        Source {
+            text: Arc::from(text),
+            statement: Arc::new(statement),
+            declared,
+            variables: Arc::default(),
+        }
+    }
+}
+
+/// A parsed and planned statement.
+#[derive(Debug)]
+pub struct Prepared {
+    pub source: Source,
+    pub param_types: Vec<SqlType>,
+    /// Result columns; `None` for a statement without rows.
+    pub desc: Option<Arc<RelationDesc>>,
+    pub compiled: Compiled,
+    /// The privileges that it needs. Its role had them when it was planned.
+    pub needs: Needs,
+    /// Planning or running it looks up names or OIDs in the catalog, so the result is valid for one
+    /// catalog version only.
+    pub reads_catalog: bool,
+    /// The client may have been sent the result columns of this prepared statement: they must not
+    /// change.
+    pub promised: bool,
+    /// Catalog version for which it was planned; at another version it is planned again.
+    pub catalog_version: u64,
+    /// Hash of the names and settings that the plan depends on.
+    pub context: u64,
+    /// Version of the set of usable indexes, see [`crate::lead::BuiltIndexes`].
+    pub indexes_version: u64,
+    /// What a large plan holds of its session's memory.
+    pub memory: Option<Share>,
+}
+
+impl Prepared {
+    /// Whether it is an INSERT that needs no read point: it reads no rows, and its values do not
+    /// depend on the catalog.
+    pub fn is_blind_insert(&self) -> bool {
+        self.compiled.is_blind_insert() && !self.reads_catalog
+    }
+
+    /// Checks that a new plan for the statement has the parameters and result columns that the
+    /// client knows.
+    ///
+    /// # Errors
+    /// 0A000, as in PostgreSQL, if parameter types or the names or types of columns differ.
+    pub fn check_promise(&self, again: &Prepared) -> Result<()> {
+        let same_columns = match (&self.desc, &again.desc) {
+            (None, None) => true,
+            (Some(old), Some(new)) => {
+                old.names == new.names
+                    && old
+                        .types
+                        .iter()
+                        .map(|column| &column.ty)
+                        .eq(new.types.iter().map(|column| &column.ty))
+            }
+            (None, Some(_)) | (Some(_), None) => false,
+        };
+        if self.param_types == again.param_types && (same_columns || !self.promised) {
+            return Ok(());
+        }
+        // Drivers recognize this routine name and prepare the statement again.
+        Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            "cached plan must not change result type",
+        )
+        .with_routine("RevalidateCachedQuery"))
+    }
+
+    /// The empty query string.
+    pub fn empty() -> Self {
+        let nothing = planner::Plan::NoOp {
+            tag: String::new(),
+            notices: vec![],
+        };
+        Prepared {
+            source: Source::new(Statement::Rollback { chain: false }, "", vec![]),
+            param_types: vec![],
+            desc: None,
+            compiled: Compiled::Plan(Arc::new(nothing)),
+            needs: Needs::default(),
+            reads_catalog: false,
+            promised: true,
+            catalog_version: 0,
+            context: 0,
+            indexes_version: 0,
+            memory: None,
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.source.text.is_empty()
+    }
+
+    /// Whether it ends the transaction block, and with it all portals.
+    pub fn ends_block(&self) -> bool {
+        let ends = matches!(
+            &*self.source.statement,
+            Statement::Commit { .. } | Statement::Rollback { .. }
+        );
+        ends && !self.is_empty()
+    }
+}
+
+/// Maximum number of prepared statements, of portals, and of cursors in one session. Unnamed ones do
+/// not count: without them a client could not run anything.
+pub const NAMED_OBJECTS_MAX: usize = 10_000;
+
+/// The prepared statements of a session, by name. The unnamed one has the empty name.
+#[derive(Default)]
+pub struct Statements {
+    by_name: BTreeMap<String, Arc<Prepared>>,
+    /// How the named ones were made, and the memory that they take.
+    made: BTreeMap<String, (Made, Charge)>,
+}
+
+/// What `pg_prepared_statements` shows of a statement besides its plan.
+pub struct Made {
+    pub at: PgTimestamp,
+    /// The text of PREPARE; `None` if the client has prepared it by the protocol.
+    pub by: Option<Arc<str>>,
+}
+
+impl Statements {
+    pub fn get(&self, name: &str) -> Result<Arc<Prepared>> {
+        self.by_name.get(name).cloned().ok_or_else(|| {
+            let what = if name.is_empty() {
+                "unnamed prepared statement".to_owned()
+            } else {
+                format!("prepared statement \"{name}\"")
+            };
+            SqlError::new(
+                SqlState::INVALID_SQL_STATEMENT_NAME,
+                format!("{what} does not exist"),
+            )
+        })
+    }
+
+    /// Adds a statement, or replaces the one of this name.
+    pub fn set(&mut self, name: String, prepared: Arc<Prepared>) {
+        self.by_name.insert(name, prepared);
+    }
+
+    /// Adds a statement that has a name.
+    pub fn add(
+        &mut self,
+        name: String,
+        prepared: Arc<Prepared>,
+        made: Made,
+        account: &Arc<Account>,
+    ) -> Result<()> {
+        let Source {
+            text, statement, ..
+        } = &prepared.source;
+        let plan_bytes = match prepared.memory {
+            Some(_) => 0,
+            None => prepared.compiled.bytes(),
+        };
+        let bytes = name.len() + text.len() + bytes_of::<Statement>(statement) + plan_bytes;
+        self.made
+            .insert(name.clone(), (made, account.charge(bytes)?));
+        self.set(name, prepared);
+        Ok(())
+    }
+
+    /// The rows of `pg_prepared_statements`.
+    pub fn list(&self, table: &mut Table) {
+        for (name, prepared) in &self.by_name {
+            let Some((made, _)) = self.made.get(name) else {
+                continue;
+            };
+            let arena = RowArena::new();
+            let types = prepared.param_types.iter();
+            let types: Vec<Datum<'_>> = types.map(|ty| Datum::Oid(ty.oid())).collect();
+            let types = arena.make_datum(|packer| packer.push_list(&types));
+            let text = made.by.as_deref().unwrap_or(&prepared.source.text);
+            table.add(&[
+                ("name", Datum::String(name)),
+                ("statement", Datum::String(secrecy::stored(text))),
+                ("prepare_time", Datum::TimestampTz(made.at)),
+                ("parameter_types", types),
+                ("from_sql", Datum::Bool(made.by.is_some())),
+            ]);
+        }
+    }
+
+    /// Fails if there is a statement of this name (42P05), or if there are too many (53400).
+    pub fn check_new(&self, name: &str) -> Result<()> {
+        if self.by_name.contains_key(name) {
+            let message = format!("prepared statement \"{name}\" already exists");
+            return Err(SqlError::new(
+                SqlState::DUPLICATE_PREPARED_STATEMENT,
+                message,
+            ));
+        }
+        match self.by_name.len() >= NAMED_OBJECTS_MAX {
+            true => Err(SqlError::new(
+                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                "too many prepared statements",
+            )
+            .with_hint("DEALLOCATE those that are not needed.")),
+            false => Ok(()),
+        }
+    }
+
+    /// Replaces a statement by its new plan, so that the next run need not plan again.
+    pub fn renew(&mut self, old: &Arc<Prepared>, new: &Arc<Prepared>) {
+        // This plan is only valid for one execution.
+        if new.catalog_version != u64::MAX {
+            self.by_name
+                .values_mut()
+                .filter(|kept| Arc::ptr_eq(kept, old))
+                .for_each(|kept| *kept = Arc::clone(new));
+        }
+    }
+
+    /// Returns whether the statement existed.
+    pub fn remove(&mut self, name: &str) -> bool {
+        self.made.remove(name);
+        self.by_name.remove(name).is_some()
+    }
+
+    pub fn clear(&mut self) {
+        self.by_name.clear();
+        self.made.clear();
+    }
+}

@@ -1,0 +1,150 @@
+//! The objects that a subscription was planned with. It ends when one of them changes so that its
+//! rows would be wrong.
+
+use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, Table};
+use plan::{Dataflow, Mir};
+use repr::error::Result;
+use repr::{EnumType, GlobalId, SqlError, SqlState};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+pub struct Basis {
+    /// What it reads, also through views, as that was in the beginning.
+    items: Vec<Arc<Item>>,
+    /// The relations whose rows its own dataflow reads, directly or from their indexes.
+    inputs: BTreeSet<GlobalId>,
+    /// The columns that it uses of the tables which it reads directly.
+    used: BTreeMap<GlobalId, BTreeSet<usize>>,
+    /// Whether it only passes on the rows of a table or a materialized view.
+    is_plain: bool,
+    /// The last version of the catalog that was compared.
+    version: u64,
+}
+
+/// Whether the query is the name of something that has rows of its own.
+pub fn is_plain(query: &Mir, catalog: &Catalog) -> bool {
+    let has_rows = |id| {
+        let item = catalog.item(id);
+        item.is_some_and(|item| item.shard().is_some() || item.plan().is_some())
+    };
+    matches!(query, Mir::Get { .. }) && query.depends_on().into_iter().all(has_rows)
+}
+
+impl Basis {
+    /// `named`: the relations in the query.
+    pub fn new(
+        named: BTreeSet<GlobalId>,
+        is_plain: bool,
+        dataflow: &Dataflow,
+        catalog: &Catalog,
+    ) -> Basis {
+        let mut seen = named;
+        seen.extend(dataflow.indexes.keys());
+        let mut waiting: Vec<GlobalId> = seen.iter().copied().collect();
+        let mut items = vec![];
+        while let Some(id) = waiting.pop() {
+            if let Some(item) = catalog.item(id) {
+                waiting.extend(item.depends_on.iter().filter(|id| seen.insert(**id)));
+                items.push(Arc::clone(item));
+            }
+        }
+        let on = dataflow.indexes.values().map(|index| index.on);
+        let sources = dataflow.sources.iter();
+        Basis {
+            items,
+            used: sources
+                .map(|(id, source)| (*id, source.mfp.demand()))
+                .collect(),
+            inputs: dataflow.sources.keys().copied().chain(on).collect(),
+            is_plain,
+            version: catalog.version,
+        }
+    }
+
+    pub fn check(&mut self, catalog: &Catalog) -> Result<()> {
+        if catalog.version <= self.version {
+            return Ok(());
+        }
+        let ended = |message| {
+            SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_hint("Start the subscription again.")
+        };
+        let (mut weaker, mut redefined, mut is_replaced) = (None, None, false);
+        for old in &self.items {
+            let Some(new) = catalog.item(old.id) else {
+                continue;
+            };
+            if let (ItemKind::Table(before), ItemKind::Table(now)) = (&old.kind, &new.kind) {
+                let mut columns = before.columns.iter().zip(&now.columns);
+                // The client was told the types.
+                if self.inputs.contains(&old.id)
+                    && columns.any(|(before, now)| !before.ty.same_base(&now.ty))
+                {
+                    let name = &old.name;
+                    return Err(ended(format!(
+                        "a column of table \"{name}\" has another type now"
+                    )));
+                }
+                weaker = weaker.or(self.loses_facts(old.id, before, now).then_some(old));
+            }
+            redefined = redefined.or((old.query_sql() != new.query_sql()).then_some(old));
+            is_replaced |= old.plan().map(|plan| plan.hash) != new.plan().map(|plan| plan.hash);
+        }
+        // It goes on reading a dataflow that was replaced. After DROP INDEX that has the right rows.
+        let changed = match is_replaced {
+            true => weaker.or(redefined),
+            false => weaker.filter(|_| !self.is_plain),
+        };
+        if let Some(item) = changed {
+            return Err(ended(format!(
+                "the definition of \"{}\" has changed",
+                item.name
+            )));
+        }
+        self.version = catalog.version;
+        Ok(())
+    }
+
+    /// Whether something that the plan may have taken from the definition of a table does not hold
+    /// for its rows any more.
+    fn loses_facts(&self, table: GlobalId, before: &Table, now: &Table) -> bool {
+        let used = self.used.get(&table);
+        let is_lost = |(at, (before, now)): (usize, (&Column, &Column))| {
+            // Sums, for example, rely on the scale of a numeric.
+            let has_other_modifier = before.ty != now.ty;
+            let gets_nulls = !before.nullable && now.nullable;
+            let matters = match used {
+                Some(used) => used.contains(&at) && (has_other_modifier || gets_nulls),
+                None => self.inputs.contains(&table) && has_other_modifier,
+            };
+            matters || has_renamed_label(before, now)
+        };
+        let mut columns = before.columns.iter().zip(&now.columns).enumerate();
+        guarantees_less(before, now) || columns.any(is_lost)
+    }
+}
+
+/// The constants of a plan keep the old label, while the rows get the new one.
+fn has_renamed_label(before: &Column, now: &Column) -> bool {
+    let mut types = before.ty.enums().into_iter().zip(now.ty.enums());
+    types.any(|(before, now)| !keeps_labels(before, now))
+}
+
+/// Whether plans may rely on something that is no longer sure: that a column has no NULL, or that
+/// rows have different keys.
+pub fn guarantees_less(old: &Table, new: &Table) -> bool {
+    let gone = |key: &KeyConstraint| {
+        key.kind.is_constraint() && new.keys.iter().all(|new| new.id != key.id)
+    };
+    let mut columns = old.columns.iter().zip(&new.columns);
+    // Nothing that stays uses a dropped column.
+    let loses = |old: &Column, new: &Column| !old.nullable && new.nullable && !new.is_dropped();
+    old.keys.iter().any(gone) || columns.any(|(old, new)| loses(old, new))
+}
+
+/// Whether every value of an enum type is one of its new definition, with the same label.
+pub fn keeps_labels(old: &EnumType, new: &EnumType) -> bool {
+    // Both lists are in the order of the values.
+    let (mut old, mut new) = (old.labels.iter(), new.labels.iter());
+    old.all(|old| new.any(|new| new.value == old.value))
+}

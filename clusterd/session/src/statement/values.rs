@@ -1,0 +1,156 @@
+//! The values of functions that are constant within a statement, such as `now()` and `current_user`.
+
+use crate::Session;
+use crate::context::Watched;
+use crate::numbers::{CURRENT, SessionNumbers};
+use crate::registry::CancelHandle;
+use catalog::Catalog;
+use plan::scalar::{SECOND_DRAW, Unmaterializable};
+use plan::{Mir, ScalarExpr};
+use planner::SessionView;
+use repr::{ColumnType, Datum, GlobalId, Row, SqlType};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Calls `f` with the values of functions that are constant within a statement, such as `now()`
+/// and `current_user`. Also returns whether a function has read the catalog.
+pub fn with_values<T>(
+    session: &Session,
+    catalog: &Arc<Catalog>,
+    f: impl FnOnce(&StatementValues<'_>) -> T,
+) -> (T, bool) {
+    let built = session.adapter.clusters.built_indexes();
+    session.context.watched_view(catalog, |view, watched| {
+        f(&StatementValues {
+            view,
+            hidden: &session.txn.unreadable,
+            built: &built.indexes,
+            now: statement_time(session),
+            drawn: [(); 2].map(|()| session.adapter.host.rng.next_u64()),
+            watched,
+            numbers: &session.numbers,
+            cancel: &session.cancel,
+        })
+    })
+}
+
+/// `now()`: fixed at the start of a block.
+pub fn statement_time(session: &Session) -> repr::PgTimestamp {
+    match session.txn.started {
+        Some(started) => started,
+        None => session.adapter.now(),
+    }
+}
+
+/// Values that are constant during a statement, such as `now()`. They replace the calls in its
+/// plan. `mz_now()` is not among them: it is the time of the read, which AS OF can set.
+pub struct StatementValues<'a> {
+    pub view: &'a SessionView<'a>,
+    /// Arrangements that the transaction has created. No replica has them before it commits.
+    pub hidden: &'a BTreeSet<GlobalId>,
+    /// The indexes that are ready to be read.
+    pub built: &'a BTreeSet<GlobalId>,
+    /// Microseconds since 2000-01-01, for `now()`.
+    pub now: repr::PgTimestamp,
+    /// A random number, for `random()`.
+    pub drawn: [u64; 2],
+    /// Records whether values came from the catalog.
+    pub(crate) watched: &'a Watched,
+    /// For `currval` and `lastval`.
+    pub numbers: &'a SessionNumbers,
+    /// Cancels the planning when nobody waits for it any more.
+    pub cancel: &'a CancelHandle,
+}
+
+impl StatementValues<'_> {
+    /// Puts the values into a plan. Returns whether one of them is valid only for this statement.
+    pub fn put_into(&self, mir: &mut Mir) -> bool {
+        let mut volatile = false;
+        mir.visit_mut_post(&mut |node| {
+            planner::mir::visit_scalars_mut(node, &mut |e| {
+                volatile |= self.put_into_scalar(e);
+            });
+        });
+        volatile
+    }
+
+    /// The same for an expression.
+    pub fn put_into_scalar(&self, expr: &mut ScalarExpr) -> bool {
+        let mut volatile = false;
+        expr.visit_mut_post(&mut |e| {
+            if let ScalarExpr::Unmaterializable(value) = e
+                && *value != Unmaterializable::MzNow
+            {
+                volatile |= matches!(
+                    value,
+                    Unmaterializable::Now
+                        | Unmaterializable::BackendPid
+                        | Unmaterializable::Random { .. }
+                        | Unmaterializable::Setting(_)
+                        | Unmaterializable::SequenceNumber { .. }
+                );
+                *e = self.literal(value);
+            }
+        });
+        volatile
+    }
+
+    fn literal(&self, value: &Unmaterializable) -> ScalarExpr {
+        let name = |text: &str| ScalarExpr::literal(Datum::String(text), SqlType::Name);
+        match value {
+            Unmaterializable::MzNow => ScalarExpr::Unmaterializable(value.clone()),
+            Unmaterializable::Now => {
+                ScalarExpr::literal(Datum::TimestampTz(self.now), SqlType::TimestampTz(None))
+            }
+            Unmaterializable::CurrentDatabase => name(self.view.database),
+            Unmaterializable::CurrentUser => name(self.view.current_user),
+            Unmaterializable::SessionUser => name(self.view.session_user),
+            Unmaterializable::CurrentSchema => {
+                self.watched.note();
+                match self.view.current_schema() {
+                    Some(schema) => name(schema),
+                    None => ScalarExpr::null(SqlType::Name),
+                }
+            }
+            Unmaterializable::CurrentSchemas { include_implicit } => {
+                self.watched.note();
+                let names = self.view.current_schemas(*include_implicit);
+                let mut packer = repr::RowPacker::new();
+                let datums: Vec<Datum<'_>> = names.iter().map(|n| Datum::String(n)).collect();
+                packer.push_list(&datums);
+                let ty = SqlType::Array(Box::new(SqlType::Name));
+                ScalarExpr::Literal(Ok(packer.finish_row()), ColumnType::new(ty, false))
+            }
+            Unmaterializable::Version => {
+                ScalarExpr::literal(Datum::String(self.view.version), SqlType::Text)
+            }
+            Unmaterializable::BackendPid => {
+                ScalarExpr::literal(Datum::Int32(self.view.backend_pid), SqlType::Int32)
+            }
+            Unmaterializable::Random { call } => {
+                let drawn = self.drawn[usize::from(call & SECOND_DRAW != 0)];
+                let drawn = drawn.wrapping_add(u64::from(*call)) as i64;
+                ScalarExpr::literal(Datum::Int64(drawn), SqlType::Int64)
+            }
+            Unmaterializable::Setting(name) => match self.view.settings.get(name) {
+                Some(value) => ScalarExpr::literal(Datum::String(&value), SqlType::Text),
+                None => ScalarExpr::null(SqlType::Text),
+            },
+            Unmaterializable::SequenceNumber { sequence } => {
+                let catalog = self.view.catalog;
+                let named = sequence.map(|oid| GlobalId(u64::from(oid)));
+                let allowed = match named.or(self.numbers.last_sequence()) {
+                    Some(id) => (self.view.guard()).and_then(|guard| guard.check_any(id, CURRENT)),
+                    None => Ok(()),
+                };
+                let number = match (allowed, named) {
+                    (Err(error), _) => Err(error.into_brief()),
+                    (Ok(()), Some(id)) => self.numbers.current(id, catalog),
+                    (Ok(()), None) => self.numbers.last(catalog),
+                };
+                let number = number.map(|number| Row::pack_slice(&[Datum::Int64(number)]));
+                ScalarExpr::Literal(number, ColumnType::new(SqlType::Int64, false))
+            }
+        }
+    }
+}

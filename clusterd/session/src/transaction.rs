@@ -1,0 +1,462 @@
+//! The state of a transaction: its snapshot, its own writes, and the conditions for its commit.
+//!
+//! What changes it is in `executor::transaction`.
+
+pub mod bulk;
+pub mod copied_keys;
+pub mod failure;
+pub mod history;
+pub mod notifications;
+pub mod pending;
+pub mod references;
+pub mod round;
+pub mod savepoint;
+pub mod sequences;
+
+use crate::adapter::fair::Contended;
+use crate::adapter::read_point::ReadPoint;
+use bulk::Bulk;
+use copied_keys::CopiedKeys;
+use history::Steps;
+use notifications::{Listening, Notifications};
+use pending::Pending;
+use plan::memory::Share;
+use references::References;
+use repr::error::Result;
+use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
+use savepoint::Savepoints;
+use sequences::OwnSequences;
+use state::State;
+use state::command::{CatalogOp, Check, Token, Write};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use syntax::ast::{SnapshotId, Statement};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Block {
+    /// Each statement is a transaction of its own.
+    Auto,
+    /// Several statements of one query string, or of one pipeline up to its Sync.
+    Implicit,
+    /// BEGIN ... COMMIT.
+    Explicit,
+}
+
+/// Whether an autocommit statement has waited in a queue before this attempt, and for what.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Queued {
+    #[default]
+    No,
+    /// It is this statement's turn: others that would change the same data wait.
+    Alone,
+    /// All other writers to the table that it reads wait.
+    Ahead,
+    /// It is this statement's turn within a round. `shared`: earlier statements of the round have
+    /// written, or later ones will read what this one writes.
+    InRound { shared: bool },
+}
+
+/// State of a session's current transaction.
+pub struct Transaction {
+    pub block: Block,
+    pub failed: bool,
+    pub read_only: bool,
+    /// Whether the current statement writes. Then its reads must be recorded even in autocommit
+    /// mode.
+    pub writing: bool,
+    /// Whether the side effects of the current statement (`pg_sleep`) have happened. A retry does
+    /// not repeat them.
+    pub effects_done: bool,
+    pub queued: Queued,
+    /// Whether the last attempt failed because this node's state was too old.
+    pub behind: bool,
+    /// Set by the first statement that reads.
+    pub read_point: Option<ReadPoint>,
+    /// The state at the read point with this transaction's own DDL and writes applied. If present,
+    /// its statements read this state.
+    pub scratch: Option<Arc<State>>,
+    pub catalog_ops: Vec<CatalogOp>,
+    /// Number of steps applied to `scratch`.
+    pub steps: u64,
+    /// What the block's statements have used of the catalog.
+    pub history: Steps,
+    /// Set while a statement runs again with the newest catalog: the operations that it had before.
+    /// What it has read of tables is checked by S.
+    pub replaying: Option<Vec<CatalogOp>>,
+    /// The catalog version at which its changes were planned, if it is not that of the read point.
+    pub planned_at: Option<u64>,
+    /// Views and indexes created in this transaction. They can be read only after COMMIT, which
+    /// starts their dataflows.
+    pub unreadable: Arc<BTreeSet<GlobalId>>,
+    /// Each savepoint has the writes before it. These are the later ones.
+    pub writes: BTreeMap<ShardId, ShardWrites>,
+    /// The size of all writes.
+    pub write_bytes: usize,
+    pub savepoints: Savepoints,
+    /// The memory that `writes` and `scratch` take.
+    pub memory: Option<Share>,
+    /// Changes that are already staged in the log.
+    pub sent_ahead: Option<SentAhead>,
+    /// The origin of the keys that a COPY FROM is writing, for error messages.
+    pub copied: Option<CopiedKeys>,
+    pub reads: ReadSet,
+    pub sequences: OwnSequences,
+    pub notifications: Notifications,
+    /// LISTEN and UNLISTEN, in their order.
+    pub listening: Vec<Listening>,
+    /// Relations whose rows the running statement has computed: see [`planner::statement::is_given`].
+    pub given: BTreeMap<GlobalId, Arc<Vec<(Row, Diff)>>>,
+    /// While the parts of a statement run: their changes, which none of them sees.
+    pub pending: Option<Pending>,
+    pub references: References,
+    /// Objects that were written to or read through, with their versions at the read point.
+    pub schema: BTreeMap<GlobalId, u64>,
+    /// Its snapshots that others may use until it ends.
+    pub exported: Vec<SnapshotId>,
+    /// Start time of the block; `None` outside of a block.
+    pub started: Option<repr::PgTimestamp>,
+    /// Number of statements run so far.
+    pub statements: u64,
+}
+
+/// Staged chunks. They are invisible until the transaction with this token commits.
+#[derive(Clone, Copy, Debug)]
+pub struct SentAhead {
+    pub token: Token,
+    pub chunks: u32,
+}
+
+/// Pending changes of one shard.
+#[derive(Clone, Debug, Default)]
+pub struct ShardWrites {
+    pub truncate: bool,
+    /// Changes by a statement before `updates`, too large to be held in memory.
+    pub bulk: Option<Arc<Bulk>>,
+    pub updates: Vec<(Row, Diff)>,
+}
+
+impl ShardWrites {
+    pub fn into_write(self, shard: ShardId) -> Write {
+        Write {
+            shard,
+            updates: consolidate(self.updates),
+            truncate: self.truncate,
+        }
+    }
+}
+
+/// What the transaction has read, as precisely as it can be checked.
+#[derive(Clone, Debug, Default)]
+pub struct ReadSet {
+    pub shards: BTreeSet<ShardId>,
+    pub keys: BTreeSet<(ShardId, u32, Row)>,
+    /// A system relation was read.
+    pub catalog: bool,
+}
+
+impl ReadSet {
+    /// What a statement that has read the table queues for after a conflict: the key, if it has
+    /// looked up only one, otherwise the whole table.
+    pub fn contended(&self, shard: ShardId) -> Contended {
+        let mut keys = self.keys.iter().filter(|(of, ..)| *of == shard);
+        match (keys.next(), keys.next()) {
+            (Some((_, space, key)), None) if !self.shards.contains(&shard) => {
+                Contended::key(shard, *space, key)
+            }
+            (_, _) => Contended::table(shard),
+        }
+    }
+
+    /// Everything that a statement with these reads may have to queue for.
+    pub fn all_contended(&self) -> BTreeSet<Contended> {
+        let keys = self.keys.iter().map(|(shard, ..)| shard);
+        let tables = self.shards.iter().chain(keys);
+        let catalog = self.catalog.then_some(Contended::CATALOG);
+        tables
+            .map(|shard| self.contended(*shard))
+            .chain(catalog)
+            .collect()
+    }
+}
+
+impl Transaction {
+    pub fn new(block: Block, read_only: bool) -> Self {
+        Transaction {
+            block,
+            failed: false,
+            read_only,
+            writing: false,
+            effects_done: false,
+            queued: Queued::No,
+            behind: false,
+            read_point: None,
+            scratch: None,
+            steps: 0,
+            catalog_ops: vec![],
+            history: Steps::default(),
+            replaying: None,
+            planned_at: None,
+            unreadable: Arc::default(),
+            writes: BTreeMap::new(),
+            write_bytes: 0,
+            savepoints: Savepoints::default(),
+            memory: None,
+            sent_ahead: None,
+            copied: None,
+            reads: ReadSet::default(),
+            sequences: OwnSequences::default(),
+            notifications: Notifications::default(),
+            listening: vec![],
+            given: BTreeMap::new(),
+            pending: None,
+            references: References::default(),
+            schema: BTreeMap::new(),
+            exported: vec![],
+            started: None,
+            statements: 0,
+        }
+    }
+
+    pub fn ts(&self) -> Option<Timestamp> {
+        self.read_point.as_ref().map(|p| p.ts)
+    }
+
+    /// The state that statements of this transaction read, and the timestamp to read it at.
+    pub fn view<'a>(&'a self, point: &'a ReadPoint) -> (&'a Arc<State>, Timestamp) {
+        match &self.scratch {
+            Some(scratch) => (scratch, scratch.last_ts()),
+            None => (&point.state, point.ts),
+        }
+    }
+
+    /// Discards the writes to tables that this transaction has dropped, and the numbers of its
+    /// sequences. S applies DDL before writes, and would not find these tables. It still checks that
+    /// they existed and were unchanged.
+    pub fn forget_dropped(&mut self) {
+        if let Some(scratch) = &self.scratch {
+            self.sequences.forget_dropped(scratch.catalog());
+            self.writes
+                .retain(|shard, _| scratch.shard(*shard).is_some());
+        }
+    }
+
+    /// Refuses all statements in a failed transaction, except those that end it or undo a part.
+    pub fn accepts(&self, statement: &Statement) -> Result<()> {
+        match self.failed && !ends_transaction(statement) {
+            true => Err(failed_transaction()),
+            false => Ok(()),
+        }
+    }
+
+    /// Refuses a statement that writes in a read-only transaction.
+    pub fn check_writable(&self, statement: &str) -> Result<()> {
+        match self.read_only {
+            true => Err(SqlError::new(
+                SqlState::READ_ONLY_SQL_TRANSACTION,
+                format!("cannot execute {statement} in a read-only transaction"),
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Refuses a statement that cannot run in a transaction block. In an implicit transaction it
+    /// must be the first.
+    pub fn check_alone(&self, statement: &str) -> Result<()> {
+        let alone = match self.block {
+            Block::Auto => true,
+            // Allowed, because often only a Sync follows, which has not been read yet.
+            Block::Implicit => self.statements == 1,
+            Block::Explicit => false,
+        };
+        if alone {
+            return Ok(());
+        }
+        let message = format!("{statement} cannot run inside a transaction block");
+        Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message))
+    }
+
+    pub fn has_effects(&self) -> bool {
+        !self.writes.is_empty() || self.savepoints.have_writes() || !self.catalog_ops.is_empty()
+    }
+
+    /// Whether it has written or may still write. Then its reads are checked at commit.
+    pub fn may_write(&self) -> bool {
+        !self.read_only || self.has_effects() || self.savepoints.can_write()
+    }
+
+    /// Whether what this transaction has written is read before the commit, so that it needs a
+    /// scratch state.
+    pub fn is_read_back(&self) -> bool {
+        self.block != Block::Auto
+            || self.queued == Queued::InRound { shared: true }
+            || self.references.read_own_writes()
+    }
+
+    /// Whether any of the shards has data that only this transaction sees, because it has written
+    /// to the shard or created it.
+    pub fn has_own(&self, shards: &BTreeSet<ShardId>, point: &ReadPoint) -> bool {
+        let written = |state: &State, id| state.shard(id).map(|shard| shard.last_write());
+        shards.iter().any(|s| {
+            let scratch = self.scratch.as_ref();
+            self.writes.contains_key(s)
+                || scratch.is_some_and(|own| written(own, *s) != written(&point.state, *s))
+        })
+    }
+
+    /// Makes the commit depend on the version of an object at the read point. Objects that this
+    /// transaction has created need no such check.
+    pub fn rely_on(&mut self, point: &ReadPoint, id: GlobalId) {
+        // S compares the versions before it applies this transaction's own DDL.
+        if let Some(found) = point.state.catalog().item(id) {
+            self.schema.insert(found.id, found.version);
+        }
+    }
+
+    /// Whether the commit checks the version of the whole catalog.
+    pub fn depends_on_catalog(&self) -> bool {
+        self.reads.catalog || !self.catalog_ops.is_empty()
+    }
+
+    /// The catalog version that must be unchanged at commit.
+    pub fn catalog_version(&self) -> u64 {
+        let read_at = self.read_point.as_ref().map(|p| p.state.catalog().version);
+        self.planned_at.or(read_at).unwrap_or_default()
+    }
+
+    /// The conditions for the commit. A transaction without a read point has none.
+    pub fn checks(&self) -> Vec<Check> {
+        let Some(point) = &self.read_point else {
+            return vec![];
+        };
+        let since = point.ts;
+        // No other transaction can have changed a table that this one has created.
+        let existed = |shard: &ShardId| point.state.shard(*shard).is_some();
+        let shards = self
+            .reads
+            .shards
+            .iter()
+            .filter(|shard| existed(shard))
+            .map(|shard| Check::ShardUnchanged {
+                shard: *shard,
+                since,
+            });
+        let keys = self
+            .reads
+            .keys
+            .iter()
+            .filter(|(shard, ..)| existed(shard) && !self.reads.shards.contains(shard))
+            .map(|(shard, space, key)| Check::KeyUnchanged {
+                shard: *shard,
+                space: *space,
+                key: key.clone(),
+                since,
+            });
+        let references = self.references.checks(existed);
+        let catalog = self.depends_on_catalog().then(|| Check::CatalogUnchanged {
+            version: self.catalog_version(),
+        });
+        let numbers = self.sequences.checks();
+        shards
+            .chain(keys)
+            .chain(references)
+            .chain(catalog)
+            .chain(numbers)
+            .collect()
+    }
+
+    /// The changes that have to be sent before the others.
+    pub fn take_bulks(&mut self) -> Vec<Arc<Bulk>> {
+        let writes = self.writes.values_mut();
+        writes.filter_map(|writes| writes.bulk.take()).collect()
+    }
+
+    pub fn take_writes(&mut self) -> Vec<Write> {
+        std::mem::take(&mut self.writes)
+            .into_iter()
+            .map(|(shard, writes)| writes.into_write(shard))
+            .filter(|w| w.truncate || !w.updates.is_empty())
+            .collect()
+    }
+}
+
+/// Adds up the multiplicities of equal rows, and drops rows whose sum is zero.
+pub fn consolidate(mut updates: Vec<(Row, Diff)>) -> Vec<(Row, Diff)> {
+    if updates.len() < 2 {
+        updates.retain(|(_, d)| *d != 0);
+        return updates;
+    }
+    updates.sort_unstable_by(|a, b| a.0.cmp(&b.0));
+    updates.dedup_by(|next, kept| {
+        let same = next.0 == kept.0;
+        if same {
+            kept.1 += next.1;
+        }
+        same
+    });
+    updates.retain(|(_, d)| *d != 0);
+    updates
+}
+
+/// Statements that begin, end or divide a transaction. They depend on nothing but the session.
+pub fn controls_transaction(statement: &Statement) -> bool {
+    matches!(
+        statement,
+        Statement::Begin { .. }
+            | Statement::Commit { .. }
+            | Statement::Rollback { .. }
+            | Statement::Savepoint { .. }
+            | Statement::ReleaseSavepoint { .. }
+            | Statement::RollbackTo { .. }
+            | Statement::PrepareTransaction
+    )
+}
+
+/// Statements that a failed transaction still accepts.
+pub(crate) fn ends_transaction(statement: &Statement) -> bool {
+    matches!(
+        statement,
+        Statement::Commit { .. }
+            | Statement::Rollback { .. }
+            | Statement::RollbackTo { .. }
+            | Statement::PrepareTransaction
+    )
+}
+
+pub fn is_end_of_transaction(statements: &[syntax::parse::Parsed]) -> bool {
+    statements.iter().all(|p| ends_transaction(&p.statement))
+}
+
+pub fn failed_transaction() -> SqlError {
+    SqlError::new(
+        SqlState::IN_FAILED_SQL_TRANSACTION,
+        "current transaction is aborted, commands ignored until end of transaction block",
+    )
+}
+
+/// Estimated overhead of a row in addition to its bytes.
+pub const ROW_BYTES: usize = 16;
+
+/// Stands between a deleted row and an inserted one in the changes of a statement: it changes
+/// nothing.
+pub fn gap() -> (Row, Diff) {
+    (Row::empty(), 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use repr::Datum;
+
+    #[test]
+    fn updates_that_cancel_are_not_written() {
+        let row = |n| Row::pack_slice(&[Datum::Int32(n)]);
+        let left = consolidate(vec![
+            (row(1), 1),
+            (row(2), 1),
+            (row(1), -1),
+            (row(3), 2),
+            (row(2), 1),
+        ]);
+        assert_eq!(left, [(row(2), 2), (row(3), 2)]);
+    }
+}

@@ -1,0 +1,102 @@
+//! Why one attempt at a statement ended, and whether another one may help.
+
+use crate::adapter::fair::Contended;
+use repr::{ShardId, SqlError};
+
+/// Why one attempt at a statement ended.
+#[derive(Debug)]
+pub enum Failure {
+    Sql(SqlError),
+    /// The commit was sent, and this is its result or says that the result is unknown. Retrying
+    /// could execute the statement twice.
+    Final(SqlError),
+    /// S rejected the transaction for a reason other than its reads. Nothing was changed.
+    Rejected(SqlError),
+    /// S rejected the transaction because a check failed. Nothing was changed.
+    Conflict(Lost),
+    /// Other statements are queued to change the same data. Nothing was sent.
+    Queued(Contended),
+    /// A statement that shared the transaction was rejected: this one must be retried in a
+    /// transaction of its own.
+    Apart(Contended),
+    /// S rejected the transaction because an object was changed or dropped since planning.
+    CatalogMoved,
+    /// The history that the read point needs has been compacted.
+    SnapshotTooOld(SqlError),
+    /// An object that the plan reads was dropped or replaced, and the CLUSTER applied that before
+    /// this node.
+    PlanOutdated(SqlError),
+    /// The statement had no read point, relied on its commit to check what it read, and then wrote
+    /// nothing.
+    Unconfirmed,
+    /// The statement did not get its locks. Nothing was sent.
+    Unlocked(Unlocked),
+}
+
+/// What a transaction has read and another one has changed.
+#[derive(Clone, Copy, Debug)]
+pub struct Lost {
+    pub of: Contended,
+    pub table: Option<ShardId>,
+}
+
+impl Lost {
+    /// A conflict with a change of the catalog.
+    pub const CATALOG: Lost = Lost {
+        of: Contended::CATALOG,
+        table: None,
+    };
+}
+
+impl<E: Into<SqlError>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        Failure::Sql(error.into())
+    }
+}
+
+impl Failure {
+    /// The error, if it is more than a conflict.
+    pub fn error(&self) -> Option<&SqlError> {
+        match self {
+            Failure::Sql(error)
+            | Failure::Final(error)
+            | Failure::Rejected(error)
+            | Failure::SnapshotTooOld(error)
+            | Failure::PlanOutdated(error) => Some(error),
+            Failure::Conflict(_)
+            | Failure::Queued(_)
+            | Failure::Apart(_)
+            | Failure::CatalogMoved
+            | Failure::Unconfirmed
+            | Failure::Unlocked(_) => None,
+        }
+    }
+
+    pub fn into_error(self) -> SqlError {
+        match self {
+            Failure::Sql(error)
+            | Failure::Final(error)
+            | Failure::Rejected(error)
+            | Failure::SnapshotTooOld(error)
+            | Failure::PlanOutdated(error) => error,
+            Failure::Conflict(lost) if lost.of != Contended::CATALOG => SqlError::conflict(),
+            Failure::Queued(_)
+            | Failure::Apart(_)
+            | Failure::Unconfirmed
+            | Failure::Unlocked(_) => SqlError::conflict(),
+            Failure::Conflict(_) | Failure::CatalogMoved => SqlError::conflict()
+                .with_detail("An object was changed or dropped by another transaction."),
+        }
+    }
+}
+
+/// Why a statement has to run again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unlocked {
+    /// It waits for locks.
+    Waits,
+    /// Rows have changed since they were read.
+    Changed,
+    /// Too many of the rows that it has looked at were locked.
+    Missed,
+}

@@ -1,0 +1,225 @@
+//! Foreign keys: what a transaction's writes owe to them.
+//!
+//! `Session::write` notes which keys a statement refers to and which it removes. At the end of the
+//! statement [`Session::settle_references`] carries out the actions of foreign keys (CASCADE and
+//! others), which are writes like any other, and then checks the keys, or leaves that to COMMIT if
+//! a foreign key is deferred.
+//!
+//! All this reads the transaction's snapshot. So the commit depends on conditions: nobody has
+//! removed a key that the transaction refers to, and nobody has referred to a key that it removes
+//! ([`Check::KeyReferenced`], [`Check::KeyRemoved`]).
+
+pub mod link;
+pub mod noted;
+
+use catalog::rules::Deferral;
+use catalog::{Catalog, Item, ItemKind};
+use link::Link;
+use noted::Noted;
+use repr::error::Violated;
+use repr::{GlobalId, Row, ShardId, Timestamp};
+use state::command::Check;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// If a transaction uses more keys of a table, its conditions do not list them.
+pub const KEYS_LISTED_MAX: usize = 1000;
+
+/// Rows that are checked against a new foreign key before other tasks may cancel that.
+pub const ROWS_PER_CHECK: usize = 1 << 12;
+
+/// The keys that a transaction's writes have referred to or removed.
+#[derive(Clone, Debug, Default)]
+pub struct References {
+    /// By the running statement.
+    pub noted: Noted,
+    /// To be checked at COMMIT.
+    pub deferred: BTreeMap<(Side, Name), BTreeSet<Row>>,
+    pub modes: Modes,
+    /// Conditions for the commit, by table and key constraint.
+    pub referenced: BTreeMap<(ShardId, GlobalId), Keys>,
+    pub removed: BTreeMap<(ShardId, GlobalId), Keys>,
+    /// Whether checks need a state with the transaction's own writes.
+    reads_own: bool,
+    /// PRIMARY KEY and UNIQUE constraints that are checked at COMMIT.
+    unchecked: Arc<BTreeSet<(ShardId, u32)>>,
+    /// Those that were so at any write, each after its table: ROLLBACK TO may bring duplicates back.
+    pub were_unchecked: BTreeSet<(GlobalId, GlobalId)>,
+}
+
+/// What SET CONSTRAINTS has said: for all constraints, and for single ones.
+#[derive(Clone, Debug, Default)]
+pub struct Modes {
+    pub all_deferred: Option<bool>,
+    pub some_deferred: BTreeMap<GlobalId, bool>,
+}
+
+/// A foreign key, by its table and its id.
+pub type Name = (GlobalId, GlobalId);
+
+/// Which change may leave rows that refer to a key that does not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Side {
+    /// The key was removed.
+    Removed,
+    /// The rows were written.
+    Referenced,
+}
+
+/// Keys of a table, each with the time at which the transaction has read it.
+#[derive(Clone, Debug)]
+pub enum Keys {
+    Listed(BTreeMap<Row, Timestamp>),
+    /// With the earliest of these times.
+    Many(Timestamp),
+}
+
+impl Default for Keys {
+    fn default() -> Self {
+        Keys::Listed(BTreeMap::new())
+    }
+}
+
+impl Keys {
+    pub fn add(&mut self, key: Row, since: Timestamp) {
+        match self {
+            Keys::Listed(keys) if keys.len() < KEYS_LISTED_MAX || keys.contains_key(&key) => {
+                keys.entry(key).or_insert(since);
+            }
+            Keys::Listed(_) | Keys::Many(_) => self.add_all(since),
+        }
+    }
+
+    /// Adds all keys of the table.
+    fn add_all(&mut self, since: Timestamp) {
+        let earliest = match self {
+            Keys::Listed(keys) => keys.values().min().copied(),
+            Keys::Many(earliest) => Some(*earliest),
+        };
+        *self = Keys::Many(earliest.map_or(since, |earliest| earliest.min(since)));
+    }
+
+    pub fn contains(&self, key: &Row) -> bool {
+        match self {
+            Keys::Listed(keys) => keys.contains_key(key),
+            Keys::Many(_) => true,
+        }
+    }
+
+    fn conditions(&self) -> Vec<(Option<Row>, Timestamp)> {
+        match self {
+            Keys::Listed(keys) => {
+                let keys = keys.iter();
+                keys.map(|(key, since)| (Some(key.clone()), *since))
+                    .collect()
+            }
+            Keys::Many(since) => vec![(None, *since)],
+        }
+    }
+}
+
+impl References {
+    /// Whether the transaction's own writes must be visible to the checks.
+    pub fn read_own_writes(&self) -> bool {
+        self.reads_own
+    }
+
+    /// From now on the checks see the transaction's own writes.
+    pub fn find_own_rows(&mut self) {
+        self.reads_own = true;
+    }
+
+    /// The tables whose keys the commit depends on.
+    pub fn tables(&self) -> impl Iterator<Item = ShardId> {
+        let used = self.referenced.keys().chain(self.removed.keys());
+        used.map(|(shard, _)| *shard)
+    }
+
+    /// The conditions for the commit. `existed` tells which tables are older than the transaction:
+    /// nobody else knows the others.
+    pub fn checks(&self, existed: impl Fn(&ShardId) -> bool) -> Vec<Check> {
+        let mut checks = vec![];
+        for ((shard, constraint), keys) in self.referenced.iter().filter(|((s, _), _)| existed(s)) {
+            let keys = keys.conditions().into_iter();
+            checks.extend(keys.map(|(key, since)| Check::KeyReferenced {
+                shard: *shard,
+                constraint: *constraint,
+                key,
+                since,
+            }));
+        }
+        for ((shard, constraint), keys) in self.removed.iter().filter(|((s, _), _)| existed(s)) {
+            let keys = keys.conditions().into_iter();
+            checks.extend(keys.map(|(key, since)| Check::KeyRemoved {
+                shard: *shard,
+                constraint: *constraint,
+                key,
+                since,
+            }));
+        }
+        checks
+    }
+
+    /// The keys of which the transaction's own state may have duplicates.
+    pub fn unchecked(&self) -> Arc<BTreeSet<(ShardId, u32)>> {
+        Arc::clone(&self.unchecked)
+    }
+
+    /// Notes which keys of a table are checked at COMMIT. Called before each write to it.
+    pub fn note_keys(&mut self, item: &Item) {
+        let ItemKind::Table(table) = &item.kind else {
+            return;
+        };
+        for (space, key) in (0..).zip(&table.keys) {
+            let of = (table.shard, space);
+            let is_deferred = self.is_deferred(key.id, key.kind.deferral());
+            self.were_unchecked
+                .extend(is_deferred.then_some((item.id, key.id)));
+            if is_deferred != self.unchecked.contains(&of) {
+                let unchecked = Arc::make_mut(&mut self.unchecked);
+                match is_deferred {
+                    true => unchecked.insert(of),
+                    false => unchecked.remove(&of),
+                };
+            }
+        }
+    }
+
+    pub fn is_deferred(&self, constraint: GlobalId, deferral: Deferral) -> bool {
+        let set = self.modes.some_deferred.get(&constraint).copied();
+        let set = set.or(self.modes.all_deferred);
+        match deferral {
+            Deferral::NotDeferrable => false,
+            Deferral::InitiallyImmediate => set.unwrap_or(false),
+            Deferral::InitiallyDeferred => set.unwrap_or(true),
+        }
+    }
+
+    pub fn modes(&self) -> &Modes {
+        &self.modes
+    }
+
+    /// Goes on after a rollback to a savepoint, which had these modes. What is left to COMMIT
+    /// remains: if the rows are gone, nothing refers to their keys.
+    pub fn undo(&mut self, modes: Modes) {
+        self.noted = Noted::default();
+        self.modes = modes;
+    }
+
+    pub fn has_removed(&self, link: &Link<'_>, key: &Row) -> bool {
+        let removed = self.removed.get(&link.constraint());
+        removed.is_some_and(|keys| keys.contains(key))
+    }
+}
+
+/// Names the table in which a constraint was violated.
+pub fn violated(catalog: &Catalog, item: &Item) -> Violated {
+    let schema = catalog.schemas.get(&item.schema);
+    Violated {
+        schema: schema.map_or_else(String::new, |s| s.name.clone()),
+        table: Some(item.name.clone()),
+        datatype: None,
+        column: None,
+        constraint: None,
+    }
+}

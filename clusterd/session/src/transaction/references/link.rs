@@ -1,0 +1,307 @@
+//! A foreign key with the two tables that it connects.
+
+use super::{Name, Side};
+use crate::registry::CancelHandle;
+use crate::transaction::references::violated;
+use catalog::rules::ForeignKey;
+use catalog::{Catalog, Item, ItemKind, Table};
+use optimizer::optimize::key_datum;
+use repr::error::{Result, Violated};
+use repr::{
+    Datum, Diff, GlobalId, Row, RowArena, RowRef, ShardId, SqlError, SqlState, SqlType, Timestamp,
+};
+use state::State;
+use state::shard::KeySpace;
+use std::sync::Arc;
+
+pub struct Link<'c> {
+    pub key: &'c ForeignKey,
+    /// The referencing table.
+    pub child: &'c Arc<Item>,
+    pub child_table: &'c Table,
+    /// The referenced one.
+    pub parent: &'c Arc<Item>,
+    pub parent_table: &'c Table,
+    catalog: &'c Catalog,
+    /// The key space of the referenced key.
+    space: usize,
+    keys: KeySpace,
+    /// For each column of the referenced key, its position in `key.referenced`.
+    places: Vec<usize>,
+}
+
+/// What a row refers to.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Referred {
+    /// A column is NULL.
+    Nothing,
+    Key(Row),
+    /// With MATCH FULL: some columns are NULL and others are not.
+    Mixed,
+}
+
+impl<'c> Link<'c> {
+    /// `None` if the tables are not as the foreign key says, which the state machine rules out.
+    pub fn new(catalog: &'c Catalog, table: GlobalId, key: &'c ForeignKey) -> Option<Link<'c>> {
+        let table_of = |id| {
+            let item = catalog.item(id)?;
+            match &item.kind {
+                ItemKind::Table(table) => Some((item, table)),
+                ItemKind::View(_)
+                | ItemKind::MaterializedView(_)
+                | ItemKind::Index(_)
+                | ItemKind::Source(_)
+                | ItemKind::Sink(_)
+                | ItemKind::Sequence(_) => None,
+            }
+        };
+        let (child, child_table) = table_of(table)?;
+        let (parent, parent_table) = table_of(key.references)?;
+        let mut keys = parent_table.keys.iter();
+        let space = keys.position(|found| found.id == key.key)?;
+        let constraint = &parent_table.keys[space];
+        let place = |column: &usize| key.referenced.iter().position(|c| c == column);
+        Some(Link {
+            key,
+            child,
+            child_table,
+            parent,
+            parent_table,
+            catalog,
+            space,
+            keys: KeySpace::of_key(parent_table, constraint)?,
+            places: constraint
+                .columns
+                .iter()
+                .map(place)
+                .collect::<Option<_>>()?,
+        })
+    }
+
+    pub fn named(catalog: &'c Catalog, (table, id): Name) -> Option<Link<'c>> {
+        let mut keys = catalog.rules.foreign_keys(table);
+        Link::new(catalog, table, keys.find(|key| key.id == id)?)
+    }
+
+    pub fn name(&self) -> Name {
+        (self.child.id, self.key.id)
+    }
+
+    pub fn is_to_itself(&self) -> bool {
+        self.child.id == self.parent.id
+    }
+
+    /// Whether this catalog has the foreign key.
+    pub fn is_known(&self, catalog: &Catalog) -> bool {
+        let mut keys = catalog.rules.foreign_keys(self.child.id);
+        keys.any(|key| key.id == self.key.id)
+    }
+
+    /// The referenced key constraint, with the shard of its table.
+    pub fn constraint(&self) -> (ShardId, GlobalId) {
+        (self.parent_table.shard, self.key.key)
+    }
+
+    pub fn key_space(&self) -> (ShardId, u32) {
+        (self.parent_table.shard, self.space as u32)
+    }
+
+    /// The key that a row of the referencing table refers to, in the form of the referenced table.
+    pub fn referred(&self, row: RowRef<'_>) -> Referred {
+        let arena = RowArena::new();
+        let own = |place: &usize| self.key.columns[*place];
+        let values = self.places.iter().map(|place| row.column(own(place)));
+        let nulls = values.clone().filter(|value| value.is_null()).count();
+        if nulls > 0 {
+            return match self.key.match_full && nulls < self.places.len() {
+                true => Referred::Mixed,
+                false => Referred::Nothing,
+            };
+        }
+        let values = self.places.iter().zip(values).map(|(place, value)| {
+            let from = &self.child_table.columns[own(place)].ty;
+            let to = &self.parent_table.columns[self.key.referenced[*place]].ty;
+            // A value that the other type does not have is no key of the table.
+            converted(value, from, to, &arena).unwrap_or(value)
+        });
+        Referred::Key(Row::pack(values))
+    }
+
+    /// The key of a row of the referenced table. `None` if a column is NULL.
+    pub fn key_of(&self, row: &Row) -> Option<Row> {
+        let key = self.keys.key(row.as_ref())?;
+        let has_null = key.iter().any(|value| value.is_null());
+        (!has_null).then_some(key)
+    }
+
+    /// The referenced columns of a row, in the order of the foreign key.
+    pub fn referenced_values(&self, row: &Row) -> Row {
+        Row::pack(self.key.referenced.iter().map(|c| row.column(*c)))
+    }
+
+    /// A value of a referenced column as one of the referencing column at the same place.
+    pub fn own_value<'a>(
+        &self,
+        place: usize,
+        value: Datum<'a>,
+        arena: &'a RowArena,
+    ) -> Result<Datum<'a>> {
+        if value.is_null() {
+            return Ok(Datum::Null);
+        }
+        let from = &self.parent_table.columns[self.key.referenced[place]].ty;
+        let to = &self.child_table.columns[self.key.columns[place]].ty;
+        // It keeps its form, such as its scale, where the column can hold that.
+        if from == to || matches!((from, to), (SqlType::Numeric(_), SqlType::Numeric(None))) {
+            return Ok(value);
+        }
+        converted(value, from, to, arena).ok_or_else(|| match value {
+            Datum::String(_) => SqlError::new(
+                SqlState::STRING_DATA_RIGHT_TRUNCATION,
+                format!("value too long for type {}", to.pg_name()),
+            ),
+            _ => SqlError::new(
+                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                format!("{} out of range", to.base_name()),
+            ),
+        })
+    }
+
+    /// Whether the referenced table has the key.
+    pub fn exists(&self, state: &State, key: &Row, ts: Timestamp) -> bool {
+        let mut count: Diff = 0;
+        if let Some(shard) = state.shard(self.parent_table.shard) {
+            shard.lookup(self.space, key.as_ref(), ts, |_, diff| count += diff);
+        }
+        count > 0
+    }
+
+    /// The rows that refer to a key.
+    pub fn rows(
+        &self,
+        state: &State,
+        key: &Row,
+        ts: Timestamp,
+        cancel: &CancelHandle,
+    ) -> Result<Vec<(Row, Diff)>> {
+        let arena = RowArena::new();
+        let shard = state.shard(self.child_table.shard);
+        let Some(shard) = shard.filter(|shard| shard.rows() > 0) else {
+            return Ok(vec![]);
+        };
+        let mut values = vec![Datum::Null; self.places.len()];
+        for (place, value) in self.places.iter().zip(key.iter()) {
+            let from = &self.parent_table.columns[self.key.referenced[*place]].ty;
+            let to = &self.child_table.columns[self.key.columns[*place]].ty;
+            match converted(value, from, to, &arena) {
+                Some(value) => values[*place] = value,
+                None => return Ok(vec![]),
+            }
+        }
+        let go_on = || cancel.check().is_ok();
+        let Some(ordered) = shard.ordered(&self.order(), ts, &go_on) else {
+            cancel.check()?;
+            return Err(SqlError::cancelled());
+        };
+        let mut rows = vec![];
+        let refers = Referred::Key(key.clone());
+        ordered.find(&values, |row, diff| {
+            if self.referred(row) == refers {
+                rows.push((row.to_row(), diff));
+            }
+            true
+        });
+        Ok(rows)
+    }
+
+    /// The order in which rows are found by the columns of the foreign key: that of an index if
+    /// there is one, because queries use it, too.
+    fn order(&self) -> Vec<usize> {
+        let wanted = &self.key.columns;
+        let keys = self.child_table.keys.iter().map(|key| key.columns.clone());
+        let indexes = self.catalog.indexes_on(self.child.id);
+        let indexes = indexes.map(|(_, index)| -> Vec<usize> {
+            index.keys.iter().map_while(|key| key.column).collect()
+        });
+        let mut orders = keys.chain(indexes);
+        let found = orders.find(|columns| columns.starts_with(wanted));
+        found.unwrap_or_else(|| wanted.clone())
+    }
+
+    /// The columns that an error names, with the types that the values of a key have.
+    pub fn columns(&self, side: Side) -> impl Iterator<Item = (&str, &SqlType)> {
+        let pairs = self.key.columns.iter().zip(&self.key.referenced);
+        pairs.map(move |(own, other)| {
+            let (own, other) = (
+                &self.child_table.columns[*own],
+                &self.parent_table.columns[*other],
+            );
+            let name = match side {
+                Side::Referenced => &own.name,
+                Side::Removed => &other.name,
+            };
+            (name.as_str(), &other.ty)
+        })
+    }
+
+    /// A key with its columns in the order of the foreign key.
+    pub fn in_order(&self, key: &Row) -> Row {
+        let mut values = vec![Datum::Null; self.places.len()];
+        for (place, value) in self.places.iter().zip(key.iter()) {
+            values[*place] = value;
+        }
+        Row::pack_slice(&values)
+    }
+
+    /// The error (23503) for a row that has NULL in some columns only.
+    pub fn mixed(&self) -> SqlError {
+        let message = format!(
+            "insert or update on table \"{}\" violates foreign key constraint \"{}\"",
+            self.child.name, self.key.name
+        );
+        SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
+            .with_detail("MATCH FULL does not allow mixing of null and nonnull key values.")
+            .with_violated(self.violated())
+    }
+
+    pub fn violated(&self) -> Violated {
+        Violated {
+            constraint: Some(self.key.name.clone()),
+            ..violated(self.catalog, self.child)
+        }
+    }
+}
+
+/// The value of type `to` that is equal to a value of type `from`, in the form that keys have.
+/// `None` if there is none.
+fn converted<'a>(
+    value: Datum<'a>,
+    from: &SqlType,
+    to: &SqlType,
+    arena: &'a RowArena,
+) -> Option<Datum<'a>> {
+    let integer = match value {
+        Datum::Int16(n) => Some(i64::from(n)),
+        Datum::Int32(n) => Some(i64::from(n)),
+        Datum::Int64(n) => Some(n),
+        _ => None,
+    };
+    match (integer, value, to) {
+        (Some(n), _, SqlType::Int16) => Some(Datum::Int16(i16::try_from(n).ok()?)),
+        (Some(n), _, SqlType::Int32) => Some(Datum::Int32(i32::try_from(n).ok()?)),
+        (Some(n), _, SqlType::Int64) => Some(Datum::Int64(n)),
+        // Blanks at the end of a char(n) mean nothing.
+        (_, Datum::String(text), to) if matches!(from, SqlType::Char(_)) => {
+            fitting(text.trim_end_matches(' '), to, arena)
+        }
+        (_, Datum::String(text), to) => fitting(text, to, arena),
+        (_, value, to) => key_datum(value, to, arena),
+    }
+}
+
+fn fitting<'a>(text: &'a str, to: &SqlType, arena: &'a RowArena) -> Option<Datum<'a>> {
+    match to {
+        SqlType::Varchar(Some(length)) if text.chars().count() > *length as usize => None,
+        to => key_datum(Datum::String(text), to, arena),
+    }
+}

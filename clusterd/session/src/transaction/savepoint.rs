@@ -1,0 +1,394 @@
+//! Savepoints: SAVEPOINT, RELEASE and ROLLBACK TO.
+//!
+//! A savepoint has what a rollback restores: pointers to the scratch state and to the settings, and
+//! the lengths of lists that only grow. What is written after a savepoint is collected apart from
+//! what was written before it: a rollback drops the later part, a release joins the two. So the
+//! cost of a savepoint does not depend on what the transaction has done, and nothing is sent to
+//! ENV. A block sends its writes to the log only at COMMIT, also those that `stage` sends in chunks,
+//! so those that were undone never get there.
+//!
+//! **A rollback does not undo what the client knows.** It has read rows, it was told that a key is
+//! free or taken, or that a table does not exist, and this may decide what it writes later. The
+//! transaction is serializable only if all of this is still true when it commits. So these remain
+//! until the transaction ends:
+//! - The reads of statements that were undone or have failed (`Transaction::reads`).
+//! - The keys of rows whose INSERT or UPDATE was undone or has failed. A row that is committed needs
+//!   no such check, because S refuses duplicates. For other rows the keys count as read.
+//! - What undone and failed statements have used of the catalog (`Transaction::schema` and
+//!   `Transaction::history`). If the catalog has changed before COMMIT, [`super::replay`] plans
+//!   these statements again, too.
+//!
+//! A transaction whose writes are all undone has nothing to commit and nothing to check: all its
+//! answers were true at its read point.
+
+use crate::settings::SavedSettings;
+use crate::transaction::references::Modes;
+use crate::transaction::sequences::OwnSequences;
+use crate::transaction::{Block, ShardWrites, Transaction};
+use repr::error::Result;
+use repr::{Diff, GlobalId, Row, ShardId, SqlError, SqlState};
+use state::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// If more rows than this are undone or refused at a time, the whole table counts as read instead of
+/// their keys.
+const KEYS_MAX: usize = 1_000;
+
+/// Approximate memory of a savepoint, without the pointers to tables in its scratch state.
+const SAVEPOINT_BYTES: usize = 1_024;
+/// The same for each object of the catalog, which may be a table.
+const OBJECT_BYTES: usize = 24;
+
+/// The writes of a transaction, by table.
+type Writes = BTreeMap<ShardId, ShardWrites>;
+
+/// The open savepoints of a transaction block.
+#[derive(Default)]
+pub struct Savepoints {
+    /// The oldest first. Several may have the same name.
+    pub open: Vec<Savepoint>,
+    /// Number of savepoints that the block has set so far.
+    count: u64,
+}
+
+pub struct Savepoint {
+    name: String,
+    /// The block's first savepoint has number 1.
+    number: u64,
+    pub read_only: bool,
+    /// Whether a rollback to this savepoint or to an older one lets the transaction write.
+    can_write: bool,
+    pub settings: SavedSettings,
+    constraints: Modes,
+    catalog: OwnCatalog,
+    /// Number of steps in the transaction's history.
+    steps: usize,
+    /// What was written after the previous savepoint and before this one.
+    writes: Writes,
+    /// Whether anything was written before this savepoint.
+    has_writes: bool,
+    pub write_bytes: usize,
+    /// How many notifications, and LISTEN and UNLISTEN statements there were before it.
+    notifications: (usize, usize),
+    /// Approximate memory of this savepoint and all older ones.
+    bytes: usize,
+}
+
+/// The catalog and the tables as a transaction sees them between two of its statements.
+#[derive(Clone)]
+pub struct OwnCatalog {
+    scratch: Option<Arc<State>>,
+    /// Number of catalog operations so far.
+    pub ops: usize,
+    unreadable: Arc<BTreeSet<GlobalId>>,
+    sequences: OwnSequences,
+}
+
+impl Savepoints {
+    /// Whether the block can be continued after an error.
+    pub fn are_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Number of savepoints that the block has set so far. A cursor or portal remembers it: a
+    /// rollback to a savepoint with this or a lower number closes what was opened after it.
+    pub fn count(&self) -> u64 {
+        self.count
+    }
+
+    /// The number of the newest open savepoint.
+    pub fn newest(&self) -> Option<u64> {
+        self.open.last().map(|savepoint| savepoint.number)
+    }
+
+    /// Whether anything was written before the newest savepoint.
+    pub fn have_writes(&self) -> bool {
+        self.open.last().is_some_and(|newest| newest.has_writes)
+    }
+
+    /// Whether a rollback may bring the transaction back to a mode in which it can write.
+    pub fn can_write(&self) -> bool {
+        self.open.last().is_some_and(|newest| newest.can_write)
+    }
+
+    /// Whether the transaction was read-only before its oldest savepoint; `now` if it has none.
+    pub fn began_read_only(&self, now: bool) -> bool {
+        self.open.first().map_or(now, |oldest| oldest.read_only)
+    }
+
+    /// Approximate memory that they hold.
+    pub fn bytes(&self) -> usize {
+        self.open.last().map_or(0, |newest| newest.bytes)
+    }
+
+    /// The position of the newest savepoint with this name.
+    pub fn find(&self, name: &str) -> Result<usize> {
+        let found = self.open.iter().rposition(|s| s.name == name);
+        found.ok_or_else(|| {
+            SqlError::new(
+                SqlState::INVALID_SAVEPOINT_SPECIFICATION,
+                format!("savepoint \"{name}\" does not exist"),
+            )
+        })
+    }
+}
+
+impl Transaction {
+    pub fn own_catalog(&self) -> OwnCatalog {
+        OwnCatalog {
+            scratch: self.scratch.clone(),
+            ops: self.catalog_ops.len(),
+            unreadable: Arc::clone(&self.unreadable),
+            sequences: self.sequences.clone(),
+        }
+    }
+
+    pub fn restore_catalog(&mut self, saved: OwnCatalog) {
+        let OwnCatalog {
+            scratch,
+            ops,
+            unreadable,
+            sequences,
+        } = saved;
+        self.scratch = scratch;
+        let catalog = self.scratch.as_ref().map(|state| state.catalog());
+        self.sequences
+            .undo(sequences, catalog.map(|catalog| &**catalog));
+        self.catalog_ops.truncate(ops);
+        self.unreadable = unreadable;
+    }
+
+    /// Savepoints exist only between BEGIN and COMMIT.
+    pub fn check_block(&self, statement: &str) -> Result<()> {
+        match self.block {
+            Block::Explicit => Ok(()),
+            Block::Auto | Block::Implicit => Err(SqlError::new(
+                SqlState::NO_ACTIVE_SQL_TRANSACTION,
+                format!("{statement} can only be used in transaction blocks"),
+            )),
+        }
+    }
+
+    /// Approximate memory of the next savepoint. After a write it holds a scratch state of its own.
+    pub fn savepoint_bytes(&self, settings: &SavedSettings) -> usize {
+        let newest = self.savepoints.open.last();
+        let settings = newest.map_or(0, |newest| settings.bytes_beside(&newest.settings));
+        let shared = newest.and_then(|newest| newest.catalog.scratch.as_ref());
+        let is_own = |scratch: &&Arc<_>| !shared.is_some_and(|shared| Arc::ptr_eq(shared, scratch));
+        let scratch = self.scratch.as_ref().filter(is_own);
+        let objects = scratch.map_or(0, |scratch| scratch.catalog().items.len());
+        SAVEPOINT_BYTES + settings + objects * OBJECT_BYTES
+    }
+
+    pub fn set_savepoint(&mut self, name: &str, settings: SavedSettings) {
+        let bytes = self.savepoints.bytes() + self.savepoint_bytes(&settings);
+        let has_writes = self.savepoints.have_writes() || !self.writes.is_empty();
+        self.savepoints.count += 1;
+        self.savepoints.open.push(Savepoint {
+            name: name.to_owned(),
+            number: self.savepoints.count,
+            read_only: self.read_only,
+            can_write: !self.read_only || self.savepoints.can_write(),
+            settings,
+            constraints: self.references.modes().clone(),
+            catalog: self.own_catalog(),
+            steps: self.history.count(),
+            writes: std::mem::take(&mut self.writes),
+            has_writes,
+            write_bytes: self.write_bytes,
+            notifications: (self.notifications.count(), self.listening.len()),
+            bytes,
+        });
+    }
+
+    /// Removes the savepoint at this position and all later ones, and keeps what was done since.
+    pub fn release(&mut self, at: usize) {
+        let mut released = self.savepoints.open.split_off(at).into_iter();
+        let Some(first) = released.next() else {
+            return;
+        };
+        let last = std::mem::take(&mut self.writes);
+        self.writes = first.writes;
+        for later in released.map(|savepoint| savepoint.writes).chain([last]) {
+            self.join_writes(later);
+        }
+    }
+
+    /// Adds writes that come after the ones in `writes`.
+    fn join_writes(&mut self, later: Writes) {
+        for (shard, mut later) in later {
+            if later.truncate {
+                self.forget_writes(shard);
+            }
+            let all = self.writes.entry(shard).or_default();
+            all.truncate |= later.truncate;
+            all.bulk = later.bulk.or(all.bulk.take());
+            // Their order does not matter, so copy the shorter list.
+            if all.updates.len() < later.updates.len() {
+                std::mem::swap(&mut all.updates, &mut later.updates);
+            }
+            all.updates.append(&mut later.updates);
+        }
+    }
+
+    /// Ends all savepoints at COMMIT.
+    pub fn end_savepoints(&mut self) {
+        self.release(0);
+        self.forget_dropped();
+    }
+
+    /// Undoes what was done since the savepoint at this position, which remains. Returns its number
+    /// and settings.
+    pub fn undo(&mut self, at: usize) -> (u64, SavedSettings) {
+        let undone = self.savepoints.open.split_off(at + 1).into_iter();
+        let last = std::mem::take(&mut self.writes);
+        for (shard, writes) in undone.flat_map(|later| later.writes).chain(last) {
+            self.remember_keys(shard, &writes.updates);
+        }
+        let savepoint = &self.savepoints.open[at];
+        let catalog = savepoint.catalog.clone();
+        self.references.undo(savepoint.constraints.clone());
+        let restored = (savepoint.number, savepoint.settings.clone());
+        self.history.undo(savepoint.steps, &catalog);
+        // Undone DDL has told the client which names were free or taken.
+        self.reads.catalog |= self.catalog_ops.len() > catalog.ops;
+        self.write_bytes = savepoint.write_bytes;
+        let (sent, listening) = savepoint.notifications;
+        self.notifications.truncate(sent);
+        self.listening.truncate(listening);
+        self.read_only = savepoint.read_only;
+        self.restore_catalog(catalog);
+        self.copied = None;
+        self.failed = false;
+        restored
+    }
+
+    /// The rows that were written to a table since it was last truncated, whatever savepoints lie
+    /// between them.
+    pub fn rows_added_to(&self, shard: ShardId) -> impl Iterator<Item = &Row> {
+        let earlier = self.savepoints.open.iter().map(|open| &open.writes);
+        let all = earlier.chain([&self.writes]);
+        let mut parts: Vec<&ShardWrites> = all.filter_map(|writes| writes.get(&shard)).collect();
+        let first = parts.iter().rposition(|part| part.truncate);
+        let parts = parts.split_off(first.unwrap_or(0));
+        let updates = parts.into_iter().flat_map(|part| &part.updates);
+        updates.filter(|(_, diff)| *diff > 0).map(|(row, _)| row)
+    }
+
+    /// Discards the writes to a table since the last savepoint, because the table was truncated.
+    pub fn forget_writes(&mut self, shard: ShardId) {
+        if let Some(gone) = self.writes.remove(&shard) {
+            self.remember_keys(shard, &gone.updates);
+        }
+    }
+
+    /// Records what the client has learned from updates that will not be committed: whether their
+    /// keys were free.
+    pub fn remember_keys(&mut self, shard: ShardId, updates: &[(Row, Diff)]) {
+        let existing = self.read_point.as_ref().map(|point| &point.state);
+        // Nobody else can have written to a table that this transaction has created.
+        let Some(existing) = existing.and_then(|state| state.shard(shard)) else {
+            return;
+        };
+        let added = updates.iter().filter(|(_, diff)| *diff > 0);
+        let spaces = existing.key_spaces();
+        if spaces.is_empty() || added.clone().next().is_none() {
+            return;
+        }
+        // If the transaction has changed the table's definition, the rows may have other columns.
+        let now = self.scratch.as_ref().and_then(|state| state.shard(shard));
+        let same_keys = now.is_some_and(|now| now.key_spaces() == spaces);
+        if !same_keys || updates.len() > KEYS_MAX {
+            self.reads.shards.insert(shard);
+            return;
+        }
+        for (space, keys) in spaces.iter().enumerate() {
+            let keys = added.clone().filter_map(|(row, _)| keys.key(row.as_ref()));
+            let keys = keys.map(|key| (shard, space as u32, key));
+            self.reads.keys.extend(keys);
+        }
+    }
+
+    /// The memory of everything that the transaction holds until it ends.
+    pub fn held_bytes(&self, write_bytes: usize) -> usize {
+        let copies = 1 + usize::from(self.is_read_back());
+        write_bytes * copies + self.savepoints.bytes()
+    }
+
+    /// Gives memory back that is no longer needed.
+    pub fn shrink(&mut self) {
+        let bytes = self.held_bytes(self.write_bytes);
+        if let Some(share) = &mut self.memory {
+            share.shrink(bytes);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::settings::Settings;
+    use repr::Datum;
+
+    const TABLE: ShardId = ShardId(1);
+
+    fn insert(txn: &mut Transaction, n: i32) {
+        let row = Row::pack_slice(&[Datum::Int32(n)]);
+        let written = txn.writes.entry(TABLE).or_default();
+        written.updates.push((row, 1));
+        txn.write_bytes += 1;
+    }
+
+    fn written(txn: &Transaction) -> usize {
+        txn.writes.get(&TABLE).map_or(0, |w| w.updates.len())
+    }
+
+    #[test]
+    fn released_savepoints_leave_nothing_behind() {
+        let settings = Settings::new("me").save();
+        let mut txn = Transaction::new(Block::Explicit, false);
+        txn.set_savepoint("outer", settings.clone());
+        let bytes = txn.savepoints.bytes();
+        for n in 0..100_000 {
+            txn.set_savepoint("s", settings.clone());
+            insert(&mut txn, n);
+            txn.release(1);
+        }
+        assert_eq!(txn.savepoints.open.len(), 1);
+        assert_eq!(txn.savepoints.bytes(), bytes);
+        assert_eq!((txn.history.count(), written(&txn)), (0, 100_000));
+        txn.undo(0);
+        assert_eq!((txn.write_bytes, txn.has_effects()), (0, false));
+    }
+
+    #[test]
+    fn open_savepoints_are_joined_at_commit() {
+        let settings = Settings::new("me").save();
+        let mut txn = Transaction::new(Block::Explicit, false);
+        for n in 0..100_000 {
+            insert(&mut txn, n);
+            txn.set_savepoint("s", settings.clone());
+        }
+        assert!(txn.has_effects());
+        txn.undo(49_999);
+        assert_eq!(txn.write_bytes, 50_000);
+        txn.end_savepoints();
+        assert_eq!(written(&txn), 50_000);
+        assert!(!txn.savepoints.are_open());
+    }
+
+    #[test]
+    fn a_truncation_replaces_only_what_was_written_before_it() {
+        let settings = Settings::new("me").save();
+        let mut txn = Transaction::new(Block::Explicit, false);
+        insert(&mut txn, 1);
+        txn.set_savepoint("s", settings);
+        txn.writes.entry(TABLE).or_default().truncate = true;
+        insert(&mut txn, 2);
+        txn.release(0);
+        insert(&mut txn, 3);
+        assert_eq!(written(&txn), 2);
+        assert!(txn.writes[&TABLE].truncate);
+    }
+}

@@ -1,0 +1,115 @@
+//! Kafka's brokers, schema registries, and the sources and sinks that use them.
+
+use super::{Options, Outside};
+use catalog::Sink;
+use catalog::source::{KafkaSource, TableOrigin};
+use connect::TlsMode;
+use kafka::{Brokers, Feed, Registry, Sasl, Source, Table};
+use repr::error::Result;
+use repr::{GlobalId, SqlError, SqlState};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub fn brokers(options: Options<'_>) -> Result<Brokers> {
+    let addresses = options
+        .text("broker")?
+        .or(options.text("brokers")?)
+        .unwrap_or_default();
+    let uses_tls = options
+        .text("security protocol")?
+        .is_none_or(|protocol| protocol.ends_with("SSL"));
+    let sasl = |mechanism| -> Result<Sasl> {
+        Ok(Sasl {
+            mechanism,
+            username: options.required("sasl username")?,
+            password: options.required("sasl password")?,
+        })
+    };
+    Ok(Brokers {
+        addresses: addresses
+            .split(',')
+            .map(|one| one.trim().to_owned())
+            .collect(),
+        tls: uses_tls
+            .then(|| options.tls(TlsMode::VerifyFull))
+            .transpose()?,
+        sasl: options.text("sasl mechanisms")?.map(sasl).transpose()?,
+        guard: options.guard(),
+    })
+}
+
+pub fn registry(options: Options<'_>) -> Result<Registry> {
+    let password = options.text("password")?.unwrap_or_default();
+    Ok(Registry {
+        url: options.required("url")?,
+        login: options.text("username")?.map(|user| (user, password)),
+        tls: options.tls(TlsMode::VerifyFull)?,
+        guard: options.guard(),
+    })
+}
+
+fn any_registry(outside: Outside<'_>, connection: Option<GlobalId>) -> Result<Option<Registry>> {
+    connection
+        .map(|id| registry(Options::by_id(outside, id)?))
+        .transpose()
+}
+
+pub(super) fn source(outside: Outside<'_>, id: GlobalId, origin: &KafkaSource) -> Result<Source> {
+    let mut tables = BTreeMap::new();
+    for (item, upstream) in super::tables(outside.state.catalog(), id) {
+        if let TableOrigin::Topic(topic) = &upstream.origin {
+            let table = Table {
+                decoding: topic.decoding.clone(),
+                key_registry: any_registry(outside, topic.key_registry)?,
+                value_registry: any_registry(outside, topic.value_registry)?,
+                errors_into: topic.errors_into,
+            };
+            tables.insert(item.id, table);
+        }
+    }
+    Ok(Source {
+        brokers: brokers(Options::by_id(outside, origin.connection)?)?,
+        topic: origin.topic.clone(),
+        start: origin.start.clone(),
+        tables,
+        level: outside.state.catalog().level,
+    })
+}
+
+pub fn progress_topic(options: Options<'_>, sink: &Sink) -> Result<String> {
+    let shared = options.text("progress topic")?;
+    Ok(shared.unwrap_or_else(|| format!("{}-progress", sink.topic.name)))
+}
+
+/// The id contains that of the environment, so that a restored one does not fence the original.
+pub fn sink(
+    outside: Outside<'_>,
+    id: GlobalId,
+    sink: &Sink,
+    feed: Arc<dyn Feed>,
+) -> Result<kafka::Sink> {
+    let options = Options::by_id(outside, sink.connection)?;
+    Ok(kafka::Sink {
+        brokers: brokers(options)?,
+        topic: sink.topic.name.clone(),
+        progress_topic: progress_topic(options, sink)?,
+        id: format!("clusterd-{:032x}-{}", outside.state.environment(), id.0),
+        partitions: sink.topic.partitions,
+        replication_factor: sink.topic.replication_factor,
+        compression: sink.topic.compression.clone(),
+        columns: sink.sent.clone(),
+        encoding: sink.encoding.clone(),
+        registry: any_registry(outside, sink.registry)?,
+        feed,
+    })
+}
+
+/// A format that does not fit its schema or its envelope.
+pub fn unfit(error: &formats::Error) -> SqlError {
+    let sqlstate = if error.is_unsupported() {
+        SqlState::FEATURE_NOT_SUPPORTED
+    } else {
+        SqlState::INVALID_PARAMETER_VALUE
+    };
+    SqlError::new(sqlstate, error.to_string()).with_optional_hint(error.hint())
+}

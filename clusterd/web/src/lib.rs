@@ -1,0 +1,289 @@
+//! HTTP: liveness, readiness, metrics, webhooks, and SQL for tools that do not speak the Postgres protocol.
+
+pub mod faults;
+mod hosts;
+mod machine;
+pub mod serve;
+pub mod serving;
+mod subscribe;
+mod values;
+mod webhook;
+
+use crate::serving::Serving;
+use axum::extract::FromRequest;
+use axum::extract::{DefaultBodyLimit, FromRequestParts, RawQuery, Request, State};
+use axum::http::StatusCode;
+use axum::http::header::{AUTHORIZATION, HeaderMap, WWW_AUTHENTICATE};
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use frontend::pgwire::errors::count_error;
+use frontend::proxy::Ends;
+use frontend::script::no_stream;
+use frontend::script::run_request;
+use frontend::script::run_request_with;
+use hosts::Hosts;
+use repr::error::ErrorKind;
+use repr::{SqlError, SqlState};
+use serde::Deserialize;
+use session::adapter::{Adapter, SessionStart};
+use session::login::token;
+use session::statement::output::{Output, RowSet};
+use std::sync::Arc;
+use std::time::Duration;
+use syntax::ast::Password;
+use tokio::sync::Semaphore;
+
+/// Maximum size of the body of POST /sql.
+const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Time for a client to send the body.
+const BODY_WITHIN: Duration = Duration::from_secs(60);
+
+/// State shared by the routes.
+#[derive(Clone)]
+struct Site {
+    serving: Serving,
+    /// The host names for which POST /sql answers.
+    hosts: Arc<Hosts>,
+    /// One permit per running POST /sql. Fewer than connections, so that probes and metrics are
+    /// always served.
+    statements: Arc<Semaphore>,
+    /// One permit per GET /subscribe, which also takes one of `statements` and has to leave some.
+    subscriptions: Arc<Semaphore>,
+    webhooks: Arc<webhook::Webhooks>,
+}
+
+/// Extracts the adapter for requests that need one; returns 503 while there is none.
+struct Ready(Arc<Adapter>);
+
+impl FromRequestParts<Site> for Ready {
+    type Rejection = (StatusCode, String);
+
+    async fn from_request_parts(_parts: &mut Parts, site: &Site) -> Result<Ready, Self::Rejection> {
+        let serving = &site.serving;
+        let starting = || {
+            let text = format!("starting: {}\n", serving.stage());
+            (StatusCode::SERVICE_UNAVAILABLE, text)
+        };
+        serving.adapter().map(Ready).ok_or_else(starting)
+    }
+}
+
+/// `hosts`: additional names under which POST /sql answers on loopback. `connections_max`:
+/// connection limit of the HTTP port.
+pub fn router(serving: Serving, hosts: Vec<String>, connections_max: usize) -> Router {
+    let site = Site {
+        serving,
+        hosts: Arc::new(Hosts::new(hosts)),
+        statements: Arc::new(Semaphore::new(connections_max - connections_max / 4)),
+        subscriptions: Arc::new(Semaphore::new(connections_max / 2)),
+        webhooks: Arc::new(webhook::Webhooks::new(connections_max / 2)),
+    };
+    Router::new()
+        .route("/livez", get(|| async { "ok\n" }))
+        .route("/readyz", get(readyz))
+        .route("/metrics", get(metrics))
+        .route("/sql", post(sql))
+        .route("/subscribe", get(subscribe::subscribe))
+        .route(
+            "/api/webhook/{database}/{schema}/{source}",
+            post(webhook::deliver),
+        )
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .with_state(site)
+}
+
+/// 200 when the node is ready, see [`Adapter::readiness`]; otherwise 503 with the reason. With
+/// `?hydrated`, all views and indexes of the node's replicas must have been built as well; with
+/// `?caught-up`, only those that another node has built.
+async fn readyz(Ready(adapter): Ready, RawQuery(query): RawQuery) -> Response {
+    let asks = |name: &str| {
+        let mut options = query.iter().flat_map(|query| query.split('&'));
+        options.any(|option| option.strip_suffix("=true").unwrap_or(option) == name)
+    };
+    let ready = adapter.readiness().await;
+    let clusters = &adapter.clusters;
+    let missing = match ready {
+        Ok(()) if asks("hydrated") => clusters.unbuilt_here(),
+        Ok(()) if asks("caught-up") => clusters.behind_others().await,
+        Ok(()) | Err(_) => 0,
+    };
+    let built = || match missing {
+        0 => Ok(()),
+        missing => Err(format!(
+            "not ready: {missing} views and indexes are being built"
+        )),
+    };
+    match ready.and_then(|()| built()) {
+        Ok(()) => (StatusCode::OK, "ready\n").into_response(),
+        Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
+    }
+}
+
+/// The metrics name objects of users, so they are for those who may log in. A starting node does not
+/// know yet who that is.
+async fn metrics(Ready(adapter): Ready, request: Request) -> Response {
+    if let Err(error) = adapter.admit_here(session_start(&request)).await {
+        return refusal(&error);
+    }
+    adapter.clusters.report();
+    machine::report(&*adapter.host.disk, &adapter.config.data_dir);
+    mesh::metrics::publish(&adapter.env.transport().stats());
+    (
+        [("content-type", "text/plain; version=0.0.4")],
+        host::metrics::render(),
+    )
+        .into_response()
+}
+
+#[derive(Deserialize)]
+struct SqlRequest {
+    query: String,
+    /// Values of `$1` and so on; then `query` must be a single statement.
+    params: Option<Vec<serde_json::Value>>,
+    user: Option<String>,
+    database: Option<String>,
+}
+
+/// Runs the statements of `query` in a new session. The format is described in docs/sql.md, "Over
+/// HTTP".
+async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) -> Response {
+    if let Err(refused) = site.hosts.check(&request) {
+        return (StatusCode::FORBIDDEN, refused).into_response();
+    }
+    let Ok(_place) = site.statements.try_acquire() else {
+        let error = SqlError::new(
+            SqlState::TOO_MANY_CONNECTIONS,
+            "too many requests are being answered already",
+        );
+        return (StatusCode::SERVICE_UNAVAILABLE, Json(error_body(&error))).into_response();
+    };
+    let mut start = session_start(&request);
+    start.socket = request.extensions().get().copied();
+    let login = match adapter.admit_head(&mut start).await {
+        Ok(login) => login,
+        Err(error) => return refusal(&error),
+    };
+    let body = tokio::select! {
+        biased;
+        body = Json::<SqlRequest>::from_request(request, &()) => body,
+        () = adapter.host.clock.sleep(BODY_WITHIN) => return StatusCode::REQUEST_TIMEOUT.into_response(),
+    };
+    let request = match body {
+        Ok(Json(request)) => request,
+        Err(rejection) => return rejection.into_response(),
+    };
+    let login = adapter
+        .admit_rest(login, &mut start, request.user, request.database)
+        .await;
+    let login = match login {
+        Ok(login) => login,
+        Err(error) => return refusal(&error),
+    };
+    let outputs = match request
+        .params
+        .map(|params| params.iter().map(parameter).collect())
+    {
+        None => run_request(&adapter, login, start, &request.query).await,
+        Some(Ok(params)) => run_request_with(&adapter, login, start, &request.query, params).await,
+        Some(Err(refused)) => Err(refused),
+    };
+    let results: Result<Vec<_>, SqlError> =
+        outputs.and_then(|outputs| outputs.into_iter().map(result).collect());
+    match results {
+        Ok(results) => Json(serde_json::json!({ "results": results })).into_response(),
+        Err(error) => refusal(&error),
+    }
+}
+
+fn refusal(error: &SqlError) -> Response {
+    count_error(error);
+    let body = Json(error_body(error));
+    match error.kind() {
+        ErrorKind::WrongPassword => {
+            let ask = [(
+                WWW_AUTHENTICATE,
+                "Basic realm=\"clusterd\", charset=\"UTF-8\", Bearer realm=\"clusterd\"",
+            )];
+            (StatusCode::UNAUTHORIZED, ask, body).into_response()
+        }
+        ErrorKind::TooManyClients => (StatusCode::SERVICE_UNAVAILABLE, body).into_response(),
+        _ => (StatusCode::BAD_REQUEST, body).into_response(),
+    }
+}
+
+/// Who sends a request, and from where.
+fn session_start<B>(request: &Request<B>) -> SessionStart {
+    let ends = request.extensions().get::<Ends>();
+    SessionStart {
+        client: ends.map(|ends| ends.client),
+        encrypted: request.extensions().get::<serve::OverTls>().is_some(),
+        ..credentials(request.headers()).unwrap_or_default()
+    }
+}
+
+/// Role and password of `Authorization: Basic`, or the token of `Authorization: Bearer`.
+fn credentials(headers: &HeaderMap) -> Option<SessionStart> {
+    let text = headers.get(AUTHORIZATION)?.to_str().ok()?;
+    let (scheme, encoded) = text.split_once(' ')?;
+    if scheme.eq_ignore_ascii_case("bearer") {
+        return Some(SessionStart {
+            token: Some(token::hash_of(encoded.trim())?),
+            ..SessionStart::default()
+        });
+    }
+    let decoded = STANDARD.decode(encoded.trim()).ok()?;
+    let decoded = String::from_utf8(decoded).ok()?;
+    let (user, password) = decoded.split_once(':')?;
+    scheme.eq_ignore_ascii_case("basic").then(|| SessionStart {
+        user: user.to_owned(),
+        password: Some(Password(password.to_owned())),
+        ..SessionStart::default()
+    })
+}
+
+/// A parameter in its text format.
+fn parameter(value: &serde_json::Value) -> Result<Option<Bytes>, SqlError> {
+    use serde_json::Value;
+    match value {
+        Value::Null => Ok(None),
+        Value::String(text) => Ok(Some(text.clone().into())),
+        Value::Bool(_) | Value::Number(_) => Ok(Some(value.to_string().into())),
+        Value::Array(_) | Value::Object(_) => Err(SqlError::new(
+            SqlState::INVALID_PARAMETER_VALUE,
+            "a parameter is a string, a number, true, false or null",
+        )
+        .with_hint("Write an array as text: \"{1,2}\".")),
+    }
+}
+
+fn result(output: Output) -> Result<serde_json::Value, SqlError> {
+    match output {
+        Output::Complete(tag) => Ok(serde_json::json!({ "tag": tag })),
+        Output::Empty => Ok(serde_json::json!({ "tag": "" })),
+        Output::Rows(rows) => rows_body(rows),
+        Output::CopyIn(_) | Output::CopyOut(_) | Output::Backup(_) | Output::Subscribe(_) => {
+            Err(no_stream())
+        }
+    }
+}
+
+fn rows_body(mut rows: RowSet) -> Result<serde_json::Value, SqlError> {
+    let (desc, names) = (Arc::clone(&rows.desc), rows.names.clone());
+    let mut values = vec![];
+    while let Some(row) = rows.next_row()? {
+        values.push(values::cells(&row, &desc, names.as_deref()));
+    }
+    let columns = values::columns(&desc);
+    Ok(serde_json::json!({ "tag": rows.tag(), "columns": columns, "rows": values }))
+}
+
+fn error_body(error: &SqlError) -> serde_json::Value {
+    serde_json::json!({ "error": {
+        "code": error.sqlstate, "message": error.message, "detail": error.detail, "hint": error.hint, "position": error.position,
+    } })
+}
