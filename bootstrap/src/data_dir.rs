@@ -117,9 +117,10 @@ impl ClaimedDir {
         }
         // Another process may have created the identity before this one got the lock.
         let known = known || host.disk.exists(&path.join(IDENTITY)).map_err(io)?;
-        let identity = match known {
-            true => Some(read_identity(host, path)?),
-            false => None,
+        let identity = if known {
+            Some(read_identity(host, path)?)
+        } else {
+            None
         };
         let formed = identity.as_ref().is_some_and(|identity| identity.formed);
         if formed && !has_log(host, path).map_err(io)? {

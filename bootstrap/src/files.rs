@@ -86,9 +86,10 @@ pub(crate) fn read_pem(host: &Host, path: &Path) -> Result<Option<String>, OpenE
     let (head, pem) = text
         .split_once('\n')
         .ok_or_else(|| damaged("it has no first line"))?;
-    match head == checksum_line(pem) {
-        true => Ok(Some(pem.to_owned())),
-        false => Err(damaged("its checksum does not match")),
+    if head == checksum_line(pem) {
+        Ok(Some(pem.to_owned()))
+    } else {
+        Err(damaged("its checksum does not match"))
     }
 }
 

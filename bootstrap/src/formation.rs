@@ -176,9 +176,10 @@ impl Formation {
                     return Step::Fail(failure);
                 }
                 let fits = |other: &Other| same(other) && other.ahead.is_none();
-                match complete && self.live(now).all(|(_, other)| fits(other)) {
-                    true => Step::Agree(members),
-                    false => Step::Wait,
+                if complete && self.live(now).all(|(_, other)| fits(other)) {
+                    Step::Agree(members)
+                } else {
+                    Step::Wait
                 }
             }
             Some(agreed) => {
@@ -188,9 +189,10 @@ impl Formation {
                         || other.is_some_and(|other| other.said.agreed && same(other))
                 };
                 let first = agreed.first().map(|first| &first.public_key);
-                match first == Some(&self.me.public_key) && agreed.iter().all(has_agreed) {
-                    true => Step::Found(members),
-                    false => Step::Wait,
+                if first == Some(&self.me.public_key) && agreed.iter().all(has_agreed) {
+                    Step::Found(members)
+                } else {
+                    Step::Wait
                 }
             }
         }
@@ -333,16 +335,17 @@ impl Formation {
                  Bring the old one back; or empty the data directories of all founders and start them again"
             );
         }
-        match missing.is_empty() {
-            true => format!(
+        if missing.is_empty() {
+            format!(
                 "all founders have agreed; waiting for the certificate from {}",
                 agreed.first().map_or("", |first| &first.address)
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "agreed to form an environment of {}; waiting for {}",
                 addresses(agreed),
                 addresses(&missing)
-            ),
+            )
         }
     }
 }

@@ -140,9 +140,10 @@ impl Member {
 /// The name under which the user is told of the node at `at`, one of those that `name` stands for.
 pub(crate) fn label(name: &str, at: SocketAddr) -> String {
     let at = at.to_string();
-    match name == at {
-        true => at,
-        false => format!("{name} ({at})"),
+    if name == at {
+        at
+    } else {
+        format!("{name} ({at})")
     }
 }
 

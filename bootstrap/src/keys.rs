@@ -173,9 +173,10 @@ impl KeyFiles {
             path: path.clone(),
             source,
         })?;
-        match exists {
-            true => Ok(Some(read_toml(host, &path)?)),
-            false => Ok(None),
+        if exists {
+            Ok(Some(read_toml(host, &path)?))
+        } else {
+            Ok(None)
         }
     }
 
@@ -223,12 +224,13 @@ impl KeyFiles {
 
     fn remove(&self, host: &Host, name: &str) -> Result<(), OpenError> {
         let path = self.dir.join(name);
-        let remove = || match host.disk.exists(&path)? {
-            true => {
+        let remove = || {
+            if host.disk.exists(&path)? {
                 host.disk.remove(&path)?;
                 host.disk.sync_dir(&self.dir)
+            } else {
+                Ok(())
             }
-            false => Ok(()),
         };
         remove().map_err(|source| OpenError::Io {
             path: path.clone(),

@@ -16,6 +16,8 @@
 //! `mesh/` are from an unfinished start, and `mesh/joining.toml` says what the node has promised to others by then. A
 //! promise is kept: founders that have agreed on each other form an environment together or none.
 
+#![forbid(unsafe_code)]
+
 mod apart;
 mod certificates;
 mod data_dir;

@@ -81,9 +81,10 @@ impl RestoredDir {
             .flatten()
             .filter(|e| e.file_name() != LOST_AND_FOUND);
         for entry in made {
-            let _ = match entry.path().is_dir() {
-                true => std::fs::remove_dir_all(entry.path()),
-                false => std::fs::remove_file(entry.path()),
+            let _ = if entry.path().is_dir() {
+                std::fs::remove_dir_all(entry.path())
+            } else {
+                std::fs::remove_file(entry.path())
             };
         }
         if !self.existed {

@@ -48,9 +48,10 @@ impl KeyRing {
             path: path.clone(),
             source,
         })?;
-        let keys = match exists {
-            true => read_keys(host, &path)?,
-            false => BTreeMap::new(),
+        let keys = if exists {
+            read_keys(host, &path)?
+        } else {
+            BTreeMap::new()
         };
         Ok(KeyRing {
             dir: dir.to_owned(),

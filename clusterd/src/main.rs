@@ -1,5 +1,7 @@
 //! The clusterd binary.
 
+#![forbid(unsafe_code)]
+
 use plan::budget::CountingAllocator;
 
 /// Sessions, the apply task and the workers free memory that other threads allocated. glibc's

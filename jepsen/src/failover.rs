@@ -176,9 +176,10 @@ async fn one_round(
     }
     // What began after this cannot have been answered by the dead.
     let fault = Instant::now();
-    let ended = tokio::task::block_in_place(|| match options.graceful {
-        true => node.terminate().is_some_and(|status| status.success()),
-        false => {
+    let ended = tokio::task::block_in_place(|| {
+        if options.graceful {
+            node.terminate().is_some_and(|status| status.success())
+        } else {
             node.kill9();
             true
         }

@@ -272,9 +272,10 @@ async fn faults(
         tokio::time::sleep(time).await;
         return Ok(0);
     }
-    let all: Vec<Nemesis> = match options.nemesis.is_empty() {
-        true => <Nemesis as clap::ValueEnum>::value_variants().to_vec(),
-        false => options.nemesis.clone(),
+    let all: Vec<Nemesis> = if options.nemesis.is_empty() {
+        <Nemesis as clap::ValueEnum>::value_variants().to_vec()
+    } else {
+        options.nemesis.clone()
     };
     let mut field = Field {
         mesh,

@@ -215,9 +215,10 @@ struct View {
 impl View {
     fn ddl(&self, is_maintained: bool) -> String {
         let View { name, query, .. } = self;
-        match self.is_materialized && is_maintained {
-            true => format!("create materialized view {name} (k, a, b) as {query}"),
-            false => format!("create view {name} (k, a, b) as {query}"),
+        if self.is_materialized && is_maintained {
+            format!("create materialized view {name} (k, a, b) as {query}")
+        } else {
+            format!("create view {name} (k, a, b) as {query}")
         }
     }
 }
@@ -326,9 +327,10 @@ impl Sides {
             for n in 0..4 {
                 must(sql, &format!("drop table if exists t{n} cascade")).await?;
             }
-            let retain = match is_clusterd {
-                true => " with (retain history for '10 minutes')",
-                false => "",
+            let retain = if is_clusterd {
+                " with (retain history for '10 minutes')"
+            } else {
+                ""
             };
             for table in &history.tables {
                 must(sql, &format!("{table}{retain}")).await?;

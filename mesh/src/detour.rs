@@ -178,9 +178,10 @@ impl Ways {
                     None => tracing::info!(node = %peer, "no longer relaying"),
                 }
             }
-            pause = match ways.contains(&Way::Nowhere) {
-                true => (2 * pause).min(PAUSE_MAX),
-                false => self.patience,
+            pause = if ways.contains(&Way::Nowhere) {
+                (2 * pause).min(PAUSE_MAX)
+            } else {
+                self.patience
             };
             // Pauses after a successful probe, too: callers that give up early must not cause one ping after the other.
             self.host.clock.sleep(pause).await;
@@ -220,13 +221,14 @@ impl Ways {
             Some(false) => round.await,
             // The peer may only be slow, and then it is slow through a relay as well.
             None => tokio::select! {
-                biased;
-                heard = is_heard => match heard {
-                    true => Way::Direct,
-                    false => round.await,
-                },
-                way = &mut round => way,
+                            biased;
+                            heard = is_heard => if heard {
+            Way::Direct
+            } else {
+            round.await
             },
+                            way = &mut round => way,
+                        },
         }
     }
 
@@ -396,10 +398,13 @@ fn relay_refusal(error: CallError) -> Refusal {
 fn direct_error(error: CallError, to: NodeId) -> CallError {
     match error {
         CallError::Refused { refusal, .. } => match refusal {
-            Refusal::NotPassedOn { perhaps, reason } => match perhaps {
-                true => CallError::Lost { to, reason },
-                false => CallError::Unreachable { to, reason },
-            },
+            Refusal::NotPassedOn { perhaps, reason } => {
+                if perhaps {
+                    CallError::Lost { to, reason }
+                } else {
+                    CallError::Unreachable { to, reason }
+                }
+            }
             refusal => CallError::Refused { to, refusal },
         },
         CallError::Unreachable { reason, .. } | CallError::Rejected { reason, .. } => {

@@ -74,9 +74,10 @@ impl FaultTransport {
 
 impl Seam {
     fn fate(&self, direction: Direction, peer: NodeId, lane: Lane) -> Fate {
-        match peer == self.me {
-            true => Fate::default(),
-            false => self.faults.fate(direction, peer, lane, &*self.host.rng),
+        if peer == self.me {
+            Fate::default()
+        } else {
+            self.faults.fate(direction, peer, lane, &*self.host.rng)
         }
     }
 
@@ -108,16 +109,15 @@ impl Seam {
     async fn cut_for_long(&self, peer: NodeId, lane: Lane) {
         let mut changed = self.faults.watch();
         loop {
-            match peer != self.me && self.faults.is_cut(peer, lane) {
-                true => tokio::select! {
+            if peer != self.me && self.faults.is_cut(peer, lane) {
+                tokio::select! {
                     biased;
                     () = self.healed(&mut changed, peer, lane) => {}
                     () = self.host.clock.sleep(SILENCE) => return,
-                },
-                false => {
-                    // Cannot fail: the sender is part of `self`.
-                    let _ = changed.changed().await;
                 }
+            } else {
+                // Cannot fail: the sender is part of `self`.
+                let _ = changed.changed().await;
             }
         }
     }
@@ -247,9 +247,10 @@ impl Transport for FaultTransport {
                     return stream.refuse(Refusal::Stopping);
                 }
                 seam.pass(Direction::In, peer, lane).await;
-                let stream = match peer == seam.me {
-                    true => stream,
-                    false => stream::faulty(stream, seam, peer, lane),
+                let stream = if peer == seam.me {
+                    stream
+                } else {
+                    stream::faulty(stream, seam, peer, lane)
                 };
                 handler.open(request, stream).await;
             })

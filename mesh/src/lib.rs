@@ -17,6 +17,8 @@
 //! Caveats: calls and messages are not ordered; streams are. A call without an answer may have been carried out, see
 //! [`CallError::delivery`]. There is no 0-RTT and no retry in here: only a sender can send something twice.
 
+#![forbid(unsafe_code)]
+
 pub mod ca;
 mod detour;
 mod error;

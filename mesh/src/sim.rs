@@ -118,12 +118,13 @@ impl Net {
             let reason = "nobody is there".to_owned();
             return Err(CallError::Unreachable { to, reason });
         };
-        match from.has_removed(to) || found.has_removed(from.me.node) {
-            true => Err(CallError::Rejected {
+        if from.has_removed(to) || found.has_removed(from.me.node) {
+            Err(CallError::Rejected {
                 to,
                 reason: REMOVED.to_owned(),
-            }),
-            false => Ok(found),
+            })
+        } else {
+            Ok(found)
         }
     }
 
@@ -217,9 +218,10 @@ impl SimNode {
     }
 
     fn check_open(&self) -> Result<(), CallError> {
-        match self.ended.borrow().is_some() {
-            true => Err(CallError::Closed),
-            false => Ok(()),
+        if self.ended.borrow().is_some() {
+            Err(CallError::Closed)
+        } else {
+            Ok(())
         }
     }
 
@@ -386,9 +388,10 @@ impl Transport for SimTransport {
     }
 
     fn admits(&self, from: Caller) -> Result<(), String> {
-        match self.node.has_removed(from.node) {
-            true => Err(REMOVED.to_owned()),
-            false => Ok(()),
+        if self.node.has_removed(from.node) {
+            Err(REMOVED.to_owned())
+        } else {
+            Ok(())
         }
     }
 

@@ -152,9 +152,10 @@ impl StreamSender {
 
 fn check_length(frame: &Bytes) -> Result<(), StreamError> {
     let (bytes, limit) = (frame.len(), STREAM_FRAME_BYTES_MAX);
-    match bytes > limit {
-        true => Err(StreamError::TooLong { bytes, limit }),
-        false => Ok(()),
+    if bytes > limit {
+        Err(StreamError::TooLong { bytes, limit })
+    } else {
+        Ok(())
     }
 }
 

@@ -62,9 +62,10 @@ impl Versions {
     /// The version to try after a join endpoint has refused this one. After the oldest comes the newest again: the
     /// other side may have been upgraded meanwhile.
     pub(crate) fn after_refusal(&self, refused: u16) -> u16 {
-        match refused > *self.known.start() {
-            true => refused - 1,
-            false => self.newest(),
+        if refused > *self.known.start() {
+            refused - 1
+        } else {
+            self.newest()
         }
     }
 

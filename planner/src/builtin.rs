@@ -35,9 +35,10 @@ impl BuiltinRelation {
             "pg_user_mapping",
             "mz_audit_events",
         ];
-        match RESTRICTED.contains(&self.name) {
-            true => Privileges::NONE,
-            false => Privileges::SELECT,
+        if RESTRICTED.contains(&self.name) {
+            Privileges::NONE
+        } else {
+            Privileges::SELECT
         }
     }
 }

@@ -127,9 +127,10 @@ impl Printer<'_> {
                     format!("({})", datums.collect::<Vec<_>>().join(", "))
                 };
                 let rows: Vec<String> = rows.iter().map(row).collect();
-                match rows.is_empty() {
-                    true => "Constant <empty>".to_owned(),
-                    false => format!("Constant {}", rows.join(", ")),
+                if rows.is_empty() {
+                    "Constant <empty>".to_owned()
+                } else {
+                    format!("Constant {}", rows.join(", "))
                 }
             }
             Hir::Get { id, .. } => format!("Get {}", self.object(*id)),
@@ -161,9 +162,10 @@ impl Printer<'_> {
                     JoinKind::Full => "FullJoin",
                 };
                 let lateral = if *lateral { " lateral" } else { "" };
-                match on.is_empty() {
-                    true => format!("{kind}{lateral}"),
-                    false => format!("{kind}{lateral} on=({})", list(on).join(" and ")),
+                if on.is_empty() {
+                    format!("{kind}{lateral}")
+                } else {
+                    format!("{kind}{lateral} on=({})", list(on).join(" and "))
                 }
             }
             Hir::Reduce {
@@ -211,10 +213,13 @@ impl Printer<'_> {
             Hir::Negate { .. } => "Negate".to_owned(),
             Hir::Threshold { .. } => "Threshold".to_owned(),
             Hir::Union { .. } => "Union".to_owned(),
-            Hir::Recursive { id, distinct, .. } => match distinct {
-                true => format!("Recursive distinct l{id}"),
-                false => format!("Recursive l{id}"),
-            },
+            Hir::Recursive { id, distinct, .. } => {
+                if distinct {
+                    format!("Recursive distinct l{id}")
+                } else {
+                    format!("Recursive l{id}")
+                }
+            }
             Hir::Working { id, .. } => format!("Get l{id}"),
             Hir::Window {
                 partition_key,

@@ -206,9 +206,10 @@ pub fn build(
             let element = ty.element();
             check_equality(element.as_ref().unwrap_or(ty), 0)?;
         }
-        coerced.push(match compares_elements(signature.func) {
-            true => unpadded(arg, ty)?,
-            false => arg,
+        coerced.push(if compares_elements(signature.func) {
+            unpadded(arg, ty)?
+        } else {
+            arg
         });
     }
     let expr = cast::call(signature.func, coerced, ret.clone())?;

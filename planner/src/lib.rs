@@ -8,6 +8,8 @@
 //! The life of one query: [`parse()`] cuts the text into statements; [`plan_statement`] resolves names and types into the HIR, a relational
 //! tree whose scalars may hold subqueries, and lowers that to [`plan::Mir`], which has none.
 
+#![forbid(unsafe_code)]
+
 pub mod builtin;
 pub mod explain_hir;
 pub mod func;

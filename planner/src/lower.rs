@@ -178,9 +178,10 @@ impl Lower {
                 let helpers = input.types.len();
                 let n = exprs.len();
                 let mapped = input.map(exprs);
-                Ok(match helpers == before {
-                    true => mapped,
-                    false => mapped.project((0..before).chain(helpers..helpers + n).collect()),
+                Ok(if helpers == before {
+                    mapped
+                } else {
+                    mapped.project((0..before).chain(helpers..helpers + n).collect())
                 })
             }
             Hir::FlatMap {
@@ -208,9 +209,10 @@ impl Lower {
                     },
                     types: all,
                 };
-                Ok(match helpers == before {
-                    true => flat,
-                    false => flat.project((0..before).chain(helpers..helpers + n).collect()),
+                Ok(if helpers == before {
+                    flat
+                } else {
+                    flat.project((0..before).chain(helpers..helpers + n).collect())
                 })
             }
             Hir::Filter { input, predicates } => {
@@ -379,12 +381,11 @@ impl Lower {
         let mut defaults = vec![];
         for aggregate in aggregates {
             let expr = self.scalar(aggregate.expr, &mut input, outer)?;
-            let expr = match aggregate.distinct {
-                true => {
-                    let ty = expr.typ(&input.types).ty;
-                    canonical(expr, &ty)
-                }
-                false => expr,
+            let expr = if aggregate.distinct {
+                let ty = expr.typ(&input.types).ty;
+                canonical(expr, &ty)
+            } else {
+                expr
             };
             defaults.push(match aggregate.func {
                 AggregateFunc::Count => ScalarExpr::literal(repr::Datum::Int64(0), SqlType::Int64),
@@ -408,12 +409,13 @@ impl Lower {
         let id = self.fresh();
         let present = project(get_local(id, &types), (0..arity).collect());
         let missing = union(vec![outer.keys.clone(), negate(present)]);
-        let defaulted = match defaults.is_empty() {
-            true => missing,
-            false => Mir::Map {
+        let defaulted = if defaults.is_empty() {
+            missing
+        } else {
+            Mir::Map {
                 input: Box::new(missing),
                 scalars: defaults,
-            },
+            }
         };
         let body = union(vec![get_local(id, &types), defaulted]);
         Ok(Lowered {
@@ -506,10 +508,7 @@ fn grouped(
                 distinct: false,
             });
         }
-        group_key.push(match i < outer {
-            true => key,
-            false => canonical(key, ty),
-        });
+        group_key.push(if i < outer { key } else { canonical(key, ty) });
     }
     let reduced = Mir::Reduce {
         input: Box::new(input),
@@ -536,12 +535,11 @@ fn by_equality(input: Lowered, columns: Vec<usize>, outer: usize) -> (Lowered, V
     let mut key = vec![];
     for column in columns.into_iter().map(|c| c + outer) {
         let ty = &input.types[column].ty;
-        key.push(match ty.needs_key_canonical() {
-            false => column,
-            true => {
-                forms.push(canonical(ScalarExpr::Column(column), ty));
-                width + forms.len() - 1
-            }
+        key.push(if ty.needs_key_canonical() {
+            forms.push(canonical(ScalarExpr::Column(column), ty));
+            width + forms.len() - 1
+        } else {
+            column
         });
     }
     (input.map(forms), key)
@@ -627,9 +625,10 @@ fn dependent_join(
 
 /// The expression in the form whose bytes are equal exactly if the values are.
 fn canonical(expr: ScalarExpr, ty: &SqlType) -> ScalarExpr {
-    match ty.needs_key_canonical() {
-        true => ScalarExpr::call(Func::get("key_canonical"), vec![expr], ty.clone()),
-        false => expr,
+    if ty.needs_key_canonical() {
+        ScalarExpr::call(Func::get("key_canonical"), vec![expr], ty.clone())
+    } else {
+        expr
     }
 }
 
@@ -650,13 +649,14 @@ fn same_key(
         .into_iter()
         .map(|(expr, ty)| {
             let expr = canonical(expr, &ty.ty);
-            match wrap {
-                true => ScalarExpr::call(
+            if wrap {
+                ScalarExpr::call(
                     Func::get("make_record"),
                     vec![expr],
                     SqlType::Record(vec![ty.ty.clone()]),
-                ),
-                false => expr,
+                )
+            } else {
+                expr
             }
         })
         .collect()

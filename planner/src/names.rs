@@ -142,12 +142,13 @@ impl<'a> SessionView<'a> {
             }
             Some(schema) => {
                 let schema = self.schema(schema).map_err(|e| e.at(name.position))?;
-                match self.is_foreign(schema) {
-                    false => Ok(schema),
-                    true => Err(SqlError::new(
+                if self.is_foreign(schema) {
+                    Err(SqlError::new(
                         SqlState::INVALID_TABLE_DEFINITION,
                         "cannot create relations in temporary schemas of other sessions",
-                    )),
+                    ))
+                } else {
+                    Ok(schema)
                 }
             }
             None => self

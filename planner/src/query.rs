@@ -591,9 +591,10 @@ fn values_for(
         types.push(ty);
         coerced.push(exprs);
     }
-    match coerced.iter().flatten().any(HirScalar::has_table_func) {
-        false => rows_of(coerced, types, values.rows.len()),
-        true => rows_of_functions(coerced, types),
+    if coerced.iter().flatten().any(HirScalar::has_table_func) {
+        rows_of_functions(coerced, types)
+    } else {
+        rows_of(coerced, types, values.rows.len())
     }
 }
 
@@ -727,9 +728,10 @@ pub(crate) fn retype(
                 let slot = &mut scalars[column - arity];
                 *slot = cast(std::mem::replace(slot, HirScalar::bool(true)))?;
             }
-            let input = match below.is_empty() {
-                true => input,
-                false => Box::new(retype(qcx, *input, &below, to)?),
+            let input = if below.is_empty() {
+                input
+            } else {
+                Box::new(retype(qcx, *input, &below, to)?)
             };
             Ok(Hir::Map { input, scalars })
         }
@@ -755,9 +757,10 @@ pub(crate) fn retype(
                 for (i, datum) in row.iter().enumerate() {
                     let ty = types[i].ty.clone();
                     let literal = HirScalar::literal(datum, ty);
-                    datums.push(match columns.contains(&i) {
-                        true => cast(literal)?,
-                        false => literal,
+                    datums.push(if columns.contains(&i) {
+                        cast(literal)?
+                    } else {
+                        literal
                     });
                 }
                 let constants = datums.iter().all(|d| d.as_literal().is_some());

@@ -99,13 +99,14 @@ impl Runner {
     }
 
     fn execute(&mut self, sql: &str, tags: &[&str], out: &mut String) -> Result<(), SqlError> {
-        self.format = match tags.contains(&"tokyo") {
-            true => FormatCtx {
+        self.format = if tags.contains(&"tokyo") {
+            FormatCtx {
                 timezone: TimeZone::parse("Asia/Tokyo").expect("a zone"),
                 date_order: DateOrder::Dmy,
                 ..FormatCtx::default()
-            },
-            false => FormatCtx::default(),
+            }
+        } else {
+            FormatCtx::default()
         };
         for parsed in parse(sql)? {
             let mut params = ParamTypes::default();

@@ -159,9 +159,10 @@ mod tests {
         fn sleep(&self, duration: Duration) -> BoxFuture<'static, ()> {
             let (now, due) = (self.0.clone(), self.now() + duration);
             Box::pin(std::future::poll_fn(move |_| {
-                match Instant::from_nanos(now.load(Ordering::Relaxed)) >= due {
-                    true => Poll::Ready(()),
-                    false => Poll::Pending,
+                if Instant::from_nanos(now.load(Ordering::Relaxed)) >= due {
+                    Poll::Ready(())
+                } else {
+                    Poll::Pending
                 }
             }))
         }

@@ -91,10 +91,11 @@ impl<'a> Kept<'a> {
         known
             .find(|entry| {
                 let pos = log_pos(&entry.log_id);
-                match self.differs(pos) {
-                    true => self.is_committed(pos.index),
+                if self.differs(pos) {
+                    self.is_committed(pos.index)
+                } else {
                     // Same term, different entry: two leaders shared the term, which happens when votes were set back.
-                    false => self.has_another(entry),
+                    self.has_another(entry)
                 }
             })
             .map(|entry| entry.log_id.index())

@@ -126,9 +126,10 @@ pub(crate) async fn run(
             told.confirmed
         };
         // A node whose disk was set back reports again soon: only then do the others take its vote away.
-        let pause = match confirmed && disk_check.may_vote(&wal, &shared) {
-            true => REPORT_EVERY,
-            false => heartbeat,
+        let pause = if confirmed && disk_check.may_vote(&wal, &shared) {
+            REPORT_EVERY
+        } else {
+            heartbeat
         };
         let changed = pin!(status.changed());
         let pause = shared.host.clock.sleep(pause);

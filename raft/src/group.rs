@@ -270,9 +270,10 @@ impl<SM: StateMachine> RaftGroup<SM> {
     /// vote.
     pub fn voted_term(&self) -> u64 {
         let shared = &self.inner.shared;
-        match shared.disk_check.may_vote(&self.inner.wal, shared) {
-            true => shared.read_index.term(),
-            false => 0,
+        if shared.disk_check.may_vote(&self.inner.wal, shared) {
+            shared.read_index.term()
+        } else {
+            0
         }
     }
 
@@ -898,9 +899,10 @@ async fn drive_snapshots(
             let upto = log_pos(&last).index;
             // No log is kept for lagging followers if there are none, or if disk space is low.
             let alone = current_status(&raft).members.len() <= 1;
-            let keep_bytes = match alone || wal.disk_low() {
-                true => 0,
-                false => shared.config.log_keep_bytes,
+            let keep_bytes = if alone || wal.disk_low() {
+                0
+            } else {
+                shared.config.log_keep_bytes
             };
             let keep_from = wal.keep_from(shared.config.group, upto, keep_bytes);
             if let Some(purge_to) = keep_from.checked_sub(1)

@@ -46,9 +46,10 @@ pub(crate) async fn keep(
             Some(_) | None => (true, now + beat),
         };
         raft.runtime_config().tick(timers);
-        let due = match leads && alone {
-            true => Box::pin(pending()),
-            false => clock.sleep_until(rest),
+        let due = if leads && alone {
+            Box::pin(pending())
+        } else {
+            clock.sleep_until(rest)
         };
         match select(due, pin!(status.changed())).await {
             Either::Left(_) if leads => {

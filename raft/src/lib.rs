@@ -13,6 +13,8 @@
 //! so a new version of it changes neither. A term has at most one leader, as in the paper: fencing by term depends on
 //! it. Reads use ReadIndex, never a lease (`read_index`). A node that was leader before a restart has to be elected again.
 
+#![forbid(unsafe_code)]
+
 mod check_quorum;
 mod codec;
 mod commit_delay;

@@ -218,9 +218,10 @@ impl Shared {
         if self.host.clock.now().since(read) <= READERS_GONE {
             return Inline::Never;
         }
-        match self.alone.load(Ordering::Relaxed) {
-            true => Inline::Now,
-            false => Inline::AfterSending,
+        if self.alone.load(Ordering::Relaxed) {
+            Inline::Now
+        } else {
+            Inline::AfterSending
         }
     }
 

@@ -115,9 +115,10 @@ impl Client {
     }
 
     fn may_stand(&self) -> Result<(), RPCError<Types>> {
-        match self.shared.disk_check.may_vote(&self.wal, &self.shared) {
-            true => Ok(()),
-            false => Err(unreachable_because(NO_VOTE)),
+        if self.shared.disk_check.may_vote(&self.wal, &self.shared) {
+            Ok(())
+        } else {
+            Err(unreachable_because(NO_VOTE))
         }
     }
 
@@ -486,9 +487,10 @@ impl Server {
     /// group elects again.
     fn next_term(&self, leader: StoredVote, own: Vote) -> Vote {
         let known = stored_vote(&own);
-        match known.committed && known.term == leader.term && known.node != leader.node {
-            true => Vote::new(leader.term + 1, self.shared.config.node),
-            false => own,
+        if known.committed && known.term == leader.term && known.node != leader.node {
+            Vote::new(leader.term + 1, self.shared.config.node)
+        } else {
+            own
         }
     }
 

@@ -178,15 +178,16 @@ impl Confirmer {
         loop {
             let chosen = others.drain(..std::mem::take(&mut ask_now));
             asked.extend(chosen.map(|(node, member)| self.ask(node, member)));
-            let answer = match others.is_empty() {
-                true => asked.next().await,
-                false => match futures::future::select(asked.next(), hedge.as_mut()).await {
+            let answer = if others.is_empty() {
+                asked.next().await
+            } else {
+                match futures::future::select(asked.next(), hedge.as_mut()).await {
                     Either::Left((answer, _)) => answer,
                     Either::Right(((), _)) => {
                         ask_now = others.len();
                         continue;
                     }
-                },
+                }
             };
             match answer {
                 Some((node, Some(term))) if term == lead.term => {

@@ -271,9 +271,10 @@ pub(crate) fn decode_meta(bytes: &Bytes) -> Option<SnapshotMeta> {
 
 fn encode_header(meta: &SnapshotMeta, terms: &Terms) -> Vec<u8> {
     let mut w = Writer::default();
-    w.u32(match terms.is_empty() {
-        true => VERSION_PLAIN,
-        false => VERSION_WITH_TERMS,
+    w.u32(if terms.is_empty() {
+        VERSION_PLAIN
+    } else {
+        VERSION_WITH_TERMS
     });
     w.opt(meta.last_log_id.as_ref(), Writer::log_id);
     w.stored_membership(&meta.last_membership);

@@ -136,9 +136,10 @@ impl RaftLogStorage<Types> for GroupStore {
         let vote = stored_vote(vote);
         self.shared.read_index.votes(vote.term);
         let vote_wait = &self.shared.vote_wait;
-        match vote.committed {
-            true => vote_wait.led(vote.term),
-            false => vote_wait.writes(vote.term),
+        if vote.committed {
+            vote_wait.led(vote.term)
+        } else {
+            vote_wait.writes(vote.term)
         }
         let before = self.wal.state(self.group).vote;
         if vote.committed
@@ -187,9 +188,10 @@ impl RaftLogStorage<Types> for GroupStore {
         // of order with votes, and warn.
         let commands = entries.iter().all(|entry| entry.kind == EntryKind::Normal);
         let done = Box::new(move |result| callback.io_completed(result));
-        let inline = match bytes <= INLINE_BYTES_MAX && commands {
-            true => self.shared.may_write(),
-            false => Inline::Never,
+        let inline = if bytes <= INLINE_BYTES_MAX && commands {
+            self.shared.may_write()
+        } else {
+            Inline::Never
         };
         match inline {
             Inline::Now => self.wal.append_now(self.group, entries, done),

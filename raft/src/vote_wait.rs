@@ -85,13 +85,14 @@ impl VoteWait {
     /// The earliest time at which this node may start an election. `None`: not known yet.
     pub fn next_election(&self) -> Option<Instant> {
         let elections = self.elections.borrow();
-        match elections.term <= elections.led_term {
-            true => Some(Instant::from_nanos(0)),
+        if elections.term <= elections.led_term {
+            Some(Instant::from_nanos(0))
+        } else {
             // openraft itself sees to it that the first elections are some time apart.
-            false => match self.wait(&elections) {
+            match self.wait(&elections) {
                 wait if wait == self.shortest => elections.voted,
                 wait => Some(elections.voted? + wait),
-            },
+            }
         }
     }
 

@@ -90,9 +90,10 @@ fn earlier_times_are_read_without_later_constraints() {
         ];
         all(&sql, &constrain).await;
         for (number, (query, past)) in QUERIES.iter().zip(past).enumerate() {
-            let columns = match past.iter().any(|row| row.contains('|')) {
-                true => "a, b",
-                false => "a",
+            let columns = if past.iter().any(|row| row.contains('|')) {
+                "a, b"
+            } else {
+                "a"
             };
             let views = [
                 format!("create view v{number} ({columns}) as {query}"),

@@ -104,9 +104,10 @@ fn a_founder_comes_back_while_a_node_that_joined_later_leads() {
         sql.run("insert into t values (1)").await.expect("a row");
         drop(sql);
         for crash in [false, true] {
-            match crash {
-                true => nodes[0].kill9(),
-                false => assert!(nodes[0].terminate().is_some_and(|status| status.success())),
+            if crash {
+                nodes[0].kill9()
+            } else {
+                assert!(nodes[0].terminate().is_some_and(|status| status.success()))
             }
             soon_at(&nodes[1], "insert into t values (2) returning a", "2").await;
             let roles = Roles::ask(&session(&nodes[1]).await, None).await;

@@ -350,9 +350,12 @@ fn statements_on_other_objects_need_their_privileges_and_no_others() {
         .await;
         let app = Client::new(mesh.node(1), "app").await;
         let hold = async |is_held: &dyn Fn(&str) -> bool| {
-            let script = OTHERS.map(|privilege| match is_held(privilege) {
-                true => format!("grant {privilege} to app"),
-                false => format!("revoke {privilege} from app"),
+            let script = OTHERS.map(|privilege| {
+                if is_held(privilege) {
+                    format!("grant {privilege} to app")
+                } else {
+                    format!("revoke {privilege} from app")
+                }
             });
             all(&admin, &[&script.join(";")]).await;
         };

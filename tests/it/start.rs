@@ -208,9 +208,10 @@ fn used_directory_without_its_log_is_refused_and_left_alone() {
         files::copy_dir(node.server.data_dir(), &copy).expect("copy");
         for name in lost {
             let path = copy.join(name);
-            match path.is_dir() {
-                true => std::fs::remove_dir_all(&path).expect("remove"),
-                false => std::fs::remove_file(&path).expect("remove"),
+            if path.is_dir() {
+                std::fs::remove_dir_all(&path).expect("remove")
+            } else {
+                std::fs::remove_file(&path).expect("remove")
             }
         }
         let output = refused(&Launch::new(binary(), &copy));

@@ -93,9 +93,10 @@ impl History {
 
     /// An increment ended; `known`: its client was told of success.
     pub fn end_bump(&mut self, known: bool) {
-        match known {
-            true => self.bumps.0 += 1,
-            false => self.bumps.1 += 1,
+        if known {
+            self.bumps.0 += 1
+        } else {
+            self.bumps.1 += 1
         }
     }
 

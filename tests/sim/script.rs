@@ -222,9 +222,10 @@ impl Script {
             "wait" => {
                 let answer = self.wait(args.next_pos().unwrap_or_default()).await?;
                 let allowed = args.take_key("allowed").unwrap_or_default();
-                return match allowed.split('|').any(|one| one == answer) {
-                    true => Ok("as allowed".to_owned()),
-                    false => Ok(answer),
+                return if allowed.split('|').any(|one| one == answer) {
+                    Ok("as allowed".to_owned())
+                } else {
+                    Ok(answer)
                 };
             }
             "peek" => {
@@ -351,9 +352,10 @@ impl Script {
                 let passed = self.sim.shared.clock.now().since(self.mark.0);
                 let forgotten = self.floor()?.saturating_sub(self.mark.1);
                 let expected = passed.saturating_sub(WINDOW_MAX) / 2;
-                return Ok(match Duration::from_micros(forgotten) >= expected {
-                    true => "history is forgotten".to_owned(),
-                    false => format!("only {forgotten} us were forgotten in {passed:?}"),
+                return Ok(if Duration::from_micros(forgotten) >= expected {
+                    "history is forgotten".to_owned()
+                } else {
+                    format!("only {forgotten} us were forgotten in {passed:?}")
                 });
             }
             // snapshot NODE: cuts one, and waits until it is durable and the log below is gone.
@@ -446,9 +448,10 @@ impl Script {
             "within" => {
                 let most = duration(args.next_pos())?;
                 let passed = self.sim.shared.clock.now().since(self.mark.0);
-                return Ok(match passed <= most {
-                    true => "in time".to_owned(),
-                    false => format!("too late: {passed:?}"),
+                return Ok(if passed <= most {
+                    "in time".to_owned()
+                } else {
+                    format!("too late: {passed:?}")
                 });
             }
             "counter" => self.check_counter()?,

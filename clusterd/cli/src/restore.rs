@@ -123,9 +123,10 @@ fn reseal_secrets(host: &Host, backup: &State, args: &RestoreArgs) -> Result<Opt
 }
 
 fn read(file: &Path) -> Result<(Header, State)> {
-    let read = match file == Path::new("-") {
-        true => format::read(io::stdin().lock()),
-        false => format::read(File::open(file)?),
+    let read = if file == Path::new("-") {
+        format::read(io::stdin().lock())
+    } else {
+        format::read(File::open(file)?)
     };
     Ok(read?)
 }

@@ -474,9 +474,12 @@ impl SortedMerger {
             };
             return self.copy_run(second, 1, b + run, fuel);
         }
-        let values = |batch: &SortedBatch, takes_part: bool, key: usize| match takes_part {
-            true => batch.val_ends.bounds(key),
-            false => (0, 0),
+        let values = |batch: &SortedBatch, takes_part: bool, key: usize| {
+            if takes_part {
+                batch.val_ends.bounds(key)
+            } else {
+                (0, 0)
+            }
         };
         let (a, a_end) = values(first, order.is_le(), a);
         let (b, b_end) = values(second, order.is_ge(), b);
@@ -623,9 +626,10 @@ impl SortedMerger {
             effort += self.stash.len() as isize;
             self.push_stashed(val);
         }
-        let key = match in_first {
-            true => first.keys.index(self.at[0]),
-            false => second.keys.index(self.at[1]),
+        let key = if in_first {
+            first.keys.index(self.at[0])
+        } else {
+            second.keys.index(self.at[1])
         };
         self.end_key(key, vals_before);
         self.at[0] += usize::from(in_first);

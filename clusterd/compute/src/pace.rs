@@ -320,9 +320,10 @@ impl Turns {
         };
         let pace = &pace.0;
         let step = pace.step.get();
-        let next = match self.began_in.replace(step) == step {
-            true => Piece::IfThereIsTime,
-            false => Piece::Allowed,
+        let next = if self.began_in.replace(step) == step {
+            Piece::IfThereIsTime
+        } else {
+            Piece::Allowed
         };
         if self.is_behind.get() && pace.turn.get() == Some(self.place) {
             let least = pace.turn_least.get();
@@ -334,9 +335,10 @@ impl Turns {
             pace: Some(pace),
             least: pace.step_ends.get(),
             until: pace.step_ends.get(),
-            next: match self.is_behind.get() {
-                true => Piece::Never,
-                false => next,
+            next: if self.is_behind.get() {
+                Piece::Never
+            } else {
+                next
             },
         }
     }

@@ -167,9 +167,10 @@ impl ComputeWorker {
             return Next::Turn;
         }
         self.report_frontiers(true);
-        match self.pace.has_garbage() {
-            true => Next::Turn,
-            false => Next::Wait(self.park_max()),
+        if self.pace.has_garbage() {
+            Next::Turn
+        } else {
+            Next::Wait(self.park_max())
         }
     }
 
@@ -256,12 +257,11 @@ impl ComputeWorker {
 
     fn see_out(&mut self) -> Next {
         self.end_retired();
-        match self.timely.has_dataflows() {
-            true => Next::Wait(Some(PARK_MAX)),
-            false => {
-                self.pace.leave();
-                Next::End
-            }
+        if self.timely.has_dataflows() {
+            Next::Wait(Some(PARK_MAX))
+        } else {
+            self.pace.leave();
+            Next::End
         }
     }
 }
@@ -272,9 +272,10 @@ impl Routine for ComputeWorker {
         let _busy = meter.start();
         self.mailbox.unparked();
         self.pace.begin_round();
-        match self.stopping {
-            true => self.see_out(),
-            false => self.work(),
+        if self.stopping {
+            self.see_out()
+        } else {
+            self.work()
         }
     }
 

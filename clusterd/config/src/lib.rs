@@ -1,5 +1,7 @@
 //! The configuration of one process: flags > environment > file > defaults, validated once.
 
+#![forbid(unsafe_code)]
+
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Parser};
 use repr::{Level, Network};
@@ -236,9 +238,10 @@ impl StartArgs {
         let data_dir = self.data_dir.or(file.data_dir);
         let data_dir = data_dir.unwrap_or_else(|| PathBuf::from("./clusterd-data"));
         // What the command line says about the token wins as a whole.
-        let token = match self.join_token.is_some() || self.join_token_file.is_some() {
-            true => (self.join_token, self.join_token_file),
-            false => (file.join_token, file.join_token_file),
+        let token = if self.join_token.is_some() || self.join_token_file.is_some() {
+            (self.join_token, self.join_token_file)
+        } else {
+            (file.join_token, file.join_token_file)
         };
         let join_token = join_token(token, &data_dir)?;
         let config = Config {

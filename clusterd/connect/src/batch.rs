@@ -301,13 +301,14 @@ impl Old {
                 let row = filled(&row, &unchanged, &old);
                 let still = |column: &usize| missing.contains(column);
                 let unchanged: Vec<usize> = unchanged.into_iter().filter(still).collect();
-                match unchanged.is_empty() {
-                    true => Now::Row(row),
-                    false => Now::Partial {
+                if unchanged.is_empty() {
+                    Now::Row(row)
+                } else {
+                    Now::Partial {
                         row,
                         unchanged,
                         origin,
-                    },
+                    }
                 }
             }
             Old::Changed(Now::Gone) => unreachable!("a removed row was there"),
@@ -319,9 +320,10 @@ impl Old {
 fn filled(row: &Row, unchanged: &[usize], old: &Row) -> Row {
     let mut packer = RowPacker::with_capacity(row.byte_len() + old.byte_len());
     for (column, (new, old)) in row.iter().zip(old.iter()).enumerate() {
-        packer.push(match unchanged.contains(&column) {
-            true => old,
-            false => new,
+        packer.push(if unchanged.contains(&column) {
+            old
+        } else {
+            new
         });
     }
     packer.finish_row()

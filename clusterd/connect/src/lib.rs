@@ -30,6 +30,8 @@
 //! * When a run has failed, its slot stays, and the upstream server keeps its log for it until [`postgres::drop_slot`].
 //! * Logins by SCRAM do not use channel binding.
 
+#![forbid(unsafe_code)]
+
 pub mod batch;
 mod error;
 mod failure;

@@ -162,9 +162,10 @@ impl State {
         }
         for (row, diff) in added {
             assert_eq!(diff, 1);
-            let key = match definition.key.is_empty() {
-                true => Row::pack_slice(&[Datum::Int64(stored.len() as i64)]),
-                false => key(definition, &row),
+            let key = if definition.key.is_empty() {
+                Row::pack_slice(&[Datum::Int64(stored.len() as i64)])
+            } else {
+                key(definition, &row)
             };
             let old = stored.insert(key, row);
             assert_eq!(old, None, "a new row has a new key");
@@ -183,9 +184,10 @@ impl Access {
     /// The state, if this runner is still the one.
     fn own(&self) -> Result<MutexGuard<'_, State>, TargetError> {
         let state = self.database.state();
-        match state.claims == self.claim.load(Ordering::Relaxed) {
-            true => Ok(state),
-            false => Err(TargetError::Deposed),
+        if state.claims == self.claim.load(Ordering::Relaxed) {
+            Ok(state)
+        } else {
+            Err(TargetError::Deposed)
         }
     }
 }

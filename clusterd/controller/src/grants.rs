@@ -31,9 +31,10 @@ impl Controller {
         let epoch = leading.epoch;
         self.set_goal(last_ts);
         self.retry_failed(Due::AsScheduled, actions);
-        let window = match planted::is("h7") {
-            true => last_ts,
-            false => last_ts.saturating_sub(self.config.read_window_us),
+        let window = if planted::is("h7") {
+            last_ts
+        } else {
+            last_ts.saturating_sub(self.config.read_window_us)
         };
         let held = |limit: Timestamp| oldest_lease.map_or(limit, |lease| lease.min(limit));
         let grants = self.advance_frontiers(held(window), held(last_ts), retained);
@@ -77,9 +78,10 @@ impl Controller {
         let order = creation_order(self.desired.iter().map(|(id, d)| (*id, &d.dataflow)));
         for id in order.into_iter().rev() {
             let desired = &self.desired[&id];
-            let limit = match self.runs_nowhere(id) {
-                true => limit_unread,
-                false => limit,
+            let limit = if self.runs_nowhere(id) {
+                limit_unread
+            } else {
+                limit
             };
             let needed = desired
                 .exports()

@@ -108,9 +108,10 @@ impl Controller {
             Hydration {
                 ready: me.ready,
                 dataflows,
-                hydrated: match me.ready {
-                    true => dataflows.saturating_sub(me.lagging.len()),
-                    false => 0,
+                hydrated: if me.ready {
+                    dataflows.saturating_sub(me.lagging.len())
+                } else {
+                    0
                 },
                 behind: lagging.filter(|id| is_behind(me, id)).count(),
             }

@@ -36,6 +36,8 @@
 //! * Temporary dataflows (subscriptions, one-shot queries) are not in the log: a new leader drops
 //!   them and the gateways request them again.
 
+#![forbid(unsafe_code)]
+
 pub mod asking;
 pub mod builds;
 mod controller;

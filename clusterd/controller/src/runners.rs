@@ -124,9 +124,12 @@ impl Runners {
         let mut load: BTreeMap<NodeId, usize> = self.candidates().map(|node| (node, 0)).collect();
         let before = self.orders().unwrap_or(&self.earlier);
         // If no node is fit, the old one may still be at work.
-        let stays = |node: &NodeId| match load.is_empty() {
-            true => self.hosts.contains_key(node),
-            false => load.contains_key(node),
+        let stays = |node: &NodeId| {
+            if load.is_empty() {
+                self.hosts.contains_key(node)
+            } else {
+                load.contains_key(node)
+            }
         };
         let kept = connectors
             .iter()

@@ -69,9 +69,10 @@ impl Env {
     /// The time up to which the read window and the lease allow compaction.
     fn limit(self) -> Timestamp {
         let window = self.last_ts - READ_WINDOW;
-        match self.leased {
-            true => window.min(READ_TS),
-            false => window,
+        if self.leased {
+            window.min(READ_TS)
+        } else {
+            window
         }
     }
 
@@ -215,9 +216,10 @@ impl State {
 
     fn propose(&mut self, term: Term) {
         let leader = &mut self.leaders[term];
-        let limit = match self.read == Read::Asked(term) {
-            true => leader.limit.min(READ_TS),
-            false => leader.limit,
+        let limit = if self.read == Read::Asked(term) {
+            leader.limit.min(READ_TS)
+        } else {
+            leader.limit
         };
         leader.frontier = leader.frontier.max(limit);
     }
@@ -257,9 +259,10 @@ struct Design {
 impl Design {
     /// All commands that a leader may have sent by now.
     fn commands(&self, leader: Leader) -> impl Iterator<Item = Command> {
-        let allowed = match self.bug == Some(Bug::GrantUncommitted) {
-            true => leader.frontier,
-            false => leader.granted,
+        let allowed = if self.bug == Some(Bug::GrantUncommitted) {
+            leader.frontier
+        } else {
+            leader.granted
         };
         let compactions = (1..=allowed).map(Command::AllowCompaction);
         compactions.chain([Command::Hello(leader.granted)])

@@ -16,9 +16,12 @@ fn bad(message: impl Into<String>) -> SqlError {
 
 /// The length of the header. `None` if it is incomplete; `complete` says that no data follows.
 pub fn header(bytes: &[u8], complete: bool) -> Result<Option<usize>, SqlError> {
-    let missing = |what: &str| match complete {
-        false => Ok(None),
-        true => Err(bad(format!("invalid COPY file header ({what})"))),
+    let missing = |what: &str| {
+        if complete {
+            Err(bad(format!("invalid COPY file header ({what})")))
+        } else {
+            Ok(None)
+        }
     };
     let known = bytes.len().min(SIGNATURE.len());
     if bytes[..known] != SIGNATURE[..known] || complete && known < SIGNATURE.len() {
@@ -89,9 +92,12 @@ impl RowScan {
         self.at = self.at.max(2);
         while self.fields < columns {
             let column = Some(self.fields);
-            let incomplete = || match complete {
-                false => Ok(None),
-                true => Err((column, bad("unexpected EOF in COPY data"))),
+            let incomplete = || {
+                if complete {
+                    Err((column, bad("unexpected EOF in COPY data")))
+                } else {
+                    Ok(None)
+                }
             };
             let Some((length, rest)) = bytes[self.at..].split_first_chunk::<4>() else {
                 return incomplete();

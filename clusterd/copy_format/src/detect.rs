@@ -70,9 +70,10 @@ struct Candidate {
 impl Detector<'_> {
     /// `data`: all of a file, or more than [`SAMPLE_BYTES`] of it.
     pub fn layout(&self, data: &[u8], notices: &mut Vec<Notice>) -> Result<Layout> {
-        let start = match data.starts_with(BYTE_ORDER_MARK.as_bytes()) {
-            true => BYTE_ORDER_MARK.len(),
-            false => 0,
+        let start = if data.starts_with(BYTE_ORDER_MARK.as_bytes()) {
+            BYTE_ORDER_MARK.len()
+        } else {
+            0
         };
         let quote = (self.options.format == CopyFormat::Csv).then_some(self.options.quote);
         let lines = lines(data, start, quote);

@@ -74,9 +74,10 @@ impl RowEncoder {
     /// 22P05 if the character set lacks a character.
     pub fn in_encoding<'l>(&self, line: &'l [u8]) -> Result<Cow<'l, [u8]>> {
         let encoding = self.options.encoding.unwrap_or_default();
-        match encoding.is_utf8() || self.is_binary() {
-            true => Ok(Cow::Borrowed(line)),
-            false => Ok(encoding.write(text_of(line)?)?),
+        if encoding.is_utf8() || self.is_binary() {
+            Ok(Cow::Borrowed(line))
+        } else {
+            Ok(encoding.write(text_of(line)?)?)
         }
     }
 

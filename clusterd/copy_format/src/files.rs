@@ -145,12 +145,13 @@ fn list(dir: &File, path: &Path, place: &CopyPlace) -> Result<Vec<PathBuf>> {
         }
     }
     paths.sort();
-    match paths.is_empty() {
-        true => Err(SqlError::new(
+    if paths.is_empty() {
+        Err(SqlError::new(
             SqlState::UNDEFINED_FILE,
             format!("no file in \"{}\" matches", path.display()),
-        )),
-        false => Ok(paths),
+        ))
+    } else {
+        Ok(paths)
     }
 }
 

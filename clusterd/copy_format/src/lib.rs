@@ -4,6 +4,8 @@
 //!
 //! What this is not: no session and no transaction. The statement is in `frontend::run::copy`.
 
+#![forbid(unsafe_code)]
+
 mod binary;
 mod csv;
 pub mod decode;

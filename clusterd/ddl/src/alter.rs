@@ -59,9 +59,10 @@ fn is_null(plan: &AlterPlan, columns: &Columns, key: &ForeignKey, catalog: &Cata
         let differs = plan.added.get(at).is_none_or(|added| added.differs);
         !differs && !is_generated(*column) && values.get(at).is_some_and(|value| value.is_null())
     };
-    match key.match_full {
-        true => key.columns.iter().all(is_null),
-        false => key.columns.iter().any(is_null),
+    if key.match_full {
+        key.columns.iter().all(is_null)
+    } else {
+        key.columns.iter().any(is_null)
     }
 }
 
@@ -211,9 +212,10 @@ fn added_values(
     let evaluate = || {
         let mut values = Vec::with_capacity(plan.added.len());
         for column in &plan.added {
-            values.push(match column.differs {
-                true => Datum::Null,
-                false => column.value.eval(&ctx, &[Datum::Int64(0)], &arena)?,
+            values.push(if column.differs {
+                Datum::Null
+            } else {
+                column.value.eval(&ctx, &[Datum::Int64(0)], &arena)?
             });
         }
         Ok(values)

@@ -84,9 +84,10 @@ pub(crate) async fn create_table_from_prepared(
     match planned.compiled.plan() {
         Some(Plan::Ddl(plan @ DdlPlan::CreateTableAs(new))) => {
             let output = create_table_as(session, plan, new, values, point).await?;
-            Ok(match create.with_data {
-                true => output,
-                false => Output::Complete("SELECT 0".to_owned()),
+            Ok(if create.with_data {
+                output
+            } else {
+                Output::Complete("SELECT 0".to_owned())
             })
         }
         Some(Plan::NoOp { tag, notices }) => Ok(no_op(&mut session.messages, tag, notices)),

@@ -4,6 +4,8 @@
 //!
 //! Nothing here is on the way of a query or a write, so this crate is not optimized in the `release` profile.
 
+#![forbid(unsafe_code)]
+
 pub mod admin;
 mod alter;
 mod cluster;

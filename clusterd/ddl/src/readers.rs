@@ -55,9 +55,10 @@ pub(super) fn update_ops(
         let old = before.item(item.id).and_then(|old| old.plan());
         let is_replaced = replaced.contains(&item.id);
         if let Some((plan, old)) = plan_mut(&mut item).zip(old) {
-            plan.hash = match is_replaced {
-                true => xxh3_64_with_seed(&plan.bytes, old.hash),
-                false => old.hash,
+            plan.hash = if is_replaced {
+                xxh3_64_with_seed(&plan.bytes, old.hash)
+            } else {
+                old.hash
             };
         }
         CatalogOp::UpdateItem(Arc::new(item))

@@ -208,12 +208,13 @@ fn scan_domain(
 fn violated(scan: &DomainScan, item: &Item, column: usize) -> SqlError {
     let columns = item.columns().unwrap_or_default();
     let column = columns.get(column).map_or("", |column| &column.name);
-    let (sqlstate, problem) = match scan.is_not_null {
-        true => (SqlState::NOT_NULL_VIOLATION, "null values"),
-        false => (
+    let (sqlstate, problem) = if scan.is_not_null {
+        (SqlState::NOT_NULL_VIOLATION, "null values")
+    } else {
+        (
             SqlState::CHECK_VIOLATION,
             "values that violate the new constraint",
-        ),
+        )
     };
     let table = &item.name;
     let message = format!("column \"{column}\" of table \"{table}\" contains {problem}");

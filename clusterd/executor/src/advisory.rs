@@ -171,8 +171,9 @@ pub async fn unlock_all(session: &mut Session) -> Result<(), Failure> {
 }
 
 fn mode_of(function: LockFunction) -> LockMode {
-    match function.shared {
-        true => LockMode::Share,
-        false => LockMode::Update,
+    if function.shared {
+        LockMode::Share
+    } else {
+        LockMode::Update
     }
 }

@@ -84,9 +84,10 @@ pub async fn dml(
         session.txn.reads.shards.remove(&table.shard);
     }
     let arity = table.columns.len();
-    let rows = match dml.order_by.is_empty() {
-        true => rows,
-        false => in_written_order(&session.cancel, &session.memory, dml, rows, arity)?,
+    let rows = if dml.order_by.is_empty() {
+        rows
+    } else {
+        in_written_order(&session.cancel, &session.memory, dml, rows, arity)?
     };
     let mut rows = draw_defaults(session, &dml.drawn, rows, point.ts, &catalog)?;
     if let Some(calls) = &dml.sequences {
@@ -317,9 +318,10 @@ impl Changed {
     fn write(&mut self, row: Row, diff: Diff, xmax: u32) {
         self.count = self.count.saturating_add(diff);
         if self.returns {
-            let returned = match self.tells_updated {
-                true => Row::pack(row.iter().chain([Datum::Oid(xmax)])),
-                false => row.clone(),
+            let returned = if self.tells_updated {
+                Row::pack(row.iter().chain([Datum::Oid(xmax)]))
+            } else {
+                row.clone()
             };
             self.returned.push((returned, diff));
         }

@@ -275,9 +275,10 @@ fn activity_rows(adapter: &Adapter, context: &Context, catalog: &Catalog, table:
             ("state", shown(Datum::String(doing.state()))),
             (
                 "query",
-                Datum::String(match may_see {
-                    true => &doing.query,
-                    false => "<insufficient privilege>",
+                Datum::String(if may_see {
+                    &doing.query
+                } else {
+                    "<insufficient privilege>"
                 }),
             ),
             ("backend_type", Datum::String("client backend")),

@@ -6,6 +6,8 @@
 //!
 //! What this is not: no DDL (crate `ddl`), no protocol, no choice of what to run and no retries (crate `frontend`).
 
+#![forbid(unsafe_code)]
+
 pub mod advisory;
 pub mod dml;
 pub mod introspection;

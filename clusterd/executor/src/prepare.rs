@@ -171,9 +171,10 @@ impl Planner<'_> {
     fn measured<T>(self, work: impl FnOnce() -> T) -> Result<(T, Option<Share>)> {
         let interrupt: Arc<CancelHandle> = Arc::clone(&self.session.cancel);
         plan::budget::within(interrupt, work).map_err(|error| {
-            match self.session.cancel.is_stopping() {
-                true => SqlError::shutdown(),
-                false => error.into(),
+            if self.session.cancel.is_stopping() {
+                SqlError::shutdown()
+            } else {
+                error.into()
             }
         })
     }
@@ -415,8 +416,9 @@ fn session_desc(
 /// Runs `work`, in `block_in_place` if it may take long, so that other tasks of the thread are not
 /// delayed.
 pub fn block_in_place_if<T>(long: bool, work: impl FnOnce() -> T) -> T {
-    match long {
-        true => host::turn::block_in_place(work),
-        false => work(),
+    if long {
+        host::turn::block_in_place(work)
+    } else {
+        work()
     }
 }

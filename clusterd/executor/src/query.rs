@@ -177,9 +177,10 @@ fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> 
     if !(effects.is_empty() && in_any_order && is_large) {
         return None;
     }
-    Some(match copies {
-        true => OneByOne::Now,
-        false => OneByOne::IfLarge,
+    Some(if copies {
+        OneByOne::Now
+    } else {
+        OneByOne::IfLarge
     })
 }
 
@@ -500,9 +501,10 @@ pub fn as_of_time(
     point: &ReadPoint,
 ) -> Result<Timestamp> {
     let asked = time(context, &as_of.time, params, point, "AS OF")?;
-    Ok(match as_of.at_least {
-        true => asked.max(point.ts),
-        false => asked,
+    Ok(if as_of.at_least {
+        asked.max(point.ts)
+    } else {
+        asked
     })
 }
 
@@ -779,9 +781,10 @@ async fn unread(
     let catalog = point.state.catalog();
     let outdated = not_there && is_outdated(adapter, context, &error, exec, catalog).await;
     let error = named(error, catalog);
-    match outdated {
-        true => Failure::PlanOutdated(error),
-        false => Failure::Sql(error),
+    if outdated {
+        Failure::PlanOutdated(error)
+    } else {
+        Failure::Sql(error)
     }
 }
 
@@ -820,12 +823,13 @@ fn check_definitions(
     let (planned, now) = (point.state.catalog(), latest.state.catalog());
     let read = exec.depends_on.iter().filter_map(|id| planned.item(*id));
     let mut read = read.filter(|item| is_definition(&item.kind));
-    match read.all(|old| {
+    if read.all(|old| {
         now.item(old.id)
             .is_some_and(|new| new.version == old.version)
     }) {
-        true => Ok(()),
-        false => Err(Failure::CatalogMoved),
+        Ok(())
+    } else {
+        Err(Failure::CatalogMoved)
     }
 }
 
@@ -1064,9 +1068,10 @@ fn interpret(
         Execution::Auto | Execution::Dataflow => once(),
     };
     // `block_in_place` costs more than most INSERTs.
-    let rows = match is_small {
-        true => evaluate(),
-        false => host::turn::block_in_place(evaluate),
+    let rows = if is_small {
+        evaluate()
+    } else {
+        host::turn::block_in_place(evaluate)
     };
     Ok(rows?)
 }
@@ -1099,9 +1104,10 @@ fn with_current_imports(dataflow: Arc<Dataflow>, catalog: &Catalog) -> Arc<Dataf
 /// they quote user data, in which a word like `u5` is not an id.
 pub(crate) fn named(error: SqlError, catalog: &Catalog) -> SqlError {
     let refused = error.is_compacted() || error.kind().is_not_there();
-    let message = match refused {
-        true => with_names(&error.message, catalog),
-        false => error.message.clone(),
+    let message = if refused {
+        with_names(&error.message, catalog)
+    } else {
+        error.message.clone()
     };
     error.with_message(message)
 }

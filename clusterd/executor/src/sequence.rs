@@ -340,9 +340,10 @@ async fn answer(
         }
         SequenceCall::Stop { pid, terminate } => {
             check_cancels(&session.adapter, &session.context, pid, terminate)?;
-            let found = match terminate {
-                true => session.adapter.sessions.end_by_pid(pid),
-                false => session.adapter.sessions.cancel_by_pid(pid),
+            let found = if terminate {
+                session.adapter.sessions.end_by_pid(pid)
+            } else {
+                session.adapter.sessions.cancel_by_pid(pid)
             };
             if !found {
                 let message = format!("PID {pid} is not a PostgreSQL server process");
@@ -404,12 +405,13 @@ async fn take_numbers(
 /// Refuses to use a sequence whose definition this transaction has changed. Others still use the
 /// old one.
 fn check_decided(txn: &Transaction, id: GlobalId) -> Result<()> {
-    match txn.sequences.is_undecided(id) {
-        true => Err(SqlError::unsupported(
+    if txn.sequences.is_undecided(id) {
+        Err(SqlError::unsupported(
             "using a sequence in the transaction that alters it",
             "COMMIT first, or add RESTART to ALTER SEQUENCE.",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -563,9 +565,10 @@ fn found(catalog: &Catalog, id: GlobalId) -> Result<(&Item, &Sequence)> {
 }
 
 fn ended(item: &Item, sequence: &Sequence) -> SqlError {
-    let (what, value) = match sequence.increment > 0 {
-        true => ("maximum", sequence.max),
-        false => ("minimum", sequence.min),
+    let (what, value) = if sequence.increment > 0 {
+        ("maximum", sequence.max)
+    } else {
+        ("minimum", sequence.min)
     };
     let name = &item.name;
     let message = format!("nextval: reached {what} value of sequence \"{name}\" ({value})");

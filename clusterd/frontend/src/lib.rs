@@ -10,6 +10,8 @@
 //! The entry points return boxed futures. The code of an `async fn` is generated in the crate that
 //! awaits it, so each caller would otherwise compile the whole query path again, without optimization.
 
+#![forbid(unsafe_code)]
+
 pub mod pgwire;
 pub mod proxy;
 pub mod run;

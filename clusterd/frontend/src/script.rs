@@ -63,9 +63,10 @@ pub fn run_simple(session: &mut Session, parsed: Parsed) -> BoxFuture<'_, Result
         let prepared = guard
             .run(pin!(prepare_statement(session, source, false)))
             .await;
-        let prepared = prepared.and_then(|prepared| match prepared.param_types.is_empty() {
-            true => Ok(prepared),
-            false => {
+        let prepared = prepared.and_then(|prepared| {
+            if prepared.param_types.is_empty() {
+                Ok(prepared)
+            } else {
                 let state = latest_state(&session.adapter).state;
                 let planner = prepare::planner(session);
                 Err(planner.refused_parameters(state.catalog(), &prepared.source))

@@ -386,9 +386,10 @@ impl Env {
         if self.group.disk_low() && grows() {
             return Err(disk_full());
         }
-        match self.memory_low.load(Ordering::Relaxed) && adds_rows() {
-            true => Err(memory_full()),
-            false => Ok(()),
+        if self.memory_low.load(Ordering::Relaxed) && adds_rows() {
+            Err(memory_full())
+        } else {
+            Ok(())
         }
     }
 

@@ -138,9 +138,10 @@ fn runs_here(adapter: &Adapter, state: &State, id: GlobalId) -> bool {
     let Some(cluster) = catalog.item(id).and_then(|item| item.connector_cluster()) else {
         return false;
     };
-    match catalog.level >= Level(1) {
-        true => adapter.clusters.order(cluster, id).is_some(),
-        false => adapter.env.group().is_leader(),
+    if catalog.level >= Level(1) {
+        adapter.clusters.order(cluster, id).is_some()
+    } else {
+        adapter.env.group().is_leader()
     }
 }
 

@@ -276,10 +276,11 @@ impl Server {
 
         if let Some(password) = first_password {
             let set = Box::pin(passwords::set_first(Arc::clone(&adapter), password));
-            match env.storage().view().catalog().level >= repr::Level(1) {
-                true => set.await,
+            if env.storage().view().catalog().level >= repr::Level(1) {
+                set.await
+            } else {
                 // The node has to serve until the others have started this release, too.
-                false => spawn("first-password", set),
+                spawn("first-password", set)
             }
         }
         passwords::check(&adapter)?;

@@ -89,9 +89,10 @@ struct Escaped<'a> {
 
 impl Escaped<'_> {
     fn write(&mut self, char: char) -> fmt::Result {
-        match is_control(char) {
-            true => write!(self.to, "{}", char.escape_default()),
-            false => self.to.write_char(char),
+        if is_control(char) {
+            write!(self.to, "{}", char.escape_default())
+        } else {
+            self.to.write_char(char)
         }
     }
 }

@@ -46,9 +46,10 @@ pub async fn run(adapter: Arc<Adapter>) {
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
     let mut leader = Leader::new(Arc::clone(&adapter));
     loop {
-        match adapter.env.group().is_leader() {
-            true => leader.step().await,
-            false => leader.forget(),
+        if adapter.env.group().is_leader() {
+            leader.step().await
+        } else {
+            leader.forget()
         }
         tokio::select! {
             biased;
@@ -439,9 +440,10 @@ fn take_over(catalog: &Catalog, item: GlobalId) -> Vec<CatalogOp> {
     let asked = catalog.replans.wanted.get(&item);
     // If a statement requested this, the old plan is not known to be wrong, nor are those that read
     // it.
-    let by = match asked.is_some_and(|why| why.ends_with(BY_STATEMENT)) {
-        true => BY_STATEMENT,
-        false => "",
+    let by = if asked.is_some_and(|why| why.ends_with(BY_STATEMENT)) {
+        BY_STATEMENT
+    } else {
+        ""
     };
     let why = format!(
         "it reads {}, which was planned again{by}",

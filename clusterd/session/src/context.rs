@@ -109,16 +109,15 @@ impl Context {
         else {
             return Ok(());
         };
-        match catalog
+        if catalog
             .role_by_name(name)
             .is_some_and(|role| role.id == *id)
         {
-            true => Ok(()),
-            false => {
-                let message = format!("role \"{name}\" was renamed or dropped");
-                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-                    .with_hint("Use RESET ROLE or SET ROLE."))
-            }
+            Ok(())
+        } else {
+            let message = format!("role \"{name}\" was renamed or dropped");
+            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message)
+                .with_hint("Use RESET ROLE or SET ROLE."))
         }
     }
 

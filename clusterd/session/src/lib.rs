@@ -157,9 +157,10 @@ impl Session {
             .map(|(n, v)| (n, v, true));
         let asked = start.settings.iter().map(|(n, v)| (n, v, false));
         for (name, value, is_of_role) in of_role.chain(asked) {
-            let is_allowed = match is_identity(name) {
-                true => may_set_role(&catalog, &start.user, &database, value),
-                false => Ok(()),
+            let is_allowed = if is_identity(name) {
+                may_set_role(&catalog, &start.user, &database, value)
+            } else {
+                Ok(())
             };
             match is_allowed.and_then(|()| settings.set_base(name, value)) {
                 Ok(()) => {}

@@ -172,9 +172,10 @@ impl Adapter {
     }
 
     async fn admit_to(&self, login: &mut Login, start: &SessionStart) -> Result<()> {
-        match self.needs_password(login, start)? {
-            true => self.check_password(login, start).await,
-            false => Ok(()),
+        if self.needs_password(login, start)? {
+            self.check_password(login, start).await
+        } else {
+            Ok(())
         }
     }
 
@@ -390,15 +391,14 @@ pub(crate) fn check_may_enter(adapter: &Adapter, user: &str, details: &RoleDetai
 }
 
 fn check_may_log_in(user: &str, details: &RoleDetails) -> Result<()> {
-    match details.can_login {
-        true => Ok(()),
-        false => {
-            let message = format!("role \"{user}\" is not permitted to log in");
-            Err(SqlError::fatal(
-                SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
-                message,
-            ))
-        }
+    if details.can_login {
+        Ok(())
+    } else {
+        let message = format!("role \"{user}\" is not permitted to log in");
+        Err(SqlError::fatal(
+            SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
+            message,
+        ))
     }
 }
 

@@ -45,9 +45,10 @@ impl Admission {
 /// catalog. A transaction that has changed the catalog may have privileges that others do not see
 /// yet, so it is not compared with theirs after each unrelated change.
 fn rights_version(catalog: &Catalog, has_own_catalog: bool) -> u64 {
-    match has_own_catalog {
-        true => catalog.grants.changed_at(),
-        false => catalog.version,
+    if has_own_catalog {
+        catalog.grants.changed_at()
+    } else {
+        catalog.version
     }
 }
 
@@ -87,9 +88,10 @@ pub async fn confirm_rights(session: &Session) -> Result<()> {
         *adapter.rights_heard.0.lock() = Some(asked);
         return Ok(());
     }
-    match age.is_some_and(|age| age < age_max) {
-        true => Ok(()),
-        false => Err(SqlError::new(
+    if age.is_some_and(|age| age < age_max) {
+        Ok(())
+    } else {
+        Err(SqlError::new(
             SqlState::CANNOT_CONNECT_NOW,
             "this node does not know whether the role may still read",
         )
@@ -97,7 +99,7 @@ pub async fn confirm_rights(session: &Session) -> Result<()> {
             "It has had no contact with the other nodes for {} s.",
             age.unwrap_or(age_max).as_secs()
         ))
-        .with_hint("Ask another node. --stale-rights-seconds sets the limit.")),
+        .with_hint("Ask another node. --stale-rights-seconds sets the limit."))
     }
 }
 
@@ -235,12 +237,11 @@ pub fn check_cancels(
 pub fn check_becomes(adapter: &Adapter, context: &Context, name: &str, value: &str) -> Result<()> {
     let state = adapter.env.storage().view();
     let of_role = name.eq_ignore_ascii_case("role");
-    match of_role {
-        true => {
-            let (user, database) = (context.session_role(), &context.database);
-            may_set_role(state.catalog(), user, database, value)
-        }
-        false => may_become(state.catalog(), &context.user, value),
+    if of_role {
+        let (user, database) = (context.session_role(), &context.database);
+        may_set_role(state.catalog(), user, database, value)
+    } else {
+        may_become(state.catalog(), &context.user, value)
     }
 }
 
@@ -256,24 +257,24 @@ pub(crate) fn may_set_role(
     }
     let wanted = role_named(catalog, value)?;
     let user = role_named(catalog, user)?;
-    match user.superuser || catalog.is_member(user.id, wanted.id, database) {
-        true => Ok(()),
-        false => {
-            let message = format!("permission denied to set role \"{value}\"");
-            Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
-        }
+    if user.superuser || catalog.is_member(user.id, wanted.id, database) {
+        Ok(())
+    } else {
+        let message = format!("permission denied to set role \"{value}\"");
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 }
 
 /// Whether a client that has logged in as `user` may have this value of `session_authorization`.
 fn may_become(catalog: &Catalog, user: &str, value: &str) -> Result<()> {
     role_named(catalog, value)?;
-    match value == user || role_named(catalog, user)?.superuser {
-        true => Ok(()),
-        false => Err(SqlError::new(
+    if value == user || role_named(catalog, user)?.superuser {
+        Ok(())
+    } else {
+        Err(SqlError::new(
             SqlState::INSUFFICIENT_PRIVILEGE,
             format!("permission denied to set session authorization \"{value}\""),
-        )),
+        ))
     }
 }
 

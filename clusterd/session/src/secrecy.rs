@@ -38,9 +38,10 @@ pub fn without_secrets(error: SqlError, text: &str) -> SqlError {
             SqlState::UNDEFINED_TABLE,
         ]
         .contains(&error.sqlstate);
-    match is_of_role || quotes_input && defined(text, &["secret"]).is_some() {
-        true => without_quoted(error),
-        false => error,
+    if is_of_role || quotes_input && defined(text, &["secret"]).is_some() {
+        without_quoted(error)
+    } else {
+        error
     }
 }
 

@@ -1159,15 +1159,16 @@ fn custom_name(name: &str) -> Result<Option<String>> {
             .is_some_and(|b| b.is_ascii_alphabetic() || b == b'_' || b >= 0x80);
         first && bytes.all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'$' || b >= 0x80)
     };
-    match lower.split('.').all(is_word) {
-        true => Ok(Some(lower)),
-        false => Err(SqlError::new(
+    if lower.split('.').all(is_word) {
+        Ok(Some(lower))
+    } else {
+        Err(SqlError::new(
             SqlState::INVALID_NAME,
             format!("invalid configuration parameter name \"{name}\""),
         )
         .with_detail(
             "Custom parameter names must be two or more simple identifiers separated by dots.",
-        )),
+        ))
     }
 }
 
@@ -1223,13 +1224,14 @@ impl SettingDef {
                     Ok(number) => number,
                     Err(_) => parse_millis(text).ok_or_else(|| self.invalid(value))? / unit.millis(),
                 };
-                match number <= *max {
-                    true => Ok(number.to_string()),
-                    false => Err(SqlError::new(
+                if number <= *max {
+Ok(number.to_string())
+} else {
+Err(SqlError::new(
                         SqlState::INVALID_PARAMETER_VALUE,
                         format!("{number} is outside the valid range for parameter \"{}\" (0 .. {max})", self.display_name()),
-                    )),
-                }
+                    ))
+}
             }
             Kind::Words(words) => {
                 let lower = value.trim().to_ascii_lowercase();
@@ -1383,12 +1385,11 @@ fn check_date_style(value: &str, current: &str) -> std::result::Result<String, S
 
 /// The values of a SET statement as one text.
 pub fn setting_text(name: &str, values: &[String]) -> String {
-    match name.eq_ignore_ascii_case("search_path") {
-        true => {
-            let quoted: Vec<String> = values.iter().map(|v| syntax::name::quote(v)).collect();
-            quoted.join(", ")
-        }
-        false => values.join(", "),
+    if name.eq_ignore_ascii_case("search_path") {
+        let quoted: Vec<String> = values.iter().map(|v| syntax::name::quote(v)).collect();
+        quoted.join(", ")
+    } else {
+        values.join(", ")
     }
 }
 

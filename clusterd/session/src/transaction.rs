@@ -242,20 +242,22 @@ impl Transaction {
 
     /// Refuses all statements in a failed transaction, except those that end it or undo a part.
     pub fn accepts(&self, statement: &Statement) -> Result<()> {
-        match self.failed && !ends_transaction(statement) {
-            true => Err(failed_transaction()),
-            false => Ok(()),
+        if self.failed && !ends_transaction(statement) {
+            Err(failed_transaction())
+        } else {
+            Ok(())
         }
     }
 
     /// Refuses a statement that writes in a read-only transaction.
     pub fn check_writable(&self, statement: &str) -> Result<()> {
-        match self.read_only {
-            true => Err(SqlError::new(
+        if self.read_only {
+            Err(SqlError::new(
                 SqlState::READ_ONLY_SQL_TRANSACTION,
                 format!("cannot execute {statement} in a read-only transaction"),
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

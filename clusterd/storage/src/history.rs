@@ -59,17 +59,18 @@ impl History {
     pub fn scan(&self, arity: usize) -> HistoryScan {
         let updates = self.updates();
         let rows = usize::try_from(self.shard.rows()).unwrap_or(usize::MAX);
-        let pass = match updates >= SUMMED_MIN && updates / SUPERSEDED > rows {
-            true => Pass::Summed {
+        let pass = if updates >= SUMMED_MIN && updates / SUPERSEDED > rows {
+            Pass::Summed {
                 cursor: self.shard.history(self.as_of),
                 as_of: self.as_of,
                 updates: vec![],
-            },
-            false => Pass::Plain {
+            }
+        } else {
+            Pass::Plain {
                 batches: self.batches.clone(),
                 batch: 0,
                 row: 0,
-            },
+            }
         };
         HistoryScan {
             pass,

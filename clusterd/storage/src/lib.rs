@@ -17,6 +17,8 @@
 //!   into one [`Jump`].
 //! * A view keeps its batches in memory. Readers must drop it when the statement ends.
 
+#![forbid(unsafe_code)]
+
 mod history;
 mod jump;
 mod listen;

@@ -53,9 +53,12 @@ pub(super) fn acl_of_schema<'a>(
         return Datum::Null;
     };
     let owner = catalog.owner_of(&on);
-    let shown = |role: RoleId| match Some(role) == owner {
-        true => RoleId(shown_owner.into()),
-        false => role,
+    let shown = |role: RoleId| {
+        if Some(role) == owner {
+            RoleId(shown_owner.into())
+        } else {
+            role
+        }
     };
     let grants = grants.iter().map(|grant| Grant {
         to: grant.to.map(shown),

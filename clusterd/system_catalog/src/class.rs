@@ -129,9 +129,10 @@ pub(super) fn pg_attribute(ctx: &BuiltinCtx<'_>, table: &mut Table) {
         }
         for (i, (column, name)) in columns.iter().zip(names).enumerate() {
             let dropped = is_dropped(column.name);
-            let name = match dropped {
-                true => format!("........pg.dropped.{}........", i + 1),
-                false => name,
+            let name = if dropped {
+                format!("........pg.dropped.{}........", i + 1)
+            } else {
+                name
             };
             let domain = match object.kind {
                 Kind::Composite(_, ty) => ty.domain(i).and_then(|oid| ctx.user_type(oid)),
@@ -242,9 +243,10 @@ pub(super) fn defaults<'a>(ctx: &BuiltinCtx<'a>) -> Vec<StoredDefault<'a>> {
 
 pub(super) fn pg_attrdef(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     for default in defaults(ctx) {
-        let shown = match default.is_generated {
-            true => shown_expr(ctx.catalog, GlobalId(default.table.into()), default.sql),
-            false => None,
+        let shown = if default.is_generated {
+            shown_expr(ctx.catalog, GlobalId(default.table.into()), default.sql)
+        } else {
+            None
         };
         let sql = match shown {
             Some(shown) => ctx.with_short_types(shown).into(),

@@ -108,9 +108,10 @@ pub(super) fn pg_constraint(ctx: &BuiltinCtx<'_>, table: &mut Table) {
             continue;
         };
         let (object, on) = (&index.object, index.table);
-        let kind = match constraint.kind.is_primary() {
-            true => "p",
-            false => "u",
+        let kind = if constraint.kind.is_primary() {
+            "p"
+        } else {
+            "u"
         };
         let (deferrable, deferred) = rules::deferral(constraint.kind.deferral());
         table.add(&[

@@ -16,9 +16,10 @@ pub(super) fn pg_available_extensions(table: &mut Table) {
             ("default_version", Datum::String(version)),
             (
                 "installed_version",
-                match is_installed(name) {
-                    true => Datum::String(version),
-                    false => Datum::Null,
+                if is_installed(name) {
+                    Datum::String(version)
+                } else {
+                    Datum::Null
                 },
             ),
             ("comment", Datum::String(comment)),

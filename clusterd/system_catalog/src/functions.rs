@@ -344,9 +344,10 @@ impl CatalogFns for CatalogFunctions {
                     name,
                     ..
                 } = self.object(id)?;
-                Some(match self.is_relation_visible(id, schema, name) {
-                    true => quote(name),
-                    false => format!("{}.{}", quote(schema), quote(name)),
+                Some(if self.is_relation_visible(id, schema, name) {
+                    quote(name)
+                } else {
+                    format!("{}.{}", quote(schema), quote(name))
                 })
             }
             RegKind::Type => match SqlType::from_oid(id, -1) {

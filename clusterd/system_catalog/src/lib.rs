@@ -2,6 +2,8 @@
 //!
 //! The columns of these relations are in `planner::builtin`. [`rows`] makes their rows from the catalog when they are read. Those that only a session or a node can fill (`pg_settings`, `mz_frontiers`, most of `mz_internal`) are filled by their reader, with [`table::Table`].
 
+#![forbid(unsafe_code)]
+
 pub mod acl;
 mod class;
 mod class_view;

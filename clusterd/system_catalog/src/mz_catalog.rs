@@ -103,9 +103,10 @@ fn audit_events(ctx: &BuiltinCtx<'_>, table: &mut Table) {
 }
 
 fn optional_text(text: &str) -> Datum<'_> {
-    match text.is_empty() {
-        true => Datum::Null,
-        false => Datum::String(text),
+    if text.is_empty() {
+        Datum::Null
+    } else {
+        Datum::String(text)
     }
 }
 

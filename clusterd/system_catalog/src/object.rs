@@ -82,9 +82,10 @@ pub(super) const PUBLIC: &str = "public";
 
 /// The schema `public` belongs to the owner of the database unless that was changed: then pg_dump leaves the schema out.
 fn shown_owner(schema: &Schema) -> u32 {
-    match schema.name == PUBLIC && oid(schema.owner.0) == SYSTEM_OWNER {
-        true => oid(DATABASE_OWNER.0),
-        false => oid(schema.owner.0),
+    if schema.name == PUBLIC && oid(schema.owner.0) == SYSTEM_OWNER {
+        oid(DATABASE_OWNER.0)
+    } else {
+        oid(schema.owner.0)
     }
 }
 
@@ -262,9 +263,12 @@ impl<'a> Object<'a> {
             Kind::Key(table, constraint) => {
                 let rules = catalog.rules.of(table.id);
                 let parts = key_parts(rules, table, constraint).into_iter();
-                let keys = parts.map(|part| match part.is_plain {
-                    true => (Some(part.column), part.sql),
-                    false => (None, shown_key(catalog, table.id, part.sql)),
+                let keys = parts.map(|part| {
+                    if part.is_plain {
+                        (Some(part.column), part.sql)
+                    } else {
+                        (None, shown_key(catalog, table.id, part.sql))
+                    }
                 });
                 let keys = keys.collect();
                 Some(IndexInfo {

@@ -18,9 +18,10 @@ pub(super) fn by_oid(oid: u32) -> Option<&'static Function> {
 pub(super) fn pg_proc(table: &mut Table) {
     let arena = RowArena::new();
     for function in functions() {
-        let variadic = match function.variadic {
-            true => function.args.last().map_or(0, SqlType::oid),
-            false => 0,
+        let variadic = if function.variadic {
+            function.args.last().map_or(0, SqlType::oid)
+        } else {
+            0
         };
         table.add(&[
             ("oid", Datum::Oid(function.oid)),

@@ -33,9 +33,10 @@ impl<'a> BuiltinCtx<'a> {
             return Cow::Owned(self.with_short_types(constant));
         }
         let shown = with_names(self.catalog, sql, |item| self.is_visible(item));
-        match self.catalog.types.is_empty() {
-            true => shown,
-            false => Cow::Owned(self.with_short_types(shown.into_owned())),
+        if self.catalog.types.is_empty() {
+            shown
+        } else {
+            Cow::Owned(self.with_short_types(shown.into_owned()))
         }
     }
 

@@ -16,9 +16,12 @@ pub(super) fn index_definition(
     is_pretty: bool,
     with_schema: bool,
 ) -> String {
-    let shown = |sql: &str| match is_pretty {
-        true => pretty(sql),
-        false => sql.to_owned(),
+    let shown = |sql: &str| {
+        if is_pretty {
+            pretty(sql)
+        } else {
+            sql.to_owned()
+        }
     };
     let IndexForm {
         method,
@@ -67,9 +70,10 @@ pub(super) fn index_definition(
         format!("{}{class}{order}", shown_key(sql, is_pretty))
     });
     let keys: Vec<String> = keys.collect();
-    let schema = match with_schema {
-        true => format!("{}.", quote(index.object.schema_name)),
-        false => String::new(),
+    let schema = if with_schema {
+        format!("{}.", quote(index.object.schema_name))
+    } else {
+        String::new()
     };
     format!(
         "CREATE {unique}INDEX {} ON {schema}{} USING {method} ({}){rest}",

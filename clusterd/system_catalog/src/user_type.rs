@@ -64,9 +64,10 @@ impl<'a> BuiltinCtx<'a> {
     /// The name as `format_type` prints it.
     pub(super) fn type_name(&self, id: u32) -> Option<String> {
         let (ty, is_array) = self.user_type(id)?;
-        let mut name = match self.is_type_visible(ty) {
-            true => quote(&ty.name),
-            false => full_name(self.catalog, ty),
+        let mut name = if self.is_type_visible(ty) {
+            quote(&ty.name)
+        } else {
+            full_name(self.catalog, ty)
         };
         name.push_str(if is_array { "[]" } else { "" });
         Some(name)
@@ -81,9 +82,10 @@ impl<'a> BuiltinCtx<'a> {
             .filter(|ty| self.is_type_visible(ty));
         visible.fold(sql, |sql, ty| {
             let full = format!("::{}", full_name(self.catalog, ty));
-            match sql.contains(&full) {
-                true => sql.replace(&full, &format!("::{}", quote(&ty.name))),
-                false => sql,
+            if sql.contains(&full) {
+                sql.replace(&full, &format!("::{}", quote(&ty.name)))
+            } else {
+                sql
             }
         })
     }

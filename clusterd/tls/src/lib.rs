@@ -9,6 +9,8 @@
 //! What this is not: nodes authenticate each other by certificates of another authority (crate
 //! `mesh`).
 
+#![forbid(unsafe_code)]
+
 pub mod client;
 mod client_verifier;
 mod files;

@@ -1,5 +1,7 @@
 //! What the catalog says of connections and sources, as the crates of connectors want it.
 
+#![forbid(unsafe_code)]
+
 pub mod aws;
 pub mod generator;
 #[cfg(feature = "kafka")]

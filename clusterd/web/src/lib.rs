@@ -1,5 +1,7 @@
 //! HTTP: liveness, readiness, metrics, webhooks, and SQL for tools that do not speak the Postgres protocol.
 
+#![forbid(unsafe_code)]
+
 pub mod faults;
 mod hosts;
 mod machine;

@@ -84,13 +84,14 @@ async fn open(
         () = host.clock.sleep(HEAD_WITHIN) => return None,
     };
     let stream = Limited::new(stream);
-    let mut stream = match begins_with_handshake {
-        false => Stream::Plain(stream),
-        true => tokio::select! {
+    let mut stream = if begins_with_handshake {
+        tokio::select! {
             biased;
             encrypted = tls.accept(stream, Port::Http) => Stream::Tls(Box::new(encrypted.ok()?)),
             () = host.clock.sleep(HANDSHAKE_WITHIN) => return None,
-        },
+        }
+    } else {
+        Stream::Plain(stream)
     };
     // The parts of a request have limits of their own.
     stream.unlimit();

@@ -201,9 +201,10 @@ impl Feed {
                     }
                     _ => return Err(SqlError::internal("a change without its timestamp")),
                 }
-                at_hand = match complete.is_none() && bytes < EVENT_BYTES {
-                    true => self.subscription.next_at_hand().transpose()?,
-                    false => None,
+                at_hand = if complete.is_none() && bytes < EVENT_BYTES {
+                    self.subscription.next_at_hand().transpose()?
+                } else {
+                    None
                 };
             }
             let mut text = String::new();

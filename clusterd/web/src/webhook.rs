@@ -121,9 +121,10 @@ pub(super) async fn deliver(
         .as_ref()
         .map_or_else(|refusal| refusal.0, |_| StatusCode::OK);
     // Names that strangers make up must not become metrics.
-    let source = match is_known {
-        true => format!("{}.{}.{}", name.0, name.1, name.2),
-        false => String::new(),
+    let source = if is_known {
+        format!("{}.{}.{}", name.0, name.1, name.2)
+    } else {
+        String::new()
     };
     site.webhooks
         .answers

@@ -66,9 +66,10 @@ impl Lists {
         let number = self.transactions.fetch_add(1, Ordering::Relaxed);
         let first = (number / TRANSACTIONS_PER_KEYS * KEYS_HOT).min(KEYS - KEYS_HOT);
         let writes = rng.random_bool(0.6);
-        let steps = match rng.random_bool(0.4) {
-            true => 1,
-            false => rng.random_range(2..=OPERATIONS_MAX),
+        let steps = if rng.random_bool(0.4) {
+            1
+        } else {
+            rng.random_range(2..=OPERATIONS_MAX)
         };
         let mut step = |_| {
             let key = first + rng.random_range(0..KEYS_HOT);
@@ -77,9 +78,10 @@ impl Lists {
                 return Step::Append { key, value };
             }
             // A read of a view conflicts with every write of its table: rare where something is written.
-            let from = match rng.random_bool(if writes { 0.05 } else { 0.5 }) {
-                true => "lists_view",
-                false => "lists",
+            let from = if rng.random_bool(if writes { 0.05 } else { 0.5 }) {
+                "lists_view"
+            } else {
+                "lists"
             };
             Step::Read { key, from }
         };
@@ -153,9 +155,10 @@ async fn transaction(hopper: &mut Hopper, sql: &Sql, steps: &[Step]) -> Result<R
 }
 
 fn ended(failure: &Failure) -> End {
-    match failure.is_unknown() {
-        true => End::Info,
-        false => End::Fail,
+    if failure.is_unknown() {
+        End::Info
+    } else {
+        End::Fail
     }
 }
 

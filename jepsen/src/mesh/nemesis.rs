@@ -280,9 +280,10 @@ impl Field<'_> {
     async fn one_way(&mut self, place: usize) -> Result<String> {
         let deaf = self.rng.random_bool(0.5);
         for other in self.others(&[place]) {
-            match deaf {
-                true => self.mesh.cut_one_way(other, place)?,
-                false => self.mesh.cut_one_way(place, other)?,
+            if deaf {
+                self.mesh.cut_one_way(other, place)?
+            } else {
+                self.mesh.cut_one_way(place, other)?
             }
         }
         let cut = Instant::now();
@@ -345,22 +346,19 @@ impl Field<'_> {
     /// the nodes that see all; who is in it, the nodes decide.
     async fn torn(&mut self, whole: &[usize]) -> Result<String> {
         let cut = Instant::now();
-        let how = match self.rng.random_bool(0.5) {
-            true => {
-                let went_on = self.go_on(&self.all(), cut).await?;
-                format!("all went on after {went_on}")
+        let how = if self.rng.random_bool(0.5) {
+            let went_on = self.go_on(&self.all(), cut).await?;
+            format!("all went on after {went_on}")
+        } else {
+            for place in self.all() {
+                self.mesh.order(place, "detours off")?;
             }
-            false => {
-                for place in self.all() {
-                    self.mesh.order(place, "detours off")?;
-                }
-                let went_on = self.go_on(whole, cut).await?;
-                for place in self.others(whole) {
-                    self.answers_or_says_so(place).await;
-                }
-                let whole = self.names(whole);
-                format!("without detours {whole} went on after {went_on}")
+            let went_on = self.go_on(whole, cut).await?;
+            for place in self.others(whole) {
+                self.answers_or_says_so(place).await;
             }
+            let whole = self.names(whole);
+            format!("without detours {whole} went on after {went_on}")
         };
         self.hold(cut).await;
         let healed = self.heal().await?;

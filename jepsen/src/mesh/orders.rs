@@ -61,9 +61,10 @@ pub async fn run(shared: Arc<Shared>, orders: Arc<Orders>, number: usize, seed: 
 }
 
 fn told(failure: &Failure) -> Told {
-    match failure.is_unknown() {
-        true => Told::Unknown,
-        false => Told::Refused,
+    if failure.is_unknown() {
+        Told::Unknown
+    } else {
+        Told::Refused
     }
 }
 

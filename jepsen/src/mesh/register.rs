@@ -41,15 +41,12 @@ pub async fn run(shared: Arc<Shared>, registers: Arc<Registers>, number: usize, 
         };
         let operation = registers.operations.fetch_add(1, Ordering::Relaxed);
         let key = (operation / OPERATIONS_PER_KEY).min(KEYS - 1);
-        process = match rng.random_bool(0.5) {
-            true => {
-                let value = registers.values.fetch_add(1, Ordering::Relaxed) + 1;
-                write(&mut hopper, &sql, history, process, (key, value)).await
-            }
-            false => {
-                let from = ["registers", "registers_view"][rng.random_range(0..2)];
-                read(&mut hopper, &sql, history, process, (key, from)).await
-            }
+        process = if rng.random_bool(0.5) {
+            let value = registers.values.fetch_add(1, Ordering::Relaxed) + 1;
+            write(&mut hopper, &sql, history, process, (key, value)).await
+        } else {
+            let from = ["registers", "registers_view"][rng.random_range(0..2)];
+            read(&mut hopper, &sql, history, process, (key, from)).await
         };
         think().await;
     }

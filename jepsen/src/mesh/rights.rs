@@ -42,9 +42,10 @@ pub async fn change(shared: Arc<Shared>, rights: Arc<Rights>) {
             think().await;
             continue;
         };
-        let (statement, then) = match grants {
-            true => ("grant select, insert on entrusted to guest", GRANTED),
-            false => ("revoke all on entrusted from guest", REVOKED),
+        let (statement, then) = if grants {
+            ("grant select, insert on entrusted to guest", GRANTED)
+        } else {
+            ("revoke all on entrusted from guest", REVOKED)
         };
         rights.set(CHANGING);
         let what = if grants { "grant" } else { "revoke" };

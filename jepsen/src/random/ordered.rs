@@ -7,9 +7,10 @@ pub fn over(input: &str, dice: &mut Dice) -> String {
     // The other sort keys are hidden from the reader.
     let narrowed = format!("select c1, c2 from ({input}) i");
     let input = if dice.chance(50) { input } else { &narrowed };
-    let (with, from) = match dice.chance(30) {
-        true => (format!("with o as ({input}) "), "o".to_owned()),
-        false => (String::new(), format!("({input}) o")),
+    let (with, from) = if dice.chance(30) {
+        (format!("with o as ({input}) "), "o".to_owned())
+    } else {
+        (String::new(), format!("({input}) o"))
     };
     let filter = dice.pick(&["", "", " where c2 is not null", " where c1 <> 2"]);
     let from = format!("from {from}{filter}");

@@ -53,12 +53,11 @@ pub fn view(name: String, tables: &[Table], dice: &mut Dice) -> (Table, String) 
         tables,
         risky: false,
     };
-    let body = match dice.chance(50) {
-        true => {
-            let (from, columns) = maker.relation("r0", 0, dice);
-            maker.output(&kinds, &from, &maker.scope(columns), dice)
-        }
-        false => format!("{} order by 2, 1, 3 limit 12", maker.body(&kinds, 0, dice)),
+    let body = if dice.chance(50) {
+        let (from, columns) = maker.relation("r0", 0, dice);
+        maker.output(&kinds, &from, &maker.scope(columns), dice)
+    } else {
+        format!("{} order by 2, 1, 3 limit 12", maker.body(&kinds, 0, dice))
     };
     let column = |(name, kind): (&str, Type)| Column {
         name: name.to_owned(),
@@ -161,12 +160,11 @@ impl<'a> Maker<'a> {
         let scope = self.scope(columns);
         let unread = subquery::unread(&scope, dice).expect("a relation has an int column");
         let from = format!("(select r0.*, {unread} as unread from {from}) r0");
-        match dice.chance(50) {
-            true => self.grouped(kinds, &from, "", &scope, dice),
-            false => {
-                let items = list(kinds, |k, dice| expr::of(k, &scope, 2, dice), dice);
-                format!("select {items} from {from}")
-            }
+        if dice.chance(50) {
+            self.grouped(kinds, &from, "", &scope, dice)
+        } else {
+            let items = list(kinds, |k, dice| expr::of(k, &scope, 2, dice), dice);
+            format!("select {items} from {from}")
         }
     }
 

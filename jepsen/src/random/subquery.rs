@@ -60,9 +60,10 @@ fn parts(scope: &Scope, dice: &mut Dice) -> Option<(String, String)> {
         tables: &[],
         risky: false,
     };
-    let filter = match dice.chance(60) {
-        true => "true".to_owned(),
-        false => expr::boolean(&inner, 1, dice),
+    let filter = if dice.chance(60) {
+        "true".to_owned()
+    } else {
+        expr::boolean(&inner, 1, dice)
     };
     Some((x, format!("from {} s where {filter}", table.name)))
 }

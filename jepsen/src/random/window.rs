@@ -30,9 +30,10 @@ pub fn of(kind: Type, scope: &Scope, total: &str, dice: &mut Dice) -> String {
 
 /// `partition by ..`, or nothing: all rows.
 fn partition(scope: &Scope, dice: &mut Dice) -> String {
-    match dice.chance(70) {
-        true => format!("partition by {} ", dice.pick(&scope.columns).sql),
-        false => String::new(),
+    if dice.chance(70) {
+        format!("partition by {} ", dice.pick(&scope.columns).sql)
+    } else {
+        String::new()
     }
 }
 
@@ -88,9 +89,10 @@ fn ranked(kind: Type, scope: &Scope, total: &str, dice: &mut Dice) -> String {
 /// An argument of a polymorphic function, to which a constant text has no type.
 fn value(kind: Type, scope: &Scope, dice: &mut Dice) -> String {
     let value = expr::of(kind, scope, 1, dice);
-    match value.starts_with('\'') {
-        true => format!("{value}::text"),
-        false => value,
+    if value.starts_with('\'') {
+        format!("{value}::text")
+    } else {
+        value
     }
 }
 
@@ -206,8 +208,9 @@ fn exact_aggregate(kind: Type, scope: &Scope, dice: &mut Dice) -> String {
         }
         _ => format!("{}({})", dice.pick(&["min", "max"]), argument(kind, dice)),
     };
-    match dice.chance(20) {
-        true => format!("{call} filter (where {})", expr::boolean(scope, 1, dice)),
-        false => call,
+    if dice.chance(20) {
+        format!("{call} filter (where {})", expr::boolean(scope, 1, dice))
+    } else {
+        call
     }
 }

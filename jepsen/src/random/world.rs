@@ -297,13 +297,12 @@ impl World {
             1 => format!("{other}.a as x, {target}.*"),
             _ => format!("{target}.a + {other}.k as x"),
         };
-        Some(match dice.chance(50) {
-            true => {
-                format!("delete from {target} using {other} where {condition} returning {list}")
-            }
-            false => format!(
+        Some(if dice.chance(50) {
+            format!("delete from {target} using {other} where {condition} returning {list}")
+        } else {
+            format!(
                 "update {target} set a = {other}.a from {other} where {condition} returning {list}"
-            ),
+            )
         })
     }
 

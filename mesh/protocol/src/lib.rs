@@ -6,6 +6,8 @@
 //!
 //! What this is not: no sockets (crate `mesh`), no decisions (crates `controller` and `raft`).
 
+#![forbid(unsafe_code)]
+
 /// Implements the encoding of a type, with a version and a limit on what is decoded.
 macro_rules! message {
     ($version:expr, $type:ty, $limit:expr) => {

@@ -163,9 +163,12 @@ impl Faults {
             return Ok(self.show());
         }
         let order: Order = words.parse()?;
-        let unwanted = |wanted: bool| match wanted {
-            true => Ok(()),
-            false => Err(FaultCommandError(line.to_owned())),
+        let unwanted = |wanted: bool| {
+            if wanted {
+                Ok(())
+            } else {
+                Err(FaultCommandError(line.to_owned()))
+            }
         };
         match verb {
             "cut" => {

@@ -165,9 +165,10 @@ impl From<ConnectionError> for JoinError {
         match error {
             ConnectionError::ApplicationClosed(close) => {
                 let reason = String::from_utf8_lossy(&close.reason).into_owned();
-                match close.error_code == CLOSED_STOPPING {
-                    true => JoinError::Unreachable(format!("it ended the connection: {reason}")),
-                    false => JoinError::Refused(reason),
+                if close.error_code == CLOSED_STOPPING {
+                    JoinError::Unreachable(format!("it ended the connection: {reason}"))
+                } else {
+                    JoinError::Refused(reason)
                 }
             }
             ConnectionError::TimedOut => {

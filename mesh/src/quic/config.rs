@@ -166,9 +166,10 @@ impl QuicConfig {
             .max_idle_timeout(IdleTimeout::try_from(self.timing.idle_timeout).ok())
             .initial_rtt(Duration::from_millis(50))
             .datagram_receive_buffer_size(None);
-        match dialing {
-            true => config.keep_alive_interval(Some(self.timing.keep_alive)),
-            false => strange(&mut config),
+        if dialing {
+            config.keep_alive_interval(Some(self.timing.keep_alive))
+        } else {
+            strange(&mut config)
         };
         config
     }

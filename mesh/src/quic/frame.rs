@@ -320,17 +320,19 @@ impl Decoder {
 
     /// At the end of the stream: checks that no frame is incomplete.
     pub(super) fn check_end(&self) -> Result<(), FrameError> {
-        match self.piece.is_empty() && self.partial.is_empty() {
-            true => Ok(()),
-            false => Err(FrameError::Truncated),
+        if self.piece.is_empty() && self.partial.is_empty() {
+            Ok(())
+        } else {
+            Err(FrameError::Truncated)
         }
     }
 
     /// The next frame, if it is complete.
     pub(super) fn next(&mut self) -> Result<Option<Frame>, FrameError> {
-        let frame = match self.partial.is_empty() {
-            true => self.whole_frame()?,
-            false => self.completed_frame()?,
+        let frame = if self.partial.is_empty() {
+            self.whole_frame()?
+        } else {
+            self.completed_frame()?
         };
         frame.map(Frame::decode).transpose()
     }
@@ -372,12 +374,13 @@ impl Decoder {
 
     fn checked(&self, head: [u8; LENGTH_BYTES]) -> Result<usize, FrameError> {
         let bytes = u32::from_le_bytes(head) as usize;
-        match bytes > self.limit {
-            true => Err(FrameError::TooLong {
+        if bytes > self.limit {
+            Err(FrameError::TooLong {
                 bytes,
                 limit: self.limit,
-            }),
-            false => Ok(bytes),
+            })
+        } else {
+            Ok(bytes)
         }
     }
 }

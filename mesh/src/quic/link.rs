@@ -230,13 +230,14 @@ impl Link {
 
     fn check_length(&self, bytes: usize) -> Result<(), CallError> {
         let limit = self.shared.config.limits.message_bytes_max;
-        match bytes > limit {
-            true => Err(CallError::TooLong {
+        if bytes > limit {
+            Err(CallError::TooLong {
                 lane: self.lane,
                 bytes,
                 limit,
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 
@@ -251,12 +252,13 @@ impl Link {
             }
             let limits = &self.shared.config.limits;
             let room = state.queue.has_room(bytes, limits.queue_bytes_max);
-            match room && state.pending.len() < limits.calls_max {
-                true => Ok(state),
-                false => Err(CallError::Full {
+            if room && state.pending.len() < limits.calls_max {
+                Ok(state)
+            } else {
+                Err(CallError::Full {
                     to: self.to,
                     lane: self.lane,
-                }),
+                })
             }
         });
         admitted.inspect_err(|_| self.failed())
@@ -314,9 +316,10 @@ impl Link {
                         return;
                     }
                     // If the peer accepts connections only to close them, do not reconnect in a tight loop.
-                    match host.clock.now().since(since) < config.timing.idle_timeout {
-                        true => self.pause(&mut backoff, &error).await,
-                        false => backoff = config.timing.backoff_min,
+                    if host.clock.now().since(since) < config.timing.idle_timeout {
+                        self.pause(&mut backoff, &error).await
+                    } else {
+                        backoff = config.timing.backoff_min
                     }
                 }
                 Err(error) => {

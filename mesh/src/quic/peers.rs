@@ -250,9 +250,10 @@ impl Peers {
 
 impl Inner {
     fn check_not_removed(&self, node: NodeId) -> Result<(), Rejection> {
-        match self.removed.contains(&node) {
-            true => Err(Rejection::Removed(node)),
-            false => Ok(()),
+        if self.removed.contains(&node) {
+            Err(Rejection::Removed(node))
+        } else {
+            Ok(())
         }
     }
 }

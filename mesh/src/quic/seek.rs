@@ -27,9 +27,10 @@ impl QuicTransport {
                 Err(reason) => why.push(reason),
             }
         }
-        match found.is_empty() {
-            true => Err(why.join("; ")),
-            false => Ok(found),
+        if found.is_empty() {
+            Err(why.join("; "))
+        } else {
+            Ok(found)
         }
     }
 }

@@ -46,9 +46,10 @@ pub(super) async fn serve(shared: Arc<Shared>, incoming: Incoming, place: Strang
         Ok(Met::Joiner(connection)) => shared.join_endpoint.receive(&shared.host, connection).await,
         Err(Reason::Rejected(reason)) => {
             let now = shared.host.clock.now();
-            match shared.peers.log_limit.allows(from.ip(), &reason, now) {
-                true => tracing::warn!(%from, %reason, "a mesh connection was refused"),
-                false => tracing::debug!(%from, %reason, "a mesh connection was refused again"),
+            if shared.peers.log_limit.allows(from.ip(), &reason, now) {
+                tracing::warn!(%from, %reason, "a mesh connection was refused")
+            } else {
+                tracing::debug!(%from, %reason, "a mesh connection was refused again")
             }
         }
         Err(Reason::Removed(reason)) => shared.note_removal(&reason),

@@ -318,9 +318,10 @@ impl Catalog {
         let is_superuser = self.roles.get(&role).is_some_and(|role| role.superuser);
         Rights {
             is_superuser,
-            roles: match is_superuser {
-                true => BTreeSet::from([role]),
-                false => self.access.inherited_by(role),
+            roles: if is_superuser {
+                BTreeSet::from([role])
+            } else {
+                self.access.inherited_by(role)
             },
         }
     }
@@ -345,9 +346,10 @@ impl Catalog {
             Subject::Schema(id) => {
                 let schema = self.schemas.get(id)?;
                 // It belongs to whoever has the database, unless it was given away.
-                match schema.name == "public" && schema.owner == DEFAULT_ROLE {
-                    true => self.owner_of(&Subject::Database(schema.database)),
-                    false => Some(schema.owner),
+                if schema.name == "public" && schema.owner == DEFAULT_ROLE {
+                    self.owner_of(&Subject::Database(schema.database))
+                } else {
+                    Some(schema.owner)
                 }
             }
             Subject::Type(id) => Some(self.types.get(*id)?.owner),

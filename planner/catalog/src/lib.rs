@@ -3,6 +3,8 @@
 //! Built-in objects (pg_catalog, information_schema, the system relations) are code of the planner,
 //! not entries here. The version of the catalog is the index of the log entry that last changed it.
 
+#![forbid(unsafe_code)]
+
 pub mod access;
 pub mod comment;
 pub mod external;

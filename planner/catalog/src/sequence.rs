@@ -69,27 +69,32 @@ impl Sequence {
         }
         let next = last_value.checked_add(self.increment);
         let next = next.filter(|next| (self.min..=self.max).contains(next));
-        let over = || match self.increment > 0 {
-            true => self.min,
-            false => self.max,
+        let over = || {
+            if self.increment > 0 {
+                self.min
+            } else {
+                self.max
+            }
         };
         next.or_else(|| self.cycle.then(over))
     }
 
     /// Whether the sequence has given out more numbers at `a` than at `b`, if it has not started over.
     pub fn is_beyond(&self, a: SequencePosition, b: SequencePosition) -> bool {
-        match self.increment > 0 {
-            true => (a.last_value, a.is_called) > (b.last_value, b.is_called),
-            false => (b.last_value, a.is_called) > (a.last_value, b.is_called),
+        if self.increment > 0 {
+            (a.last_value, a.is_called) > (b.last_value, b.is_called)
+        } else {
+            (b.last_value, a.is_called) > (a.last_value, b.is_called)
         }
     }
 
     /// How many numbers there are from `first` on before the sequence ends or starts over, at most
     /// `wanted`.
     pub fn count_from(&self, first: i64, wanted: u64) -> u64 {
-        let room = match self.increment > 0 {
-            true => i128::from(self.max) - i128::from(first),
-            false => i128::from(first) - i128::from(self.min),
+        let room = if self.increment > 0 {
+            i128::from(self.max) - i128::from(first)
+        } else {
+            i128::from(first) - i128::from(self.min)
         };
         // The first number counts even if it lies outside: it is what the sequence was set to.
         let more = room.max(0) / i128::from(self.increment).abs().max(1);

@@ -33,9 +33,10 @@ impl SessionSettings {
 
     /// Without values, nothing is set.
     pub fn set(&mut self, of: SettingsOf, values: Values) {
-        match values.is_empty() {
-            true => self.0.remove(&of),
-            false => self.0.insert(of, values),
+        if values.is_empty() {
+            self.0.remove(&of)
+        } else {
+            self.0.insert(of, values)
         };
     }
 

@@ -177,13 +177,12 @@ impl Grouping<'_> {
                 "an aggregated row has a negative multiplicity",
             ));
         }
-        let (group, is_new) = match self.key == 0 && !keys.rows.is_empty() {
-            true => (0, false),
-            false => {
-                packer.clear();
-                (0..self.key).for_each(|at| packer.push(values.get(at)));
-                keys.number(packer.as_row_ref())
-            }
+        let (group, is_new) = if self.key == 0 && !keys.rows.is_empty() {
+            (0, false)
+        } else {
+            packer.clear();
+            (0..self.key).for_each(|at| packer.push(values.get(at)));
+            keys.number(packer.as_row_ref())
         };
         let width = self.aggregates.len();
         let mut more = 0;
@@ -234,8 +233,9 @@ impl Grouping<'_> {
 
 /// The representative of all values that equal the expression's, which is of this type.
 pub(super) fn canonical(of: ScalarExpr, ty: &SqlType) -> ScalarExpr {
-    match ty.needs_key_canonical() {
-        true => ScalarExpr::call(Func::get("key_canonical"), vec![of], ty.clone()),
-        false => of,
+    if ty.needs_key_canonical() {
+        ScalarExpr::call(Func::get("key_canonical"), vec![of], ty.clone())
+    } else {
+        of
     }
 }

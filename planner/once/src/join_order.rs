@@ -147,9 +147,12 @@ fn step(side: &Side, rows: f64, known: &[(usize, f64)], domain: &dyn Fn(usize) -
         let values: f64 = by.iter().filter_map(|class| side.values(*class)).product();
         let kept = (side.rows / side.scanned.max(1.0)).clamp(1e-6, 1.0);
         // What refers to rows of another input has no more values than there are rows, unless each of its own rows has another one.
-        let referred = by.iter().map(|class| match side.unique.contains(class) {
-            true => side.scanned,
-            false => domain(*class),
+        let referred = by.iter().map(|class| {
+            if side.unique.contains(class) {
+                side.scanned
+            } else {
+                domain(*class)
+            }
         });
         let referred: f64 = referred.product();
         let values = (values / kept)

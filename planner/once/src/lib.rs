@@ -7,6 +7,8 @@
 //!
 //! An error of evaluation ends the query. Which one does is not defined, as in SQL, if several rows have one.
 
+#![forbid(unsafe_code)]
+
 mod anti;
 mod consolidate;
 mod group;
@@ -381,9 +383,10 @@ impl<'q> Query<'q> {
         }
         let input = self.build(base)?;
         // What comes and goes has no values to fail on.
-        let input = match mfp.expressions.is_empty() && mfp.predicates.is_empty() {
-            true => input,
-            false => self.settled(input)?,
+        let input = if mfp.expressions.is_empty() && mfp.predicates.is_empty() {
+            input
+        } else {
+            self.settled(input)?
         };
         Ok(self.then(input, mfp))
     }
@@ -477,9 +480,10 @@ impl<'q> Query<'q> {
 
     /// The same rows, none of which comes and goes.
     fn settled(&mut self, input: Pipeline<'q>) -> Result<Pipeline<'q>, SqlError> {
-        match input.is_signed {
-            true => Ok(Pipeline::of_rows(self.consolidated(&input)?)),
-            false => Ok(input),
+        if input.is_signed {
+            Ok(Pipeline::of_rows(self.consolidated(&input)?))
+        } else {
+            Ok(input)
         }
     }
 }

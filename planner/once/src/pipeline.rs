@@ -103,10 +103,7 @@ impl Diffs {
 
     #[inline]
     pub fn get(&self, row: usize) -> Diff {
-        match self.0.is_empty() {
-            true => 1,
-            false => self.0[row],
-        }
+        if self.0.is_empty() { 1 } else { self.0[row] }
     }
 }
 
@@ -238,9 +235,10 @@ impl Query<'_> {
         let mut take = |row: RowRef<'_>, diff: Diff| way.take(row, diff, see);
         match &pipeline.source {
             Source::Relation(id) => {
-                let parts = match self.in_order {
-                    true => None,
-                    false => self.env.relations.parts(*id)?,
+                let parts = if self.in_order {
+                    None
+                } else {
+                    self.env.relations.parts(*id)?
                 };
                 match parts {
                     Some(parts) => parts.scan(0..parts.count(), &mut take),
@@ -388,12 +386,11 @@ impl Runner<'_> {
         match step {
             Step::Block(block) => {
                 own.row.clear();
-                match block.evaluate_into(row, &mut own.mfp, &mut own.row)? {
-                    true => {
-                        let row = own.row.as_row_ref();
-                        self.push(steps, row, diff, scratch, until_check, see)
-                    }
-                    false => Ok(Next::More),
+                if block.evaluate_into(row, &mut own.mfp, &mut own.row)? {
+                    let row = own.row.as_row_ref();
+                    self.push(steps, row, diff, scratch, until_check, see)
+                } else {
+                    Ok(Next::More)
                 }
             }
             Step::Negate => {
@@ -479,15 +476,13 @@ impl Runner<'_> {
                     from.find(key, &mut |read, _| {
                         own.row.clear();
                         is_missing = !found.evaluate_into(read, &mut own.mfp, &mut own.row)?;
-                        Ok(match is_missing {
-                            true => Next::More,
-                            false => Next::Enough,
-                        })
+                        Ok(if is_missing { Next::More } else { Next::Enough })
                     })?;
                 }
-                match is_missing {
-                    true => self.push(steps, rest, diff, scratch, until_check, see),
-                    false => Ok(Next::More),
+                if is_missing {
+                    self.push(steps, rest, diff, scratch, until_check, see)
+                } else {
+                    Ok(Next::More)
                 }
             }
         }

@@ -76,10 +76,13 @@ impl<'q> Query<'q> {
         let mut take = |row: RowRef<'_>, diff: Diff, last: &mut Gathered| {
             let diff = match &mut seen {
                 None => diff,
-                Some(seen) => match seen.is_new(row)? {
-                    true => 1,
-                    false => return Ok(Next::More),
-                },
+                Some(seen) => {
+                    if seen.is_new(row)? {
+                        1
+                    } else {
+                        return Ok(Next::More);
+                    }
+                }
             };
             last.push(row, diff)?;
             see(row, diff)

@@ -96,10 +96,13 @@ impl Running {
                     return more;
                 }
             }
-            Running::Truth(truths, falsehoods) => match value.unwrap_bool() {
-                true => *truths += times,
-                false => *falsehoods += times,
-            },
+            Running::Truth(truths, falsehoods) => {
+                if value.unwrap_bool() {
+                    *truths += times
+                } else {
+                    *falsehoods += times
+                }
+            }
             Running::Distinct(values) => {
                 let value = Row::pack_slice(&[value]);
                 let bytes = size_of::<Row>() + value.heap_bytes();

@@ -86,9 +86,10 @@ impl Query<'_> {
             let mut member = member.clone();
             member.permute(&|c| c - first);
             let is_unique = matches!(&member, ScalarExpr::Column(c) if unique.contains(&vec![*c]));
-            let count = match is_unique {
-                true => sample.of,
-                false => self.count_values(&sample, &member),
+            let count = if is_unique {
+                sample.of
+            } else {
+                self.count_values(&sample, &member)
             };
             values.push((class, count.max(1.0)));
             unique_classes.extend(is_unique.then_some(class));
@@ -189,9 +190,10 @@ impl Query<'_> {
         let once = times.values().filter(|times| **times == 1).count() as f64;
         let (seen, all) = (sample.rows.len() as f64, sample.of.max(1.0));
         let values = times.len() as f64;
-        match seen >= all {
-            true => values,
-            false => seen * values / (seen - once + once * seen / all),
+        if seen >= all {
+            values
+        } else {
+            seen * values / (seen - once + once * seen / all)
         }
     }
 

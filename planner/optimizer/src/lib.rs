@@ -4,6 +4,8 @@
 //!
 //! What this is not: no SQL text and no names (crate `planner`), no execution (crates `once` and `compute`). Equal plans and catalogs give equal results.
 
+#![forbid(unsafe_code)]
+
 pub mod access;
 pub mod block;
 pub mod lower_lir;

@@ -171,9 +171,10 @@ mod tests {
 
     impl Interrupt for Statement {
         fn check(&self) -> Result<(), SqlError> {
-            match self.is_cancelled {
-                true => Err(SqlError::new(SqlState::QUERY_CANCELED, "cancelled")),
-                false => Ok(()),
+            if self.is_cancelled {
+                Err(SqlError::new(SqlState::QUERY_CANCELED, "cancelled"))
+            } else {
+                Ok(())
             }
         }
 

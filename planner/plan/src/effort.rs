@@ -32,9 +32,10 @@ pub fn limit_rows(bytes_max: usize) {
     ROW_BYTES_MAX.fetch_min(bytes_max, Ordering::Relaxed);
     repr::effort::observe(|steps, bytes| {
         // Steps are counted by row, and sources convert values outside of any.
-        let done = match crate::is_guarded() {
-            true => effort(steps),
-            false => unlimited_effort(steps),
+        let done = if crate::is_guarded() {
+            effort(steps)
+        } else {
+            unlimited_effort(steps)
         };
         done.and_then(|()| hold_row(bytes))
     });
@@ -90,9 +91,10 @@ pub(crate) fn effort(steps: usize) -> Result<(), SqlError> {
     let before = STEPS.get();
     let now = before.saturating_add(steps as u64);
     STEPS.set(now);
-    match before / STEPS_PER_CHECK == now / STEPS_PER_CHECK {
-        true => Ok(()),
-        false => look(now),
+    if before / STEPS_PER_CHECK == now / STEPS_PER_CHECK {
+        Ok(())
+    } else {
+        look(now)
     }
 }
 
@@ -102,9 +104,10 @@ pub(crate) fn effort(steps: usize) -> Result<(), SqlError> {
 /// The evaluation is to end.
 #[inline]
 pub(crate) fn unlimited_effort(steps: usize) -> Result<(), SqlError> {
-    match (steps as u64) < STEPS_PER_CHECK {
-        true => Ok(()),
-        false => wanted(),
+    if (steps as u64) < STEPS_PER_CHECK {
+        Ok(())
+    } else {
+        wanted()
     }
 }
 
@@ -122,9 +125,10 @@ pub(crate) fn wanted() -> Result<(), SqlError> {
 /// 53200.
 #[inline]
 pub(crate) fn hold_row(bytes: usize) -> Result<(), SqlError> {
-    match bytes < PIECE {
-        true => Ok(()),
-        false => hold_large_row(bytes),
+    if bytes < PIECE {
+        Ok(())
+    } else {
+        hold_large_row(bytes)
     }
 }
 
@@ -140,11 +144,12 @@ fn hold_large_row(bytes: usize) -> Result<(), SqlError> {
         ROW.with_borrow_mut(|share| pool.hold(share, bytes))?;
     }
     let max = ROW_BYTES_MAX.load(Ordering::Relaxed);
-    match bytes <= max {
-        true => Ok(()),
-        false => Err(limit_exceeded(format!(
+    if bytes <= max {
+        Ok(())
+    } else {
+        Err(limit_exceeded(format!(
             "The values of one row take more than {max} bytes."
-        ))),
+        )))
     }
 }
 

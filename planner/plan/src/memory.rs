@@ -58,9 +58,10 @@ impl Pool {
     /// # Errors
     /// 53200: others hold the rest.
     pub fn hold(self: &Arc<Self>, share: &mut Option<Share>, bytes: usize) -> Result<(), SqlError> {
-        match bytes < PIECE {
-            true => Ok(()),
-            false => share.get_or_insert_with(|| Share::new(self)).reach(bytes),
+        if bytes < PIECE {
+            Ok(())
+        } else {
+            share.get_or_insert_with(|| Share::new(self)).reach(bytes)
         }
     }
 
@@ -71,11 +72,12 @@ impl Pool {
             Some(_) => "session",
             None => "node",
         };
-        let taken = match before.saturating_add(bytes) <= max {
-            true => self.part_of.as_ref().map_or(Ok(()), |w| w.take(bytes)),
-            false => Err(limit_exceeded(format!(
+        let taken = if before.saturating_add(bytes) <= max {
+            self.part_of.as_ref().map_or(Ok(()), |w| w.take(bytes))
+        } else {
+            Err(limit_exceeded(format!(
                 "The queries of this {whose} may hold {max} bytes together."
-            ))),
+            )))
         };
         if taken.is_err() {
             self.held.fetch_sub(bytes, Ordering::Relaxed);
@@ -236,9 +238,10 @@ impl Held {
     #[inline]
     pub fn add(&mut self, bytes: usize) -> Result<(), SqlError> {
         self.bytes += bytes;
-        match self.bytes - self.counted < UNCOUNTED_MAX && self.bytes <= self.of.0.step_max {
-            true => Ok(()),
-            false => self.count(),
+        if self.bytes - self.counted < UNCOUNTED_MAX && self.bytes <= self.of.0.step_max {
+            Ok(())
+        } else {
+            self.count()
         }
     }
 

@@ -21,10 +21,7 @@ thread_local! {
 /// 54001 if it must not go deeper.
 #[inline]
 pub fn check() -> Result<(), SqlError> {
-    match is_low() {
-        false => Ok(()),
-        true => Err(too_deep()),
-    }
+    if is_low() { Err(too_deep()) } else { Ok(()) }
 }
 
 #[inline]

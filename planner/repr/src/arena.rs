@@ -69,9 +69,10 @@ impl RowArena {
 
     /// Moves bytes into the arena. Many are not copied.
     pub fn push_vec(&self, bytes: Vec<u8>) -> &[u8] {
-        match bytes.len() < CHUNK_BYTES_MAX {
-            true => self.push_bytes(&bytes),
-            false => self.keep(bytes),
+        if bytes.len() < CHUNK_BYTES_MAX {
+            self.push_bytes(&bytes)
+        } else {
+            self.keep(bytes)
         }
     }
 

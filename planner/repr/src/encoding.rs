@@ -359,12 +359,11 @@ impl Reader {
         out: &mut Vec<u8>,
     ) -> Result<(), SqlError> {
         let mut joined = std::mem::take(&mut self.begun);
-        let mut rest = match joined.is_empty() {
-            true => bytes,
-            false => {
-                joined.extend(bytes);
-                &joined
-            }
+        let mut rest = if joined.is_empty() {
+            bytes
+        } else {
+            joined.extend(bytes);
+            &joined
         };
         while let Some(first) = rest.first() {
             if first.is_ascii() {

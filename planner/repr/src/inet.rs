@@ -150,15 +150,16 @@ impl Inet {
         }
         let value = Inet::new(is_v6, number(address), *prefix_bits);
         let value = value.ok_or_else(|| invalid("bits"))?;
-        match is_cidr {
-            true => value.as_cidr().ok_or_else(|| {
+        if is_cidr {
+            value.as_cidr().ok_or_else(|| {
                 SqlError::new(
                     SqlState::INVALID_BINARY_REPRESENTATION,
                     "invalid external \"cidr\" value",
                 )
                 .with_detail(HAS_HOST)
-            }),
-            false => Ok(value),
+            })
+        } else {
+            Ok(value)
         }
     }
 }

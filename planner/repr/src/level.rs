@@ -52,9 +52,10 @@ impl Level {
 
     /// The version that a node of this release announces if it is to stay at this level.
     pub fn hold(self, release: &str) -> String {
-        match self < Level::of_version(release) {
-            true => format!("{release}{HELD_AT}{self}"),
-            false => release.to_owned(),
+        if self < Level::of_version(release) {
+            format!("{release}{HELD_AT}{self}")
+        } else {
+            release.to_owned()
         }
     }
 }

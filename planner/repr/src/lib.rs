@@ -74,9 +74,10 @@ const MILLIS: std::ops::Range<u64> = 1_000_000_000_000..10_000_000_000_000;
 /// The time that a number stands for: microseconds, but milliseconds if it is between 10^12 and 10^13. Those are the years 2001 to 2286 in milliseconds, which many programs
 /// count, and the first months of 1970 in microseconds.
 pub fn timestamp_of_number(number: u64) -> Timestamp {
-    match MILLIS.contains(&number) {
-        true => number * 1000,
-        false => number,
+    if MILLIS.contains(&number) {
+        number * 1000
+    } else {
+        number
     }
 }
 

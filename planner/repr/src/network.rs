@@ -78,9 +78,10 @@ impl FromStr for Network {
             None => 128,
         };
         let network = Network::around(address, bits).ok_or_else(malformed)?;
-        match network.first == address {
-            true => Ok(network),
-            false => Err(NetworkError::HasHost(text.to_owned(), network)),
+        if network.first == address {
+            Ok(network)
+        } else {
+            Err(NetworkError::HasHost(text.to_owned(), network))
         }
     }
 }

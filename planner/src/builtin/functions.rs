@@ -103,9 +103,12 @@ impl Function {
     /// `text, VARIADIC integer`, as `\df` prints it.
     pub fn arguments(&self) -> String {
         let last = self.args.len().saturating_sub(1);
-        let name = |(i, ty): (usize, &SqlType)| match self.variadic && i == last {
-            true => format!("VARIADIC {}", ty.base_name()),
-            false => ty.base_name(),
+        let name = |(i, ty): (usize, &SqlType)| {
+            if self.variadic && i == last {
+                format!("VARIADIC {}", ty.base_name())
+            } else {
+                ty.base_name()
+            }
         };
         let names: Vec<String> = self.args.iter().enumerate().map(name).collect();
         names.join(", ")

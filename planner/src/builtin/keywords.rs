@@ -75,9 +75,10 @@ pub fn rows() -> impl Iterator<Item = Row> {
                 Some(word) => (word, false),
                 None => (word, true),
             };
-            let label = match is_label {
-                true => "can be bare label",
-                false => "requires AS",
+            let label = if is_label {
+                "can be bare label"
+            } else {
+                "requires AS"
             };
             Row::pack_slice(&[
                 Datum::String(word),

@@ -60,9 +60,10 @@ pub(super) fn build(
 
 /// The value as `json` or `jsonb`; SQL NULL stays NULL.
 pub fn to_json(coercer: &Coercer<'_>, value: Typed, binary: bool) -> Result<HirScalar, SqlError> {
-    let (func, ty) = match binary {
-        true => ("to_jsonb", SqlType::Jsonb),
-        false => ("to_json", SqlType::Json),
+    let (func, ty) = if binary {
+        ("to_jsonb", SqlType::Jsonb)
+    } else {
+        ("to_json", SqlType::Json)
     };
     if value.ty == ty {
         return Ok(value.expr);

@@ -242,9 +242,10 @@ pub fn unary(
         };
         let literal = matches!(right.expr, HirScalar::Literal(..));
         let negated = exact(func, vec![right.expr], ty)?;
-        return Ok(match literal {
-            true => Typed::new(coercer.fold(negated.expr)?, negated.ty),
-            false => negated,
+        return Ok(if literal {
+            Typed::new(coercer.fold(negated.expr)?, negated.ty)
+        } else {
+            negated
         });
     }
     let right = match op {
@@ -492,9 +493,10 @@ fn arithmetic_type(left: &SqlType, right: &SqlType) -> SqlType {
         SqlType::Float32 => 4,
         _ => 5,
     };
-    let (low, high) = match rank(left) <= rank(right) {
-        true => (left, right),
-        false => (right, left),
+    let (low, high) = if rank(left) <= rank(right) {
+        (left, right)
+    } else {
+        (right, left)
     };
     match (low, high) {
         (SqlType::Float32, SqlType::Float32) => SqlType::Float32,

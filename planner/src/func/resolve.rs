@@ -128,10 +128,7 @@ fn applicable<'a>(signature: &'a Signature, types: &[SqlType]) -> Option<Candida
     let args = args
         .into_iter()
         .zip(types)
-        .map(|(arg, ty)| match arg.same_base(ty) {
-            true => ty.clone(),
-            false => arg,
-        })
+        .map(|(arg, ty)| if arg.same_base(ty) { ty.clone() } else { arg })
         .collect();
     fits.then(|| Candidate {
         signature,

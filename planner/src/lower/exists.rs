@@ -155,9 +155,10 @@ impl Lower {
         let Lowered { mir: rows, types } = input;
         let joined = dependent_join(rows.clone(), present.mir, equivalences, false);
         let matched = project(joined, (0..arity).collect());
-        let kept = match negated {
-            true => union(vec![rows, negate(matched)]),
-            false => matched,
+        let kept = if negated {
+            union(vec![rows, negate(matched)])
+        } else {
+            matched
         };
         let mir = correlation.close(kept);
         Ok(Lowered { mir, types })

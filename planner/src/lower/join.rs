@@ -37,11 +37,11 @@ impl Lower {
         kind: JoinKind,
         outer: &Outer,
     ) -> Result<Lowered, SqlError> {
-        let shared = match right.is_correlated() || matches!(kind, JoinKind::Right | JoinKind::Full)
-        {
+        let shared = if right.is_correlated() || matches!(kind, JoinKind::Right | JoinKind::Full) {
             // The right side is computed for each key too.
-            true => outer.arity(),
-            false => 0,
+            outer.arity()
+        } else {
+            0
         };
         let unit = Outer::unit();
         let right = self.relation(right, if shared > 0 { outer } else { &unit })?;
@@ -298,12 +298,13 @@ impl Lower {
         let arity = left.types.len();
         // For LEFT JOIN the condition decides which keys have no row, so it is a part of the right side.
         let keeps_left = kind == JoinKind::Left;
-        let (right, on) = match keeps_left {
-            true => (
+        let (right, on) = if keeps_left {
+            (
                 right.filter(inside_right(on, arity - outer.arity())),
                 vec![],
-            ),
-            false => (right, on),
+            )
+        } else {
+            (right, on)
         };
         let is_single = right.at_most_one_row();
         let correlation = self.correlate(&right, &mut left, outer, None);
@@ -364,9 +365,10 @@ fn inside_right(mut on: Vec<HirScalar>, left_own: usize) -> Vec<HirScalar> {
 
 /// A column such that equal values are identical.
 fn exact((column, ty): (usize, &ColumnType)) -> ScalarExpr {
-    match ty.ty.needs_key_canonical() {
-        true => identity(ScalarExpr::Column(column)),
-        false => ScalarExpr::Column(column),
+    if ty.ty.needs_key_canonical() {
+        identity(ScalarExpr::Column(column))
+    } else {
+        ScalarExpr::Column(column)
     }
 }
 
@@ -446,9 +448,10 @@ fn equated_columns(
             ((false, a), (true, b)) => (b, a),
             _ => return None,
         };
-        pairs.push(match right_kept {
-            true => (right, left),
-            false => (left, right),
+        pairs.push(if right_kept {
+            (right, left)
+        } else {
+            (left, right)
         });
     }
     if pairs.is_empty() { None } else { Some(pairs) }

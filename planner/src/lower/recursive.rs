@@ -50,9 +50,10 @@ fn in_one_form(rows: Lowered, distinct: bool) -> Lowered {
             outputs.push(i);
         }
     }
-    match forms.is_empty() {
-        true => rows,
-        false => rows.map(forms).project(outputs),
+    if forms.is_empty() {
+        rows
+    } else {
+        rows.map(forms).project(outputs)
     }
 }
 

@@ -154,16 +154,15 @@ impl Lower {
         let id = self.fresh();
         let rows = get_local(id, &sub.types);
         let mut bindings = vec![(id, sub.mir)];
-        let (mut branches, present) = match single {
-            true => (vec![rows.clone()], rows),
-            false => {
-                let counts = count_by_key(rows.clone(), n);
-                let id = self.fresh();
-                let counted = get_local(id, &counts.types());
-                bindings.push((id, counts));
-                defaults.push(ScalarExpr::bool(false));
-                (one_row_by_key(rows, counted.clone(), &ty), counted)
-            }
+        let (mut branches, present) = if single {
+            (vec![rows.clone()], rows)
+        } else {
+            let counts = count_by_key(rows.clone(), n);
+            let id = self.fresh();
+            let counted = get_local(id, &counts.types());
+            bindings.push((id, counts));
+            defaults.push(ScalarExpr::bool(false));
+            (one_row_by_key(rows, counted.clone(), &ty), counted)
         };
         let present = project(present, (0..n).collect());
         let absent = union(vec![correlation.outer.keys.clone(), negate(present)]);

@@ -67,9 +67,10 @@ pub fn at_level(mir: &mut Mir, level: Level) -> Result<(), SqlError> {
 /// # Errors
 /// 0A000.
 pub fn check_type(ty: &SqlType, level: Level) -> Result<(), SqlError> {
-    match ty.level() <= level {
-        true => Ok(()),
-        false => Err(not_yet(&format!("type {ty}"))),
+    if ty.level() <= level {
+        Ok(())
+    } else {
+        Err(not_yet(&format!("type {ty}")))
     }
 }
 

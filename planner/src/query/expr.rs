@@ -532,9 +532,10 @@ fn plan_array(
     let names = names.filter(|names| elements.iter().all(|e| e.names == *names));
     let (args, ty) = match element {
         Some(element) => {
-            let target = match nested {
-                true => element.clone().array_of(),
-                false => element.clone(),
+            let target = if nested {
+                element.clone().array_of()
+            } else {
+                element.clone()
             };
             let mut args = vec![];
             for e in elements {
@@ -696,9 +697,10 @@ fn operator_position(left: &Expr, right: &Expr, symbol: &str) -> usize {
     if end == 0 || start == 0 {
         return 0;
     }
-    match start.saturating_sub(end) == symbol.len() {
-        true => end,
-        false => end + 1,
+    if start.saturating_sub(end) == symbol.len() {
+        end
+    } else {
+        end + 1
     }
 }
 

@@ -399,9 +399,10 @@ fn item(
             alias,
             sample: None,
         } => {
-            let (left, env) = match lateral {
-                true => (left, env),
-                false => (None, env.without_items()),
+            let (left, env) = if lateral {
+                (left, env)
+            } else {
+                (None, env.without_items())
             };
             let in_order = qcx.keeps_order.get();
             in_lateral(left, env, |env, lateral| {
@@ -524,9 +525,10 @@ pub(super) fn named_relation(
         Relation::Builtin(_) => found,
         Relation::Item(item) => {
             let found = view_order::in_order(qcx, item, found);
-            match qcx.any_time.get() && item.sequence().is_none() {
-                true => any_time::at_any_time(found),
-                false => found,
+            if qcx.any_time.get() && item.sequence().is_none() {
+                any_time::at_any_time(found)
+            } else {
+                found
             }
         }
     })
@@ -552,9 +554,10 @@ pub fn relation_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope
     let (hir, scope) = stored_hir(relation, schema)?;
     let is_visible = |column: &usize| !scope.columns[*column].hidden;
     let visible: Vec<usize> = (0..scope.columns.len()).filter(is_visible).collect();
-    Ok(match visible.len() == scope.columns.len() {
-        true => (hir, scope),
-        false => (hir.project(visible.clone()), scope.project(&visible)),
+    Ok(if visible.len() == scope.columns.len() {
+        (hir, scope)
+    } else {
+        (hir.project(visible.clone()), scope.project(&visible))
     })
 }
 

@@ -379,9 +379,10 @@ fn aggregate(
             _ => func::no_function(&name, &[], at),
         });
     }
-    let args = match star {
-        true => vec![],
-        false => function_args(qcx, &inner, args).map_err(nested)?,
+    let args = if star {
+        vec![]
+    } else {
+        function_args(qcx, &inner, args).map_err(nested)?
     };
     let of_filter = Ctx {
         clause: "FILTER",
@@ -402,9 +403,10 @@ fn aggregate(
     let mut keys = aggregate_order(qcx, &inner, &args, distinct, order_by)?;
     if keys.is_empty() && !distinct && is_collector(&name) {
         // Several collections of one query belong together.
-        let order = match ctx.scope.order.is_empty() {
-            true => ctx.scope.by_keys(),
-            false => ctx.scope.order.clone(),
+        let order = if ctx.scope.order.is_empty() {
+            ctx.scope.by_keys()
+        } else {
+            ctx.scope.order.clone()
         };
         let order = order.into_iter();
         keys.extend(order.map(|key| (plan_column(&inner, 0, key.column, at), key)));
@@ -505,15 +507,14 @@ pub(super) fn ordered_aggregate(
         _ => SqlType::Text,
     };
     for arg in args {
-        let value = match is_string {
-            true => {
-                let implicit = crate::types::CastContext::Implicit;
-                Typed::new(
-                    qcx.coercer().coerce(arg, &joined, implicit)?,
-                    joined.clone(),
-                )
-            }
-            false => qcx.coercer().concrete(arg)?,
+        let value = if is_string {
+            let implicit = crate::types::CastContext::Implicit;
+            Typed::new(
+                qcx.coercer().coerce(arg, &joined, implicit)?,
+                joined.clone(),
+            )
+        } else {
+            qcx.coercer().concrete(arg)?
         };
         values.push(value);
     }

@@ -30,9 +30,10 @@ impl<'a> QueryContext<'a> {
 
 /// The session in which the names of the text are looked up.
 pub fn names<'a>(qcx: &QueryContext<'a>) -> SessionView<'a> {
-    match qcx.stored {
-        true => qcx.session.for_stored_text(),
-        false => *qcx.session,
+    if qcx.stored {
+        qcx.session.for_stored_text()
+    } else {
+        *qcx.session
     }
 }
 

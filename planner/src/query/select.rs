@@ -244,9 +244,10 @@ pub(super) fn select(
     let is_late = !distinct_on.is_empty()
         && !order_terms.is_empty()
         && !order_terms.iter().chain(&distinct_on).any(returns_set);
-    let (postponed, arguments) = match is_late {
-        true => LateOutputs::take(&mut typed, &columns),
-        false => Default::default(),
+    let (postponed, arguments) = if is_late {
+        LateOutputs::take(&mut typed, &columns)
+    } else {
+        Default::default()
     };
     let terms = order_terms.iter_mut().chain(&mut distinct_on);
     let terms = terms.filter_map(|term| match term {
@@ -572,12 +573,13 @@ fn add_columns(
 /// DISTINCT ON takes the first row of each group, so the order has to begin with the group's columns.
 fn check_distinct_on(on: &[usize], order: &[ColumnOrder]) -> Result<(), SqlError> {
     let leading = &order[..order.len().min(on.len())];
-    match leading.iter().all(|o| on.contains(&o.column)) {
-        true => Ok(()),
-        false => Err(SqlError::new(
+    if leading.iter().all(|o| on.contains(&o.column)) {
+        Ok(())
+    } else {
+        Err(SqlError::new(
             SqlState::INVALID_COLUMN_REFERENCE,
             "SELECT DISTINCT ON expressions must match initial ORDER BY expressions",
-        )),
+        ))
     }
 }
 
@@ -704,8 +706,9 @@ fn refuse_extensions(select: &Select) -> Result<(), SqlError> {
         || !select.sort_by.is_empty()
         || select.qualify.is_some()
         || select.value_table_mode.is_some();
-    match extended {
-        true => Err(unsupported_feature("this clause of SELECT")),
-        false => Ok(()),
+    if extended {
+        Err(unsupported_feature("this clause of SELECT"))
+    } else {
+        Ok(())
     }
 }

@@ -275,12 +275,11 @@ impl Counted {
             positive(self.left.clone()),
             positive(self.right.clone()),
         ]);
-        match all {
-            false => both.project(outputs),
-            true => {
-                let times = HirScalar::call("least", vec![self.left, self.right], SqlType::Int64);
-                repeated(both, times).project(outputs)
-            }
+        if all {
+            let times = HirScalar::call("least", vec![self.left, self.right], SqlType::Int64);
+            repeated(both, times).project(outputs)
+        } else {
+            both.project(outputs)
         }
     }
 
@@ -337,10 +336,7 @@ fn combine(op: SetOperator, all: bool, left: Hir, right: Hir, types: &[SqlType])
             };
             inputs.push(right);
             let union = Hir::Union { inputs };
-            match all {
-                true => union,
-                false => union.distinct(),
-            }
+            if all { union } else { union.distinct() }
         }
         (SetOperator::Except | SetOperator::Minus, true) if !exact => {
             Counted::new(left, right, types).except_all()
@@ -356,9 +352,10 @@ fn combine(op: SetOperator, all: bool, left: Hir, right: Hir, types: &[SqlType])
         }),
         // A row of both sides: least of the two counts.
         (SetOperator::Intersect, all) => {
-            let (left, right) = match all {
-                true => (left, right),
-                false => (left.distinct(), right.distinct()),
+            let (left, right) = if all {
+                (left, right)
+            } else {
+                (left.distinct(), right.distinct())
             };
             Counted::new(left, right, types).intersect(all)
         }

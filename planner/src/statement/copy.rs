@@ -51,9 +51,10 @@ fn copy_from(
     };
     let target = dml::target(scx.session, name, "copy to")?;
     let mut positions = target.columns(columns)?;
-    match columns.is_empty() {
-        true => positions.retain(|c| !target.generated.contains(c)),
-        false => check_copied(&positions, &target.generated, &target.desc)?,
+    if columns.is_empty() {
+        positions.retain(|c| !target.generated.contains(c))
+    } else {
+        check_copied(&positions, &target.generated, &target.desc)?
     }
     let mut desc = RelationDesc::empty();
     for c in &positions {
@@ -229,9 +230,10 @@ fn copy_relation(
         }
         Relation::Builtin(_) => vec![],
     };
-    match columns.is_empty() {
-        true => outputs.extend((0..all.arity()).filter(|c| !generated.contains(c))),
-        false => check_copied(&outputs, &generated, &all)?,
+    if columns.is_empty() {
+        outputs.extend((0..all.arity()).filter(|c| !generated.contains(c)))
+    } else {
+        check_copied(&outputs, &generated, &all)?
     }
     let desc = RelationDesc::from_columns(
         outputs

@@ -131,9 +131,10 @@ impl Target<'_> {
 
     /// What an UPDATE writes to a column that it does not assign.
     fn kept(&self, column: usize) -> HirScalar {
-        match is_dropped(&self.desc.names[column]) {
-            true => HirScalar::null(self.desc.types[column].ty.clone()),
-            false => HirScalar::column(column),
+        if is_dropped(&self.desc.names[column]) {
+            HirScalar::null(self.desc.types[column].ty.clone())
+        } else {
+            HirScalar::column(column)
         }
     }
 }
@@ -286,9 +287,10 @@ pub(super) fn insert(
             .map(|on| conflict::on_conflict(scx.session, planner, &target, &scope, on))
             .transpose()?;
         let updates = on_conflict.as_ref().is_some_and(|on| on.update.is_some());
-        let written = match updates {
-            true => Written::Either(arity),
-            false => Written::Plainly,
+        let written = if updates {
+            Written::Either(arity)
+        } else {
+            Written::Plainly
         };
         let items = insert.returning.as_deref();
         let returning = returning(planner, &target, &scope, written, items)?;

@@ -103,9 +103,10 @@ impl<'a> Guard<'a> {
     /// # Errors
     /// 42501 unless the role has all of these privileges on the object.
     pub fn check(&self, on: Subject, wanted: Privileges) -> Result<(), SqlError> {
-        match self.catalog.permits(&self.rights, &on, wanted) {
-            true => Ok(()),
-            false => Err(denied(&name_of(self.catalog, &on))),
+        if self.catalog.permits(&self.rights, &on, wanted) {
+            Ok(())
+        } else {
+            Err(denied(&name_of(self.catalog, &on)))
         }
     }
 
@@ -122,9 +123,10 @@ impl<'a> Guard<'a> {
     /// Whether the role may drop an item: the owner of its schema may, too.
     pub(super) fn check_drops(&self, item: GlobalId) -> Result<(), SqlError> {
         let schema = self.catalog.item(item).map(|item| item.schema);
-        match schema.is_some_and(|id| self.catalog.owns(&self.rights, &Subject::Schema(id))) {
-            true => Ok(()),
-            false => self.check_owner(Subject::Item(item)),
+        if schema.is_some_and(|id| self.catalog.owns(&self.rights, &Subject::Schema(id))) {
+            Ok(())
+        } else {
+            self.check_owner(Subject::Item(item))
         }
     }
 
@@ -142,9 +144,10 @@ impl<'a> Guard<'a> {
     }
 
     fn check_usage(&self, schema: &Schema) -> Result<(), SqlError> {
-        match schema.is_temporary() {
-            true => Ok(()),
-            false => self.check(Subject::Schema(schema.id), Privileges::USAGE),
+        if schema.is_temporary() {
+            Ok(())
+        } else {
+            self.check(Subject::Schema(schema.id), Privileges::USAGE)
         }
     }
 
@@ -282,9 +285,10 @@ impl<'a> Guard<'a> {
         if before.schema != item.schema || before.name != item.name || has_new_key {
             self.check_creates_in(item.schema)?;
         }
-        match before.owner == item.owner {
-            true => Ok(()),
-            false => self.check_gives(item.schema, item.owner),
+        if before.owner == item.owner {
+            Ok(())
+        } else {
+            self.check_gives(item.schema, item.owner)
         }
     }
 
@@ -295,9 +299,10 @@ impl<'a> Guard<'a> {
         }
         self.check_member(to)?;
         let (rights, on) = (self.catalog.rights_of(to), Subject::Schema(schema));
-        match self.catalog.permits(&rights, &on, Privileges::CREATE) {
-            true => Ok(()),
-            false => Err(denied(&name_of(self.catalog, &on))),
+        if self.catalog.permits(&rights, &on, Privileges::CREATE) {
+            Ok(())
+        } else {
+            Err(denied(&name_of(self.catalog, &on)))
         }
     }
 
@@ -362,16 +367,20 @@ impl<'a> Guard<'a> {
             // CREATE on the database was checked when it was planned.
             DdlPlan::CreateSchema { owner, .. } => self.check_member(*owner),
             // The role becomes the owner.
-            DdlPlan::CreateDatabase { .. } => match self.may(Privileges::CREATE_DATABASE) {
-                true => Ok(()),
-                false => Err(SqlError::new(
-                    SqlState::INSUFFICIENT_PRIVILEGE,
-                    "permission denied to create database",
-                )),
-            },
-            DdlPlan::CreateCluster(_) => match self.may(Privileges::CREATE_CLUSTER) {
-                true => Ok(()),
-                false => {
+            DdlPlan::CreateDatabase { .. } => {
+                if self.may(Privileges::CREATE_DATABASE) {
+                    Ok(())
+                } else {
+                    Err(SqlError::new(
+                        SqlState::INSUFFICIENT_PRIVILEGE,
+                        "permission denied to create database",
+                    ))
+                }
+            }
+            DdlPlan::CreateCluster(_) => {
+                if self.may(Privileges::CREATE_CLUSTER) {
+                    Ok(())
+                } else {
                     let error = SqlError::new(
                         SqlState::INSUFFICIENT_PRIVILEGE,
                         "permission denied to create cluster",
@@ -381,7 +390,7 @@ impl<'a> Guard<'a> {
                         "A superuser can GRANT CREATECLUSTER ON SYSTEM TO {name}."
                     )))
                 }
-            },
+            }
             DdlPlan::AlterCluster(alter) => self.check_owner(Subject::Cluster(alter.id)),
             DdlPlan::RenameCluster { id, .. } => self.check_owner(Subject::Cluster(*id)),
             DdlPlan::Alter(alter) => self.check_alter(alter),
@@ -391,19 +400,21 @@ impl<'a> Guard<'a> {
                 if old.is_none_or(|old| old.owner != schema.owner) {
                     self.check_member(schema.owner)?;
                 }
-                match old.is_some_and(|old| **old == *schema) {
-                    true => Ok(()),
-                    false => self.check(Subject::Database(schema.database), Privileges::CREATE),
+                if old.is_some_and(|old| **old == *schema) {
+                    Ok(())
+                } else {
+                    self.check(Subject::Database(schema.database), Privileges::CREATE)
                 }
             }
             DdlPlan::AlterDatabase(database) => {
                 self.check_owner(Subject::Database(database.id))?;
-                match self.may(Privileges::CREATE_DATABASE) {
-                    true => Ok(()),
-                    false => Err(SqlError::new(
+                if self.may(Privileges::CREATE_DATABASE) {
+                    Ok(())
+                } else {
+                    Err(SqlError::new(
                         SqlState::INSUFFICIENT_PRIVILEGE,
                         "permission denied to rename database",
-                    )),
+                    ))
                 }
             }
             DdlPlan::AlterSequence(alter) => {
@@ -505,9 +516,10 @@ impl<'a> Guard<'a> {
     }
 
     fn check_ingest(&self, plan: &IngestPlan) -> Result<(), SqlError> {
-        match plan.is_new {
-            true => self.check_connector(&plan.source)?,
-            false => self.check_owner(Subject::Item(plan.source.id))?,
+        if plan.is_new {
+            self.check_connector(&plan.source)?
+        } else {
+            self.check_owner(Subject::Item(plan.source.id))?
         }
         match &plan.tables {
             WantedTables::All(schema) | WantedTables::Schemas(_, schema) => {
@@ -553,9 +565,10 @@ impl<'a> Guard<'a> {
         if old.schema != new.schema {
             self.check_creates_in(new.schema)?;
         }
-        match old.owner == new.owner {
-            true => Ok(()),
-            false => self.check_gives(new.schema, new.owner),
+        if old.owner == new.owner {
+            Ok(())
+        } else {
+            self.check_gives(new.schema, new.owner)
         }
     }
 
@@ -575,9 +588,10 @@ impl<'a> Guard<'a> {
                 if old.schema != ty.schema {
                     self.check_creates_in(ty.schema)?;
                 }
-                match old.owner == ty.owner {
-                    true => Ok(()),
-                    false => self.check_gives(ty.schema, ty.owner),
+                if old.owner == ty.owner {
+                    Ok(())
+                } else {
+                    self.check_gives(ty.schema, ty.owner)
                 }
             }
             TypeStep::Drop { types, .. } => {
@@ -588,9 +602,10 @@ impl<'a> Guard<'a> {
                         .types
                         .get(*id)
                         .map(|ty| Subject::Schema(ty.schema));
-                    match schema.is_some_and(|on| self.catalog.owns(&self.rights, &on)) {
-                        true => Ok(()),
-                        false => self.check_owner(Subject::Type(*id)),
+                    if schema.is_some_and(|on| self.catalog.owns(&self.rights, &on)) {
+                        Ok(())
+                    } else {
+                        self.check_owner(Subject::Type(*id))
                     }
                 })
             }

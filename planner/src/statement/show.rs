@@ -192,9 +192,10 @@ fn list_objects(session: &SessionView<'_>, show: &ShowObjects) -> Result<List, S
                 let cells = [item.name.clone(), kind, cluster_name(session, item)];
                 cells.map(Cell::Text).into()
             };
-            let kind = match show.kind == ShowKind::Sinks {
-                true => ObjectKind::Sink,
-                false => ObjectKind::Source,
+            let kind = if show.kind == ShowKind::Sinks {
+                ObjectKind::Sink
+            } else {
+                ObjectKind::Source
             };
             let items = list_items(session, show, Some(kind))?;
             List {

@@ -138,14 +138,16 @@ impl Coercer<'_> {
         }
         let is_literal = matches!(expr, HirScalar::Literal(..));
         let base = cast::apply(expr, &ty, to)?;
-        let from = match ty.same_base(to) {
-            true => ty,
-            false => to.without_typmod(),
+        let from = if ty.same_base(to) {
+            ty
+        } else {
+            to.without_typmod()
         };
         let cast = cast::apply_typmod(base, &from, to, context)?;
-        match is_literal {
-            true => Ok(self.fold(cast).map_err(|e| e.at(position))?),
-            false => Ok(cast),
+        if is_literal {
+            Ok(self.fold(cast).map_err(|e| e.at(position))?)
+        } else {
+            Ok(cast)
         }
     }
 
@@ -334,9 +336,10 @@ impl Coercer<'_> {
     /// Evaluates an expression without columns, parameters and session values; an error is the statement's. What depends on settings
     /// stays: they are those of whoever runs the plan.
     pub fn fold(&self, expr: HirScalar) -> Result<HirScalar, SqlError> {
-        match depends_on_settings(&expr) {
-            true => Ok(expr),
-            false => self.evaluate(expr),
+        if depends_on_settings(&expr) {
+            Ok(expr)
+        } else {
+            self.evaluate(expr)
         }
     }
 
@@ -358,13 +361,12 @@ impl Coercer<'_> {
 
     /// An expression that still is of unknown type as text.
     pub fn concrete(&self, typed: Typed) -> Result<Typed, SqlError> {
-        match typed.is_unknown() {
-            false => Ok(typed),
-            true => {
-                let position = typed.position;
-                let expr = self.coerce(typed, &SqlType::Text, CastContext::Implicit)?;
-                Ok(Typed::new(expr, SqlType::Text).at(position))
-            }
+        if typed.is_unknown() {
+            let position = typed.position;
+            let expr = self.coerce(typed, &SqlType::Text, CastContext::Implicit)?;
+            Ok(Typed::new(expr, SqlType::Text).at(position))
+        } else {
+            Ok(typed)
         }
     }
 

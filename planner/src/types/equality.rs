@@ -19,42 +19,44 @@ fn missing(what: &str, ty: &SqlType) -> SqlError {
 
 /// For GROUP BY, DISTINCT, set operations and functions that look for equal elements.
 pub fn check_equality(ty: &SqlType, position: usize) -> Result<(), SqlError> {
-    match is_comparable(ty) {
-        true => Ok(()),
-        false => Err(missing("an equality operator", ty).at(position)),
+    if is_comparable(ty) {
+        Ok(())
+    } else {
+        Err(missing("an equality operator", ty).at(position))
     }
 }
 
 /// For ORDER BY.
 pub fn check_order(ty: &SqlType, position: usize) -> Result<(), SqlError> {
-    match is_comparable(ty) {
-        true => Ok(()),
-        false => Err(missing("an ordering operator", ty)
+    if is_comparable(ty) {
+        Ok(())
+    } else {
+        Err(missing("an ordering operator", ty)
             .at(position)
-            .with_hint("Use an explicit ordering operator or modify the query.")),
+            .with_hint("Use an explicit ordering operator or modify the query."))
     }
 }
 
 /// For GREATEST and LEAST.
 pub fn check_comparison(ty: &SqlType) -> Result<(), SqlError> {
-    match is_comparable(ty) {
-        true => Ok(()),
-        false => Err(missing("a comparison function", ty)),
+    if is_comparable(ty) {
+        Ok(())
+    } else {
+        Err(missing("a comparison function", ty))
     }
 }
 
 /// For keys and indexes.
 pub fn check_index(ty: &SqlType) -> Result<(), SqlError> {
-    match is_comparable(ty) {
-        true => Ok(()),
-        false => {
-            let message = format!(
-                "data type {} has no default operator class for access method \"btree\"",
-                ty.base_name()
-            );
-            Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
+    if is_comparable(ty) {
+        Ok(())
+    } else {
+        let message = format!(
+            "data type {} has no default operator class for access method \"btree\"",
+            ty.base_name()
+        );
+        Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).with_hint(
                 "You must specify an operator class for the index or define a default operator class for the data type.",
             ))
-        }
     }
 }

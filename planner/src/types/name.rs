@@ -63,9 +63,10 @@ pub fn resolve_type(data_type: &DataType) -> Result<SqlType, SqlError> {
         D::Custom(name, modifiers) => custom(name, modifiers)?,
         other => {
             let name = other.to_string().to_lowercase();
-            return Err(match is_known_elsewhere(&name) {
-                true => unsupported_type(&name),
-                false => SqlError::type_not_found(&name),
+            return Err(if is_known_elsewhere(&name) {
+                unsupported_type(&name)
+            } else {
+                SqlError::type_not_found(&name)
             });
         }
     })
@@ -130,9 +131,10 @@ fn custom(name: &ObjectName, modifiers: &[String]) -> Result<SqlType, SqlError> 
         other => SqlType::from_typname(other),
     };
     let Some(ty) = ty else {
-        let error = match is_known_elsewhere(&base) {
-            true => unsupported_type(&base),
-            false => SqlError::type_not_found(&base),
+        let error = if is_known_elsewhere(&base) {
+            unsupported_type(&base)
+        } else {
+            SqlError::type_not_found(&base)
         };
         return Err(error.at(position));
     };

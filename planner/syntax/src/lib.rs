@@ -4,6 +4,8 @@
 //!
 //! What this is not: no names are resolved and no types are checked (crate `planner`).
 
+#![forbid(unsafe_code)]
+
 pub mod ast;
 pub mod error;
 pub mod extension;

@@ -453,9 +453,10 @@ fn statement_inner(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 }
 
 fn dml(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    let overriding = match parser.peek_words(&["INSERT"]) {
-        true => take_overriding(parser),
-        false => None,
+    let overriding = if parser.peek_words(&["INSERT"]) {
+        take_overriding(parser)
+    } else {
+        None
     };
     let conflicts = take_conflict_targets(parser)?;
     let subscripts = take_subscripts(parser, Where::Outside)?;

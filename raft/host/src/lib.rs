@@ -15,6 +15,8 @@
 //! [`DiskFile::sync_data`] leaves the file's durable content unknown: the caller has to stop the process, since a
 //! second call may report success for data that the kernel has dropped.
 
+#![forbid(unsafe_code)]
+
 mod clock;
 mod disk;
 mod memory;

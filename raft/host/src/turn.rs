@@ -97,9 +97,10 @@ fn is_on(of: impl FnOnce(&Turn) -> bool) -> bool {
 /// Wakes a task after the lone request that this thread serves has been answered, or at once if
 /// there is none.
 pub fn wake_later(task: &Waker) {
-    match is_on(Turn::is_on) {
-        true => TURN.with(|turn| turn.later.borrow_mut().push(task.clone())),
-        false => task.wake_by_ref(),
+    if is_on(Turn::is_on) {
+        TURN.with(|turn| turn.later.borrow_mut().push(task.clone()))
+    } else {
+        task.wake_by_ref()
     }
 }
 
@@ -145,9 +146,10 @@ impl Wake for Requester {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        match is_on(|turn| ptr::eq(turn.of.get(), Arc::as_ptr(self))) {
-            true => self.woken.store(true, SeqCst),
-            false => self.task.wake_by_ref(),
+        if is_on(|turn| ptr::eq(turn.of.get(), Arc::as_ptr(self))) {
+            self.woken.store(true, SeqCst)
+        } else {
+            self.task.wake_by_ref()
         }
     }
 }
@@ -215,9 +217,10 @@ impl Drop for Settle {
     fn drop(&mut self) {
         TURN.with(|turn| {
             turn.settled.set(false);
-            match thread::panicking() {
-                true => turn.leave(),
-                false => turn.settle(),
+            if thread::panicking() {
+                turn.leave()
+            } else {
+                turn.settle()
             }
         });
     }
@@ -352,9 +355,10 @@ where
         if woken != Ok(IDLE) {
             return;
         }
-        match is_on(Turn::is_on) {
-            true => TURN.with(|turn| turn.due.borrow_mut().push_back(self)),
-            false => self.leave(),
+        if is_on(Turn::is_on) {
+            TURN.with(|turn| turn.due.borrow_mut().push_back(self))
+        } else {
+            self.leave()
         }
     }
 }

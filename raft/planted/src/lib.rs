@@ -11,6 +11,8 @@
 //! tests must not run in the same process. So tests that use it are ignored unless they are
 //! requested: `cargo test --workspace -- --ignored planted`.
 
+#![forbid(unsafe_code)]
+
 /// All bugs, and what goes wrong with each.
 pub const BUGS: &[(&str, &str)] = &[
     (

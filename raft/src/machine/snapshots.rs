@@ -158,9 +158,10 @@ impl Builder {
             last_membership: inner.membership.clone(),
         };
         // The flag is set once all members can read terms.
-        let terms = match self.shared.disk_check.open.load(Ordering::SeqCst) {
-            true => self.shared.terms.lock().clone(),
-            false => Terms::default(),
+        let terms = if self.shared.disk_check.open.load(Ordering::SeqCst) {
+            self.shared.terms.lock().clone()
+        } else {
+            Terms::default()
         };
         inner.due.cut(bytes);
         drop(inner);

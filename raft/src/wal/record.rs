@@ -86,12 +86,15 @@ impl Record {
     /// Copies the payload out of the body of `body_bytes` that the record was read from, unless it is a good part of
     /// that: a small entry must not keep a large batch in memory.
     pub fn detached(self, body_bytes: usize) -> Record {
-        let detach = |entry: LogEntry| match entry.payload.len() * 4 < body_bytes {
-            true => LogEntry {
-                payload: Bytes::copy_from_slice(&entry.payload),
-                ..entry
-            },
-            false => entry,
+        let detach = |entry: LogEntry| {
+            if entry.payload.len() * 4 < body_bytes {
+                LogEntry {
+                    payload: Bytes::copy_from_slice(&entry.payload),
+                    ..entry
+                }
+            } else {
+                entry
+            }
         };
         match self {
             Record::Entry(entry) => Record::Entry(detach(entry)),

@@ -160,9 +160,10 @@ impl Scanner<'_> {
         let (bytes, file_bytes) =
             read_data(self.disk, &path).map_err(|e| WalError::io("read", &path, e))?;
         let mut head = [0; HEADER_BYTES];
-        let header = match format::unframe(&bytes, 0, 0, &mut head) {
-            true => SegmentHeader::decode(&head),
-            false => Header::Unwritten,
+        let header = if format::unframe(&bytes, 0, 0, &mut head) {
+            SegmentHeader::decode(&head)
+        } else {
+            Header::Unwritten
         };
         match header {
             Header::Damaged => {

@@ -287,9 +287,10 @@ impl Writer {
 
     /// Writes and syncs `work`, and calls its callbacks. After an error every further turn fails, too.
     fn turn(&mut self, work: Work) -> Result<(), WalError> {
-        let result = match std::mem::replace(&mut self.broken, true) {
-            true => Err(self.refuse(work)),
-            false => self.carry_out(work),
+        let result = if std::mem::replace(&mut self.broken, true) {
+            Err(self.refuse(work))
+        } else {
+            self.carry_out(work)
         };
         self.broken = result.is_err();
         result
@@ -588,16 +589,16 @@ impl Shared {
         // The state in memory is ahead of the disk by what is queued, so it shows which segments are dead only when
         // nothing is queued.
         let upkeep = upkeep && drained;
-        let dead = match upkeep {
-            true => state.dead_segments(active),
-            false => Vec::new(),
+        let dead = if upkeep {
+            state.dead_segments(active)
+        } else {
+            Vec::new()
         };
-        let copies = match upkeep {
-            true => {
-                let victim = state.victim(active, self.config.segments_max);
-                state.copies(victim, bytes_max as u64 / 2)
-            }
-            false => Vec::new(),
+        let copies = if upkeep {
+            let victim = state.victim(active, self.config.segments_max);
+            state.copies(victim, bytes_max as u64 / 2)
+        } else {
+            Vec::new()
         };
         let closing = state.closing && drained && copies.is_empty();
         self.metrics.queue.set(state.queue.len() as i64);

@@ -35,10 +35,11 @@ fn count(bytes: isize) -> bool {
 // SAFETY: calls are passed on unchanged or fail, and counting neither allocates nor unwinds.
 unsafe impl GlobalAlloc for Capped {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match count(layout.size() as isize) {
+        if count(layout.size() as isize) {
             // SAFETY: the caller keeps the same contract.
-            true => unsafe { System.alloc(layout) },
-            false => std::ptr::null_mut(),
+            unsafe { System.alloc(layout) }
+        } else {
+            std::ptr::null_mut()
         }
     }
 

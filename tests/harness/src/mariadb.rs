@@ -55,9 +55,10 @@ impl MariaDb {
             Some(folder) => server.command(&folder.join("mysqld")),
             None => server.command(Path::new("mariadb-install-db")),
         };
-        match server.is_mysql() {
-            true => install.arg("--initialize-insecure"),
-            false => install.args(["--auth-root-authentication-method=normal", "--skip-test-db"]),
+        if server.is_mysql() {
+            install.arg("--initialize-insecure")
+        } else {
+            install.args(["--auth-root-authentication-method=normal", "--skip-test-db"])
         };
         let status = install.status().expect(INSTALL);
         assert!(status.success(), "{INSTALL}\n{}", server.output());

@@ -179,9 +179,10 @@ impl Mesh {
         let output = output.map_err(|error| failed(error.to_string()))?;
         let printed = String::from_utf8_lossy(&output.stdout);
         let first = printed.lines().next().unwrap_or_default().trim();
-        match output.status.success() {
-            true => Ok(first.to_owned()),
-            false => Err(failed(String::from_utf8_lossy(&output.stderr).into_owned())),
+        if output.status.success() {
+            Ok(first.to_owned())
+        } else {
+            Err(failed(String::from_utf8_lossy(&output.stderr).into_owned()))
         }
     }
 

@@ -69,9 +69,10 @@ impl Matrix {
             for (key, statement) in &case.forms {
                 let mut verdicts = String::new();
                 for (session, (role, _)) in sessions.iter().zip(self.pairs("roles")) {
-                    verdicts.push(match statement.ends_with("from stdin") {
-                        true => verdict_of_copy(server, role, statement).await,
-                        false => verdict(session, statement).await,
+                    verdicts.push(if statement.ends_with("from stdin") {
+                        verdict_of_copy(server, role, statement).await
+                    } else {
+                        verdict(session, statement).await
                     });
                 }
                 if *key == case.key && verdicts.chars().all(|verdict| verdict == FAILED) {
@@ -164,9 +165,10 @@ pub fn differences(expected: &Verdicts, found: &Verdicts) -> Vec<String> {
 async fn verdict(session: &Sql, statement: &str) -> char {
     let done = attempt(session, statement).await;
     // Prepared statements outlive their transaction.
-    let end = match statement.contains("prepare ") {
-        true => "rollback; deallocate all",
-        false => "rollback",
+    let end = if statement.contains("prepare ") {
+        "rollback; deallocate all"
+    } else {
+        "rollback"
     };
     session.run(end).await.expect("the end of the transaction");
     mark(done)
@@ -197,9 +199,10 @@ async fn attempt(session: &Sql, statement: &str) -> Result<(), Error> {
     }
     session.run("begin").await?;
     let client = session.client();
-    match statement.ends_with("from stdin") {
-        true => client.copy_in::<_, &[u8]>(statement).await.map(drop),
-        false => client.copy_out(statement).await.map(drop),
+    if statement.ends_with("from stdin") {
+        client.copy_in::<_, &[u8]>(statement).await.map(drop)
+    } else {
+        client.copy_out(statement).await.map(drop)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Folders of goldenscripts: each file is run by a runner of its own, and must print what it holds. `UPDATE_GOLDENFILES=1` accepts what they print.
 
+#![forbid(unsafe_code)]
+
 use std::io;
 #[cfg(debug_assertions)]
 use std::path::Path;

@@ -130,9 +130,10 @@ async fn only_an_old_gap_in_a_compacted_topic_fails_a_table() {
     ] {
         let (scene, runner) = CompactedTopic::start(policy, Level::NEWEST).await;
         scene.pause(runner, hours).await;
-        match has_gap {
-            true => scene.overwrite_and_compact(),
-            false => scene.put("b", Some("4")),
+        if has_gap {
+            scene.overwrite_and_compact()
+        } else {
+            scene.put("b", Some("4"))
         }
         let runner = scene.run(Level::NEWEST);
         gets(&runner, &scene.database, A, &["a|1", "b|4"]).await;

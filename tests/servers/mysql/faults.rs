@@ -118,9 +118,10 @@ impl Trap {
                     reached.send_replace(true);
                     let _ = is_released.wait_for(|is| *is).await;
                 }
-                match is_caught && fails {
-                    true => Err(TargetError::Unavailable("no majority".into())),
-                    false => Ok(()),
+                if is_caught && fails {
+                    Err(TargetError::Unavailable("no majority".into()))
+                } else {
+                    Ok(())
                 }
             })
         });
@@ -203,10 +204,11 @@ async fn runs_that_end_at_any_step_lose_and_repeat_nothing() {
                 };
                 // An error after a commit is not allowed.
                 let fails = fault == "error" && *step != Step::Committed;
-                let database = match fault == "error" && *step == Step::Stage {
+                let database = if fault == "error" && *step == Step::Stage {
                     // The runs before it have got past their errors, and have made this copy.
-                    true => database_of(&schema.source().await),
-                    false => database.clone(),
+                    database_of(&schema.source().await)
+                } else {
+                    database.clone()
                 };
                 let (runner, mut trap) = Trap::start(source, &database, *step, skipped, fails);
                 trap.reached().await;

@@ -167,18 +167,21 @@ async fn changes_in_another_form_are_never_skipped() {
         "full",
         "update u set id = id + 1",
     )];
-    match server.is_mysql() {
-        true => of_table.push((
+    if server.is_mysql() {
+        of_table.push((
             "binlog_row_value_options",
             "partial_json",
             "''",
             "update u set j = json_replace(j, '$[0]', 2)",
-        )),
-        false => {
-            server.execute("set global log_bin_compress_min_len = 10");
-            of_table.push(("log_bin_compress", "on", "off", "update u set id = id + 1"));
-            of_source.push(("set global log_bin_compress = on; truncate table t; set global log_bin_compress = off", "compressed", "log_bin_compress"));
-        }
+        ))
+    } else {
+        server.execute("set global log_bin_compress_min_len = 10");
+        of_table.push(("log_bin_compress", "on", "off", "update u set id = id + 1"));
+        of_source.push((
+            "set global log_bin_compress = on; truncate table t; set global log_bin_compress = off",
+            "compressed",
+            "log_bin_compress",
+        ));
     }
     for (sql, message, hint) in of_source {
         let (runner, database) = Runner::streaming(&source).await;

@@ -7,5 +7,7 @@
 //!
 //! A statement that the server refuses with 0A000 (not supported yet) is counted, not failed: the caller decides how many there may be.
 
+#![forbid(unsafe_code)]
+
 pub mod parse;
 pub mod run;

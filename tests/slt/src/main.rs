@@ -2,6 +2,8 @@
 //!
 //! `--counts` names a file with all counts, and a run whose counts are others fails, so that nothing stops being checked unnoticed.
 
+#![forbid(unsafe_code)]
+
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

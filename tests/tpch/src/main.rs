@@ -6,6 +6,8 @@
 //!
 //! Q3 and Q10 order by one more key than their specification, so that their LIMIT has one right answer.
 
+#![forbid(unsafe_code)]
+
 mod change;
 mod check;
 mod data;

@@ -83,9 +83,10 @@ impl Ord for Ordered {
                 return by_column;
             }
         }
-        match planted::is("h25") {
-            true => by_chance(&self.row).cmp(&by_chance(&other.row)),
-            false => self.row.cmp(&other.row),
+        if planted::is("h25") {
+            by_chance(&self.row).cmp(&by_chance(&other.row))
+        } else {
+            self.row.cmp(&other.row)
         }
     }
 }

@@ -118,9 +118,10 @@ impl ComputeWorker {
     ) -> Result<(), SqlError> {
         let snapshots = routed.snapshots.as_ref().map_err(Clone::clone)?;
         let as_of = dataflow.as_of.unwrap_or_default();
-        let gate = match routed.is_last {
-            true => Gate::closed(),
-            false => Gate::default(),
+        let gate = if routed.is_last {
+            Gate::closed()
+        } else {
+            Gate::default()
         };
         let built = render::build(&mut self.timely, &mut self.traces, dataflow, as_of, &gate)
             .map_err(|error| {

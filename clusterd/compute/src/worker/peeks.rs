@@ -118,9 +118,10 @@ impl Peeks {
         }
         self.waiting.retain(|_, tasks| !tasks.is_empty());
         for scan in std::mem::take(&mut self.scans) {
-            match condition(scan.task()) {
-                true => scan.into_task().refuse(refusal),
-                false => self.scans.push_back(scan),
+            if condition(scan.task()) {
+                scan.into_task().refuse(refusal)
+            } else {
+                self.scans.push_back(scan)
             }
         }
     }
@@ -214,9 +215,10 @@ impl ComputeWorker {
                     break;
                 }
             }
-            match scan.is_over() {
-                true => scan.answer(),
-                false => self.peeks.scans.push_back(scan),
+            if scan.is_over() {
+                scan.answer()
+            } else {
+                self.peeks.scans.push_back(scan)
             }
         }
     }

@@ -183,12 +183,11 @@ impl ComputeWorker {
             hint,
             is_urgent,
         } = why;
-        let message = match running.footprint.is_of_query() {
-            true => "out of memory".to_owned(),
-            false => {
-                let name = &running.plan.name;
-                format!("out of memory: dataflow {name} was stopped")
-            }
+        let message = if running.footprint.is_of_query() {
+            "out of memory".to_owned()
+        } else {
+            let name = &running.plan.name;
+            format!("out of memory: dataflow {name} was stopped")
         };
         if self.index == 0 {
             let of = self.use_of(id);

@@ -92,11 +92,12 @@ fn views() -> Vec<View> {
 /// The expected content of the view for these numbers of rows in the tables.
 fn expected(holds: fn(Diff) -> (Row, Diff), counts: Counts) -> Result<Vec<(Row, Diff)>, SqlState> {
     // An empty table makes the product zero, even if the others are out of range.
-    let product = match counts.contains(&0) {
-        true => Some(0),
-        false => counts
+    let product = if counts.contains(&0) {
+        Some(0)
+    } else {
+        counts
             .iter()
-            .try_fold(1, |all: Diff, n| all.checked_mul(*n)),
+            .try_fold(1, |all: Diff, n| all.checked_mul(*n))
     };
     match product {
         Some(0) => Ok(vec![]),

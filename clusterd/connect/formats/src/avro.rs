@@ -28,9 +28,10 @@ use schema::Schema;
 pub fn avro_format(schema: &Registered, is_framed: bool) -> Result<Format, Error> {
     let parsed = Schema::parse(schema, Typing::Basic)?;
     columns::check_nesting(&parsed)?;
-    let schema = match schema.references.is_empty() {
-        true => schema.text.clone(),
-        false => inline::text(&parsed),
+    let schema = if schema.references.is_empty() {
+        schema.text.clone()
+    } else {
+        inline::text(&parsed)
     };
     Ok(Format::Avro { schema, is_framed })
 }
@@ -72,13 +73,15 @@ impl Reader {
     ) -> Result<(Reader, Shape), Error> {
         let whole = parse_own(text, typing)?;
         columns::check_nesting(&whole)?;
-        let (schema, shape) = match is_event {
-            true => columns::event(&whole)?,
-            false => (whole.clone(), columns::shape(&whole, whole.root)),
+        let (schema, shape) = if is_event {
+            columns::event(&whole)?
+        } else {
+            (whole.clone(), columns::shape(&whole, whole.root))
         };
-        let plans = match is_framed {
-            true => Plans::ById(Writers::new()),
-            false => Plans::Own(Plan::new(whole, &schema)?),
+        let plans = if is_framed {
+            Plans::ById(Writers::new())
+        } else {
+            Plans::Own(Plan::new(whole, &schema)?)
         };
         Ok((
             Reader {

@@ -5,11 +5,12 @@ use repr::{Datum, RowArena};
 use crate::Error;
 
 pub(crate) fn check_delimiter(delimiter: u8) -> Result<(), Error> {
-    match delimiter.is_ascii() && !matches!(delimiter, 0 | b'"' | b'\r' | b'\n') {
-        true => Ok(()),
-        false => Err(Error::new(
+    if delimiter.is_ascii() && !matches!(delimiter, 0 | b'"' | b'\r' | b'\n') {
+        Ok(())
+    } else {
+        Err(Error::new(
             "the CSV delimiter must be an ASCII character other than a quote or a line break",
-        )),
+        ))
     }
 }
 

@@ -176,9 +176,10 @@ pub(crate) fn check_json_row(row: JsonbRef<'_>) -> Result<(), Error> {
 
 /// The same for a string that is no valid value of its logical type.
 pub(crate) fn refuse_placeholder(text: &str) -> Result<(), Error> {
-    match PLACEHOLDER_TEXTS.contains(&text) {
-        true => Err(unavailable()),
-        false => Ok(()),
+    if PLACEHOLDER_TEXTS.contains(&text) {
+        Err(unavailable())
+    } else {
+        Ok(())
     }
 }
 

@@ -104,9 +104,10 @@ impl Decoder {
             *datum = read_metadata(what, message, &arena)?;
         }
         let row = Row::pack_slice(&row);
-        Ok(match layout.key.is_empty() {
-            true => Decoded::Append(row),
-            false => Decoded::Put { key, row },
+        Ok(if layout.key.is_empty() {
+            Decoded::Append(row)
+        } else {
+            Decoded::Put { key, row }
         })
     }
 
@@ -127,9 +128,10 @@ impl Decoder {
         };
         let named = || key.part.shape.columns.iter().zip(&fields);
         if is_primary && let Some((column, _)) = named().find(|(_, datum)| datum.is_null()) {
-            return Err(match key.part.shape.is_record {
-                true => null_key(&format!("field \"{}\" of the key is null", column.name)),
-                false => null_key("the key is null"),
+            return Err(if key.part.shape.is_record {
+                null_key(&format!("field \"{}\" of the key is null", column.name))
+            } else {
+                null_key("the key is null")
             });
         }
         if !key.is_bundled || fields.is_empty() {

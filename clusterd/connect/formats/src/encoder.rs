@@ -101,9 +101,10 @@ impl Encoder {
         let (Writer::Avro(key), Writer::Avro(row)) = (&self.key_writer, &self.row_writer) else {
             return None;
         };
-        let value = match self.is_debezium {
-            true => row.event_schema(),
-            false => row.schema("envelope"),
+        let value = if self.is_debezium {
+            row.event_schema()
+        } else {
+            row.schema("envelope")
         };
         let key = (!self.key.is_empty()).then(|| key.schema("row").to_string());
         Some((key, value.to_string()))
@@ -153,9 +154,10 @@ impl Encoder {
             if row.arity() != self.columns.len() {
                 return Err(Error::new("a row does not have the columns of the sink"));
             }
-            let row = match is_canonical {
-                true => row,
-                false => self.with_canonical_key(&row),
+            let row = if is_canonical {
+                row
+            } else {
+                self.with_canonical_key(&row)
             };
             *sums.entry(row).or_default() += i128::from(diff);
         }

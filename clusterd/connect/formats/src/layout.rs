@@ -178,10 +178,13 @@ fn metadata_column(what: &Included, alias: Option<&str>) -> Option<Column> {
         Included::Offset => ("offset", SqlType::Int64, false),
         Included::Timestamp => ("timestamp", SqlType::Timestamp(None), true),
         Included::Headers => ("headers", SqlType::Jsonb, false),
-        Included::Header { name, is_bytes } => match is_bytes {
-            true => (name.as_str(), SqlType::Bytea, true),
-            false => (name.as_str(), SqlType::Text, true),
-        },
+        Included::Header { name, is_bytes } => {
+            if is_bytes {
+                (name.as_str(), SqlType::Bytea, true)
+            } else {
+                (name.as_str(), SqlType::Text, true)
+            }
+        }
     };
     Some(column(alias.unwrap_or(name), ty, nullable))
 }

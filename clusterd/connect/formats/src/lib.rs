@@ -20,6 +20,8 @@
 //! * A message may nest 64 levels deep and take 64 MiB as a tree.
 //! * Avro has no NaN in decimals and no arrays of several dimensions: writing one is an error. Lower bounds of arrays are not written.
 
+#![forbid(unsafe_code)]
+
 mod avro;
 mod csv;
 mod debezium;

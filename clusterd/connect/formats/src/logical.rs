@@ -195,8 +195,9 @@ fn with_era<'a>(text: &'a str, arena: &'a RowArena) -> &'a str {
     let Some((Ok(year), rest)) = parts.map(|(year, rest)| (year.parse::<u32>(), rest)) else {
         return text;
     };
-    match text.starts_with('-') || year == 0 {
-        true => arena.push_string(format!("{:04}-{rest} BC", u64::from(year) + 1)),
-        false => unsigned,
+    if text.starts_with('-') || year == 0 {
+        arena.push_string(format!("{:04}-{rest} BC", u64::from(year) + 1))
+    } else {
+        unsigned
     }
 }

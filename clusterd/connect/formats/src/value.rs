@@ -119,9 +119,10 @@ impl Budget {
 
 /// The next level below `depth`.
 pub(crate) fn deeper(depth: usize) -> Result<usize, Error> {
-    match depth < DEPTH_MAX {
-        true => Ok(depth + 1),
-        false => Err(too_deep()),
+    if depth < DEPTH_MAX {
+        Ok(depth + 1)
+    } else {
+        Err(too_deep())
     }
 }
 
@@ -139,9 +140,10 @@ pub(crate) fn recursive(name: &str) -> Error {
 /// Bytes as SQL text.
 pub(crate) fn text(bytes: &[u8]) -> Result<&str, Error> {
     let text = str::from_utf8(bytes).map_err(|_| Error::new("text is not valid UTF-8"))?;
-    match bytes.contains(&0) {
-        true => Err(Error::new("text contains a NUL character")),
-        false => Ok(text),
+    if bytes.contains(&0) {
+        Err(Error::new("text contains a NUL character"))
+    } else {
+        Ok(text)
     }
 }
 

@@ -15,6 +15,8 @@
 //! * The comments of TPCH come from a smaller text than those of `dbgen`, so queries that search them have other answers.
 //! * A table that is added later gets its rows in one transaction of at most 1 GiB.
 
+#![forbid(unsafe_code)]
+
 mod auction;
 mod generator;
 mod nexmark;

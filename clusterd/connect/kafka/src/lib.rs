@@ -52,9 +52,10 @@ fn lasting(message: impl Into<String>) -> Failure {
 
 /// An error of crate `formats`. None of them passes.
 fn format_failure(error: formats::Error) -> Failure {
-    let kind = match error.is_unsupported() {
-        true => FailureKind::Unsupported,
-        false => FailureKind::Final,
+    let kind = if error.is_unsupported() {
+        FailureKind::Unsupported
+    } else {
+        FailureKind::Final
     };
     Failure {
         hint: error.hint(),

@@ -173,9 +173,10 @@ impl Client {
     /// Fails if there is no use in going on.
     fn check_wanted(&self) -> Result<(), Failure> {
         self.inner.context().check()?;
-        match self.abandoned.is_set() {
-            true => Err(passing("the Kafka client was closed")),
-            false => Ok(()),
+        if self.abandoned.is_set() {
+            Err(passing("the Kafka client was closed"))
+        } else {
+            Ok(())
         }
     }
 }
@@ -225,9 +226,10 @@ impl Wait<'_> {
 impl Error {
     fn new(code: c::rd_kafka_resp_err_t, reason: String) -> Option<Error> {
         let code = Code::from(code);
-        let reason = match reason.is_empty() {
-            true => code.to_string(),
-            false => reason,
+        let reason = if reason.is_empty() {
+            code.to_string()
+        } else {
+            reason
         };
         (code != Code::NoError).then_some(Error { code, reason })
     }

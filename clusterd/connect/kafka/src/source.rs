@@ -103,9 +103,10 @@ impl Source {
         let keyed = new.iter().filter(|id| self.tables[*id].has_key());
         (position.current_as_of_ms).extend(keyed.map(|id| (*id, ends.asked_ms)));
         let has_keys = position.tables.keys().any(|id| self.tables[id].has_key());
-        let config = match has_keys {
-            true => inspector.config().await?,
-            false => Config::Absent,
+        let config = if has_keys {
+            inspector.config().await?
+        } else {
+            Config::Absent
         };
         let reader = Reader::start(self, position.least()).await?;
         let mut progress = Progress::new(run, &position, ends.offsets.clone());
@@ -220,9 +221,10 @@ async fn difference(target: &dyn Target, changes: Changes) -> Result<Vec<TableCh
     let added = |rows: Vec<Row>| rows.into_iter().map(|row| (row, 1)).collect::<Vec<_>>();
     let mut rows = added(appended);
     let (keys, new): (Vec<Row>, Vec<Option<Row>>) = keyed.into_iter().unzip();
-    let old = match is_new || keys.is_empty() {
-        true => vec![None; keys.len()],
-        false => target.lookup(table, keys).await?,
+    let old = if is_new || keys.is_empty() {
+        vec![None; keys.len()]
+    } else {
+        target.lookup(table, keys).await?
     };
     assert_eq!(old.len(), new.len(), "an answer for each key");
     for (old, new) in old.into_iter().zip(new).filter(|(old, new)| old != new) {

@@ -104,9 +104,10 @@ impl FoundTable {
             .filter(|(name, _)| !is_in(excluded, name))
         {
             let kind = Kind::parse(upstream_type);
-            let ty = match is_in(text, name) {
-                true => kind.map(|_| SqlType::Text),
-                false => kind.and_then(Kind::equal),
+            let ty = if is_in(text, name) {
+                kind.map(|_| SqlType::Text)
+            } else {
+                kind.and_then(Kind::equal)
             };
             let Some(ty) = ty else {
                 let why =
@@ -154,14 +155,15 @@ impl FoundTable {
                 return Err(Problem::ColumnChanged(column.name.clone()));
             }
         }
-        match table
+        if table
             .key
             .iter()
             .map(|at| &table.columns[*at].name)
             .eq(&self.key)
         {
-            true => Ok(()),
-            false => Err(Problem::KeyChanged),
+            Ok(())
+        } else {
+            Err(Problem::KeyChanged)
         }
     }
 }

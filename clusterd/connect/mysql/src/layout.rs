@@ -144,15 +144,16 @@ impl<'a> Layout<'a> {
             .ok_or(Problem::Damaged)?;
         let (present, absent): (Vec<_>, Vec<_>) =
             (0..self.columns.len()).partition(|at| is_set(bits, *at));
-        match absent
+        if absent
             .iter()
             .any(|at| self.needed(&self.columns[*at], is_new).is_some())
         {
-            true => Err(Problem::Logged {
+            Err(Problem::Logged {
                 name: "binlog_row_image",
                 needed: "FULL",
-            }),
-            false => Ok(present),
+            })
+        } else {
+            Ok(present)
         }
     }
 

@@ -19,6 +19,8 @@
 //! * Crate `mysql_async` logs in and frames events. It holds one event in memory, up to 1 GiB, and unpacks a compressed transaction of MySQL as a whole.
 //!   It panics on some malformed packets; `server.rs` turns that into an error.
 
+#![forbid(unsafe_code)]
+
 mod cascades;
 mod cell;
 mod charset;

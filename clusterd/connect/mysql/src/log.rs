@@ -162,10 +162,11 @@ impl Log {
 }
 
 fn check_created(position: &Position, created: u32) -> Result<(), Error> {
-    match created == position.created {
-        true => Ok(()),
-        false => Err(Error::OtherLog {
+    if created == position.created {
+        Ok(())
+    } else {
+        Err(Error::OtherLog {
             file: position.place.file.clone(),
-        }),
+        })
     }
 }

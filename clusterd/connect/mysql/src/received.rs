@@ -227,9 +227,10 @@ impl<'a> Received<'a> {
             Effect::CommitPrepared => return Err(self.unreadable(Unreadable::Xa)),
             Effect::Unknown => return Err(self.unreadable(Unreadable::Statement)),
         }
-        match open.has_begun {
-            true => Ok(()),
-            false => self.end(true, has_place),
+        if open.has_begun {
+            Ok(())
+        } else {
+            self.end(true, has_place)
         }
     }
 

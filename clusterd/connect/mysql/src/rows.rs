@@ -83,9 +83,12 @@ fn datum<'a>(
     };
     let is_text = *ty == SqlType::Text;
     // For a column in TEXT COLUMNS, the text of its equal.
-    let or_text = |equal: &SqlType, datum: Datum<'a>| match is_text {
-        true => Datum::String(arena.push_string(to_text(equal, datum, settings))),
-        false => datum,
+    let or_text = |equal: &SqlType, datum: Datum<'a>| {
+        if is_text {
+            Datum::String(arena.push_string(to_text(equal, datum, settings)))
+        } else {
+            datum
+        }
     };
     let integer = |number: i128| {
         let small = match ty {

@@ -81,15 +81,14 @@ impl Session {
             flavor: Flavor::MySql,
         };
         let version = session.row("select version()").await?.text(0).to_owned();
-        let (oldest, more) = match version.contains("MariaDB") {
-            true => {
-                session.flavor = Flavor::MariaDb;
-                ((10, 5, 0), "max_statement_time = 0")
-            }
-            false => (
+        let (oldest, more) = if version.contains("MariaDB") {
+            session.flavor = Flavor::MariaDb;
+            ((10, 5, 0), "max_statement_time = 0")
+        } else {
+            (
                 (8, 0, 3),
                 "max_execution_time = 0, information_schema_stats_expiry = 0",
-            ),
+            )
         };
         if session.version < oldest {
             return Err(Error::Version(version));

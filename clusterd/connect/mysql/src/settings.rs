@@ -126,9 +126,10 @@ impl LogStatus {
 
     pub(crate) fn has_schema(&self, schema: &str) -> bool {
         let is_in = |list: &str| list.split(',').any(|name| name == schema);
-        match self.only.is_empty() {
-            true => !is_in(&self.ignored),
-            false => is_in(&self.only),
+        if self.only.is_empty() {
+            !is_in(&self.ignored)
+        } else {
+            is_in(&self.only)
         }
     }
 }

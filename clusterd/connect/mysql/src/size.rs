@@ -23,12 +23,13 @@ pub(crate) async fn check(session: &mut Session, source: &Source) -> Result<(), 
 }
 
 pub(crate) fn check_bytes(bytes: u64) -> Result<(), Error> {
-    match bytes > COPY_BYTES_MAX {
-        true => Err(Error::TooLarge {
+    if bytes > COPY_BYTES_MAX {
+        Err(Error::TooLarge {
             bytes,
             bytes_max: COPY_BYTES_MAX,
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 

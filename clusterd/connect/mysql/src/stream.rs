@@ -178,11 +178,12 @@ impl Stream<'_> {
             // Nobody listens, so silence means nothing.
             self.heard_at = now;
         }
-        match now.since(self.heard_at) >= SILENCE_MAX {
-            true => Err(Error::Timeout {
+        if now.since(self.heard_at) >= SILENCE_MAX {
+            Err(Error::Timeout {
                 seconds: SILENCE_MAX.as_secs(),
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 }

@@ -16,6 +16,8 @@
 //! * Checksums of Parquet pages are not verified.
 //! * A process that is killed during an export leaves files without a manifest. Readers refuse or ignore them, but nobody removes them.
 
+#![forbid(unsafe_code)]
+
 mod error;
 pub mod parquet;
 pub mod s3;

@@ -77,9 +77,10 @@ impl Login {
     fn region(&self) -> Result<&str, Error> {
         let region = self.region.as_deref().unwrap_or("us-east-1");
         let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"-_".contains(&b);
-        match is_word(region) && region.bytes().all(is_plain) {
-            true => Ok(region),
-            false => Err(Error::Settings("REGION is not the name of a region")),
+        if is_word(region) && region.bytes().all(is_plain) {
+            Ok(region)
+        } else {
+            Err(Error::Settings("REGION is not the name of a region"))
         }
     }
 
@@ -222,9 +223,10 @@ impl Bucket {
         let is_same = got.meta.size == object.size
             && (object.e_tag.is_none() || bare(&got.meta.e_tag) == bare(&object.e_tag));
         let bytes = got.bytes().await.map_err(failed)?;
-        match is_same && bytes.len() as u64 == range.end - range.start {
-            true => Ok(bytes),
-            false => Err(Error::Changed { url: url() }),
+        if is_same && bytes.len() as u64 == range.end - range.start {
+            Ok(bytes)
+        } else {
+            Err(Error::Changed { url: url() })
         }
     }
 

@@ -115,9 +115,10 @@ async fn hold(reader: &mut Connection, table: &FoundTable) -> Result<(), Error> 
         "select from pg_class where oid in ({}) and relfilenode <> pg_relation_filenode(oid)",
         table.with_partitions()
     );
-    match reader.query(&rewritten).await?.is_empty() {
-        true => Ok(()),
-        false => Err(Error::Rewritten),
+    if reader.query(&rewritten).await?.is_empty() {
+        Ok(())
+    } else {
+        Err(Error::Rewritten)
     }
 }
 
@@ -151,9 +152,10 @@ fn query(table: &Table, found: &FoundTable, number: u64, count: u64) -> String {
         conditions.push(format!("ctid < '({},0)'", (number + 1) * PART_PAGES));
     }
     conditions.extend(found.filter.as_ref().map(|filter| format!("({filter})")));
-    let condition = match conditions.is_empty() {
-        true => String::new(),
-        false => format!(" where {}", conditions.join(" and ")),
+    let condition = if conditions.is_empty() {
+        String::new()
+    } else {
+        format!(" where {}", conditions.join(" and "))
     };
     format!(
         "copy (select {} from {}{condition}) to stdout",
@@ -239,9 +241,10 @@ impl Line {
             self.append(value);
             self.values.push(Some(start..self.text.len()));
         }
-        match self.values.len() == columns {
-            true => Ok(()),
-            false => Err(Error::Protocol("a copied row has other columns".to_owned())),
+        if self.values.len() == columns {
+            Ok(())
+        } else {
+            Err(Error::Protocol("a copied row has other columns".to_owned()))
         }
     }
 

@@ -122,9 +122,10 @@ impl FoundTable {
         let wanted = self.columns.iter();
         let wanted = wanted.filter(|column| !excluded.contains(&column.name.as_str()));
         let select = |column: &FoundColumn| {
-            let ty = match as_text.contains(&column.name.as_str()) {
-                true => Some(SqlType::Text),
-                false => column.ty.clone(),
+            let ty = if as_text.contains(&column.name.as_str()) {
+                Some(SqlType::Text)
+            } else {
+                column.ty.clone()
             };
             Ok(Column {
                 name: column.name.clone(),

@@ -186,12 +186,13 @@ impl Received {
         open.bytes += change.bytes();
         open.changes.push((id, change));
         let bytes_max = source.limits.transaction_bytes_max;
-        match open.bytes > bytes_max {
-            true => Err(Error::LongTransaction {
+        if open.bytes > bytes_max {
+            Err(Error::LongTransaction {
                 place: self.reader.place,
                 bytes_max,
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 }

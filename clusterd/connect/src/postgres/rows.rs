@@ -78,9 +78,12 @@ impl RowReader {
         table: &Table,
         fields: impl Fn(usize) -> Field<'a>,
     ) -> Result<Row, Error> {
-        let only_key = |at: usize| match table.key.contains(&at) {
-            true => fields(at),
-            false => Field::Unchanged,
+        let only_key = |at: usize| {
+            if table.key.contains(&at) {
+                fields(at)
+            } else {
+                Field::Unchanged
+            }
         };
         Ok(self.read(id, table, only_key)?.key)
     }

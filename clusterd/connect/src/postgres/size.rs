@@ -47,9 +47,10 @@ pub(super) async fn check(
         bytes += estimate(connection, table, found.of(table)).await?;
     }
     let bytes_max = source.limits.copy_bytes_max;
-    match bytes > bytes_max {
-        true => Err(Error::TooLarge { bytes, bytes_max }),
-        false => Ok(()),
+    if bytes > bytes_max {
+        Err(Error::TooLarge { bytes, bytes_max })
+    } else {
+        Ok(())
     }
 }
 
@@ -60,9 +61,10 @@ async fn estimate(
 ) -> Result<u64, Error> {
     let files = files(connection, found).await?;
     let share = (SAMPLE_BYTES / files.bytes as f64).min(1.0);
-    let method = match files.main_bytes < BY_PAGES_BYTES_MIN {
-        true => "bernoulli",
-        false => "system",
+    let method = if files.main_bytes < BY_PAGES_BYTES_MIN {
+        "bernoulli"
+    } else {
+        "system"
     };
     let values: Vec<String> = table.columns.iter().map(sum_of_sizes).collect();
     let sql = format!(

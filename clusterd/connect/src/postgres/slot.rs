@@ -72,9 +72,10 @@ pub(super) async fn create(
     slot: &str,
 ) -> Result<(Lsn, String), Error> {
     drop_existing(connection, slot).await?;
-    let failover = match can_fail_over(connection).await? {
-        true => ", FAILOVER true",
-        false => "",
+    let failover = if can_fail_over(connection).await? {
+        ", FAILOVER true"
+    } else {
+        ""
     };
     export(connection, slot, "", failover).await
 }
@@ -191,13 +192,14 @@ pub(super) async fn check(
         return Err(Error::SlotLost { slot, reason });
     }
     let confirmed: Lsn = number(state, 0)?;
-    match confirmed > position.lsn {
-        true => Err(Error::SlotAhead {
+    if confirmed > position.lsn {
+        Err(Error::SlotAhead {
             slot,
             confirmed,
             position: position.lsn,
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 

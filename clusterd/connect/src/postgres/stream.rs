@@ -170,9 +170,10 @@ impl Stream<'_> {
         {
             is_asked |= self.take_in(&data)?;
         }
-        match is_asked {
-            true => self.tell(false).await,
-            false => Ok(()),
+        if is_asked {
+            self.tell(false).await
+        } else {
+            Ok(())
         }
     }
 

@@ -86,9 +86,10 @@ impl ChainSearch<'_> {
             }
             let verified = self.check(issuer).and_then(|()| {
                 self.check_signature(certificate, issuer)?;
-                match is_trusted {
-                    true => Ok(()),
-                    false => self.find_issuer(issuer, below + 1, signatures),
+                if is_trusted {
+                    Ok(())
+                } else {
+                    self.find_issuer(issuer, below + 1, signatures)
                 }
             });
             match verified {
@@ -123,9 +124,10 @@ impl ChainSearch<'_> {
             return Ok(());
         };
         let mut usages = Der(usages.take(SEQUENCE).unwrap_or_default());
-        match std::iter::from_fn(|| usages.take(OBJECT)).any(|usage| usage == self.purpose) {
-            true => Ok(()),
-            false => Err(CertificateError::InvalidPurpose),
+        if std::iter::from_fn(|| usages.take(OBJECT)).any(|usage| usage == self.purpose) {
+            Ok(())
+        } else {
+            Err(CertificateError::InvalidPurpose)
         }
     }
 

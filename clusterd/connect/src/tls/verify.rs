@@ -102,9 +102,10 @@ pub fn verify_tls12(
         .filter(|(scheme, _)| *scheme == signed.scheme)
         .flat_map(|(_, algorithms)| algorithms.iter())
         .any(|algorithm| certificate.has_signed(*algorithm, message, signed.signature()));
-    match is_signed {
-        true => Ok(HandshakeSignatureValid::assertion()),
-        false => Err(CertificateError::BadSignature.into()),
+    if is_signed {
+        Ok(HandshakeSignatureValid::assertion())
+    } else {
+        Err(CertificateError::BadSignature.into())
     }
 }
 
@@ -160,9 +161,10 @@ impl ServerCertVerifier for ServerVerifier {
                 algorithms().all,
             )?;
             // It applies name constraints only to the names that it would accept itself.
-            match has_host {
-                true => verify_server_name(&peer, name),
-                false => Ok(()),
+            if has_host {
+                verify_server_name(&peer, name)
+            } else {
+                Ok(())
             }
         };
         by_library().or_else(|_: Error| authorities.search(peer, intermediates, SERVER, now))?;

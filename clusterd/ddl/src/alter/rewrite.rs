@@ -231,9 +231,10 @@ impl Walk<'_> {
                 return Ok(false);
             };
             let old = old.unpack();
-            let (times, count) = match self.rewrite.differs {
-                true => (count, 1),
-                false => (1, count),
+            let (times, count) = if self.rewrite.differs {
+                (count, 1)
+            } else {
+                (1, count)
             };
             for _ in 0..times {
                 let row = self.rewrite.row(&old, self.number)?;

@@ -180,11 +180,12 @@ impl<'a> Draft<'a> {
         wanted: &WantedTable,
         is_same: impl Fn(&TableOrigin) -> bool,
     ) -> Result<()> {
-        match upstream::tables(&self.after, self.plan.source.id)
+        if upstream::tables(&self.after, self.plan.source.id)
             .any(|(_, other)| is_same(&other.origin))
         {
-            true => Err(twice(&wanted.schema, &wanted.name)),
-            false => Ok(()),
+            Err(twice(&wanted.schema, &wanted.name))
+        } else {
+            Ok(())
         }
     }
 }

@@ -102,9 +102,10 @@ async fn format(
         }
     };
     let format = format.map_err(|error| unfit(&error))?;
-    Ok(match level >= Level(2) {
-        true => formats::typed(format),
-        false => format,
+    Ok(if level >= Level(2) {
+        formats::typed(format)
+    } else {
+        format
     })
 }
 
@@ -134,11 +135,12 @@ pub(super) async fn check_sink(outside: Outside<'_>, item: &Item) -> Result<()> 
         let Some(other) = user.sink() else {
             continue;
         };
-        let taken = match *topic == progress_topic(options, other)? {
-            true => Some(topic),
-            false => [topic, &progress]
+        let taken = if *topic == progress_topic(options, other)? {
+            Some(topic)
+        } else {
+            [topic, &progress]
                 .into_iter()
-                .find(|name| **name == other.topic.name),
+                .find(|name| **name == other.topic.name)
         };
         if let Some(taken) = taken {
             let message = format!("sink {} already writes to the topic \"{taken}\"", user.name);

@@ -58,11 +58,12 @@ pub(super) async fn add_tables(
 
 /// An older node that takes over would fail a table with cascading keys.
 fn check_level(table: &FoundTable, level: Level) -> Result<()> {
-    match table.has_cascades && level < Level(2) {
-        true => Err(SqlError::needs_upgrade(
+    if table.has_cascades && level < Level(2) {
+        Err(SqlError::needs_upgrade(
             "a table with cascading foreign keys",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -99,12 +100,13 @@ fn with_same_columns(old: &Table, found: &FoundTable) -> Result<Table> {
     let mut pairs = old.columns.iter().zip(&now.columns);
     let is_same = old.columns.len() == now.columns.len()
         && pairs.all(|(old, now)| (&old.name, &old.ty) == (&now.name, &now.ty));
-    match is_same && old.key == now.key {
-        true => Ok(now),
-        false => Err(changed(
+    if is_same && old.key == now.key {
+        Ok(now)
+    } else {
+        Err(changed(
             &old.schema,
             &old.name,
             "it has other columns or another key",
-        )),
+        ))
     }
 }

@@ -276,9 +276,10 @@ fn joined(
         Err(error) => return Err(error.into()),
     }
     let Some(found) = found else {
-        return Ok(Some(Changes::Few(match settled {
-            true => rows,
-            false => consolidate(rows),
+        return Ok(Some(Changes::Few(if settled {
+            rows
+        } else {
+            consolidate(rows)
         })));
     };
     let changing = Changing::Found(Arc::new(found));

@@ -131,9 +131,10 @@ pub(super) fn connector_statistics(
     table: &mut Table,
 ) {
     for item in connectors_here(context, state, of_sinks) {
-        let source = match item.has_progress() {
-            true => seen(adapter, state, item).source,
-            false => stored(state, item),
+        let source = if item.has_progress() {
+            seen(adapter, state, item).source
+        } else {
+            stored(state, item)
         };
         let rate = |rate: u64| {
             if item.has_progress() {

@@ -357,9 +357,10 @@ impl Compiler<'_> {
         let long =
             has_costly_constants(&mir) || select_size(&mir, &oracle, &options) > INLINE_NODES;
         let optimize = || optimize_select(mir, finishing, &oracle, &options);
-        let mut exec = match long {
-            true => host::turn::block_in_place(optimize)?,
-            false => optimize()?,
+        let mut exec = if long {
+            host::turn::block_in_place(optimize)?
+        } else {
+            optimize()?
         };
         // The session itself has their rows.
         exec.depends_on.retain(|id| !is_given(*id));

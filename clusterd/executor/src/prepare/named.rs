@@ -68,14 +68,17 @@ async fn declared_types(session: &mut Session, oids: &[u32]) -> Result<Vec<Optio
         point = barrier_point(session).await?;
     }
     let catalog = session.txn.view(&point).0.catalog();
-    let declared = oids.iter().map(|oid| match is_open(*oid) {
-        true => Ok(None),
-        false => named(*oid, catalog).map(Some).ok_or_else(|| {
-            SqlError::new(
-                SqlState::UNDEFINED_OBJECT,
-                format!("type with OID {oid} does not exist"),
-            )
-        }),
+    let declared = oids.iter().map(|oid| {
+        if is_open(*oid) {
+            Ok(None)
+        } else {
+            named(*oid, catalog).map(Some).ok_or_else(|| {
+                SqlError::new(
+                    SqlState::UNDEFINED_OBJECT,
+                    format!("type with OID {oid} does not exist"),
+                )
+            })
+        }
     });
     declared.collect()
 }

@@ -106,9 +106,10 @@ fn compared_to(
     let column = || ScalarExpr::Column(column);
     let is_null = call("is_null", vec![column()]);
     if value.is_null() {
-        let is_before = match term.nulls_last {
-            true => call("not", vec![is_null.clone()]),
-            false => ScalarExpr::bool(false),
+        let is_before = if term.nulls_last {
+            call("not", vec![is_null.clone()])
+        } else {
+            ScalarExpr::bool(false)
         };
         return (is_before, is_null);
     }
@@ -117,9 +118,10 @@ fn compared_to(
         call(name, vec![column(), value])
     };
     let is_before = compare(if term.desc { "gt" } else { "lt" });
-    let is_before = match term.nulls_last {
-        true => is_before,
-        false => call("or", vec![is_null, is_before]),
+    let is_before = if term.nulls_last {
+        is_before
+    } else {
+        call("or", vec![is_null, is_before])
     };
     (is_before, compare("eq"))
 }

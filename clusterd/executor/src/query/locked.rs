@@ -60,14 +60,16 @@ pub(super) async fn select_locked(
         .check_writable(&format!("SELECT {}", locked.clause))?;
     // A single SELECT ends before anybody could use its locks.
     let locks = session.txn.block != Block::Auto || session.txn.writing;
-    let tables = match locks {
-        true => tables_to_lock(&session.txn, locked, point)?,
-        false => vec![],
+    let tables = if locks {
+        tables_to_lock(&session.txn, locked, point)?
+    } else {
+        vec![]
     };
     let skips = locked.otherwise == LockWait::Skip && !tables.is_empty();
-    let spare = match skips {
-        true => spare_rows(&session.adapter, &session.locks, &tables),
-        false => 0,
+    let spare = if skips {
+        spare_rows(&session.adapter, &session.locks, &tables)
+    } else {
+        0
     };
     let wider = Finishing {
         limit: finishing.wanted().map(|rows| rows.saturating_add(spare)),
@@ -79,13 +81,12 @@ pub(super) async fn select_locked(
     let found = finished_rows(session, exec, &wider, &params, point, None, budget);
     let mut rows = found.await?;
     if !tables.is_empty() {
-        let done = match skips {
-            true => {
-                let is_all = wider.limit.is_none_or(|limit| (rows.len() as u64) < limit);
-                let wanted = finishing.wanted();
-                lock_free_rows(session, &tables, &mut rows, wanted, is_all, point.ts).await
-            }
-            false => lock_rows(session, &tables, &rows, locked, point.ts).await,
+        let done = if skips {
+            let is_all = wider.limit.is_none_or(|limit| (rows.len() as u64) < limit);
+            let wanted = finishing.wanted();
+            lock_free_rows(session, &tables, &mut rows, wanted, is_all, point.ts).await
+        } else {
+            lock_rows(session, &tables, &rows, locked, point.ts).await
         };
         if let Err(failure) = done {
             // The client learns nothing about the rows.
@@ -208,9 +209,10 @@ async fn lock_free_rows(
         let is_free = view.locks().free_for(&me);
         for (i, choice) in choices.iter().enumerate() {
             if choice.iter().all(&is_free) {
-                match choice.iter().all(|target| view.is_as_read(target)) {
-                    true => free.push(i),
-                    false => has_changed = true,
+                if choice.iter().all(|target| view.is_as_read(target)) {
+                    free.push(i)
+                } else {
+                    has_changed = true
                 }
             }
         }
@@ -220,9 +222,10 @@ async fn lock_free_rows(
         return Err(Failure::Unlocked(Unlocked::Missed));
     }
     let most = wanted.saturating_add(SPARE_ROWS as usize);
-    let enough = match is_all && free.len() <= most {
-        true => 0,
-        false => wanted as u64,
+    let enough = if is_all && free.len() <= most {
+        0
+    } else {
+        wanted as u64
     };
     free.truncate(most);
     if !free.is_empty() && wanted > 0 {
@@ -290,9 +293,10 @@ fn check_as_read<'t>(
     };
     let same =
         whole.all(|table| is_as_read(table.shard)) && locked.all(|target| view.is_as_read(target));
-    match same {
-        true => Ok(()),
-        false => Err(Failure::Unlocked(Unlocked::Changed)),
+    if same {
+        Ok(())
+    } else {
+        Err(Failure::Unlocked(Unlocked::Changed))
     }
 }
 

@@ -41,8 +41,9 @@ pub(crate) fn plan_for_past(
 
 /// The indexes that a read at `ts` leaves out. All of them have the read point.
 pub fn indexes_to_skip(point: &ReadPoint, ts: Timestamp) -> BTreeSet<GlobalId> {
-    match ts < point.ts {
-        true => point.state.indexes_without(ts),
-        false => BTreeSet::new(),
+    if ts < point.ts {
+        point.state.indexes_without(ts)
+    } else {
+        BTreeSet::new()
     }
 }

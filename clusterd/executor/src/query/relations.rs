@@ -60,11 +60,12 @@ impl<'a> GatewayRelations<'a> {
         let id = self.shard_of(id).ok_or_else(unknown)?;
         let shard = self.view.check(id)?;
         let rows = shard.rows();
-        match rows > self.budget.rows_max as u64 {
-            true => Err(too_large(format!(
+        if rows > self.budget.rows_max as u64 {
+            Err(too_large(format!(
                 "A table that the query reads has {rows} rows."
-            ))),
-            false => Ok(shard),
+            )))
+        } else {
+            Ok(shard)
         }
     }
 
@@ -105,9 +106,10 @@ fn too_large(detail: String) -> SqlError {
 
 impl Collections for GatewayRelations<'_> {
     fn rows(&self, id: GlobalId) -> std::result::Result<Arc<Rows>, SqlError> {
-        let found = match id.is_system() {
-            true => self.system_rows(id),
-            false => self.table(id).map(Arc::new),
+        let found = if id.is_system() {
+            self.system_rows(id)
+        } else {
+            self.table(id).map(Arc::new)
         };
         found
     }
@@ -115,9 +117,10 @@ impl Collections for GatewayRelations<'_> {
 
 impl once::Relations for GatewayRelations<'_> {
     fn size(&self, id: GlobalId) -> std::result::Result<u64, SqlError> {
-        let size = match id.is_system() {
-            true => self.system_rows(id).map(|rows| rows.len() as u64),
-            false => self.shard(id).map(|shard| shard.rows()),
+        let size = if id.is_system() {
+            self.system_rows(id).map(|rows| rows.len() as u64)
+        } else {
+            self.shard(id).map(|shard| shard.rows())
         };
         size
     }
@@ -158,17 +161,14 @@ impl once::Relations for GatewayRelations<'_> {
                 result = see(row, diff).map(drop);
             }
         };
-        match id.is_system() {
-            true => {
-                let all = self.system_rows(id)?;
-                let every = all.len().div_ceil(rows.max(1)).max(1);
-                let taken = all.iter().step_by(every);
-                taken.for_each(|(row, diff)| take(row.as_ref(), *diff));
-            }
-            false => {
-                let shard = self.shard(id)?;
-                shard.sample(self.view.ts, rows, take);
-            }
+        if id.is_system() {
+            let all = self.system_rows(id)?;
+            let every = all.len().div_ceil(rows.max(1)).max(1);
+            let taken = all.iter().step_by(every);
+            taken.for_each(|(row, diff)| take(row.as_ref(), *diff));
+        } else {
+            let shard = self.shard(id)?;
+            shard.sample(self.view.ts, rows, take);
         }
         result
     }

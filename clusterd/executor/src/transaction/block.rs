@@ -236,13 +236,15 @@ pub fn rollback_block(session: &mut Session, chain: bool) -> Result<Output> {
 /// The modes that AND CHAIN passes to the next transaction: those that apply now, which
 /// includes READ ONLY set after a savepoint.
 pub fn modes(context: &Context, txn: &Transaction) -> [TransactionMode; 3] {
-    let level = match context.settings.relaxed_reads() {
-        true => IsolationLevel::Serializable,
-        false => IsolationLevel::StrictSerializable,
+    let level = if context.settings.relaxed_reads() {
+        IsolationLevel::Serializable
+    } else {
+        IsolationLevel::StrictSerializable
     };
-    let access = match txn.read_only {
-        true => TransactionMode::ReadOnly,
-        false => TransactionMode::ReadWrite,
+    let access = if txn.read_only {
+        TransactionMode::ReadOnly
+    } else {
+        TransactionMode::ReadWrite
     };
     let is_deferrable = context.settings.known("transaction_deferrable") == "on";
     [
@@ -301,10 +303,7 @@ pub fn set_transaction(
 }
 
 fn on_or_off(on: bool) -> &'static str {
-    match on {
-        true => "on",
-        false => "off",
-    }
+    if on { "on" } else { "off" }
 }
 
 /// The setting that guarantees at least what the level promises. All levels except `serializable`

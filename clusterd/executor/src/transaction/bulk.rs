@@ -35,10 +35,7 @@ pub(crate) async fn send_bulks(session: &mut Session, bulks: &[Arc<Bulk>]) -> Re
 }
 
 async fn send_ahead(session: &Session, bulk: &Bulk, sent: &mut SentAhead) -> Result<(), Failure> {
-    let places = match bulk.is_all() {
-        true => &[][..],
-        false => &bulk.places,
-    };
+    let places = if bulk.is_all() { &[][..] } else { &bulk.places };
     for (first, runs) in places {
         let command = Command::StageDeletes {
             token: sent.token,

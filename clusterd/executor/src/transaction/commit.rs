@@ -85,9 +85,10 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
         chunks: 0,
     });
     // Sorting a million rows would block other sessions on this thread.
-    let writes = match session.txn.write_bytes > CHUNK_BYTES {
-        true => host::turn::block_in_place(|| session.txn.take_writes()),
-        false => session.txn.take_writes(),
+    let writes = if session.txn.write_bytes > CHUNK_BYTES {
+        host::turn::block_in_place(|| session.txn.take_writes())
+    } else {
+        session.txn.take_writes()
     };
     let hears_itself = session.inbox.is_some() && !session.txn.notifications.is_empty();
     let mut catalog_ops = std::mem::take(&mut session.txn.catalog_ops);

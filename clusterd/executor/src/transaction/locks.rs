@@ -66,9 +66,10 @@ pub fn check_locks(session: &Session, state: &State) -> Result<()> {
         return Ok(());
     };
     let held = state.locks().since(&identity(session));
-    match state.applied() >= since && held != Some(since) {
-        true => Err(lost_locks()),
-        false => Ok(()),
+    if state.applied() >= since && held != Some(since) {
+        Err(lost_locks())
+    } else {
+        Ok(())
     }
 }
 
@@ -393,9 +394,10 @@ pub async fn settle_locks(session: &mut Session) -> Result<()> {
     let done = Box::pin(change_locks(session, back, vec![])).await;
     done.map_err(|error| error.into_fatal())?;
     (session.locks.asked, session.locks.waits) = (None, false);
-    match ends {
-        true => session.locks.end_transaction(),
-        false => session.locks.forget_since(),
+    if ends {
+        session.locks.end_transaction()
+    } else {
+        session.locks.forget_since()
     }
     Ok(())
 }

@@ -185,9 +185,10 @@ fn check_key(
     let state = Arc::clone(state);
     let exists = link.exists(&state, key, ts);
     if side == Side::Removed {
-        return match exists || link.rows(&state, key, ts, &session.cancel)?.is_empty() {
-            true => Ok(()),
-            false => Err(dangling(&session.context, link, key, side)),
+        return if exists || link.rows(&state, key, ts, &session.cancel)?.is_empty() {
+            Ok(())
+        } else {
+            Err(dangling(&session.context, link, key, side))
         };
     }
     if exists {

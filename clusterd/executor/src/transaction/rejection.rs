@@ -80,9 +80,10 @@ pub fn values_text<'a>(
     let (mut names, mut texts) = (vec![], vec![]);
     for ((name, ty), value) in columns.zip(values.iter()) {
         names.push(name);
-        texts.push(match value.is_null() {
-            true => "null".to_owned(),
-            false => text_of(context, ty, value),
+        texts.push(if value.is_null() {
+            "null".to_owned()
+        } else {
+            text_of(context, ty, value)
         });
     }
     format!("({})=({})", names.join(", "), texts.join(", "))

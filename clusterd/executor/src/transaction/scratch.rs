@@ -182,8 +182,9 @@ pub fn empty_txn(context: &Context) -> Txn {
 pub fn check_level<'a>(point: &ReadPoint, rows: impl IntoIterator<Item = &'a Row>) -> Result<()> {
     let level = point.state.catalog().level;
     let newer = |row: &Row| row.iter().any(|datum| datum.level() > level);
-    match level < Level::NEWEST && rows.into_iter().any(newer) {
-        true => Err(SqlError::from(NumericError::Overflow).into()),
-        false => Ok(()),
+    if level < Level::NEWEST && rows.into_iter().any(newer) {
+        Err(SqlError::from(NumericError::Overflow).into())
+    } else {
+        Ok(())
     }
 }

@@ -22,9 +22,10 @@ pub async fn statement_read_point(session: &mut Session) -> Result<ReadPoint> {
     let point = if session.context.settings.relaxed_reads() {
         own_commits(session).await?;
         confirm_rights(session).await?;
-        match session.txn.behind {
-            true => recent_state(&session.adapter).await,
-            false => latest_state(&session.adapter),
+        if session.txn.behind {
+            recent_state(&session.adapter).await
+        } else {
+            latest_state(&session.adapter)
         }
     } else {
         session.adapter.read_points.join().await?

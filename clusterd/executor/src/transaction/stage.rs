@@ -84,12 +84,13 @@ async fn stage_places(session: &Session, txn: &mut Txn, writes: Vec<Write>) -> R
     let mut others = vec![];
     let mut by_shard: BTreeMap<ShardId, Vec<(Row, Diff)>> = BTreeMap::new();
     for write in writes {
-        match write.truncate {
-            true => others.push(write),
-            false => by_shard
+        if write.truncate {
+            others.push(write)
+        } else {
+            by_shard
                 .entry(write.shard)
                 .or_default()
-                .extend(write.updates),
+                .extend(write.updates)
         }
     }
     for (shard, mut updates) in by_shard {

@@ -121,11 +121,12 @@ pub async fn open(stream: TcpStream, tls: Option<&Tls>) -> io::Result<Opened> {
 /// that nobody can redirect clients of another protocol to this port.
 async fn direct_tls(stream: Limited, tls: &Tls) -> io::Result<Stream> {
     let stream = tls.accept(stream, Port::Sql).await?;
-    match stream.speaks(POSTGRESQL) {
-        true => Ok(Stream::Tls(Box::new(stream))),
-        false => Err(io::Error::other(
+    if stream.speaks(POSTGRESQL) {
+        Ok(Stream::Tls(Box::new(stream)))
+    } else {
+        Err(io::Error::other(
             "direct TLS without the ALPN protocol name postgresql",
-        )),
+        ))
     }
 }
 

@@ -70,9 +70,10 @@ pub(crate) async fn declare(
                 .context
                 .names_for(&rows.desc, session.txn.view(point).0.catalog());
             session.txn.reads.catalog |= rows.names.is_some();
-            match declare.scroll == Some(true) {
-                true => Source::Scroll(Scroll::new(rows, &session.cancel, &session.memory)?),
-                false => Source::Rows(rows),
+            if declare.scroll == Some(true) {
+                Source::Scroll(Scroll::new(rows, &session.cancel, &session.memory)?)
+            } else {
+                Source::Rows(rows)
             }
         }
         DeclareSource::Subscribe(subscribe) => {
@@ -113,9 +114,10 @@ pub(crate) async fn fetch(session: &mut Session, fetch: &FetchPlan) -> Result<Ou
     let latest = session.adapter.env.storage().view();
     cursor.admission.check(latest.catalog())?;
     if let Source::Scroll(scroll) = &mut cursor.source {
-        return Ok(match fetch.is_move {
-            true => Output::Complete(format!("MOVE {}", scroll.go(fetch.direction).count())),
-            false => Output::Rows(scroll.fetch(fetch.direction)),
+        return Ok(if fetch.is_move {
+            Output::Complete(format!("MOVE {}", scroll.go(fetch.direction).count()))
+        } else {
+            Output::Rows(scroll.fetch(fetch.direction))
         });
     }
     let (skipped, max) = cursor.onward(fetch.direction)?;

@@ -364,9 +364,10 @@ impl Names for CatalogNames<'_> {
 }
 
 fn shown_name(column: &Column) -> String {
-    match column.is_dropped() {
-        true => "(dropped)".to_owned(),
-        false => column.name.clone(),
+    if column.is_dropped() {
+        "(dropped)".to_owned()
+    } else {
+        column.name.clone()
     }
 }
 

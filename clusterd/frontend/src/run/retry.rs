@@ -42,9 +42,10 @@ struct Line {
 
 impl Line {
     fn retries_max(&self) -> u32 {
-        match self.has_queued {
-            false => RETRIES_MAX,
-            true => QUEUED_RETRIES_MAX,
+        if self.has_queued {
+            QUEUED_RETRIES_MAX
+        } else {
+            RETRIES_MAX
         }
     }
 

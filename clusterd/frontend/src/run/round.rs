@@ -98,11 +98,12 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
     let read_at = txn.ts().unwrap_or_default();
     session.txn = txn;
     fate.send_replace(Fate::Sent);
-    let committed = match session.txn.has_effects() {
-        true => crate::run::commit::commit(session)
+    let committed = if session.txn.has_effects() {
+        crate::run::commit::commit(session)
             .await
-            .map(|()| session.last_commit),
-        false => Ok(read_at),
+            .map(|()| session.last_commit)
+    } else {
+        Ok(read_at)
     };
     // The next round may begin before the clients of this one are answered.
     drop(turn);

@@ -238,9 +238,10 @@ impl Known {
                     tracing::info!(%node, "a node's clock agrees with the majority again")
                 }
             }
-            match is_wrong {
-                true => reported.wrong.insert(*node),
-                false => reported.wrong.remove(node),
+            if is_wrong {
+                reported.wrong.insert(*node)
+            } else {
+                reported.wrong.remove(node)
             };
         }
         reported.wrong.retain(|node| readings.contains_key(node));
@@ -251,9 +252,10 @@ impl Known {
 impl Reported {
     /// The difference in microseconds from which a clock is reported, or remains so.
     fn limit(&self, is_reported: bool) -> u64 {
-        match is_reported {
-            true => micros(WRONG_FROM) / 2,
-            false => micros(WRONG_FROM),
+        if is_reported {
+            micros(WRONG_FROM) / 2
+        } else {
+            micros(WRONG_FROM)
         }
     }
 

@@ -99,15 +99,19 @@ impl Reply {
             },
             Reply::Many(admitted, reply) => {
                 let count = admitted.len();
-                let outcome = |admitted| match admitted {
-                    true => outcomes.next(),
-                    false => Some(Outcome::NoSpace),
+                let outcome = |admitted| {
+                    if admitted {
+                        outcomes.next()
+                    } else {
+                        Some(Outcome::NoSpace)
+                    }
                 };
                 let outcomes: Vec<Outcome> = admitted.into_iter().map_while(outcome).collect();
                 let complete = outcomes.len() == count;
-                let answer = match complete {
-                    true => Ok(Applied { index, outcomes }),
-                    false => Err(unknown_outcome()),
+                let answer = if complete {
+                    Ok(Applied { index, outcomes })
+                } else {
+                    Err(unknown_outcome())
                 };
                 let _ = reply.send(answer);
                 complete
@@ -474,9 +478,10 @@ impl Entry {
                 if let Err(error) = admits(&txn) {
                     return Work::One(txn, reply).fail(error);
                 }
-                self.replies.push(match txn.catalog_ops.is_empty() {
-                    true => Reply::One(reply),
-                    false => Reply::Catalog(reply),
+                self.replies.push(if txn.catalog_ops.is_empty() {
+                    Reply::One(reply)
+                } else {
+                    Reply::Catalog(reply)
                 });
                 self.txns.push(txn);
             }
@@ -508,9 +513,10 @@ fn early(replies: Vec<Reply>, ts: repr::Timestamp) -> Vec<Reply> {
 /// Proposes an entry and sends the outcomes. Returns the number of its transactions.
 async fn commit(env: Arc<Env>, metrics: Metrics, entry: Entry) -> usize {
     let Entry { txns, replies } = entry;
-    let replies = match planted::is("h5") {
-        true => early(replies, env.storage().view().last_ts() + 1),
-        false => replies,
+    let replies = if planted::is("h5") {
+        early(replies, env.storage().view().last_ts() + 1)
+    } else {
+        replies
     };
     let count = txns.len();
     let timer = metrics.seconds.start_timer();

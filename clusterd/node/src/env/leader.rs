@@ -98,9 +98,10 @@ impl Env {
     /// The error for statements that depend on other nodes, if this node cannot reach a majority of
     /// the voters: a new statement would get the same.
     pub async fn cut_off(&self) -> Option<SqlError> {
-        match self.hears_majority(self.silence_max()).await {
-            true => None,
-            false => Some(self.unread(NO_MAJORITY)),
+        if self.hears_majority(self.silence_max()).await {
+            None
+        } else {
+            Some(self.unread(NO_MAJORITY))
         }
     }
 
@@ -146,9 +147,10 @@ impl Env {
     /// How long no majority may answer before this node counts as cut off. One election time-out is
     /// enough if the last request found no leader.
     fn silence_max(&self) -> Duration {
-        match self.is_lost() {
-            true => self.election(),
-            false => 2 * self.election(),
+        if self.is_lost() {
+            self.election()
+        } else {
+            2 * self.election()
         }
     }
 
@@ -254,9 +256,10 @@ impl Env {
     fn encode(&self, command: &Command) -> Result<Bytes> {
         let bytes = Bytes::from(command.encode());
         let limit = Command::bytes_max(self.storage().view().catalog().level);
-        match bytes.len() > limit {
-            true => Err(too_large(bytes.len() as u64, limit as u64)),
-            false => Ok(bytes),
+        if bytes.len() > limit {
+            Err(too_large(bytes.len() as u64, limit as u64))
+        } else {
+            Ok(bytes)
         }
     }
 
@@ -295,10 +298,11 @@ impl Env {
             perhaps_done |= failed.perhaps_done;
             if !self.pause_until(deadline, asked).await {
                 self.abandoned.store(true, Ordering::Relaxed);
-                return Err(match perhaps_done {
-                    true => unknown_outcome_after(&failed.reason),
-                    false => no_leader(&failed.reason)
-                        .with_hint("Try again; reads in serializable mode still work."),
+                return Err(if perhaps_done {
+                    unknown_outcome_after(&failed.reason)
+                } else {
+                    no_leader(&failed.reason)
+                        .with_hint("Try again; reads in serializable mode still work.")
                 });
             }
         }
@@ -341,9 +345,10 @@ impl Env {
     }
 
     fn deadline(&self) -> Instant {
-        let patience = match self.is_lost() {
-            true => self.patience / 10,
-            false => self.patience,
+        let patience = if self.is_lost() {
+            self.patience / 10
+        } else {
+            self.patience
         };
         self.host.clock.now() + patience
     }

@@ -185,9 +185,10 @@ impl Steering {
     pub fn step(&mut self, now: &Inputs) -> Timestamp {
         let time = self.time(now.boot_us, now.last_ts);
         self.course = Course::Steady;
-        let (time, speed_ppm) = match now.leads {
-            true => self.lead(time, now),
-            false => (self.follow(time, now), 0),
+        let (time, speed_ppm) = if now.leads {
+            self.lead(time, now)
+        } else {
+            (self.follow(time, now), 0)
         };
         self.time_us = time;
         self.boot_us = now.boot_us;
@@ -201,10 +202,11 @@ impl Steering {
         // Even if a leader is known, it may be one from before this start.
         let is_right = now.told.behind(time).abs() <= micros(AHEAD_MAX);
         self.is_fresh &= !(is_right && now.knows_a_majority());
-        match now.last_ts == self.last_ts {
-            true => time,
+        if now.last_ts == self.last_ts {
+            time
+        } else {
             // The timestamp was assigned since the last step.
-            false => time.min(now.last_ts + STEP_EVERY.as_micros() as u64),
+            time.min(now.last_ts + STEP_EVERY.as_micros() as u64)
         }
     }
 
@@ -217,9 +219,10 @@ impl Steering {
 
         let at_once = self.is_fresh && now.knows_a_majority();
         self.is_fresh &= !at_once;
-        self.wrong_since_us = match is_wrong {
-            true => self.wrong_since_us.or(Some(now.boot_us)),
-            false => None,
+        self.wrong_since_us = if is_wrong {
+            self.wrong_since_us.or(Some(now.boot_us))
+        } else {
+            None
         };
         let lasts = |since| now.boot_us.saturating_sub(since) >= BELIEVED_AFTER.as_micros() as u64;
         let is_believed = at_once || self.wrong_since_us.is_some_and(lasts);
@@ -238,11 +241,12 @@ impl Steering {
             self.course = Course::Slow { ahead: apart };
             return (time, HALF_SPEED_PPM);
         }
-        match is_wrong {
+        if is_wrong {
             // A clock may have been set wrong just now, so wait.
-            true => (time, 0),
+            (time, 0)
+        } else {
             // Corrects half a second within somewhat more than ten seconds.
-            false => (time, (behind / 10).clamp(-GENTLY_PPM, GENTLY_PPM)),
+            (time, (behind / 10).clamp(-GENTLY_PPM, GENTLY_PPM))
         }
     }
 }

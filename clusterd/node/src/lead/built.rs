@@ -118,9 +118,10 @@ impl Clusters {
             let wanted = exports_of_indexes(storage.view().catalog());
             let all = wanted.values().map(BTreeMap::len).sum::<usize>();
             let built = self.find_built(&wanted).await;
-            let next = match built.len() == all {
-                true => LOOK_AGAIN,
-                false => pause,
+            let next = if built.len() == all {
+                LOOK_AGAIN
+            } else {
+                pause
             };
             self.publish(built);
             let again = async {

@@ -684,9 +684,12 @@ impl Driver {
     fn end(mut self) {
         self.step(Event::LostLeadership);
         self.lead.end();
-        let error = || match self.site.is_dropped() {
-            true => LeaderError::Sql(cluster_dropped(&self.site.name)),
-            false => LeaderError::NotLeader(None),
+        let error = || {
+            if self.site.is_dropped() {
+                LeaderError::Sql(cluster_dropped(&self.site.name))
+            } else {
+                LeaderError::NotLeader(None)
+            }
         };
         for owner in std::mem::take(&mut self.owners).into_values() {
             match owner {

@@ -54,9 +54,10 @@ impl Clusters {
     pub async fn query(&self, cluster: ClusterId, query: TransientQuery) -> Result<Rows> {
         let site = self.site(cluster).await?;
         let answer = site.send_to_leader(LeaderRequest::Query(&query));
-        match query.relaxed {
-            true => Box::pin(site.unless_env_is_lost(answer)).await,
-            false => Box::pin(answer).await,
+        if query.relaxed {
+            Box::pin(site.unless_env_is_lost(answer)).await
+        } else {
+            Box::pin(answer).await
         }
     }
 
@@ -130,9 +131,10 @@ impl Site {
 
     /// Finds the leader and sends it a request.
     async fn send_to_leader(&self, request: LeaderRequest<'_>) -> Result<Rows> {
-        let longest = match request.is_relaxed() {
-            true => RELAXED_WITHIN,
-            false => PLACED_WITHIN,
+        let longest = if request.is_relaxed() {
+            RELAXED_WITHIN
+        } else {
+            PLACED_WITHIN
         };
         let send = |leader| async move {
             let node = match leader {
@@ -144,10 +146,11 @@ impl Site {
             answer.into_leader_result()
         };
         let answer = LeaderSearch::new(self, longest).send(send);
-        match request.is_relaxed() {
+        if request.is_relaxed() {
             // The caller has an alternative, see [`Site::unless_env_is_lost`].
-            true => answer.await,
-            false => self.unless_cut_off(answer).await,
+            answer.await
+        } else {
+            self.unless_cut_off(answer).await
         }
     }
 

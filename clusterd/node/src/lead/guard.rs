@@ -89,9 +89,10 @@ pub(super) async fn run(clusters: Arc<Clusters>, memory: Arc<NodeMemory>) {
     while !guard.clusters.shared.is_stopping() {
         let left = guard.look().await;
         let pause = Duration::from_secs_f64(left as f64 / GROWTH as f64);
-        let least = match guard.is_refusing() {
-            true => LOOK_WHILE_LOW,
-            false => LOOK_MIN,
+        let least = if guard.is_refusing() {
+            LOOK_WHILE_LOW
+        } else {
+            LOOK_MIN
         };
         clock.sleep(pause.clamp(least, LOOK_MAX)).await;
     }
@@ -154,9 +155,10 @@ impl Guard {
         }
         self.is_low.set(i64::from(is_low));
         let limit = self.memory.limit_bytes;
-        match is_low {
-            true => tracing::error!(resident, limit, "memory is short: refusing new rows"),
-            false => tracing::info!(resident, limit, "there is memory again: accepting new rows"),
+        if is_low {
+            tracing::error!(resident, limit, "memory is short: refusing new rows")
+        } else {
+            tracing::info!(resident, limit, "there is memory again: accepting new rows")
         }
     }
 
@@ -230,9 +232,10 @@ impl Guard {
         if resident < limit || of.is_complete {
             self.not_at_fault.insert(of.number);
         }
-        let detail = match resident >= limit {
-            true => format!("The process occupies {resident} bytes, its limit is {limit}."),
-            false => format!("The machine has {available} bytes left."),
+        let detail = if resident >= limit {
+            format!("The process occupies {resident} bytes, its limit is {limit}.")
+        } else {
+            format!("The machine has {available} bytes left.")
         };
         let hint = "Give the node more memory (--memory-limit), or drop views and indexes.";
         hosted.handle.give_up(of.id, detail, hint);

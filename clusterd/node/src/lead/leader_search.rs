@@ -72,23 +72,24 @@ impl<'a> LeaderSearch<'a> {
                 Leader::At(node) => Some(*node),
             };
             let answer = tokio::select! {
-                biased;
-                answer = request(leader) => answer,
-                () = self.overtaken(asked) => {
-                    let term = self.site.group_term();
-                    match term > self.term {
-                        // There was a leader until now, which may have been working on the request,
-                        // so the time-out starts again.
-                        true => self.until = self.site.shared.host.clock.now() + self.longest,
-                        false => self.still_in_time().await?,
-                    }
-                    self.term = term;
-                    // The new leader may have been asked before its election.
-                    self.asked.clear();
-                    self.missed(asked, None);
-                    continue;
-                }
-            };
+                            biased;
+                            answer = request(leader) => answer,
+                            () = self.overtaken(asked) => {
+                                let term = self.site.group_term();
+                                if term > self.term {
+            // There was a leader until now, which may have been working on the request,
+                                    // so the time-out starts again.
+            self.until = self.site.shared.host.clock.now() + self.longest
+            } else {
+            self.still_in_time().await?
+            }
+                                self.term = term;
+                                // The new leader may have been asked before its election.
+                                self.asked.clear();
+                                self.missed(asked, None);
+                                continue;
+                            }
+                        };
             match answer {
                 Ok(answer) => {
                     self.site.set_hint(asked);
@@ -146,9 +147,10 @@ impl<'a> LeaderSearch<'a> {
         if shared.host.clock.now() < self.until {
             return Ok(());
         }
-        let cut_off = match self.longest > RELAXED_WITHIN {
-            true => shared.env.cut_off().await,
-            false => None,
+        let cut_off = if self.longest > RELAXED_WITHIN {
+            shared.env.cut_off().await
+        } else {
+            None
         };
         Err(cut_off.unwrap_or_else(|| self.site.unreached()))
     }

@@ -111,9 +111,10 @@ impl Way {
         let clock = Arc::clone(&self.site.shared.host.clock);
         let mut pause = BACKOFF_MIN;
         for connection in 1.. {
-            let end = match self.node == self.site.shared.node {
-                true => self.here(connection).await,
-                false => self.elsewhere(connection).await,
+            let end = if self.node == self.site.shared.node {
+                self.here(connection).await
+            } else {
+                self.elsewhere(connection).await
             };
             match end {
                 End::Superseded(by) => {

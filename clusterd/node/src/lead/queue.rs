@@ -104,20 +104,21 @@ fn changes_nothing(batch: &SubscribeBatch) -> bool {
 }
 
 fn too_slow(at_first: bool, bytes_max: usize) -> SqlError {
-    match at_first {
-        true => SqlError::new(
+    if at_first {
+        SqlError::new(
             SqlState::CONFIGURATION_LIMIT_EXCEEDED,
             format!("the subscription begins with more than {bytes_max} bytes of rows"),
         )
-        .with_hint("Add a filter, or subscribe WITH (SNAPSHOT = false)."),
-        false => SqlError::new(
+        .with_hint("Add a filter, or subscribe WITH (SNAPSHOT = false).")
+    } else {
+        SqlError::new(
             SqlState::CONFIGURATION_LIMIT_EXCEEDED,
             "the subscription's client is too slow",
         )
         .with_detail(format!(
             "More than {bytes_max} bytes of changes were waiting for it."
         ))
-        .with_hint("Subscribe again AS OF the last progress, or fetch faster."),
+        .with_hint("Subscribe again AS OF the last progress, or fetch faster.")
     }
 }
 

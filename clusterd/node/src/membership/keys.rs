@@ -136,9 +136,10 @@ impl Keeper {
         let (_, mut changes) = storage.listen_for(concerns);
         loop {
             self.work().await;
-            let pause = match self.is_settled(&storage.view()) {
-                true => SETTLED_LOOK_EVERY,
-                false => LOOK_EVERY,
+            let pause = if self.is_settled(&storage.view()) {
+                SETTLED_LOOK_EVERY
+            } else {
+                LOOK_EVERY
             };
             tokio::select! {
                 biased;
@@ -300,9 +301,10 @@ impl Keeper {
 
     async fn report(&self, state: &State) -> Result<bool, KeysError> {
         let (node, keys) = (self.env.node(), self.has(state)?);
-        match state.nodes().contains_key(&node) && state.keys().of(node) != keys {
-            true => self.propose(KeyOp::Has { node, keys }).await,
-            false => Ok(false),
+        if state.nodes().contains_key(&node) && state.keys().of(node) != keys {
+            self.propose(KeyOp::Has { node, keys }).await
+        } else {
+            Ok(false)
         }
     }
 

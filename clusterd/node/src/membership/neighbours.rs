@@ -260,11 +260,12 @@ fn judge(own: impl Fn(u64) -> Option<u64>, theirs: Mark, others: &[Option<Mark>]
     }
     let same = |mark: &Option<Mark>| mark.and_then(|(index, hash)| Some(own(index)? == hash));
     let same: Vec<Option<bool>> = others.iter().map(same).collect();
-    match same.contains(&Some(true)) {
-        true => Verdict::Supported,
-        false => Verdict::Alone {
+    if same.contains(&Some(true)) {
+        Verdict::Supported
+    } else {
+        Verdict::Alone {
             all_heard: !same.contains(&None),
-        },
+        }
     }
 }
 

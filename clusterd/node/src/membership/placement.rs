@@ -37,10 +37,11 @@ pub async fn run(env: Arc<Env>, host: Host, neighbours: Arc<Neighbours>, cluster
         asked: None,
     };
     loop {
-        match env.group().is_leader() {
-            true => look.step().await,
+        if env.group().is_leader() {
+            look.step().await
+        } else {
             // A new leader must start without old observations.
-            false => look.forget(),
+            look.forget()
         }
         tokio::select! {
             biased;
@@ -193,20 +194,21 @@ fn tell(command: &Command, state: &State, liveness: &Liveness) {
             let behind: Vec<String> = behind.map(place).collect();
             let (cluster, behind) = (named::cluster(catalog, *cluster), behind.join(", "));
             let seconds = longest.as_secs();
-            match longest >= PATIENCE {
-                true => tracing::error!(
+            if longest >= PATIENCE {
+                tracing::error!(
                     cluster,
                     ?replicas,
                     behind,
                     seconds,
                     "stopping leaving replicas after the time limit, although the others have not taken over: reads have to wait for those"
-                ),
-                false => tracing::info!(
+                )
+            } else {
+                tracing::info!(
                     cluster,
                     ?replicas,
                     seconds,
                     "stopping leaving replicas: others have taken over"
-                ),
+                )
             }
         }
         // Changes of the catalog are logged elsewhere.

@@ -113,9 +113,10 @@ impl NodeMemory {
         let is_known = kept.settled.contains(&build.cluster) || others.iter().all(is_off);
         let room = Room {
             memory_bytes: cluster_limit.unwrap_or(u64::MAX).min(self.limit_bytes),
-            others_bytes: match is_known {
-                true => others_bytes,
-                false => others_bytes.max(kept.builds.others_at_failure(build)),
+            others_bytes: if is_known {
+                others_bytes
+            } else {
+                others_bytes.max(kept.builds.others_at_failure(build))
             },
             table_bytes,
         };

@@ -129,9 +129,12 @@ impl Reader {
             let is_constant = (state.catalog().item(sink.from))
                 .is_some_and(|from| from.shard().is_none() && from.input_shards().next().is_none());
             drop(state);
-            let last = failing.and_then(|end| match has_snapshot {
-                true => Some(as_of),
-                false => (end > as_of).then(|| as_of + (end - as_of).div_ceil(2)),
+            let last = failing.and_then(|end| {
+                if has_snapshot {
+                    Some(as_of)
+                } else {
+                    (end > as_of).then(|| as_of + (end - as_of).div_ceil(2))
+                }
             });
             let is_search = last.is_some();
             let last = last.or(is_constant.then_some(now));
@@ -166,10 +169,11 @@ impl Reader {
     async fn stream(&mut self, span: Span, is_search: bool) -> Result<()> {
         let mut reading = Reading::open(&self.adapter, self.sink, span).await?;
         while let Some(batch) = reading.next().await? {
-            match is_search && batch.updates.is_empty() {
+            if is_search && batch.updates.is_empty() {
                 // The sink would take this step towards an error for the end of its trouble.
-                true => self.upper = batch.upper,
-                false => self.send(batch).await?,
+                self.upper = batch.upper
+            } else {
+                self.send(batch).await?
             }
         }
         Ok(())
@@ -179,15 +183,13 @@ impl Reader {
     /// Fails while the relation has an error.
     async fn skip_error(&mut self, span: Span) -> Result<()> {
         let now = self.adapter.read_points.join().await?.ts;
-        let mut updates =
-            self.rows_at(now)
-                .await
-                .map_err(|error| match error.may_be_of_a_row() {
-                    true => {
-                        error.with_hint("The sink goes on when its relation can be read again.")
-                    }
-                    false => error,
-                })?;
+        let mut updates = self.rows_at(now).await.map_err(|error| {
+            if error.may_be_of_a_row() {
+                error.with_hint("The sink goes on when its relation can be read again.")
+            } else {
+                error
+            }
+        })?;
         if !span.has_snapshot {
             match self.rows_at(span.as_of).await {
                 Ok(old) => {
@@ -252,9 +254,10 @@ impl Reading {
             .ok_or_else(SqlError::conflict)?;
         let output = run_simple(&mut session, parsed).await.map_err(|error| {
             // An error about a name that has just changed must not count as one of a row.
-            match adapter.env.storage().view().catalog().version == catalog.version {
-                true => error,
-                false => SqlError::conflict(),
+            if adapter.env.storage().view().catalog().version == catalog.version {
+                error
+            } else {
+                SqlError::conflict()
             }
         })?;
         let Output::Subscribe(subscription) = output else {
@@ -374,12 +377,13 @@ fn check_same(
     }
     let types = &subscription.desc.types[OWN_COLUMNS..];
     let mut pairs = sink.sent.iter().zip(types);
-    match types.len() >= sink.sent.len() && pairs.all(|(sent, now)| sent.ty.same_base(&now.ty)) {
-        true => Ok(()),
-        false => Err(SqlError::new(
+    if types.len() >= sink.sent.len() && pairs.all(|(sent, now)| sent.ty.same_base(&now.ty)) {
+        Ok(())
+    } else {
+        Err(SqlError::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             "the relation has other columns than the sink",
         )
-        .with_hint("Drop the sink and create it again.")),
+        .with_hint("Drop the sink and create it again."))
     }
 }

@@ -45,9 +45,10 @@ pub(super) struct Report<'a> {
 impl<'a> Report<'a> {
     pub fn new(tables: &'a Tables, status: watch::Receiver<Status>, clock: Arc<dyn Clock>) -> Self {
         Report {
-            metrics: match tables.is_sink {
-                true => Metrics::of_sink(tables.name()),
-                false => Metrics::new(tables.name()),
+            metrics: if tables.is_sink {
+                Metrics::of_sink(tables.name())
+            } else {
+                Metrics::new(tables.name())
             },
             tables,
             status,

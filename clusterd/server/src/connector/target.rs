@@ -116,9 +116,10 @@ fn committed(outcome: Outcome) -> Result<Timestamp, TargetError> {
             ))
         }
         Outcome::TooLarge { limit_bytes } => {
-            let what = match limit_bytes == STORED_BYTES_MAX {
-                true => "tables",
-                false => "open transactions",
+            let what = if limit_bytes == STORED_BYTES_MAX {
+                "tables"
+            } else {
+                "open transactions"
             };
             let message = format!("all {what} together hold at most {limit_bytes} bytes");
             failure(SqlError::new(SqlState::DISK_FULL, message))
@@ -478,9 +479,10 @@ impl Target for Tables {
     fn verify_claim(&self) -> BoxFuture<'_, Result<(), TargetError>> {
         Box::pin(async move {
             let source = Progress::read(&*self.latest().await?, self.shard).source;
-            match source.is_some_and(|source| source.runner == self.runner.to_string()) {
-                true => Ok(()),
-                false => Err(TargetError::Deposed),
+            if source.is_some_and(|source| source.runner == self.runner.to_string()) {
+                Ok(())
+            } else {
+                Err(TargetError::Deposed)
             }
         })
     }

@@ -172,16 +172,13 @@ impl Inbox {
     fn put(&self, sent: &Arc<Notification>) {
         let mut content = self.content.lock();
         content.bytes += size(sent);
-        match content.bytes > WAITING_BYTES_MAX {
-            true => {
-                drop(content);
-                self.lose(Lost::Room);
-            }
-            false => {
-                content.notifications.push_back(Arc::clone(sent));
-                drop(content);
-                self.arrived.notify_one();
-            }
+        if content.bytes > WAITING_BYTES_MAX {
+            drop(content);
+            self.lose(Lost::Room);
+        } else {
+            content.notifications.push_back(Arc::clone(sent));
+            drop(content);
+            self.arrived.notify_one();
         }
     }
 

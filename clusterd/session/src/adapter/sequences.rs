@@ -208,9 +208,10 @@ impl Sequences {
     fn reserve_more(self: &Arc<Self>, id: GlobalId, held: &mut Held, missing: u64) {
         let (known, reservation) = watch::channel(None);
         held.request = Some(Reservation(reservation));
-        let wanted = match missing > held.size {
-            true => missing.saturating_add(held.size),
-            false => held.size,
+        let wanted = if missing > held.size {
+            missing.saturating_add(held.size)
+        } else {
+            held.size
         };
         let sequences = Arc::clone(self);
         let reserve = async move {

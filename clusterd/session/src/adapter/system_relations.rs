@@ -184,9 +184,10 @@ impl OpenIndex for SystemIndex {
 
     fn scan(&self, between: &Between, backwards: bool, see: See<'_>) -> Result<Next, SqlError> {
         let rows = self.order()[self.places(between)].iter();
-        match backwards {
-            true => self.show(rows.rev(), see),
-            false => self.show(rows, see),
+        if backwards {
+            self.show(rows.rev(), see)
+        } else {
+            self.show(rows, see)
         }
     }
 }

@@ -32,12 +32,13 @@ impl SessionPlaces {
     /// If there is none for it.
     pub fn enter(&self, is_superuser: bool) -> Result<OwnedSemaphorePermit> {
         let common = Arc::clone(&self.common).try_acquire_owned();
-        common.or_else(|_| match is_superuser {
-            true => {
+        common.or_else(|_| {
+            if is_superuser {
                 let reserved = Arc::clone(&self.reserved).try_acquire_owned();
                 reserved.map_err(|_| self.too_many_clients())
+            } else {
+                Err(self.only_reserved())
             }
-            false => Err(self.only_reserved()),
         })
     }
 
@@ -58,9 +59,10 @@ impl SessionPlaces {
             "sorry, too many clients already",
         )
         .with_detail(format!("This node accepts at most {max} connections."));
-        match max < SESSIONS_MAX {
-            true => error.with_hint("The number depends on how many files the node may open: raise that limit (ulimit -n), and restart the node."),
-            false => error,
+        if max < SESSIONS_MAX {
+            error.with_hint("The number depends on how many files the node may open: raise that limit (ulimit -n), and restart the node.")
+        } else {
+            error
         }
     }
 }

@@ -29,9 +29,10 @@ pub fn new_rows(
     table: &Arc<Item>,
     catalog: &Arc<Catalog>,
 ) -> NewRows {
-    let ctx = match rules.exprs().any(looks_into_catalog) {
-        true => context.eval_context(catalog),
-        false => context.eval.clone(),
+    let ctx = if rules.exprs().any(looks_into_catalog) {
+        context.eval_context(catalog)
+    } else {
+        context.eval.clone()
     };
     NewRows {
         rules: Arc::clone(rules),

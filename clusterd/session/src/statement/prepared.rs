@@ -223,13 +223,14 @@ impl Statements {
                 message,
             ));
         }
-        match self.by_name.len() >= NAMED_OBJECTS_MAX {
-            true => Err(SqlError::new(
+        if self.by_name.len() >= NAMED_OBJECTS_MAX {
+            Err(SqlError::new(
                 SqlState::CONFIGURATION_LIMIT_EXCEEDED,
                 "too many prepared statements",
             )
-            .with_hint("DEALLOCATE those that are not needed.")),
-            false => Ok(()),
+            .with_hint("DEALLOCATE those that are not needed."))
+        } else {
+            Ok(())
         }
     }
 

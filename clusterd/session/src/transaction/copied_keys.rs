@@ -44,9 +44,10 @@ impl CopiedKeys {
         if let Some(shard) = shard {
             shard.lookup(space, key.as_ref(), Timestamp::MAX, |_, diff| there += diff);
         }
-        let line = match there > 0 {
-            true => first,
-            false => lines.next().unwrap_or(first),
+        let line = if there > 0 {
+            first
+        } else {
+            lines.next().unwrap_or(first)
         };
         Some(self.origins.context(line))
     }

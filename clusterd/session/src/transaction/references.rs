@@ -177,9 +177,10 @@ impl References {
                 .extend(is_deferred.then_some((item.id, key.id)));
             if is_deferred != self.unchecked.contains(&of) {
                 let unchecked = Arc::make_mut(&mut self.unchecked);
-                match is_deferred {
-                    true => unchecked.insert(of),
-                    false => unchecked.remove(&of),
+                if is_deferred {
+                    unchecked.insert(of)
+                } else {
+                    unchecked.remove(&of)
                 };
             }
         }

@@ -91,9 +91,12 @@ pub(super) fn held(
         catalog.owns(&rights, &on) || grants.iter().filter(own).any(|g| g.grantable.contains(one))
     };
     let mut wanted = wanted.into_iter();
-    Ok(Some(wanted.any(|(one, option)| match option {
-        true => passes_on(one),
-        false => catalog.permits(&rights, &on, one),
+    Ok(Some(wanted.any(|(one, option)| {
+        if option {
+            passes_on(one)
+        } else {
+            catalog.permits(&rights, &on, one)
+        }
     })))
 }
 

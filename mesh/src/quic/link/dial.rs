@@ -300,8 +300,9 @@ async fn say_hello(
     let checked = mine.check(&theirs, proven.name);
     let checked = checked.and_then(|()| shared.peers.check_key(&proven));
     checked.map_err(ReadHelloError::Rejected)?;
-    match theirs.lane == lane {
-        true => Ok((theirs.identity, send, recv)),
-        false => Err(ReadHelloError::Rejected(Rejection::Malformed)),
+    if theirs.lane == lane {
+        Ok((theirs.identity, send, recv))
+    } else {
+        Err(ReadHelloError::Rejected(Rejection::Malformed))
     }
 }

@@ -200,18 +200,17 @@ async fn whoever_ends_the_stream_of_the_lane_ends_the_connection() {
     let config = world.config(1);
     for stop in [false, true] {
         let mut raw = Raw::greeted(&config, &two, Lane::Control).await;
-        match stop {
-            false => raw.send.finish().unwrap(),
-            true => {
-                raw.recv.stop(0u32.into()).unwrap();
-                let call = Frame::Call {
-                    id: 1,
-                    kind: Kind::PING,
-                    timeout_ms: 1000,
-                    body: Bytes::new(),
-                };
-                raw.send.write_all(&bytes(call)).await.unwrap();
-            }
+        if stop {
+            raw.recv.stop(0u32.into()).unwrap();
+            let call = Frame::Call {
+                id: 1,
+                kind: Kind::PING,
+                timeout_ms: 1000,
+                body: Bytes::new(),
+            };
+            raw.send.write_all(&bytes(call)).await.unwrap();
+        } else {
+            raw.send.finish().unwrap()
         }
         let (_, text) = raw.close_code().await;
         assert_eq!(text, "the stream of the lane ended");

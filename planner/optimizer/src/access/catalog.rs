@@ -157,9 +157,12 @@ impl<'a> CatalogOracle<'a> {
         };
         let planned = || {
             let parts = key_parts(rules, item, key).into_iter();
-            let parts = parts.map(|part| match part.is_plain {
-                true => Ok(ScalarExpr::Column(part.column)),
-                false => plan(&part.sql),
+            let parts = parts.map(|part| {
+                if part.is_plain {
+                    Ok(ScalarExpr::Column(part.column))
+                } else {
+                    plan(&part.sql)
+                }
             });
             let predicate = predicate_of(rules, key.id).map(plan).transpose()?;
             Ok::<_, SqlError>(StoredKey {

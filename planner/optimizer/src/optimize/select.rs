@@ -38,11 +38,12 @@ pub struct SelectOptions {
 impl SelectOptions {
     /// What is read as it is, at first.
     fn keep(&self) -> Keep {
-        match self.inline_materialized || self.execution == Execution::Interpreter {
-            true => Keep::Nothing,
-            false => Keep::Everything {
+        if self.inline_materialized || self.execution == Execution::Interpreter {
+            Keep::Nothing
+        } else {
+            Keep::Everything {
                 cluster: self.cluster,
-            },
+            }
         }
     }
 }
@@ -506,9 +507,10 @@ impl Chooser<'_> {
     fn interpret(&mut self, mir: Mir) -> Result<SelectExec, SqlError> {
         let reads = mir.depends_on();
         // Without an order any rows will do: whoever reads them stops early.
-        let mir = match self.finishing.order_by.is_empty() {
-            true => mir,
-            false => self.first_rows(mir)?,
+        let mir = if self.finishing.order_by.is_empty() {
+            mir
+        } else {
+            self.first_rows(mir)?
         };
         Ok(self.exec(SelectPath::Interpret { mir: Arc::new(mir) }, reads))
     }
@@ -554,12 +556,13 @@ impl Chooser<'_> {
             limit: Some(rows_max),
             offset: 0,
         };
-        let input = match scalars.is_empty() {
-            true => first,
-            false => Mir::Map {
+        let input = if scalars.is_empty() {
+            first
+        } else {
+            Mir::Map {
                 input: Box::new(first),
                 scalars,
-            },
+            }
         };
         let input = Box::new(input);
         Ok(Mir::Project { input, outputs })

@@ -204,9 +204,10 @@ fn with_sort_keys(definition: Mir, own: usize, wanted: &[ColumnType]) -> Mir {
     }
     let types = definition.types();
     let keys = wanted.iter().enumerate().skip(own).map(|(c, wanted)| {
-        match types.get(c).is_some_and(|ty| ty.ty.same_base(&wanted.ty)) {
-            true => ScalarExpr::Column(c),
-            false => ScalarExpr::null(wanted.ty.clone()),
+        if types.get(c).is_some_and(|ty| ty.ty.same_base(&wanted.ty)) {
+            ScalarExpr::Column(c)
+        } else {
+            ScalarExpr::null(wanted.ty.clone())
         }
     });
     let mut block = Block::identity(types.len());

@@ -226,18 +226,20 @@ pub(crate) fn overflow() -> SqlError {
 /// Adds a value so many times.
 pub(crate) fn add_float32(sum: f32, value: f32, times: Diff) -> Result<f32, SqlError> {
     let next = value.mul_add(times as f32, sum);
-    match next.is_infinite() && sum.is_finite() && value.is_finite() {
-        true => Err(overflow()),
-        false => Ok(next),
+    if next.is_infinite() && sum.is_finite() && value.is_finite() {
+        Err(overflow())
+    } else {
+        Ok(next)
     }
 }
 
 /// Adds a value so many times.
 pub(crate) fn add_float64(sum: f64, value: f64, times: Diff) -> Result<f64, SqlError> {
     let next = value.mul_add(times as f64, sum);
-    match next.is_infinite() && sum.is_finite() && value.is_finite() {
-        true => Err(overflow()),
-        false => Ok(next),
+    if next.is_infinite() && sum.is_finite() && value.is_finite() {
+        Err(overflow())
+    } else {
+        Ok(next)
     }
 }
 
@@ -393,9 +395,10 @@ fn string_agg<'a>(
             .filter(|d| !d.is_null())
             .map_or("", |d| d.unwrap_str());
         // Copies of nothing are nothing: the limit would never end them.
-        let copies = match value.is_empty() && separator.is_empty() {
-            true => count(diff)?.min(1),
-            false => count(diff)?,
+        let copies = if value.is_empty() && separator.is_empty() {
+            count(diff)?.min(1)
+        } else {
+            count(diff)?
         };
         for _ in 0..copies {
             match &mut text {

@@ -24,9 +24,10 @@ impl Spread {
         if infinite > 0 {
             return Ok(Datum::Numeric(Numeric::NAN));
         }
-        let measured = match self.root {
-            true => moments.deviation(self.sample)?,
-            false => moments.variance(self.sample)?,
+        let measured = if self.root {
+            moments.deviation(self.sample)?
+        } else {
+            moments.variance(self.sample)?
         };
         Ok(match measured {
             None => Datum::Null,

@@ -52,9 +52,10 @@ impl Rows {
     /// Without rows that come and go: an outer join subtracts what it has matched, and evaluating over rows that are not there
     /// could raise errors that nothing takes back.
     pub fn without_cancelled(self) -> Rows {
-        match self.rows.iter().any(|(_, diff)| *diff <= 0) {
-            true => self.consolidated(),
-            false => self,
+        if self.rows.iter().any(|(_, diff)| *diff <= 0) {
+            self.consolidated()
+        } else {
+            self
         }
     }
 

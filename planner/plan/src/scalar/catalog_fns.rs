@@ -516,9 +516,10 @@ pub(super) static TABLE: &[FuncDef] = &[
     // Expressions are kept as SQL, so that there is nothing to decompile.
     FuncDef::strict("pg_get_expr", |_, _, a, _| Ok(a[0])),
     FuncDef::strict("pg_get_expr_ext", |_, _, a, arena| {
-        Ok(match a[2].unwrap_bool() {
-            true => Datum::String(arena.push_string(pretty(a[0].unwrap_str()))),
-            false => a[0],
+        Ok(if a[2].unwrap_bool() {
+            Datum::String(arena.push_string(pretty(a[0].unwrap_str())))
+        } else {
+            a[0]
         })
     })
     .since(Level(1)),

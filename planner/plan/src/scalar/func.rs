@@ -437,9 +437,12 @@ impl Ord for Func {
     fn cmp(&self, other: &Func) -> Ordering {
         let settings = |func: &Func| func.settings.map(|s| s.encode());
         let by_name = self.def.name.cmp(other.def.name);
-        by_name.then_with(|| match self.settings == other.settings {
-            true => Ordering::Equal,
-            false => settings(self).cmp(&settings(other)),
+        by_name.then_with(|| {
+            if self.settings == other.settings {
+                Ordering::Equal
+            } else {
+                settings(self).cmp(&settings(other))
+            }
         })
     }
 }

@@ -216,10 +216,13 @@ impl Accumulator {
                 *sum += i128::from(integer(value)) * i128::from(times);
                 *count += times;
             }
-            Accumulator::Truth { truths, falsehoods } => match value.unwrap_bool() {
-                true => *truths += times,
-                false => *falsehoods += times,
-            },
+            Accumulator::Truth { truths, falsehoods } => {
+                if value.unwrap_bool() {
+                    *truths += times
+                } else {
+                    *falsehoods += times
+                }
+            }
             Accumulator::Intervals { parts, count } => {
                 let Interval {
                     months,
@@ -346,18 +349,20 @@ impl Accumulator {
                 };
                 let best = best.iter().filter_map(VecDeque::front);
                 let best = best.map(|position| values(*position)).reduce(|best, next| {
-                    match func.compare(next, best) == wanted {
-                        true => next,
-                        false => best,
+                    if func.compare(next, best) == wanted {
+                        next
+                    } else {
+                        best
                     }
                 });
                 Ok(best.unwrap_or(Datum::Null))
             }
             Accumulator::Floats(floats) => {
                 let rows: usize = parts.iter().map(|(start, end)| end - start).sum();
-                match rows > ORDERED_FLOATS_MAX {
-                    true => floats.value(func),
-                    false => reread(func, parts, values, arena),
+                if rows > ORDERED_FLOATS_MAX {
+                    floats.value(func)
+                } else {
+                    reread(func, parts, values, arena)
                 }
             }
             Accumulator::Float32(sum) => Ok(Datum::from(*sum)),
@@ -423,9 +428,10 @@ impl Numbers {
         let scale = decimal.scale();
         match (decimal.is_finite(), decimal.is_nan()) {
             (true, _) => {
-                let squares = match with_squares {
-                    true => decimal.limbs(scale, true),
-                    false => vec![],
+                let squares = if with_squares {
+                    decimal.limbs(scale, true)
+                } else {
+                    vec![]
                 };
                 self.change_finite(scale, &decimal.limbs(scale, false), &squares, times);
             }
@@ -527,9 +533,10 @@ impl Floats {
             AggregateFunc::SumFloat32 => (Datum::Float32(sum as f32), (sum as f32).is_infinite()),
             _ => (Datum::Float64(sum), sum.is_infinite()),
         };
-        match is_finite && is_lost {
-            true => Err(overflow()),
-            false => Ok(sum),
+        if is_finite && is_lost {
+            Err(overflow())
+        } else {
+            Ok(sum)
         }
     }
 }

@@ -180,9 +180,10 @@ pub(super) fn parts(frame: Range, exclude: Exclude, position: usize, peers: Rang
     let before = (start, from.clamp(start, end));
     let after = (to.clamp(start, end), end);
     let is_kept = exclude == Exclude::Ties && (start..end).contains(&position);
-    let between = match is_kept {
-        true => (position, position + 1),
-        false => (before.1, before.1),
+    let between = if is_kept {
+        (position, position + 1)
+    } else {
+        (before.1, before.1)
     };
     [before, between, after]
 }

@@ -75,9 +75,10 @@ pub(super) fn parse<'a>(
     let Parser {
         lengths, elements, ..
     } = parser;
-    let mut dims: Vec<ArrayDim> = match elements.is_empty() {
-        true => Vec::new(),
-        false => lengths.into_iter().map(ArrayDim::new).collect(),
+    let mut dims: Vec<ArrayDim> = if elements.is_empty() {
+        Vec::new()
+    } else {
+        lengths.into_iter().map(ArrayDim::new).collect()
     };
     if let Some(declared) = declared {
         let same = |(a, b): (&ArrayDim, &ArrayDim)| a.length == b.length;
@@ -122,12 +123,13 @@ fn split_dimensions(text: &str) -> Result<(Option<Vec<ArrayDim>>, &str), SqlErro
         rest = after.trim_start();
     }
     if dims.is_empty() {
-        return match rest.starts_with('{') {
-            true => Ok((None, rest)),
-            false => Err(malformed(
+        return if rest.starts_with('{') {
+            Ok((None, rest))
+        } else {
+            Err(malformed(
                 text,
                 "Array value must start with \"{\" or dimension information.",
-            )),
+            ))
         };
     }
     match rest.strip_prefix('=').map(str::trim_start) {

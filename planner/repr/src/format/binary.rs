@@ -205,9 +205,10 @@ fn read_numeric<'a>(reader: &mut Reader<'_>, arena: &'a RowArena) -> Result<Datu
 
 fn read_date(reader: &mut Reader<'_>) -> Result<Date, SqlError> {
     let date = Date(reader.i32()?);
-    match date.is_finite() {
-        false => Ok(date),
-        true => Ok(Date::from_days(date.0.into())?),
+    if date.is_finite() {
+        Ok(Date::from_days(date.0.into())?)
+    } else {
+        Ok(date)
     }
 }
 

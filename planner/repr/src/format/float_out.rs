@@ -94,9 +94,10 @@ fn is_between(text: &str, value: f64, bits: i32) -> bool {
     let exact = value.abs() as u128;
     let half_ulp = 1u128 << (exact.ilog2() as i32 + 1 - bits).max(1) >> 1;
     // Below a power of two the neighbour is nearer.
-    let half_below = match exact.is_power_of_two() {
-        true => half_ulp >> 1,
-        false => half_ulp,
+    let half_below = if exact.is_power_of_two() {
+        half_ulp >> 1
+    } else {
+        half_ulp
     };
     decimal == exact + half_ulp || decimal + half_below == exact
 }
@@ -144,8 +145,9 @@ fn write_layout(scientific: &str, plain_max: i32, out: &mut dyn fmt::Write) -> f
         return write!(out, "0.{:0<zeros$}{digits}", "");
     }
     let whole = exponent as usize + 1;
-    match digits.len() > whole {
-        true => write!(out, "{}.{}", &digits[..whole], &digits[whole..]),
-        false => write!(out, "{digits:0<whole$}"),
+    if digits.len() > whole {
+        write!(out, "{}.{}", &digits[..whole], &digits[whole..])
+    } else {
+        write!(out, "{digits:0<whole$}")
     }
 }

@@ -158,9 +158,10 @@ impl Sum {
     /// Half a microsecond is none.
     fn add_part_of(&mut self, fraction: f64, unit: i64) -> Result<(), Problem> {
         let micros = fraction * unit as f64;
-        let rounded = match micros.fract().abs() > 0.5 {
-            true => micros.trunc() + micros.signum(),
-            false => micros.trunc(),
+        let rounded = if micros.fract().abs() > 0.5 {
+            micros.trunc() + micros.signum()
+        } else {
+            micros.trunc()
         };
         let sum = self.micros.checked_add(rounded as i64);
         self.micros = sum.ok_or(Problem::IntervalRange)?;
@@ -278,9 +279,10 @@ impl Reader {
 
     fn set_clock(&mut self, micros: i64) -> Result<(), Problem> {
         // It takes the place of what parts of days have left there.
-        self.sum.micros = match self.all_negative {
-            true => -micros.abs(),
-            false => micros,
+        self.sum.micros = if self.all_negative {
+            -micros.abs()
+        } else {
+            micros
         };
         // A bare number before a time counts days.
         self.unit = Some(Word::Unit(Unit::Day));

@@ -16,15 +16,16 @@ impl Inet {
         let value = value.ok_or_else(|| {
             invalid_syntax(SqlState::INVALID_TEXT_REPRESENTATION, name(is_cidr), text)
         })?;
-        match is_cidr {
-            true => value.as_cidr().ok_or_else(|| {
+        if is_cidr {
+            value.as_cidr().ok_or_else(|| {
                 SqlError::new(
                     SqlState::INVALID_TEXT_REPRESENTATION,
                     format!("invalid cidr value: \"{text}\""),
                 )
                 .with_detail(HAS_HOST)
-            }),
-            false => Ok(value),
+            })
+        } else {
+            Ok(value)
         }
     }
 
@@ -47,9 +48,10 @@ impl Inet {
 impl fmt::Display for Inet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.host())?;
-        match self.is_cidr() || self.prefix_bits < self.width() {
-            true => write!(f, "/{}", self.prefix_bits),
-            false => Ok(()),
+        if self.is_cidr() || self.prefix_bits < self.width() {
+            write!(f, "/{}", self.prefix_bits)
+        } else {
+            Ok(())
         }
     }
 }

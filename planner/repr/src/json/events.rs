@@ -112,10 +112,7 @@ impl<'a> Events<'a> {
                     }
                     (None, _) => return Err(self.lexer.error(Problem::ExpectedEnd)),
                     (Some(is_object), Token::Comma) => {
-                        self.state = match is_object {
-                            true => State::Key,
-                            false => State::Value,
-                        };
+                        self.state = if is_object { State::Key } else { State::Value };
                         continue;
                     }
                     (Some(true), Token::ObjectEnd) => self.close(Event::ObjectEnd),

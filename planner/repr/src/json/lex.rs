@@ -153,9 +153,10 @@ impl<'a> Lexer<'a> {
             at += exponent;
         }
         let junk = bytes[at..].iter().take_while(|b| is_word(**b)).count();
-        match valid && junk == 0 {
-            true => Ok(at),
-            false => self.fail_to(Problem::InvalidToken, at + junk),
+        if valid && junk == 0 {
+            Ok(at)
+        } else {
+            self.fail_to(Problem::InvalidToken, at + junk)
         }
     }
 
@@ -247,9 +248,10 @@ impl<'a> Lexer<'a> {
         }
         if self.unescape {
             let rest = &text[plain_from..at];
-            self.string = match plain_from == start + 1 {
-                true => Cow::Borrowed(rest),
-                false => Cow::Owned(value + rest),
+            self.string = if plain_from == start + 1 {
+                Cow::Borrowed(rest)
+            } else {
+                Cow::Owned(value + rest)
             };
         }
         Ok(at + 1)

@@ -77,8 +77,9 @@ fn parts(body: &[u8], width: u8, parts_each: usize, depth: usize) -> Result<(), 
             value(part, depth + 1)?;
         }
     }
-    match start == parts.len() {
-        true => Ok(()),
-        false => Err("jsonb container has bytes that belong to no part"),
+    if start == parts.len() {
+        Ok(())
+    } else {
+        Err("jsonb container has bytes that belong to no part")
     }
 }

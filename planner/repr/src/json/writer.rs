@@ -171,9 +171,10 @@ impl JsonbWriter {
             }
         };
         let ends = self.ends.split_off(open.first_end);
-        let (tag, count) = match open.is_object {
-            true => (OBJECT, ends.len() / 2),
-            false => (ARRAY, ends.len()),
+        let (tag, count) = if open.is_object {
+            (OBJECT, ends.len() / 2)
+        } else {
+            (ARRAY, ends.len())
         };
         for number in ends.into_iter().chain([count as u32]) {
             let bytes = number.to_le_bytes();
@@ -244,11 +245,12 @@ impl JsonbWriter {
 }
 
 fn check_length(text: &str) -> Result<(), SqlError> {
-    match text.len() <= JSONB_BYTES_MAX {
-        true => Ok(()),
-        false => Err(too_large(
+    if text.len() <= JSONB_BYTES_MAX {
+        Ok(())
+    } else {
+        Err(too_large(
             "string too long to represent as jsonb string".to_owned(),
-        )),
+        ))
     }
 }
 

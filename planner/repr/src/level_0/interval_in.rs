@@ -197,12 +197,13 @@ fn parse_amount(text: &str) -> Result<Amount, Problem> {
             .parse()
             .map_err(|_| Problem::Syntax)?,
     };
-    Ok(match negative {
-        true => Amount {
+    Ok(if negative {
+        Amount {
             whole: -whole,
             fraction: -fraction,
-        },
-        false => Amount { whole, fraction },
+        }
+    } else {
+        Amount { whole, fraction }
     })
 }
 

@@ -51,9 +51,10 @@ impl Numeric {
             return;
         }
         let (groups, weight) = self.groups();
-        let sign = match self.is_negative() {
-            true => SIGN_NEGATIVE,
-            false => SIGN_POSITIVE,
+        let sign = if self.is_negative() {
+            SIGN_NEGATIVE
+        } else {
+            SIGN_POSITIVE
         };
         put(groups.len() as u16);
         put(weight as u16);

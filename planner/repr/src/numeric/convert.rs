@@ -139,9 +139,10 @@ fn special(value: f64) -> Option<Numeric> {
 /// Reads Rust's `-d.ddddde-xx`, dropping trailing zeros first.
 fn from_scientific(text: &str) -> Result<Numeric, NumericError> {
     let (digits, exponent) = text.split_once('e').expect("scientific format");
-    let digits = match digits.contains('.') {
-        true => digits.trim_end_matches('0').trim_end_matches('.'),
-        false => digits,
+    let digits = if digits.contains('.') {
+        digits.trim_end_matches('0').trim_end_matches('.')
+    } else {
+        digits
     };
     let fraction = digits.split_once('.').map_or(0, |(_, f)| f.len() as i32);
     let mantissa: i128 = parse_float(&digits.replace('.', ""));

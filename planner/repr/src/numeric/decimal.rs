@@ -331,8 +331,9 @@ pub(crate) fn check_packed(bytes: &[u8]) -> Result<(), &'static str> {
         Ok(word) => i128::from_le_bytes(word).unsigned_abs() <= Numeric::MANTISSA_MAX as u128,
         Err(_) => mantissa.len() < 16,
     };
-    match small {
-        true => Err("small numeric in the large form"),
-        false => Ok(()),
+    if small {
+        Err("small numeric in the large form")
+    } else {
+        Ok(())
     }
 }

@@ -136,9 +136,10 @@ impl Decimal {
             mantissa = &mantissa * &mantissa;
         }
         let limbs = mantissa.iter_u64_digits().map(i128::from);
-        match mantissa.is_negative() {
-            true => limbs.map(|limb| -limb).collect(),
-            false => limbs.collect(),
+        if mantissa.is_negative() {
+            limbs.map(|limb| -limb).collect()
+        } else {
+            limbs.collect()
         }
     }
 

@@ -71,9 +71,10 @@ pub(super) fn split_number(body: &str) -> Result<(&str, &str, i32), NumericParse
         None => (body, 0),
     };
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    match whole.is_empty() && fraction.is_empty() {
-        true => Err(NumericParseError::Syntax),
-        false => Ok((whole, fraction, exponent)),
+    if whole.is_empty() && fraction.is_empty() {
+        Err(NumericParseError::Syntax)
+    } else {
+        Ok((whole, fraction, exponent))
     }
 }
 

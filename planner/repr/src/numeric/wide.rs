@@ -100,9 +100,10 @@ pub(super) fn big_div_round(a: &BigInt, b: &BigInt) -> BigInt {
     if rest.magnitude() * 2u8 < *b.magnitude() {
         return quotient;
     }
-    match (a.sign() == Sign::Minus) == (b.sign() == Sign::Minus) {
-        true => quotient + 1,
-        false => quotient - 1,
+    if (a.sign() == Sign::Minus) == (b.sign() == Sign::Minus) {
+        quotient + 1
+    } else {
+        quotient - 1
     }
 }
 
@@ -123,9 +124,10 @@ pub(super) fn mul_pow_div(
 ) -> Result<i128, NumericError> {
     let Some(power) = ten_to(digits) else {
         let numerator = BigInt::from(a) * big_ten_to(digits);
-        let quotient = match round {
-            true => big_div_round(&numerator, &BigInt::from(b)),
-            false => numerator / b,
+        let quotient = if round {
+            big_div_round(&numerator, &BigInt::from(b))
+        } else {
+            numerator / b
         };
         return narrow(&quotient);
     };
@@ -217,44 +219,45 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(2000))]
+            #![proptest_config(ProptestConfig::with_cases(2000))]
 
-        #[test]
-        fn wide_products_and_quotients_are_exact(a in any::<u128>(), b in any::<u128>(), d in 1u128..) {
-            let (high, low) = mul_wide(a, b);
-            let product = BigUint::from(a) * b;
-            prop_assert_eq!((BigUint::from(high) << 128) + low, product.clone());
-            if high < d {
-                let (quotient, rest) = div_wide(high, low, d);
-                prop_assert_eq!(BigUint::from(quotient), &product / d);
-                prop_assert_eq!(BigUint::from(rest), &product % d);
+            #[test]
+            fn wide_products_and_quotients_are_exact(a in any::<u128>(), b in any::<u128>(), d in 1u128..) {
+                let (high, low) = mul_wide(a, b);
+                let product = BigUint::from(a) * b;
+                prop_assert_eq!((BigUint::from(high) << 128) + low, product.clone());
+                if high < d {
+                    let (quotient, rest) = div_wide(high, low, d);
+                    prop_assert_eq!(BigUint::from(quotient), &product / d);
+                    prop_assert_eq!(BigUint::from(rest), &product % d);
+                }
+            }
+
+            #[test]
+            fn division_rounds_like_big_integers(a in mantissa(), digits in 0u32..60, b in mantissa(), round: bool) {
+                prop_assume!(b != 0);
+                let numerator = BigInt::from(a) * big_ten_to(digits);
+                let exact = if round {
+    big_div_round(&numerator, &BigInt::from(b))
+    } else {
+    numerator / b
+    };
+                prop_assert_eq!(mul_pow_div(a, digits, b, round), narrow(&exact));
+            }
+
+            #[test]
+            fn rescaling_is_like_big_integers(a in mantissa(), digits in 0u32..50) {
+                let power = big_ten_to(digits);
+                prop_assert_eq!(scale_up(a, digits), narrow(&(BigInt::from(a) * &power)));
+                let rounded = big_div_round(&BigInt::from(a), &power);
+                prop_assert_eq!(Ok(scale_down_round(a, digits)), narrow(&rounded));
+            }
+
+            #[test]
+            fn comparison_is_like_big_integers(a in mantissa(), a_scale in 0u16..80, b in mantissa(), b_scale in 0u16..80) {
+                let exact = (BigInt::from(a) * big_ten_to(b_scale.into()))
+                    .cmp(&(BigInt::from(b) * big_ten_to(a_scale.into())));
+                prop_assert_eq!(cmp_scaled(a, a_scale, b, b_scale), exact);
             }
         }
-
-        #[test]
-        fn division_rounds_like_big_integers(a in mantissa(), digits in 0u32..60, b in mantissa(), round: bool) {
-            prop_assume!(b != 0);
-            let numerator = BigInt::from(a) * big_ten_to(digits);
-            let exact = match round {
-                true => big_div_round(&numerator, &BigInt::from(b)),
-                false => numerator / b,
-            };
-            prop_assert_eq!(mul_pow_div(a, digits, b, round), narrow(&exact));
-        }
-
-        #[test]
-        fn rescaling_is_like_big_integers(a in mantissa(), digits in 0u32..50) {
-            let power = big_ten_to(digits);
-            prop_assert_eq!(scale_up(a, digits), narrow(&(BigInt::from(a) * &power)));
-            let rounded = big_div_round(&BigInt::from(a), &power);
-            prop_assert_eq!(Ok(scale_down_round(a, digits)), narrow(&rounded));
-        }
-
-        #[test]
-        fn comparison_is_like_big_integers(a in mantissa(), a_scale in 0u16..80, b in mantissa(), b_scale in 0u16..80) {
-            let exact = (BigInt::from(a) * big_ten_to(b_scale.into()))
-                .cmp(&(BigInt::from(b) * big_ten_to(a_scale.into())));
-            prop_assert_eq!(cmp_scaled(a, a_scale, b, b_scale), exact);
-        }
-    }
 }

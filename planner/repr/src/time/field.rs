@@ -188,9 +188,10 @@ fn extract_time_part(field: DateField, micros: i64) -> Option<Numeric> {
 }
 
 fn infinite_part(field: DateField, positive: bool) -> Option<Numeric> {
-    field.is_monotonic().then_some(match positive {
-        true => Numeric::INFINITY,
-        false => Numeric::NEG_INFINITY,
+    field.is_monotonic().then_some(if positive {
+        Numeric::INFINITY
+    } else {
+        Numeric::NEG_INFINITY
     })
 }
 

@@ -83,9 +83,10 @@ pub(super) fn assign_array_part(
         parts.push(array_part(qcx, ctx, subscript)?);
     }
     let element = column.ty.element().unwrap_or(SqlType::Text);
-    let (func, ty) = match parts.iter().any(|part| matches!(part, Part::Slice(..))) {
-        true => ("array_assign_slice", column.ty.clone()),
-        false => ("array_assign", element),
+    let (func, ty) = if parts.iter().any(|part| matches!(part, Part::Slice(..))) {
+        ("array_assign_slice", column.ty.clone())
+    } else {
+        ("array_assign", element)
     };
     let new = qcx
         .coercer()
@@ -145,9 +146,10 @@ pub(super) fn subscripted(value: Typed, parts: Vec<Part>) -> Result<Typed, SqlEr
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(value.position));
     };
     args.extend(arguments(parts));
-    let (func, ty) = match slices {
-        true => ("array_slices", value.ty),
-        false => ("array_get", element),
+    let (func, ty) = if slices {
+        ("array_slices", value.ty)
+    } else {
+        ("array_get", element)
     };
     Ok(Typed::new(cast::call(func, args, ty.clone())?, ty).at(value.position))
 }

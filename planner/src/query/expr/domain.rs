@@ -44,16 +44,18 @@ pub(crate) fn value_with(
     }
     let is_literal = matches!(value, HirScalar::Literal(..));
     let mut operands = Operands::default();
-    let value = match conditions.iter().any(|c| binds_operands(&c.expr)) {
-        true => value,
-        false => operands.add(value, ty),
+    let value = if conditions.iter().any(|c| binds_operands(&c.expr)) {
+        value
+    } else {
+        operands.add(value, ty)
     };
     let mut checked = value.clone();
     for condition in conditions.iter().rev() {
         checked = condition.guard(&value, checked, ty);
     }
-    match is_literal {
-        true => qcx.coercer().fold(checked),
-        false => Ok(operands.around(checked, ty)),
+    if is_literal {
+        qcx.coercer().fold(checked)
+    } else {
+        Ok(operands.around(checked, ty))
     }
 }

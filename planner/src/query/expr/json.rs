@@ -142,9 +142,10 @@ pub(crate) fn json_table_call(
     if name == "jsonb_path_query" {
         return path_query(qcx, name, args, at);
     }
-    let json = match name.starts_with("jsonb_") {
-        true => SqlType::Jsonb,
-        false => SqlType::Json,
+    let json = if name.starts_with("jsonb_") {
+        SqlType::Jsonb
+    } else {
+        SqlType::Json
     };
     let text = name.ends_with("_text");
     let value = if text { SqlType::Text } else { json.clone() };
@@ -225,9 +226,10 @@ pub(crate) fn record_call(
     defined: Vec<(String, SqlType)>,
     at: usize,
 ) -> Result<TableCall, SqlError> {
-    let json = match name.starts_with("jsonb_") {
-        true => SqlType::Jsonb,
-        false => SqlType::Json,
+    let json = if name.starts_with("jsonb_") {
+        SqlType::Jsonb
+    } else {
+        SqlType::Json
     };
     let mut columns = defined;
     // The members that are read, if they are not those of the columns.
@@ -310,9 +312,10 @@ pub(crate) fn with_variadic(
 ) -> Result<Typed, SqlError> {
     let mut first = function_args(qcx, ctx, first)?;
     let array = plan_expr(qcx, ctx, array)?;
-    let ty = match name.starts_with("jsonb_") {
-        true => SqlType::Jsonb,
-        false => SqlType::Json,
+    let ty = if name.starts_with("jsonb_") {
+        SqlType::Jsonb
+    } else {
+        SqlType::Json
     };
     let operator = match name {
         "json_extract_path" | "jsonb_extract_path" => "#>",
@@ -548,9 +551,10 @@ pub(crate) fn json_aggregate(
     at: usize,
 ) -> Result<Typed, SqlError> {
     let is_object = name.ends_with("object_agg");
-    let ty = match name.starts_with("jsonb") {
-        true => SqlType::Jsonb,
-        false => SqlType::Json,
+    let ty = if name.starts_with("jsonb") {
+        SqlType::Jsonb
+    } else {
+        SqlType::Json
     };
     if args.len() != if is_object { 2 } else { 1 } {
         let types: Vec<SqlType> = args.iter().map(|a| a.ty.clone()).collect();

@@ -115,9 +115,10 @@ pub(super) fn unknown_null() -> Typed {
 
 /// int4 if it fits, else int8, else numeric.
 pub(super) fn number(digits: &str, negative: bool) -> Result<Typed, SqlError> {
-    let text = match negative {
-        true => format!("-{digits}"),
-        false => digits.to_owned(),
+    let text = if negative {
+        format!("-{digits}")
+    } else {
+        digits.to_owned()
     };
     if let Ok(n) = text.parse::<i32>() {
         return Ok(Typed::new(

@@ -81,12 +81,13 @@ fn before_star(expr: &Expr) -> Option<Expr> {
     if !matches!(last, AccessExpr::Dot(Expr::Identifier(field)) if is_all_fields(field)) {
         return None;
     }
-    Some(match before.is_empty() {
-        true => (**root).clone(),
-        false => Expr::CompoundFieldAccess {
+    Some(if before.is_empty() {
+        (**root).clone()
+    } else {
+        Expr::CompoundFieldAccess {
             root: root.clone(),
             access_chain: before.to_vec(),
-        },
+        }
     })
 }
 

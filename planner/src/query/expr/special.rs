@@ -118,9 +118,12 @@ pub(super) fn special(
             substring_from.as_deref(),
             substring_for.as_deref(),
         )
-        .map_err(|e| match special {
-            true => e,
-            false => of_catalog("substring")(e),
+        .map_err(|e| {
+            if special {
+                e
+            } else {
+                of_catalog("substring")(e)
+            }
         }),
         Expr::Trim {
             trim_where,
@@ -407,9 +410,10 @@ fn between(
         let either = vec![within_either, within(high, low)?];
         within_either = HirScalar::call("or", either, SqlType::Bool);
     }
-    let between = match negated {
-        true => not(within_either),
-        false => within_either,
+    let between = if negated {
+        not(within_either)
+    } else {
+        within_either
     };
     Ok(Typed::bool(operands.around(between, &SqlType::Bool)).at(at))
 }
@@ -753,9 +757,10 @@ pub fn row_fields(expr: &Expr) -> Option<Vec<&Expr>> {
                 &FunctionArg::Unnamed(FunctionArgExpr::Expr(ref field)) => Some(field),
                 _ => None,
             };
-            match is_row {
-                true => list.args.iter().map(field).collect(),
-                false => None,
+            if is_row {
+                list.args.iter().map(field).collect()
+            } else {
+                None
             }
         }
         _ => None,
@@ -799,9 +804,10 @@ fn row_test(test: &str, row: HirScalar, types: Vec<SqlType>) -> Result<HirScalar
             };
             let mut tests = each(args);
             if test == "is_null" {
-                return Ok(match tests.contains(&cond) {
-                    true => *cond,
-                    false => HirScalar::call("or", vec![*cond, all_of(tests)], SqlType::Bool),
+                return Ok(if tests.contains(&cond) {
+                    *cond
+                } else {
+                    HirScalar::call("or", vec![*cond, all_of(tests)], SqlType::Bool)
                 });
             }
             let present = HirScalar::call(test, witness.clone(), SqlType::Bool);

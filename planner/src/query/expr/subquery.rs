@@ -146,9 +146,10 @@ pub(super) fn in_subquery(
     negated: bool,
 ) -> Result<Typed, SqlError> {
     let is_in = quantified_subquery(qcx, ctx, left, "=", query, true)?;
-    Ok(match negated {
-        true => Typed::bool(not_in(is_in.expr)),
-        false => is_in,
+    Ok(if negated {
+        Typed::bool(not_in(is_in.expr))
+    } else {
+        is_in
     })
 }
 
@@ -226,9 +227,10 @@ pub(super) fn quantified_subquery(
         level => column_type(ctx, level - 1, c.index),
     };
     let nullable = test.typ(&outer).nullable;
-    let decisive = match any {
-        true => test.clone(),
-        false => HirScalar::call("is_false", vec![test.clone()], SqlType::Bool),
+    let decisive = if any {
+        test.clone()
+    } else {
+        HirScalar::call("is_false", vec![test.clone()], SqlType::Bool)
     };
     let exists = |predicate: HirScalar| {
         HirScalar::Exists(Box::new(hir.clone().filter(predicate.into_conjuncts())))

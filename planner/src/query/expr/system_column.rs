@@ -45,25 +45,27 @@ pub(super) fn system_column_of(
     name: &str,
     at: usize,
 ) -> Result<Option<Typed>, SqlError> {
-    match is_system(name) {
-        true => system_column_at(place, Some(of), name, at),
-        false => Ok(None),
+    if is_system(name) {
+        system_column_at(place, Some(of), name, at)
+    } else {
+        Ok(None)
     }
 }
 
 /// The expressions of constraints, generated columns and indexes see only the declared columns.
 pub(super) fn refuse_in_definition(ctx: &Ctx<'_>, name: &str) -> Result<(), SqlError> {
     let clause = ctx.clause;
-    match is_system(name)
+    if is_system(name)
         && ["check", "column", "index"]
             .iter()
             .any(|word| clause.starts_with(word))
     {
-        true => Err(
+        Err(
             unsupported_feature(format!("the system column {name} in {clause}"))
                 .with_hint("Use the columns of the table."),
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }
 

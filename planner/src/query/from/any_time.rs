@@ -34,9 +34,10 @@ pub(super) fn at_any_time((mut hir, mut scope): (Hir, Scope)) -> (Hir, Scope) {
             passed.push(passed_on(at, &column.ty.ty));
         }
     }
-    match passed.is_empty() {
-        true => (hir, scope),
-        false => (hir.map(passed).project(outputs), scope),
+    if passed.is_empty() {
+        (hir, scope)
+    } else {
+        (hir.map(passed).project(outputs), scope)
     }
 }
 

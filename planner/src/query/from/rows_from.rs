@@ -124,9 +124,10 @@ pub(super) fn function_item(
         };
         let mut defined = alias.map_or(Ok(None), |alias| definitions(qcx, alias))?;
         if defined.is_some() && (calls.len() > 1 || with_ordinality) {
-            let message = match with_ordinality {
-                true => "WITH ORDINALITY cannot be used with a column definition list",
-                false => "ROWS FROM() with multiple functions cannot have a column definition list",
+            let message = if with_ordinality {
+                "WITH ORDINALITY cannot be used with a column definition list"
+            } else {
+                "ROWS FROM() with multiple functions cannot have a column definition list"
             };
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(first.at));
         }
@@ -454,9 +455,12 @@ fn in_step(
         });
         args.extend(own);
         // The alias of the item names the column of its only function.
-        let own_name = |name: Option<String>| match alone {
-            true => name,
-            false => Some(name.unwrap_or_else(|| written.name.clone())),
+        let own_name = |name: Option<String>| {
+            if alone {
+                name
+            } else {
+                Some(name.unwrap_or_else(|| written.name.clone()))
+            }
         };
         columns.extend(returned.into_iter().map(|(name, ty)| (own_name(name), ty)));
     }

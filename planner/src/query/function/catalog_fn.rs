@@ -492,9 +492,10 @@ fn check_effect(ctx: &Ctx<'_>, name: &str, at: usize) -> Result<(), SqlError> {
     let once = ctx.scope.columns.is_empty()
         && ctx.places().nth(1).is_none()
         && matches!(ctx.clause, "SELECT" | "FROM");
-    match once {
-        true => Ok(()),
-        false => Err(unsupported_feature(format!("{name} in a query over rows")).at(at)),
+    if once {
+        Ok(())
+    } else {
+        Err(unsupported_feature(format!("{name} in a query over rows")).at(at))
     }
 }
 

@@ -55,9 +55,10 @@ pub(super) fn enum_function(
 
 /// The first or the last label; NULL if there is none.
 fn end(ty: &Arc<EnumType>, is_first: bool) -> Result<Typed, SqlError> {
-    let label = match is_first {
-        true => ty.labels.first(),
-        false => ty.labels.last(),
+    let label = if is_first {
+        ty.labels.first()
+    } else {
+        ty.labels.last()
     };
     let value = label.map_or(Datum::Null, |label| Datum::Enum(label.value.get()));
     let ty = SqlType::Enum(Arc::clone(ty));

@@ -16,13 +16,12 @@ use repr::{Datum, Level, SqlError, SqlState, SqlType};
 
 /// Nodes of the first release cannot read what is said about locks and notifications.
 pub(crate) fn check_locks_are_known(level: Level, what: &str) -> Result<(), SqlError> {
-    match level < Level(1) {
-        true => {
-            let message = format!("{what} cannot be used until all nodes run this release");
-            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .with_hint("SHOW NODES lists the version that each node runs."))
-        }
-        false => Ok(()),
+    if level < Level(1) {
+        let message = format!("{what} cannot be used until all nodes run this release");
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .with_hint("SHOW NODES lists the version that each node runs."))
+    } else {
+        Ok(())
     }
 }
 
@@ -58,9 +57,10 @@ pub(super) fn lock_function(
             // The second one says how long to wait, and nobody waits.
             ("pg_terminate_backend", _, 1 | 2) => (name, &int4[..1], SqlType::Bool),
             (_, Some(function), 1 | 2) => {
-                let ty = match function.returns_bool() {
-                    true => SqlType::Bool,
-                    false => SqlType::Void,
+                let ty = if function.returns_bool() {
+                    SqlType::Bool
+                } else {
+                    SqlType::Void
                 };
                 match args.len() {
                     1 => ("advisory_lock_int8", &int8, ty),

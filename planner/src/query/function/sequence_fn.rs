@@ -133,18 +133,17 @@ fn sequence_name(text: &str, position: usize) -> Result<Name, SqlError> {
     let name = parts.pop().unwrap_or_default();
     let schema = parts.pop();
     let database = parts.pop();
-    match parts.is_empty() {
-        true => Ok(Name {
+    if parts.is_empty() {
+        Ok(Name {
             database,
             schema,
             name,
             position,
             end: 0,
-        }),
-        false => {
-            let message = format!("improper relation name (too many dotted names): {text}");
-            Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position))
-        }
+        })
+    } else {
+        let message = format!("improper relation name (too many dotted names): {text}");
+        Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(position))
     }
 }
 

@@ -125,9 +125,10 @@ pub(super) fn window_function(
     };
     let args: &[FunctionArg] = list.map_or(&[], |list| &list.args);
     let is_star = matches!(args, [FunctionArg::Unnamed(FunctionArgExpr::Wildcard)]);
-    let typed = match is_star {
-        true => vec![],
-        false => within(
+    let typed = if is_star {
+        vec![]
+    } else {
+        within(
             ctx,
             |inner| {
                 // Outside of a select list the inner one is refused for the same reason as the outer one.
@@ -137,7 +138,7 @@ pub(super) fn window_function(
             },
             |inner| function_args(qcx, inner, args),
         )
-        .map_err(in_window_function)?,
+        .map_err(in_window_function)?
     };
     let is_json = is_json_aggregate(&name);
     let is_aggregate = func::is_aggregate(&name) || is_json;
@@ -316,9 +317,10 @@ fn window_of_spec(
             let message = format!("cannot copy window \"{base}\" because it has a frame clause");
             let error = windowing(message).at(head.position);
             let is_plain = name.is_empty() && order_by.is_empty() && spec.window_frame.is_none();
-            return Err(match is_plain {
-                true => error.with_hint("Omit the parentheses in this OVER clause."),
-                false => error,
+            return Err(if is_plain {
+                error.with_hint("Omit the parentheses in this OVER clause.")
+            } else {
+                error
             });
         }
         partition_by.clone_from(&extended.partition_by);

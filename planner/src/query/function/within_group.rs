@@ -123,9 +123,10 @@ pub(super) fn within_group(
         .at(at));
     };
     let is_list = fraction.ty.element().is_some();
-    let fraction_ty = match is_list {
-        true => SqlType::Float64.array_of(),
-        false => SqlType::Float64,
+    let fraction_ty = if is_list {
+        SqlType::Float64.array_of()
+    } else {
+        SqlType::Float64
     };
     let fraction = qcx
         .coercer()

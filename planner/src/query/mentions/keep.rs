@@ -84,9 +84,10 @@ pub(crate) fn keep_natural(
         return;
     };
     let names: Vec<String> = names.iter().map(|(name, _)| quote(name)).collect();
-    let condition = match names.is_empty() {
-        true => "ON true".to_owned(),
-        false => format!("USING ({})", names.join(", ")),
+    let condition = if names.is_empty() {
+        "ON true".to_owned()
+    } else {
+        format!("USING ({})", names.join(", "))
     };
     qcx.naturals.borrow_mut().push(NaturalUse {
         start,

@@ -91,12 +91,13 @@ fn planned(
         let hidden = scope.columns.iter().filter(|column| column.is_nameless());
         let hidden: Vec<SqlType> = hidden.map(|column| column.ty.ty.clone()).collect();
         // A star of release 0.1.0 may have come to stand for more columns.
-        Ok(match scope.columns.len() == arity + hidden.len() {
-            true => ViewOrder {
+        Ok(if scope.columns.len() == arity + hidden.len() {
+            ViewOrder {
                 keys: scope.order,
                 hidden,
-            },
-            false => ViewOrder::default(),
+            }
+        } else {
+            ViewOrder::default()
         })
     })
 }

@@ -155,12 +155,13 @@ fn visit_ungrouped(expr: &HirScalar, keys: &[HirScalar], f: &mut dyn FnMut(Colum
     if matches!(expr, HirScalar::Aggregate(_)) || keys.contains(expr) {
         return;
     }
-    match matches!(
+    if matches!(
         expr,
         HirScalar::Column(_) | HirScalar::Exists(_) | HirScalar::Subquery(..)
     ) {
-        true => expr.visit_columns(f),
-        false => expr.visit_children(&mut |part| visit_ungrouped(part, keys, f), &mut |_| {}),
+        expr.visit_columns(f)
+    } else {
+        expr.visit_children(&mut |part| visit_ungrouped(part, keys, f), &mut |_| {})
     }
 }
 
@@ -312,11 +313,12 @@ impl<'s> Grouping<'s> {
             Some(relation) => format!("{}.{}", relation.name, column.name),
             None => column.name.clone(),
         };
-        let message = match nested {
-            true => format!("subquery uses ungrouped column \"{name}\" from outer query"),
-            false => format!(
+        let message = if nested {
+            format!("subquery uses ungrouped column \"{name}\" from outer query")
+        } else {
+            format!(
                 "column \"{name}\" must appear in the GROUP BY clause or be used in an aggregate function"
-            ),
+            )
         };
         let at = self.seen.get(&index).copied().unwrap_or(0);
         SqlError::new(SqlState::GROUPING_ERROR, message).at(at)

@@ -211,12 +211,15 @@ impl Grouped {
         } = self;
         // A binding cannot read enclosing rows.
         let is_bound = !input.is_correlated();
-        let rows = || match is_bound {
-            true => Hir::LocalGet {
-                id: binding,
-                types: types.clone(),
-            },
-            false => input.clone(),
+        let rows = || {
+            if is_bound {
+                Hir::LocalGet {
+                    id: binding,
+                    types: types.clone(),
+                }
+            } else {
+                input.clone()
+            }
         };
         let mut inputs = vec![];
         for (number, set) in (1i32..).zip(sets) {
@@ -245,13 +248,14 @@ impl Grouped {
             1 => inputs.remove(0),
             _ => Hir::Union { inputs },
         };
-        match is_bound {
-            true => Hir::Let {
+        if is_bound {
+            Hir::Let {
                 id: binding,
                 value: Box::new(input),
                 body: Box::new(all),
-            },
-            false => all,
+            }
+        } else {
+            all
         }
     }
 }

@@ -156,9 +156,10 @@ pub(super) fn lock_rows(
     for clause in clauses {
         for relation in meant(clause, scope)? {
             if with_queries.contains(&relation.name) {
-                match clause.of.is_empty() {
-                    true => continue,
-                    false => return Err(clause.cannot_be_applied_to("a WITH query")),
+                if clause.of.is_empty() {
+                    continue;
+                } else {
+                    return Err(clause.cannot_be_applied_to("a WITH query"));
                 }
             }
             let Some((item, table)) = lockable(qcx.session, clause, &relation, scope)? else {
@@ -235,9 +236,10 @@ fn lockable<'s>(
     let mut columns = scope.columns.iter();
     let column = columns.find(|c| c.relation.as_ref().is_some_and(|r| Rc::ptr_eq(r, relation)));
     if column.is_some_and(|column| column.is_function_result) {
-        return match clause.of.is_empty() {
-            true => Ok(None),
-            false => Err(clause.cannot_be_applied_to("a function")),
+        return if clause.of.is_empty() {
+            Ok(None)
+        } else {
+            Err(clause.cannot_be_applied_to("a function"))
         };
     }
     let mut tables = scope.tables.iter();
@@ -245,13 +247,14 @@ fn lockable<'s>(
     let item = table.and_then(|(_, id)| session.catalog.item(*id));
     let Some(item) = item else {
         let origin = column.and_then(|column| column.origin);
-        return match origin.is_some_and(|origin| origin.relation.is_system()) {
-            true => Ok(None),
-            false => Err(unsupported_feature(format!(
+        return if origin.is_some_and(|origin| origin.relation.is_system()) {
+            Ok(None)
+        } else {
+            Err(unsupported_feature(format!(
                 "{} of a view, a subquery or a WITH query",
                 clause.kind
             ))
-            .with_hint("Name the tables whose rows are to be locked: OF table.")),
+            .with_hint("Name the tables whose rows are to be locked: OF table."))
         };
     };
     if scope.witness(relation).is_some() {

@@ -206,14 +206,13 @@ pub(crate) fn refuse_table_functions<'e>(
     mut exprs: impl Iterator<Item = &'e HirScalar>,
     place: &str,
 ) -> Result<(), SqlError> {
-    match exprs.any(HirScalar::has_table_func) {
-        false => Ok(()),
-        true => {
-            let message = format!("set-returning functions are not allowed in {place}");
-            let at = qcx.last_table_function.get();
-            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
-                .at(at)
-                .with_hint(HINT))
-        }
+    if exprs.any(HirScalar::has_table_func) {
+        let message = format!("set-returning functions are not allowed in {place}");
+        let at = qcx.last_table_function.get();
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+            .at(at)
+            .with_hint(HINT))
+    } else {
+        Ok(())
     }
 }

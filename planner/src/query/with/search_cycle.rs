@@ -148,15 +148,14 @@ fn ordered(search: &Search) -> Added {
         set,
     } = search;
     let last = format!("{ROWS}.{}", quote(&carried(set)));
-    let (begin, next) = match breadth_first {
-        true => (
+    let (begin, next) = if breadth_first {
+        (
             row("0::pg_catalog.int8", columns),
             row(&format!("({last}).f1 + 1"), columns),
-        ),
-        false => {
-            let key = row("", columns);
-            (format!("ARRAY[{key}]"), format!("{last} || {key}"))
-        }
+        )
+    } else {
+        let key = row("", columns);
+        (format!("ARRAY[{key}]"), format!("{last} || {key}"))
     };
     Added {
         name: set.clone(),

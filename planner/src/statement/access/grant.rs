@@ -64,12 +64,13 @@ fn receivers(
         None => Ok(None),
     });
     let roles: Vec<Option<RoleId>> = roles.collect::<Result<_, _>>()?;
-    match terms.with_option && roles.contains(&None) {
-        true => Err(SqlError::new(
+    if terms.with_option && roles.contains(&None) {
+        Err(SqlError::new(
             SqlState::INVALID_GRANT_OPERATION,
             "grant options can only be granted to roles",
-        )),
-        false => Ok(roles),
+        ))
+    } else {
+        Ok(roles)
     }
 }
 
@@ -95,9 +96,10 @@ fn grant_on_objects(
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
         if given.is_empty() || given != wanted && !terms.privileges.is_empty() {
-            let (code, done) = match terms.revokes {
-                true => (SqlState::PRIVILEGE_NOT_REVOKED, "revoked"),
-                false => (SqlState::PRIVILEGE_NOT_GRANTED, "granted"),
+            let (code, done) = if terms.revokes {
+                (SqlState::PRIVILEGE_NOT_REVOKED, "revoked")
+            } else {
+                (SqlState::PRIVILEGE_NOT_GRANTED, "granted")
             };
             let some = if given.is_empty() { "no" } else { "not all" };
             let message = format!("{some} privileges were {done} for \"{name}\"");
@@ -314,20 +316,22 @@ fn change(
     privileges: Privileges,
 ) {
     for to in roles {
-        match terms.revokes {
-            true => revoke(grants, (*to, by), privileges, terms.option_only),
-            false => add(
+        if terms.revokes {
+            revoke(grants, (*to, by), privileges, terms.option_only)
+        } else {
+            add(
                 grants,
                 Grant {
                     to: *to,
                     by,
                     privileges,
-                    grantable: match terms.with_option {
-                        true => privileges,
-                        false => Privileges::NONE,
+                    grantable: if terms.with_option {
+                        privileges
+                    } else {
+                        Privileges::NONE
                     },
                 },
-            ),
+            )
         }
     }
 }
@@ -348,9 +352,10 @@ fn revoke(grants: &mut [Grant], (to, by): Parties, taken: Privileges, option_onl
 fn settle(grants: &mut Vec<Grant>, owner: Option<RoleId>, cascade: bool) -> Result<(), SqlError> {
     let stale = |grants: &[Grant]| {
         grants.iter().enumerate().find_map(|(at, grant)| {
-            let lost = match Some(grant.by) == owner {
-                true => Privileges::NONE,
-                false => grant.privileges.without(can_give(grants, grant.by)),
+            let lost = if Some(grant.by) == owner {
+                Privileges::NONE
+            } else {
+                grant.privileges.without(can_give(grants, grant.by))
             };
             (!lost.is_empty()).then_some((at, lost))
         })

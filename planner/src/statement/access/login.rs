@@ -187,9 +187,10 @@ fn check_rules_stay(
     session: &SessionView<'_>,
     is_affected: impl Fn(&LoginRule) -> bool,
 ) -> Result<(), SqlError> {
-    match session.catalog.logins.rules.values().any(is_affected) {
-        true => check_superuser(session, "change whom an authentication rule matches"),
-        false => Ok(()),
+    if session.catalog.logins.rules.values().any(is_affected) {
+        check_superuser(session, "change whom an authentication rule matches")
+    } else {
+        Ok(())
     }
 }
 

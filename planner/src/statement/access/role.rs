@@ -281,12 +281,11 @@ fn check_lets_in(session: &SessionView<'_>, of: RoleId) -> Result<(), SqlError> 
     let may = guard.is_superuser()
         || is_ordinary && guard.may(Privileges::CREATE_ROLE)
         || catalog.access.roles_of(own).iter().any(is_admin);
-    match may {
-        true => Ok(()),
-        false => {
-            let message = format!("must have admin option on role \"{}\"", role.name);
-            Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
-        }
+    if may {
+        Ok(())
+    } else {
+        let message = format!("must have admin option on role \"{}\"", role.name);
+        Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message))
     }
 }
 
@@ -463,9 +462,10 @@ fn revoke_roles(
 fn check_can_join(session: &SessionView<'_>, member: RoleId, of: RoleId) -> Result<(), SqlError> {
     let catalog = session.catalog;
     if of == DATABASE_OWNER || member == DATABASE_OWNER {
-        let message = match of == DATABASE_OWNER {
-            true => "role \"pg_database_owner\" cannot have explicit members",
-            false => "role \"pg_database_owner\" cannot be a member of any role",
+        let message = if of == DATABASE_OWNER {
+            "role \"pg_database_owner\" cannot have explicit members"
+        } else {
+            "role \"pg_database_owner\" cannot be a member of any role"
         };
         return Err(
             SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(

@@ -116,10 +116,11 @@ fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize
     }
     let desc = item_desc(from).unwrap_or_default();
     let is_covered = |unique: &Vec<usize>| unique.iter().all(|at| names.contains(&desc.names[*at]));
-    match desc.keys.iter().any(is_covered) {
-        true => Ok(key),
-        false => Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, format!("the key is not known to be unique in \"{}\"", from.name))
-            .with_hint("Use the columns of a primary key or of GROUP BY. Or write KEY (...) NOT ENFORCED: the sink then fails when a key occurs twice.")),
+    if desc.keys.iter().any(is_covered) {
+        Ok(key)
+    } else {
+        Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, format!("the key is not known to be unique in \"{}\"", from.name))
+            .with_hint("Use the columns of a primary key or of GROUP BY. Or write KEY (...) NOT ENFORCED: the sink then fails when a key occurs twice."))
     }
 }
 
@@ -209,9 +210,10 @@ pub(crate) fn sink_sql(catalog: &Catalog, sink: &Sink) -> String {
             external_sql(catalog, id)
         ),
     };
-    sql += match sink.encoding.envelope == Envelope::Upsert {
-        true => " ENVELOPE UPSERT",
-        false => " ENVELOPE DEBEZIUM",
+    sql += if sink.encoding.envelope == Envelope::Upsert {
+        " ENVELOPE UPSERT"
+    } else {
+        " ENVELOPE DEBEZIUM"
     };
     if !sink.has_snapshot {
         sql += " WITH (SNAPSHOT = false)";

@@ -250,10 +250,11 @@ fn encoding(name: &str, from: bool) -> Result<Encoding, SqlError> {
         ));
     };
     found.map_err(|name| {
-        let (source, destination) = match from {
-            true => (name, "UTF8"),
-            false => ("UTF8", name),
-        };
+        let (source, destination) = if from {
+(name, "UTF8")
+} else {
+("UTF8", name)
+};
         SqlError::new(
             SqlState::UNDEFINED_FUNCTION,
             format!(

@@ -341,12 +341,13 @@ fn check_triggers(
         .iter()
         .any(|rule| rule.as_foreign_key().is_some())
         || referrers.next().is_some();
-    match disables && is_linked {
-        true => Err(
+    if disables && is_linked {
+        Err(
             unsupported_feature("DISABLE TRIGGER ALL for a table with foreign keys")
                 .with_hint("Drop the foreign keys, and add them again when the data is there."),
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }
 

@@ -207,12 +207,13 @@ pub(super) fn taken(
     tag: &str,
 ) -> Result<Plan, SqlError> {
     let message = format!("{kind} \"{name}\" already exists");
-    match if_not_exists {
-        false => Err(SqlError::new(sqlstate, message)),
-        true => Ok(Plan::NoOp {
+    if if_not_exists {
+        Ok(Plan::NoOp {
             tag: tag.to_owned(),
             notices: vec![Notice::info(sqlstate, format!("{message}, skipping"))],
-        }),
+        })
+    } else {
+        Err(SqlError::new(sqlstate, message))
     }
 }
 

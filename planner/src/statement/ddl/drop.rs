@@ -659,9 +659,10 @@ pub(crate) fn truncate(session: &SessionView<'_>, truncate: &Truncate) -> Result
         }
     }
     let notices = truncated_with(session, &mut tables, truncate.cascade)?;
-    let restart = match truncate.restart_identity {
-        true => owned_sequences(session, &tables),
-        false => vec![],
+    let restart = if truncate.restart_identity {
+        owned_sequences(session, &tables)
+    } else {
+        vec![]
     };
     Ok(Plan::Ddl(DdlPlan::Truncate {
         tables,
@@ -699,9 +700,10 @@ fn found_or_skipped<'a, T>(
 }
 
 fn missing(kind: ObjectKind, name: &str) -> SqlError {
-    let sqlstate = match kind == ObjectKind::Database {
-        true => SqlState::INVALID_CATALOG_NAME,
-        false => SqlState::UNDEFINED_OBJECT,
+    let sqlstate = if kind == ObjectKind::Database {
+        SqlState::INVALID_CATALOG_NAME
+    } else {
+        SqlState::UNDEFINED_OBJECT
     };
     SqlError::new(
         sqlstate,

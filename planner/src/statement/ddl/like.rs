@@ -107,13 +107,14 @@ pub(crate) fn create_table_like(
     let comments = copied_comments(session, &table.item, &sources);
     copy_unique_indexes(session, &mut table, &sources);
     let indexes = copied_indexes(session, &mut table, &sources)?;
-    Ok(match comments.is_empty() && indexes.is_empty() {
-        true => Plan::Ddl(DdlPlan::CreateTable(table)),
-        false => Plan::Ddl(DdlPlan::CreateTableLike {
+    Ok(if comments.is_empty() && indexes.is_empty() {
+        Plan::Ddl(DdlPlan::CreateTable(table))
+    } else {
+        Plan::Ddl(DdlPlan::CreateTableLike {
             table,
             indexes,
             comments,
-        }),
+        })
     })
 }
 

@@ -361,9 +361,10 @@ pub fn check_definition(check: &CheckRule, pretty: bool) -> String {
         is_valid,
         ..
     } = check;
-    let mut text = match pretty || is_call(sql) {
-        true => format!("CHECK ({sql})"),
-        false => format!("CHECK (({sql}))"),
+    let mut text = if pretty || is_call(sql) {
+        format!("CHECK ({sql})")
+    } else {
+        format!("CHECK (({sql}))")
     };
     for (is_said, words) in [(*no_inherit, " NO INHERIT"), (!*is_valid, " NOT VALID")] {
         text.push_str(if is_said { words } else { "" });

@@ -278,13 +278,14 @@ fn without_position(mut error: SqlError) -> SqlError {
 
 /// Nodes of the first release cannot read sequences.
 pub(super) fn check_level(catalog: &Catalog) -> Result<(), SqlError> {
-    match catalog.level < Level(1) {
-        true => Err(SqlError::new(
+    if catalog.level < Level(1) {
+        Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             "sequences cannot be used until all nodes run this release",
         )
-        .with_hint("SHOW NODES lists the version that each node runs.")),
-        false => Ok(()),
+        .with_hint("SHOW NODES lists the version that each node runs."))
+    } else {
+        Ok(())
     }
 }
 

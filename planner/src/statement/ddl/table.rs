@@ -52,9 +52,10 @@ impl KeyDraft {
     pub fn default_name(&self, table: &str, columns: &[Column], taken: &TakenNames<'_>) -> String {
         let names = self.columns.iter().map(|c| columns[*c].name.as_str());
         let names = names.collect::<Vec<_>>().join("_");
-        let (about, label) = match self.kind.is_primary() {
-            true => (None, "pkey"),
-            false => (Some(names.as_str()), "key"),
+        let (about, label) = if self.kind.is_primary() {
+            (None, "pkey")
+        } else {
+            (Some(names.as_str()), "key")
         };
         free_name(table, about, label, |name| taken.contains(name))
     }
@@ -257,15 +258,16 @@ pub(crate) fn check_free(
     }
     session.guard()?.check_creates_in(schema)?;
     let message = format!("relation \"{}\" already exists", name.name);
-    match if_not_exists {
-        true => Ok(Some(Plan::NoOp {
+    if if_not_exists {
+        Ok(Some(Plan::NoOp {
             tag: tag.to_owned(),
             notices: vec![Notice::info(
                 SqlState::DUPLICATE_TABLE,
                 format!("{message}, skipping"),
             )],
-        })),
-        false => Err(SqlError::new(SqlState::DUPLICATE_TABLE, message)),
+        }))
+    } else {
+        Err(SqlError::new(SqlState::DUPLICATE_TABLE, message))
     }
 }
 
@@ -490,9 +492,10 @@ pub(super) fn table_constraint(
             return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position(ident.span)));
         };
         if positions.contains(&i) {
-            let what = match kind.is_primary() {
-                true => "primary key",
-                false => "unique",
+            let what = if kind.is_primary() {
+                "primary key"
+            } else {
+                "unique"
             };
             let message = format!("column \"{column}\" appears twice in {what} constraint");
             return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(ident.span)));

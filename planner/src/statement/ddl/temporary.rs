@@ -89,9 +89,10 @@ pub(super) fn schema_of_new<'s>(
     name: &Name,
     temporary: bool,
 ) -> Result<&'s Arc<Schema>, SqlError> {
-    match temporary {
-        true => session.temporary_schema_for(name),
-        false => session.schema_for(name),
+    if temporary {
+        session.temporary_schema_for(name)
+    } else {
+        session.schema_for(name)
     }
 }
 
@@ -116,11 +117,12 @@ pub(super) fn check_defaults_last(session: &SessionView<'_>, item: &Item) -> Res
     }
     let defaults = table.defaults.iter();
     let called: Vec<GlobalId> = defaults.flat_map(|d| relations_in(&d.sql)).collect();
-    match are_temporary(session, &called) {
-        false => Ok(()),
-        true => Err(unsupported_feature(
+    if are_temporary(session, &called) {
+        Err(unsupported_feature(
             "a temporary sequence in the default of a permanent table",
-        )),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -142,12 +144,13 @@ pub(super) fn on_commit(
 
 /// Refuses to change a schema that ends with its session.
 pub(crate) fn check_lasting(schema: &Schema) -> Result<(), SqlError> {
-    match schema.is_temporary() {
-        false => Ok(()),
-        true => Err(
+    if schema.is_temporary() {
+        Err(
             unsupported_feature("changing or dropping the schema of temporary objects")
                 .with_hint("DISCARD TEMP drops the temporary objects of the session."),
-        ),
+        )
+    } else {
+        Ok(())
     }
 }
 

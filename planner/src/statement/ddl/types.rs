@@ -167,9 +167,10 @@ fn check_type_free(
     let catalog = session.catalog;
     let taken = catalog.types.by_name(schema, name).is_some()
         || catalog.item_by_name(schema, name).is_some();
-    match taken {
-        true => Err(type_exists(name)),
-        false => Ok(()),
+    if taken {
+        Err(type_exists(name))
+    } else {
+        Ok(())
     }
 }
 
@@ -311,9 +312,10 @@ fn drop_types(
             }
         }
     }
-    let cascaded = match cascade {
-        true => cascade::cascade(scx, &mut ids, &mut notices)?,
-        false => Cascade::default(),
+    let cascaded = if cascade {
+        cascade::cascade(scx, &mut ids, &mut notices)?
+    } else {
+        Cascade::default()
     };
     usage::check_types_unused(scx.session, &ids, &cascaded.freed, cascade)?;
     let tag = drop_tag(kind);

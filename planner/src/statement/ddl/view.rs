@@ -32,9 +32,10 @@ pub(crate) fn create_view(
     }
     let name = Name::new(&create.name)?;
     let schema = schema_of_new(scx.session, &name, temporary)?;
-    let tag = match create.materialized {
-        true => "CREATE MATERIALIZED VIEW",
-        false => "CREATE VIEW",
+    let tag = if create.materialized {
+        "CREATE MATERIALIZED VIEW"
+    } else {
+        "CREATE VIEW"
     };
     let existing = scx.session.catalog.item_by_name(schema.id, &name.name);
     let replaced = match (existing, create.or_replace) {
@@ -67,10 +68,11 @@ pub(crate) fn create_view(
         .with_hint("Call it in the queries that read the view."));
     }
     let query_sql = independent_text(&create.query_text, create.query_start, &planner)?;
-    let mir = match create.materialized {
+    let mir = if create.materialized {
         // What is maintained is what the stored text means: a query may compute the view from that.
-        true => plan_query(scx.session.catalog, scx.session.database, &query_sql)?,
-        false => lower(hir)?,
+        plan_query(scx.session.catalog, scx.session.database, &query_sql)?
+    } else {
+        lower(hir)?
     };
     name_columns(&mut desc, create)?;
     for column in &desc.types {
@@ -117,20 +119,19 @@ pub(crate) fn create_view(
             }
         }
     }
-    let kind = match create.materialized {
-        false => ItemKind::View(View { columns, query_sql }),
-        true => {
-            check_materializable(scx.session, &mir)?;
-            scx.needs.borrow_mut().extend(&planner.take_needs());
-            let cluster = create.cluster.as_ref().map(fold);
-            ItemKind::MaterializedView(MaterializedView {
-                columns,
-                query_sql,
-                plan: empty_plan(scx.session.cluster(cluster.as_deref())?.id),
-                arranged_by: vec![],
-                unique_keys: vec![],
-            })
-        }
+    let kind = if create.materialized {
+        check_materializable(scx.session, &mir)?;
+        scx.needs.borrow_mut().extend(&planner.take_needs());
+        let cluster = create.cluster.as_ref().map(fold);
+        ItemKind::MaterializedView(MaterializedView {
+            columns,
+            query_sql,
+            plan: empty_plan(scx.session.cluster(cluster.as_deref())?.id),
+            arranged_by: vec![],
+            unique_keys: vec![],
+        })
+    } else {
+        ItemKind::View(View { columns, query_sql })
     };
     let mut item = Item {
         id,
@@ -143,20 +144,21 @@ pub(crate) fn create_view(
         kind,
     };
     item.create_sql = crate::statement::create_sql(scx.session.catalog, &item);
-    Ok(match create.materialized {
-        true => Plan::Ddl(DdlPlan::CreateMaterializedView(CreateDataflowPlan {
+    Ok(if create.materialized {
+        Plan::Ddl(DdlPlan::CreateMaterializedView(CreateDataflowPlan {
             item,
             mir,
             desc,
-        })),
-        false => Plan::Ddl(DdlPlan::CreateView(CreateItemPlan {
+        }))
+    } else {
+        Plan::Ddl(DdlPlan::CreateView(CreateItemPlan {
             item,
             rules: vec![],
             replaces: replaced.map(|old| old.id),
             notices: vec![],
             with: vec![],
             temporary: TemporaryPlan::default(),
-        })),
+        }))
     })
 }
 

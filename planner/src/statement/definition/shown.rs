@@ -153,9 +153,10 @@ impl Shown<'_> {
         Some(match expr {
             Expr::Nested(inner) => self.expr(inner)?,
             Expr::Identifier(ident) => {
-                let text = match self.of_domain {
-                    true => "VALUE".to_owned(),
-                    false => quote(&fold(ident)),
+                let text = if self.of_domain {
+                    "VALUE".to_owned()
+                } else {
+                    quote(&fold(ident))
                 };
                 Part::new(text, self.type_of(expr)?)
             }

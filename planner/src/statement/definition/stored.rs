@@ -206,9 +206,10 @@ fn cast_columns(
         outputs[i] = types.len() + casts.len();
         casts.push(cast);
     }
-    Ok(match casts.is_empty() {
-        true => hir,
-        false => hir.map(casts).project(outputs),
+    Ok(if casts.is_empty() {
+        hir
+    } else {
+        hir.map(casts).project(outputs)
     })
 }
 

@@ -134,9 +134,12 @@ fn inferred(
     let mut found = vec![];
     for (number, key) in target.table.keys.iter().enumerate() {
         let parts = key_parts(rules, target.item, key).into_iter();
-        let parts = parts.map(|part| match part.is_plain {
-            true => Ok(ScalarExpr::Column(part.column)),
-            false => plan_stored_expr(catalog, id, &part.sql),
+        let parts = parts.map(|part| {
+            if part.is_plain {
+                Ok(ScalarExpr::Column(part.column))
+            } else {
+                plan_stored_expr(catalog, id, &part.sql)
+            }
         });
         let parts = parts.collect::<Result<Vec<_>, _>>()?;
         let same = parts.iter().all(|part| elements.contains(part))
@@ -152,21 +155,23 @@ fn inferred(
             found.push(number);
         }
     }
-    match found.is_empty() {
-        true => Err(no_arbiter()),
-        false => Ok(found),
+    if found.is_empty() {
+        Err(no_arbiter())
+    } else {
+        Ok(found)
     }
 }
 
 /// Duplicates of a deferrable key may be there for a while, so nothing can be decided by it.
 fn check_arbiters(target: &Target<'_>, arbiters: &[usize]) -> Result<(), SqlError> {
     let keys = &target.table.keys;
-    match arbiters.iter().any(|key| keys[*key].kind.is_deferrable()) {
-        true => Err(SqlError::new(
+    if arbiters.iter().any(|key| keys[*key].kind.is_deferrable()) {
+        Err(SqlError::new(
             SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
             "ON CONFLICT does not support deferrable unique constraints/exclusion constraints as arbiters",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -14,9 +14,10 @@ pub const PAIRS: GlobalId = FIRST;
 /// The rows that a data-modifying WITH query returns. `number` counts such queries of the statement.
 pub(super) fn returned_by(number: usize) -> Result<GlobalId, SqlError> {
     let id = GlobalId(FIRST.0 + 1 + number as u64);
-    match is_given(id) {
-        true => Ok(id),
-        false => Err(SqlError::too_complex()),
+    if is_given(id) {
+        Ok(id)
+    } else {
+        Err(SqlError::too_complex())
     }
 }
 

@@ -114,9 +114,10 @@ fn chosen_clause(
     let none = || HirScalar::null(SqlType::Int32);
     let (mut matched, mut unmatched) = (none(), none());
     for (number, clause) in merge.clauses.iter().enumerate().rev() {
-        let (scope, chosen) = match clause.matched {
-            true => (&scopes.matched, &mut matched),
-            false => (&scopes.unmatched, &mut unmatched),
+        let (scope, chosen) = if clause.matched {
+            (&scopes.matched, &mut matched)
+        } else {
+            (&scopes.unmatched, &mut unmatched)
         };
         let then = match clause.action {
             MergeAction::DoNothing => none(),

@@ -60,12 +60,11 @@ fn field_of<'t>(
 }
 
 fn no_default(value: &Expr) -> Result<(), SqlError> {
-    match is_default(value) {
-        true => {
-            let message = "cannot set a subfield to DEFAULT";
-            Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position(value.span())))
-        }
-        false => Ok(()),
+    if is_default(value) {
+        let message = "cannot set a subfield to DEFAULT";
+        Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(position(value.span())))
+    } else {
+        Ok(())
     }
 }
 
@@ -193,9 +192,10 @@ pub(super) fn with_whole_columns(
     for row in &mut rows.rows {
         let given = &row.content;
         if given.len() != named.len() {
-            let message = match given.len() > named.len() {
-                true => "INSERT has more expressions than target columns",
-                false => "INSERT has more target columns than expressions",
+            let message = if given.len() > named.len() {
+                "INSERT has more expressions than target columns"
+            } else {
+                "INSERT has more target columns than expressions"
             };
             let at = position(insert.columns[first].span());
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));

@@ -85,9 +85,10 @@ pub(crate) fn plan_with(
         };
         match planned.map_err(|error| of_taken(cte, error))? {
             None => {
-                let alone = match with.clause.recursive {
-                    true => Cow::Owned(recursive(&with.clause, n)?),
-                    false => Cow::Borrowed(cte),
+                let alone = if with.clause.recursive {
+                    Cow::Owned(recursive(&with.clause, n)?)
+                } else {
+                    Cow::Borrowed(cte)
                 };
                 planner.with_queries(params, |queries| add_statement_cte(queries, &alone))?;
             }
@@ -253,11 +254,12 @@ fn recursive(clause: &sql::With, number: usize) -> Result<Cte, SqlError> {
 /// The error of a subquery that was made a WITH query and cannot be one.
 fn of_taken(cte: &Cte, error: SqlError) -> SqlError {
     let is_correlated = error.cause == Some(Cause::NoFromItem);
-    match is_correlated && cte.alias.name.value.starts_with(TAKEN) {
-        true => unsupported_feature("a subquery that locks rows and reads the row around it")
+    if is_correlated && cte.alias.name.value.starts_with(TAKEN) {
+        unsupported_feature("a subquery that locks rows and reads the row around it")
             .with_hint("Write it so that it can run once, before the statement.")
-            .at(error.position.unwrap_or(0)),
-        false => error,
+            .at(error.position.unwrap_or(0))
+    } else {
+        error
     }
 }
 

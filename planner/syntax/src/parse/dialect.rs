@@ -495,9 +495,10 @@ mod tests {
                     }
                     continue;
                 }
-                let expected = match first_level <= second_level {
-                    true => "((a b) c)",
-                    false => "(a (b c))",
+                let expected = if first_level <= second_level {
+                    "((a b) c)"
+                } else {
+                    "(a (b c))"
                 };
                 check(&text, expected);
             }
@@ -517,9 +518,10 @@ mod tests {
                 ("operator(pg_catalog.-)", OTHERS),
                 ("not", TESTS + 1),
             ] {
-                let expected = match level < own {
-                    true => "(prefix (a b))",
-                    false => "((prefix a) b)",
+                let expected = if level < own {
+                    "(prefix (a b))"
+                } else {
+                    "((prefix a) b)"
                 };
                 check(&format!("{prefix} a {op} b"), expected);
             }
@@ -527,9 +529,10 @@ mod tests {
                 continue;
             }
             for postfix in ["is null", "isnull", "is not null", "notnull"] {
-                let expected = match level < TESTS {
-                    true => "((a b) postfix)",
-                    false => "(a (b postfix))",
+                let expected = if level < TESTS {
+                    "((a b) postfix)"
+                } else {
+                    "(a (b postfix))"
                 };
                 check(&format!("a {op} b {postfix}"), expected);
             }

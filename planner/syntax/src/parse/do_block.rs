@@ -81,9 +81,10 @@ struct Body<'t> {
 impl Body<'_> {
     /// A block from its DECLARE or BEGIN to its END.
     fn whole_block(&mut self, label: Option<String>) -> Parse<Block> {
-        let variables = match self.accept("DECLARE") {
-            true => self.declarations()?,
-            false => vec![],
+        let variables = if self.accept("DECLARE") {
+            self.declarations()?
+        } else {
+            vec![]
         };
         self.expect("BEGIN")?;
         let statements = self.statements(&["END", "EXCEPTION"])?;
@@ -245,9 +246,10 @@ impl Body<'_> {
 
     fn target(&mut self) -> Parse<Target> {
         let name = self.name()?;
-        let field = match self.take(&Token::Period) {
-            true => Some(self.name()?),
-            false => None,
+        let field = if self.take(&Token::Period) {
+            Some(self.name()?)
+        } else {
+            None
         };
         if self.ends(&Token::LBracket) {
             return Err(

@@ -63,9 +63,10 @@ pub(super) fn subscribe(parser: &mut StatementParser<'_>) -> Parse<Subscribe> {
         options = parenthesized_options(parser)?;
     }
     let as_of = as_of_clause(parser)?;
-    let up_to = match parser.accept(&["UP", "TO"]) {
-        true => Some(parser.expr()?),
-        false => None,
+    let up_to = if parser.accept(&["UP", "TO"]) {
+        Some(parser.expr()?)
+    } else {
+        None
     };
     Ok(Subscribe {
         relation,

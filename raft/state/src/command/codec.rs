@@ -24,9 +24,10 @@ impl Command {
 
     /// Maximum size of a command that every member can read.
     pub fn bytes_max(level: Level) -> usize {
-        match level >= Level(1) {
-            true => COMMAND_BYTES_MAX,
-            false => COMMAND_BYTES_MAX_BEFORE,
+        if level >= Level(1) {
+            COMMAND_BYTES_MAX
+        } else {
+            COMMAND_BYTES_MAX_BEFORE
         }
     }
 

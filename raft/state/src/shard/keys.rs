@@ -94,9 +94,10 @@ impl KeySpace {
             }
             datums.skip_n(column - at);
             at = column + 1;
-            let packed = match datums.is_done() {
-                true => self.added.get(i).and_then(Option::as_ref),
-                false => None,
+            let packed = if datums.is_done() {
+                self.added.get(i).and_then(Option::as_ref)
+            } else {
+                None
             };
             let packed = packed.map_or_else(|| datums.take_packed(1), Row::as_ref);
             let datum = packed

@@ -173,10 +173,11 @@ impl Added {
                 kept = columns;
             }
         }
-        match datums.is_done() {
-            true => row.iter().take_packed(kept),
+        if datums.is_done() {
+            row.iter().take_packed(kept)
+        } else {
             // It has more columns than the table: whoever checks it says so.
-            false => row,
+            row
         }
     }
 

@@ -78,12 +78,11 @@ impl MergeJob {
         let inputs = self.inputs.iter();
         let left = inputs.filter(|batch| !batch.has_ended(self.since));
         let bytes: usize = left.clone().map(|batch| batch.row_bytes()).sum();
-        let mut output = match bytes > MERGE_BYTES_MAX {
-            true => self.merge_row_by_row(),
-            false => {
-                let left = left.map(|batch| &**batch);
-                vec![Batch::merge(left, self.since, &self.spaces)]
-            }
+        let mut output = if bytes > MERGE_BYTES_MAX {
+            self.merge_row_by_row()
+        } else {
+            let left = left.map(|batch| &**batch);
+            vec![Batch::merge(left, self.since, &self.spaces)]
         };
         output.retain(|batch| batch.updates() > 0);
         for batch in &output {

@@ -110,19 +110,19 @@ impl Order {
             |row: u32| columns.len() == 1 && layout.has_one_type() && prefix_is_exact(first(row));
         let compare = |(left, l): &(u64, u32), (right, r): &(u64, u32)| {
             left.cmp(right).then_with(|| {
-                let order = match *left != u64::MAX && is_exact(*l) {
-                    true => Ordering::Equal,
-                    false => {
-                        let (l, r) = (batch.row(*l as usize), batch.row(*r as usize));
-                        compare_columns(layout, columns, l, r)
-                    }
+                let order = if *left != u64::MAX && is_exact(*l) {
+                    Ordering::Equal
+                } else {
+                    let (l, r) = (batch.row(*l as usize), batch.row(*r as usize));
+                    compare_columns(layout, columns, l, r)
                 };
                 order.then(l.cmp(r))
             })
         };
-        let parts = match sorted.len() > SORTED_AT_ONCE {
-            true => divide(&mut sorted),
-            false => vec![sorted.len()],
+        let parts = if sorted.len() > SORTED_AT_ONCE {
+            divide(&mut sorted)
+        } else {
+            vec![sorted.len()]
         };
         let mut rest = &mut sorted[..];
         for part in parts {
@@ -350,13 +350,19 @@ impl Ordered {
         let mut left: Vec<(&Run, std::ops::Range<usize>)> = places
             .filter(|(_, places)| places.start < places.end)
             .collect();
-        let next = |places: &std::ops::Range<usize>| match backwards {
-            true => places.end - 1,
-            false => places.start,
+        let next = |places: &std::ops::Range<usize>| {
+            if backwards {
+                places.end - 1
+            } else {
+                places.start
+            }
         };
-        let pass = |places: &mut std::ops::Range<usize>| match backwards {
-            true => places.end -= 1,
-            false => places.start += 1,
+        let pass = |places: &mut std::ops::Range<usize>| {
+            if backwards {
+                places.end -= 1
+            } else {
+                places.start += 1
+            }
         };
         let (mut passed, mut buffer) = (0usize, RowPacker::new());
         while !left.is_empty() {

@@ -480,9 +480,10 @@ impl State {
             return Err(Outcome::CatalogMoved);
         }
         let allowed = &mut self.catalog_mut().allowed_nodes;
-        match nodes.is_empty() {
-            true => allowed.remove(&id),
-            false => allowed.insert(id, nodes.clone()),
+        if nodes.is_empty() {
+            allowed.remove(&id)
+        } else {
+            allowed.insert(id, nodes.clone())
         };
         Ok(())
     }
@@ -761,9 +762,10 @@ fn plan_mut(item: &mut Item) -> Option<&mut Plan> {
 }
 
 fn check_sequence(sequence: &Sequence) -> Result<(), Outcome> {
-    match sequence.is_sound() {
-        true => Ok(()),
-        false => Err(invalid("a sequence that has no numbers")),
+    if sequence.is_sound() {
+        Ok(())
+    } else {
+        Err(invalid("a sequence that has no numbers"))
     }
 }
 

@@ -53,9 +53,10 @@ impl State {
             catalog.externals.users_of(*id).next().is_some()
                 || catalog.items.dependents_of(*id).next().is_some()
         };
-        match list.iter().any(is_used) {
-            true => Err(Outcome::CatalogMoved),
-            false => Ok(()),
+        if list.iter().any(is_used) {
+            Err(Outcome::CatalogMoved)
+        } else {
+            Ok(())
         }
     }
 }

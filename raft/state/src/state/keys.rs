@@ -217,8 +217,9 @@ impl Keys {
 }
 
 fn is_next(number: u32, newest: u32) -> Result<(), Refusal> {
-    match newest.checked_add(1) == Some(number) {
-        true => Ok(()),
-        false => Err(format!("the newest key or authority is {newest}")),
+    if newest.checked_add(1) == Some(number) {
+        Ok(())
+    } else {
+        Err(format!("the newest key or authority is {newest}"))
     }
 }

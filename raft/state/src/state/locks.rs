@@ -335,9 +335,10 @@ impl Locks {
     fn count_rows(&mut self, object: &LockObject, more: bool) {
         let Some(table) = object.table() else { return };
         let count = self.rows.entry(table).or_default();
-        match more {
-            true => *count += 1,
-            false => *count -= 1,
+        if more {
+            *count += 1
+        } else {
+            *count -= 1
         }
         if *count == 0 {
             self.rows.remove(&table);
@@ -566,9 +567,10 @@ impl State {
         let found = self
             .locks
             .in_the_way(session, table, truncates, count, changed);
-        match found.is_empty() {
-            true => Ok(()),
-            false => Err(Outcome::Conflict { shard: Some(shard) }),
+        if found.is_empty() {
+            Ok(())
+        } else {
+            Err(Outcome::Conflict { shard: Some(shard) })
         }
     }
 
@@ -621,9 +623,10 @@ impl State {
         let targets = chosen.into_iter().flatten();
         let targets: Vec<_> = targets.map(|target| (target.object, target.mode)).collect();
         let held = self.locks.owners.get(session).map_or(0, |o| o.held.len());
-        match held + targets.len() > LOCKS_MAX {
-            true => refused(NotLocked::TooMany),
-            false => Ok((targets, waits)),
+        if held + targets.len() > LOCKS_MAX {
+            refused(NotLocked::TooMany)
+        } else {
+            Ok((targets, waits))
         }
     }
 

@@ -56,9 +56,10 @@ impl State {
         if !self.catalog.databases.contains_key(&database) {
             return Err(Outcome::CatalogMoved);
         }
-        match allowed {
-            true => self.logins_mut().closed.remove(&database),
-            false => self.logins_mut().closed.insert(database),
+        if allowed {
+            self.logins_mut().closed.remove(&database)
+        } else {
+            self.logins_mut().closed.insert(database)
         };
         Ok(())
     }

@@ -67,9 +67,10 @@ impl State {
             rules.set(*id, vec![]);
         }
         let is_needed = |id: &GlobalId| rules.references_to(*id).next().is_some();
-        match dropped.iter().any(is_needed) {
-            true => Err(Outcome::CatalogMoved),
-            false => Ok(()),
+        if dropped.iter().any(is_needed) {
+            Err(Outcome::CatalogMoved)
+        } else {
+            Ok(())
         }
     }
 

@@ -384,9 +384,10 @@ impl State {
                 bytes = 0;
             }
         }
-        match types.is_empty() {
-            true => Ok(()),
-            false => frames.put(&Part::Types(types)),
+        if types.is_empty() {
+            Ok(())
+        } else {
+            frames.put(&Part::Types(types))
         }
     }
 
@@ -409,9 +410,10 @@ impl State {
                 bytes = 0;
             }
         }
-        match comments.is_empty() {
-            true => Ok(()),
-            false => frames.put(&Part::Comments(comments)),
+        if comments.is_empty() {
+            Ok(())
+        } else {
+            frames.put(&Part::Comments(comments))
         }
     }
 }

@@ -208,9 +208,10 @@ impl State {
             Ok(progress) => progress,
             Err(outcome) => return outcome,
         };
-        let allowance = match self.catalog.level >= Level(1) {
-            true => writes.iter().map(|write| self.truncated_bytes(write)).sum(),
-            false => 0,
+        let allowance = if self.catalog.level >= Level(1) {
+            writes.iter().map(|write| self.truncated_bytes(write)).sum()
+        } else {
+            0
         };
         let more = chunk_bytes(writes);
         let total = (self.stages.bytes, self.stages.allowance);

@@ -25,9 +25,10 @@ impl State {
             });
         }
         self.create_schema(schema, ids)?;
-        match self.temporary_mut().begin(session, schema.id) {
-            true => Ok(()),
-            false => Err(Outcome::CatalogMoved),
+        if self.temporary_mut().begin(session, schema.id) {
+            Ok(())
+        } else {
+            Err(Outcome::CatalogMoved)
         }
     }
 

@@ -201,11 +201,12 @@ impl State {
             }
             Check::SequenceUnchanged { sequence, set_at } => {
                 let value = self.sequences.get(sequence);
-                match value.is_some_and(|value| value.set_at == *set_at) {
-                    true => Ok(()),
-                    false => Err(Outcome::SequenceMoved {
+                if value.is_some_and(|value| value.set_at == *set_at) {
+                    Ok(())
+                } else {
+                    Err(Outcome::SequenceMoved {
                         sequence: *sequence,
-                    }),
+                    })
                 }
             }
             Check::ShardUnchanged { shard, since } => {
@@ -340,10 +341,7 @@ impl State {
             shard.bytes = add(shard.bytes, sums.bytes);
             shard.content = shard.content.wrapping_add(sums.content);
             shard.last_write = ts;
-            let gone = match clears {
-                true => shard.clear(ts),
-                false => vec![],
-            };
+            let gone = if clears { shard.clear(ts) } else { vec![] };
             for batch in &batches {
                 shard.push(batch.clone(), since);
             }

@@ -97,11 +97,12 @@ impl State {
             return Err(Outcome::CatalogMoved);
         }
         let taken = catalog.types.by_name(ty.schema, &ty.name);
-        match taken.is_some_and(|taken| taken.id != ty.id) {
-            true => Err(Outcome::NameTaken {
+        if taken.is_some_and(|taken| taken.id != ty.id) {
+            Err(Outcome::NameTaken {
                 name: ty.name.clone(),
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 
@@ -121,9 +122,10 @@ impl State {
                 .rules
                 .iter()
                 .any(|(_, rules)| rules.iter().any(in_rule));
-        match is_used {
-            true => Err(Outcome::CatalogMoved),
-            false => Ok(()),
+        if is_used {
+            Err(Outcome::CatalogMoved)
+        } else {
+            Ok(())
         }
     }
 }

@@ -216,11 +216,12 @@ fn run<'a>(
         Ok(output) => output,
         Err(source) => return Err(NamespaceError::Missing { command, source }),
     };
-    match output.status.success() {
-        true => Ok(output),
-        false => Err(NamespaceError::Refused {
+    if output.status.success() {
+        Ok(output)
+    } else {
+        Err(NamespaceError::Refused {
             command,
             reason: String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        }),
+        })
     }
 }

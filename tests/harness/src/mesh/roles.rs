@@ -28,9 +28,10 @@ impl Roles {
         let lines = answer.rows().iter().filter_map(|row| row[0].as_deref());
         let text = lines.collect::<Vec<_>>().join("\n");
         let roles = Roles::read(&text).ok_or_else(|| format!("{query} answered:\n{text}"))?;
-        match view.is_some() && roles.cluster_leader.is_none() {
-            true => Err(format!("{query} names no leader of a CLUSTER:\n{text}")),
-            false => Ok(roles),
+        if view.is_some() && roles.cluster_leader.is_none() {
+            Err(format!("{query} names no leader of a CLUSTER:\n{text}"))
+        } else {
+            Ok(roles)
         }
     }
 

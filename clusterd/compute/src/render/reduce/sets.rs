@@ -55,9 +55,10 @@ pub fn reduce<'s>(
         output: GroupOutput::new(plan),
         doubts: footprint.doubts(),
         kept: 0,
-        list_bytes_max: match footprint.is_of_query() {
-            true => QUERY_LIST_BYTES_MAX,
-            false => usize::MAX,
+        list_bytes_max: if footprint.is_of_query() {
+            QUERY_LIST_BYTES_MAX
+        } else {
+            usize::MAX
         },
     };
     let (oks, errs) = maintain(keyed, logic, footprint, name);

@@ -167,9 +167,10 @@ impl<'a> Planner<'a> {
         let step = self.resolve(side, from, to)?;
         let is_record = |id: &NodeId| matches!(reader.kind(*id), Kind::Record(_));
         let name = reader.nodes[to].short_name().unwrap_or_default();
-        match is_record(&to) && branches.iter().filter(|id| is_record(id)).count() > 1 {
-            true => Ok(self.push(Step::Tagged(name.to_owned(), step))),
-            false => Ok(step),
+        if is_record(&to) && branches.iter().filter(|id| is_record(id)).count() > 1 {
+            Ok(self.push(Step::Tagged(name.to_owned(), step)))
+        } else {
+            Ok(step)
         }
     }
 

@@ -182,9 +182,10 @@ impl Parser {
         let branches = branches.iter().map(|branch| self.ty(branch, namespace));
         let branches = branches.collect::<Result<Vec<_>, _>>()?;
         let is_union = |id: &NodeId| matches!(self.nodes[*id].kind, Kind::Union(_));
-        match branches.iter().any(is_union) {
-            true => Err(invalid("a union contains a union")),
-            false => Ok(self.push(Kind::Union(branches))),
+        if branches.iter().any(is_union) {
+            Err(invalid("a union contains a union"))
+        } else {
+            Ok(self.push(Kind::Union(branches)))
         }
     }
 
@@ -254,9 +255,10 @@ impl Parser {
 }
 
 fn full_name(name: &str, namespace: &str) -> String {
-    match name.contains('.') || namespace.is_empty() {
-        true => name.to_owned(),
-        false => format!("{namespace}.{name}"),
+    if name.contains('.') || namespace.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{namespace}.{name}")
     }
 }
 

@@ -100,9 +100,10 @@ impl Writer {
     ) -> Result<(), Error> {
         for field in fields {
             let datum = datums.next().unwrap_or(Datum::Null);
-            let written = match field.nullable {
-                true => self.nullable(&field.form, datum, out),
-                false => self.value(&field.form, datum, out),
+            let written = if field.nullable {
+                self.nullable(&field.form, datum, out)
+            } else {
+                self.value(&field.form, datum, out)
             };
             written.map_err(|error| error.in_field(&field.name))?;
         }
@@ -256,9 +257,10 @@ impl Form {
 fn record_schema(name: &str, fields: &[Field], records: &mut usize) -> Json {
     let fields = fields.iter().map(|field| {
         let ty = field.form.schema(records);
-        match field.nullable {
-            true => json!({"name": field.name, "type": ["null", ty], "default": null}),
-            false => json!({"name": field.name, "type": ty}),
+        if field.nullable {
+            json!({"name": field.name, "type": ["null", ty], "default": null})
+        } else {
+            json!({"name": field.name, "type": ty})
         }
     });
     json!({"type": "record", "name": name, "fields": fields.collect::<Json>()})
@@ -268,9 +270,10 @@ fn record_schema(name: &str, fields: &[Field], records: &mut usize) -> Json {
 fn valid_names(names: Vec<String>) -> Vec<String> {
     let valid = |name: &str| {
         let name = name.replace(|one: char| !one.is_ascii_alphanumeric(), "_");
-        match name.starts_with(|first: char| !first.is_ascii_digit()) {
-            true => name,
-            false => format!("_{name}"),
+        if name.starts_with(|first: char| !first.is_ascii_digit()) {
+            name
+        } else {
+            format!("_{name}")
         }
     };
     let reserved: BTreeSet<_> = names.iter().filter(|name| valid(name) == **name).collect();

@@ -64,12 +64,13 @@ fn with_meta(name: &str, text: &str) -> String {
             .iter()
             .any(|name| name == META)
     };
-    match name != META
+    if name != META
         && text.contains("_meta")
         && !File::from_source(name, text).is_ok_and(imports_it)
     {
-        true => format!("{text}\n{}", built_in::import(META)),
-        false => text.to_owned(),
+        format!("{text}\n{}", built_in::import(META))
+    } else {
+        text.to_owned()
     }
 }
 

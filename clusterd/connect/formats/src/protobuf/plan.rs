@@ -111,9 +111,10 @@ impl Plan {
             types: planner.types,
             numbers: planner.numbers,
         };
-        let shape = match is_event {
-            true => plan.after().ok_or_else(debezium::no_after)?,
-            false => plan.shape(0),
+        let shape = if is_event {
+            plan.after().ok_or_else(debezium::no_after)?
+        } else {
+            plan.shape(0)
         };
         Ok((plan, shape))
     }
@@ -381,9 +382,10 @@ fn declared(field: &FieldDescriptor) -> String {
         Kind::Int32 | Kind::Int64 => "integer".to_owned(),
         scalar => format!("{scalar:?}"),
     };
-    match field.is_list() {
-        true => format!("repeated {ty}"),
-        false => ty,
+    if field.is_list() {
+        format!("repeated {ty}")
+    } else {
+        ty
     }
 }
 

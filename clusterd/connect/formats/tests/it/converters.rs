@@ -76,9 +76,10 @@ pub fn avro_schema(schema: &Json, defined: &mut BTreeSet<String>) -> Json {
         avro["scale"] = json!(parameter(schema, "scale"));
         avro["precision"] = json!(parameter(schema, "connect.decimal.precision").unwrap_or(64));
     }
-    match schema["optional"] == true {
-        true => json!(["null", avro]),
-        false => avro,
+    if schema["optional"] == true {
+        json!(["null", avro])
+    } else {
+        avro
     }
 }
 
@@ -102,9 +103,10 @@ pub fn avro(schema: &Json, value: &Json) -> Vec<u8> {
         }
         _ => zigzag(value.as_i64().unwrap()),
     };
-    match schema["optional"] == true {
-        true => [zigzag(1), body].concat(),
-        false => body,
+    if schema["optional"] == true {
+        [zigzag(1), body].concat()
+    } else {
+        body
     }
 }
 

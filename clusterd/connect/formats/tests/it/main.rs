@@ -72,13 +72,13 @@ impl Table {
 
 fn text(row: &Row, types: &[SqlType]) -> String {
     assert_eq!(row.arity(), types.len());
-    let datums = row
-        .iter()
-        .zip(types)
-        .map(|(datum, ty)| match datum.is_null() {
-            true => "NULL".to_owned(),
-            false => to_text(ty, datum, &FormatCtx::default()),
-        });
+    let datums = row.iter().zip(types).map(|(datum, ty)| {
+        if datum.is_null() {
+            "NULL".to_owned()
+        } else {
+            to_text(ty, datum, &FormatCtx::default())
+        }
+    });
     datums.collect::<Vec<_>>().join("|")
 }
 

@@ -17,12 +17,13 @@ use crate::{KINDS, SECOND, START_US, TINY, World, soon};
 fn stop_at(number: u64) -> (Hook, Arc<Notify>) {
     let (steps, stopped) = (AtomicU64::new(0), Arc::new(Notify::new()));
     let tell = stopped.clone();
-    let hook: Hook = Arc::new(move |_| match steps.fetch_add(1, Relaxed) == number {
-        true => {
+    let hook: Hook = Arc::new(move |_| {
+        if steps.fetch_add(1, Relaxed) == number {
             tell.notify_one();
             Box::pin(std::future::pending())
+        } else {
+            Box::pin(async { Ok(()) })
         }
-        false => Box::pin(async { Ok(()) }),
     });
     (hook, stopped)
 }

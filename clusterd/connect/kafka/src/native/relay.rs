@@ -135,9 +135,10 @@ fn lower_offer(answer: &mut [u8], version: i16) -> Option<Offer> {
     if fields.int16()? != 0 {
         return Some(Offer::Refused);
     }
-    let count = match is_flexible {
-        true => fields.varint()?.checked_sub(1)?,
-        false => u32::from_be_bytes(*fields.take(4)?.first_chunk()?) as usize,
+    let count = if is_flexible {
+        fields.varint()?.checked_sub(1)?
+    } else {
+        u32::from_be_bytes(*fields.take(4)?.first_chunk()?) as usize
     };
     for _ in 0..count {
         let (api, oldest, newest) = (fields.int16()?, fields.int16()?, fields.take(2)?);

@@ -64,9 +64,10 @@ impl<'a> Progress<'a> {
             status.bytes += bytes;
             status.lag_bytes = lag_bytes;
             status.measured_us = Some(self.asked_us);
-            status.behind_since_us = match has_caught_up {
-                true => None,
-                false => status.behind_since_us.or(behind_since_us),
+            status.behind_since_us = if has_caught_up {
+                None
+            } else {
+                status.behind_since_us.or(behind_since_us)
             };
         });
     }

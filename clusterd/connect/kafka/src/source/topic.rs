@@ -184,10 +184,8 @@ impl<'a> Inspector<'a> {
             Start::Timestamp(ms) => {
                 let found = self.offsets(topic, Place::Time(*ms)).await?;
                 // A message that has arrived since `ends` is read in any case.
-                let or_end = |(found, end): (i64, &i64)| match found < 0 {
-                    true => *end,
-                    false => found.min(*end),
-                };
+                let or_end =
+                    |(found, end): (i64, &i64)| if found < 0 { *end } else { found.min(*end) };
                 found.into_iter().zip(ends).map(or_end).collect()
             }
         };

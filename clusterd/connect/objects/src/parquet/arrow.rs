@@ -42,9 +42,10 @@ pub(super) fn counts(meta: &FileMetaData) -> Vec<IntegerMeaning> {
     let schema = pairs.find(|pair| pair.key == KEY);
     let counts = schema.and_then(|pair| read(pair.value.as_deref()?, leaves));
     let is_of_arrow = schema.is_some() || meta.created_by().is_some_and(|by| by.contains("arrow"));
-    let other = match is_of_arrow {
-        true => IntegerMeaning::Unknown,
-        false => IntegerMeaning::Number,
+    let other = if is_of_arrow {
+        IntegerMeaning::Unknown
+    } else {
+        IntegerMeaning::Number
     };
     counts.unwrap_or_else(|| vec![other; leaves])
 }

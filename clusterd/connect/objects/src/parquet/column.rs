@@ -91,9 +91,10 @@ impl Column {
 
     /// The definition level of the next value.
     pub fn definition(&self) -> Result<i16, Error> {
-        match self.level < self.levels.count {
-            true => Ok(self.levels.definition.get(self.level).copied().unwrap_or(0)),
-            false => Err(uneven()),
+        if self.level < self.levels.count {
+            Ok(self.levels.definition.get(self.level).copied().unwrap_or(0))
+        } else {
+            Err(uneven())
         }
     }
 

@@ -94,12 +94,13 @@ pub(super) fn check_pages(
             .value_bytes_max
             .max(bytes.checked_div(values).unwrap_or(0));
     }
-    match is_repeated && sizes.values > ELEMENTS_MAX {
-        true => Err(too_large(
+    if is_repeated && sizes.values > ELEMENTS_MAX {
+        Err(too_large(
             "the number of list elements in a row group",
             ELEMENTS_MAX,
-        )),
-        false => Ok(sizes),
+        ))
+    } else {
+        Ok(sizes)
     }
 }
 

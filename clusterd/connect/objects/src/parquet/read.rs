@@ -64,12 +64,13 @@ impl Reader {
         let end = size.saturating_sub(TAIL_BYTES);
         let start = end.checked_sub(length);
         let start = start.ok_or_else(|| damaged("its footer is longer than the file"))?;
-        match length > FOOTER_BYTES_MAX as u64 {
-            true => Err(too_large(
+        if length > FOOTER_BYTES_MAX as u64 {
+            Err(too_large(
                 "the size of the footer in bytes",
                 FOOTER_BYTES_MAX,
-            )),
-            false => Ok(start..end),
+            ))
+        } else {
+            Ok(start..end)
         }
     }
 
@@ -138,12 +139,13 @@ impl Reader {
             total = total.saturating_add(range.end - range.start);
             ranges.push(range);
         }
-        match total > GROUP_BYTES_MAX as u64 {
-            true => Err(too_large(
+        if total > GROUP_BYTES_MAX as u64 {
+            Err(too_large(
                 "the size of a row group in bytes",
                 GROUP_BYTES_MAX,
-            )),
-            false => Ok(ranges),
+            ))
+        } else {
+            Ok(ranges)
         }
     }
 
@@ -219,9 +221,10 @@ impl Rows<'_> {
             self.in_batch -= 1;
             let cells = self.wanted.iter().map(|w| w.cell(&mut self.columns));
             let cells = cells.collect::<Result<_, _>>()?;
-            match self.columns.iter().all(|column| column.repetition() == 0) {
-                true => Ok(Some(cells)),
-                false => Err(uneven()),
+            if self.columns.iter().all(|column| column.repetition() == 0) {
+                Ok(Some(cells))
+            } else {
+                Err(uneven())
             }
         })
     }

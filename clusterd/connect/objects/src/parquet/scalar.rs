@@ -207,9 +207,10 @@ fn quoted(datum: Datum<'_>, out: &mut String) -> Result<Form, &'static str> {
 fn float(datum: Datum<'_>, out: &mut String) -> Result<Form, &'static str> {
     quoted(datum, out)?;
     // JSON has neither NaN nor Infinity.
-    match out.ends_with(|last: char| last.is_ascii_digit()) {
-        true => Ok(Form::Bare),
-        false => Ok(Form::Quoted),
+    if out.ends_with(|last: char| last.is_ascii_digit()) {
+        Ok(Form::Bare)
+    } else {
+        Ok(Form::Quoted)
     }
 }
 
@@ -236,9 +237,10 @@ fn micros(count: i64, unit: TimeUnit) -> Option<i64> {
 fn timestamp(micros: Option<i64>, is_utc: bool, out: &mut String) -> Result<Form, &'static str> {
     let time = micros.and_then(|micros| PgTimestamp::from_unix_micros(micros).ok());
     let time = time.ok_or(OUT_OF_RANGE)?;
-    match is_utc {
-        true => quoted(Datum::TimestampTz(time), out),
-        false => quoted(Datum::Timestamp(time), out),
+    if is_utc {
+        quoted(Datum::TimestampTz(time), out)
+    } else {
+        quoted(Datum::Timestamp(time), out)
     }
 }
 

@@ -227,9 +227,10 @@ impl Shape {
                 out.push(if key.is_some() { '}' } else { ']' });
             }
         }
-        match out.len() > VALUE_BYTES_MAX {
-            true => Err(too_large("the size of a value in bytes", VALUE_BYTES_MAX)),
-            false => Ok(()),
+        if out.len() > VALUE_BYTES_MAX {
+            Err(too_large("the size of a value in bytes", VALUE_BYTES_MAX))
+        } else {
+            Ok(())
         }
     }
 }

@@ -295,9 +295,10 @@ fn leaf(name: &str, ty: &SqlType) -> Result<(Stored, Type), ParquetError> {
         }
         other => {
             stored = Stored::Text;
-            match matches!(other, SqlType::Json | SqlType::Jsonb) {
-                true => of(Physical::BYTE_ARRAY, Some(LogicalType::Json)),
-                false => of(Physical::BYTE_ARRAY, Some(LogicalType::String)),
+            if matches!(other, SqlType::Json | SqlType::Jsonb) {
+                of(Physical::BYTE_ARRAY, Some(LogicalType::Json))
+            } else {
+                of(Physical::BYTE_ARRAY, Some(LogicalType::String))
             }
         }
     };

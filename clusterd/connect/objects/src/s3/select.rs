@@ -57,11 +57,12 @@ impl Bucket {
         }
         let mut objects = self.by_manifests(listed, selection).await?;
         objects.extend(empty.filter(|_| objects.is_empty()));
-        match objects.is_empty() {
-            true => Err(Error::NoMatch {
+        if objects.is_empty() {
+            Err(Error::NoMatch {
                 url: self.url(&self.key),
-            }),
-            false => Ok(objects),
+            })
+        } else {
+            Ok(objects)
         }
     }
 
@@ -203,8 +204,9 @@ fn split(name: &str) -> (&str, &str) {
 }
 
 fn as_data(object: Object) -> Result<Object, Error> {
-    match object.key.filename() == Some(manifest::NAME) {
-        true => Err(Error::NotData { url: object.url }),
-        false => Ok(object),
+    if object.key.filename() == Some(manifest::NAME) {
+        Err(Error::NotData { url: object.url })
+    } else {
+        Ok(object)
     }
 }

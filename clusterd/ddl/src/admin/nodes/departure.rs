@@ -142,12 +142,13 @@ impl Departure<'_> {
             return Err(SqlError::shutdown());
         }
         self.cancel.check()?;
-        match self.adapter.host.clock.now().since(started) >= longest {
-            true => Err(SqlError::new(
+        if self.adapter.host.clock.now().since(started) >= longest {
+            Err(SqlError::new(
                 SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE,
                 late,
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

@@ -28,9 +28,10 @@ pub(super) fn change_in_block(
         return scratch::write(session, point, item, id, vec![], true);
     }
     // Deleting all rows takes no memory.
-    let replaced = match bulk.is_all() {
-        true => usize::try_from(bulk.shard.bytes()).unwrap_or_default(),
-        false => 0,
+    let replaced = if bulk.is_all() {
+        usize::try_from(bulk.shard.bytes()).unwrap_or_default()
+    } else {
+        0
     };
     let bytes = bulk.bytes.saturating_sub(replaced);
     session.memory.hold(&mut bulk.share, bytes)?;

@@ -93,9 +93,10 @@ fn change_referring(
     let rules = RowRules::new(catalog, link.child, |_| true)?;
     session.txn.reads.catalog |= rules.exprs().any(looks_into_catalog);
     let new_rows = new_rows_by(session, rules, link.child, catalog);
-    let defaults = match affected.iter().any(|a| a.action == Action::SetDefault) {
-        true => defaults(session, link, catalog, point)?,
-        false => Row::empty(),
+    let defaults = if affected.iter().any(|a| a.action == Action::SetDefault) {
+        defaults(session, link, catalog, point)?
+    } else {
+        Row::empty()
     };
     let mut updates = vec![];
     for Affected { rows, action, new } in affected {

@@ -59,10 +59,7 @@ async fn run_range(session: &mut Session, of: &Loop, frame: &mut Frame) -> Resul
     let mut found = false;
     let mut done = Flow::Next;
     let inside = frame.variables.len();
-    let is_inside = |at: i32| match reverse {
-        true => at >= end,
-        false => at <= end,
-    };
+    let is_inside = |at: i32| if reverse { at >= end } else { at <= end };
     while is_inside(at) {
         found = true;
         // The statements may change it, which does not change the next value.
@@ -74,9 +71,10 @@ async fn run_range(session: &mut Session, of: &Loop, frame: &mut Frame) -> Resul
             done = flow;
             break;
         }
-        let next = match reverse {
-            true => at.checked_sub(by),
-            false => at.checked_add(by),
+        let next = if reverse {
+            at.checked_sub(by)
+        } else {
+            at.checked_add(by)
         };
         match next {
             Some(next) => at = next,
@@ -122,10 +120,13 @@ async fn turn(session: &mut Session, of: &Loop, frame: &mut Frame) -> Result<Opt
     let is_own = |label: &Option<String>| label.is_none() || *label == of.label;
     Ok(match run_each(session, &of.statements, frame).await? {
         Flow::Next => None,
-        Flow::Leave { goes_on, label } if is_own(&label) => match goes_on {
-            true => None,
-            false => Some(Flow::Next),
-        },
+        Flow::Leave { goes_on, label } if is_own(&label) => {
+            if goes_on {
+                None
+            } else {
+                Some(Flow::Next)
+            }
+        }
         flow => Some(flow),
     })
 }

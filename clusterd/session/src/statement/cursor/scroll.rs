@@ -90,9 +90,10 @@ impl Scroll {
     fn stop_at(&mut self, at: usize) -> Passed {
         let end = self.rows.len() + 1;
         self.at = at.min(end);
-        match (1..end).contains(&self.at) {
-            true => Passed::Onward(self.at..self.at + 1),
-            false => Passed::Onward(0..0),
+        if (1..end).contains(&self.at) {
+            Passed::Onward(self.at..self.at + 1)
+        } else {
+            Passed::Onward(0..0)
         }
     }
 }

@@ -91,9 +91,10 @@ impl Basis {
             is_replaced |= old.plan().map(|plan| plan.hash) != new.plan().map(|plan| plan.hash);
         }
         // It goes on reading a dataflow that was replaced. After DROP INDEX that has the right rows.
-        let changed = match is_replaced {
-            true => weaker.or(redefined),
-            false => weaker.filter(|_| !self.is_plain),
+        let changed = if is_replaced {
+            weaker.or(redefined)
+        } else {
+            weaker.filter(|_| !self.is_plain)
         };
         if let Some(item) = changed {
             return Err(ended(format!(

@@ -113,9 +113,10 @@ impl<'c> Link<'c> {
         let values = self.places.iter().map(|place| row.column(own(place)));
         let nulls = values.clone().filter(|value| value.is_null()).count();
         if nulls > 0 {
-            return match self.key.match_full && nulls < self.places.len() {
-                true => Referred::Mixed,
-                false => Referred::Nothing,
+            return if self.key.match_full && nulls < self.places.len() {
+                Referred::Mixed
+            } else {
+                Referred::Nothing
             };
         }
         let values = self.places.iter().zip(values).map(|(place, value)| {

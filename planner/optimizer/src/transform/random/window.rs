@@ -26,12 +26,13 @@ pub fn random_window(dice: &mut Dice, input: Mir) -> Mir {
         .collect();
     let input = Box::new(input);
     Mir::Window {
-        input: match window.reaches.is_empty() {
-            true => input,
-            false => Box::new(Mir::Map {
+        input: if window.reaches.is_empty() {
+            input
+        } else {
+            Box::new(Mir::Map {
                 input,
                 scalars: window.reaches,
-            }),
+            })
         },
         partition_key,
         order_key: window.order_key,

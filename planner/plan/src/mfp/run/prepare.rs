@@ -121,13 +121,13 @@ impl<'m> Planner<'m> {
                 TemporalBound::Until(e) => TemporalBound::Until(self.over_slots(e)),
             })
             .collect();
-        let output = match values {
-            true => mfp
-                .projection
+        let output = if values {
+            mfp.projection
                 .iter()
                 .map(|c| Output::Slot(self.slot(*c)))
-                .collect(),
-            false => self.output(&walk, &output_of),
+                .collect()
+        } else {
+            self.output(&walk, &output_of)
         };
         MfpPlan {
             ctx,

@@ -113,12 +113,13 @@ fn quoting_bytes(parts: &mut dyn Iterator<Item = Datum<'_>>, times: usize) -> us
 }
 
 pub(super) fn check_bytes(bytes: usize) -> Result<(), SqlError> {
-    match bytes <= super::text::TEXT_BYTES_MAX {
-        true => crate::effort::hold_row(bytes),
-        false => Err(SqlError::new(
+    if bytes <= super::text::TEXT_BYTES_MAX {
+        crate::effort::hold_row(bytes)
+    } else {
+        Err(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             "array or record size exceeds the maximum allowed",
-        )),
+        ))
     }
 }
 

@@ -43,9 +43,10 @@ pub(in crate::format) fn read(text: &str, minute_first: bool) -> Result<Clock, P
     };
     let in_range =
         clock.hour >= 0 && (0..60).contains(&clock.minute) && (0..=60).contains(&clock.second);
-    match in_range {
-        true => Ok(clock),
-        false => Err(Problem::FieldRange),
+    if in_range {
+        Ok(clock)
+    } else {
+        Err(Problem::FieldRange)
     }
 }
 

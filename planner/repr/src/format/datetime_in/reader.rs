@@ -517,9 +517,10 @@ impl<'c> Reader<'c> {
             0..=24 => self.hour * USECS_PER_HOUR + self.micros_of_hour(),
             _ => return Err(Problem::FieldRange),
         };
-        match micros <= USECS_PER_DAY {
-            true => Ok(micros),
-            false => Err(Problem::FieldRange),
+        if micros <= USECS_PER_DAY {
+            Ok(micros)
+        } else {
+            Err(Problem::FieldRange)
         }
     }
 
@@ -592,9 +593,10 @@ impl<'c> Reader<'c> {
             Zone::Offset(_) => None,
         };
         let has_offset = self.seen.has(Parts::ZONE) && name.is_none();
-        match self.seen.has(Parts::DAYLIGHT_WORD) && !has_offset {
-            true => Err(Problem::Syntax),
-            false => Ok(name),
+        if self.seen.has(Parts::DAYLIGHT_WORD) && !has_offset {
+            Err(Problem::Syntax)
+        } else {
+            Ok(name)
         }
     }
 }

@@ -92,9 +92,10 @@ impl<'a> Parser<'a> {
     }
 
     fn expect(&mut self, symbol: &str) -> Parse<()> {
-        match self.accept(symbol)? {
-            true => Ok(()),
-            false => Err(self.unexpected()),
+        if self.accept(symbol)? {
+            Ok(())
+        } else {
+            Err(self.unexpected())
         }
     }
 
@@ -121,9 +122,10 @@ impl<'a> Parser<'a> {
 
     fn item(&mut self, kind: PathKind) -> Parse<PathItem> {
         self.items += 1;
-        match self.items > ITEMS_MAX {
-            true => Err(too_deep()),
-            false => Ok(PathItem::new(kind)),
+        if self.items > ITEMS_MAX {
+            Err(too_deep())
+        } else {
+            Ok(PathItem::new(kind))
         }
     }
 
@@ -143,16 +145,18 @@ impl<'a> Parser<'a> {
 
     /// What is not a predicate.
     fn value_of(&self, parsed: Parsed) -> Parse<Box<PathItem>> {
-        match parsed.is_predicate {
-            true => Err(self.unexpected()),
-            false => Ok(Box::new(parsed.item)),
+        if parsed.is_predicate {
+            Err(self.unexpected())
+        } else {
+            Ok(Box::new(parsed.item))
         }
     }
 
     fn predicate_of(&self, parsed: Parsed) -> Parse<Box<PathItem>> {
-        match parsed.is_predicate {
-            true => Ok(Box::new(parsed.item)),
-            false => Err(self.unexpected()),
+        if parsed.is_predicate {
+            Ok(Box::new(parsed.item))
+        } else {
+            Err(self.unexpected())
         }
     }
 
@@ -232,9 +236,10 @@ impl<'a> Parser<'a> {
             return Ok(left);
         }
         let pattern = self.string()?;
-        let flags = match self.accept_word("flag")? {
-            true => regex_flags(&self.string()?)?,
-            false => RegexFlags::default(),
+        let flags = if self.accept_word("flag")? {
+            regex_flags(&self.string()?)?
+        } else {
+            RegexFlags::default()
         };
         let value = self.value_of(left)?;
         self.predicate(PathKind::LikeRegex {
@@ -308,9 +313,10 @@ impl<'a> Parser<'a> {
                 is_predicate: false,
             });
         }
-        self.boxed(match is_minus {
-            true => PathKind::Minus(operand),
-            false => PathKind::Plus(operand),
+        self.boxed(if is_minus {
+            PathKind::Minus(operand)
+        } else {
+            PathKind::Plus(operand)
         })
     }
 
@@ -470,9 +476,10 @@ impl<'a> Parser<'a> {
             });
         }
         let first = self.level()?;
-        let last = match self.accept_word("to")? {
-            true => self.level()?,
-            false => first,
+        let last = if self.accept_word("to")? {
+            self.level()?
+        } else {
+            first
         };
         self.expect("}")?;
         Ok(PathKind::AnyLevel { first, last })
@@ -502,12 +509,11 @@ impl<'a> Parser<'a> {
         loop {
             let from = self.any()?;
             let from = *self.value_of(from)?;
-            let to = match self.accept_word("to")? {
-                true => {
-                    let to = self.any()?;
-                    Some(*self.value_of(to)?)
-                }
-                false => None,
+            let to = if self.accept_word("to")? {
+                let to = self.any()?;
+                Some(*self.value_of(to)?)
+            } else {
+                None
             };
             elements.push((from, to));
             if !self.accept(",")? {

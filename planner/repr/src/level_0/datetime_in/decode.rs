@@ -187,9 +187,10 @@ impl<'c> Decoder<'c> {
                 Field::SignedWord(_) => return Err(Problem::Syntax),
             }
         }
-        match self.julian_next {
-            true => Err(Problem::Syntax),
-            false => Ok(()),
+        if self.julian_next {
+            Err(Problem::Syntax)
+        } else {
+            Ok(())
         }
     }
 
@@ -347,9 +348,10 @@ impl<'c> Decoder<'c> {
             }
             self.number(number)?;
         }
-        match self.date_complete() {
-            true => Ok(()),
-            false => Err(Problem::Syntax),
+        if self.date_complete() {
+            Ok(())
+        } else {
+            Err(Problem::Syntax)
         }
     }
 
@@ -505,9 +507,10 @@ pub(in crate::level_0) fn with_fraction(
 
 fn check_clock(time: ClockTime) -> Result<(), Problem> {
     let valid = (0..60).contains(&time.minute) && (0..=60).contains(&time.second);
-    match valid {
-        true => Ok(()),
-        false => Err(Problem::FieldRange),
+    if valid {
+        Ok(())
+    } else {
+        Err(Problem::FieldRange)
     }
 }
 

@@ -158,9 +158,10 @@ impl Decimal {
 
     /// The absolute value.
     pub fn abs(&self) -> Decimal {
-        match self.is_negative() {
-            true => self.neg(),
-            false => self.clone(),
+        if self.is_negative() {
+            self.neg()
+        } else {
+            self.clone()
         }
     }
 

@@ -27,9 +27,10 @@ impl Decimal {
         let used = groups.iter().rposition(|g| *g != 0).map_or(0, |i| i + 1);
         out.put_u16(used as u16);
         out.put_u16(weight as u16);
-        out.put_u16(match self.is_negative() {
-            true => SIGN_NEGATIVE,
-            false => SIGN_POSITIVE,
+        out.put_u16(if self.is_negative() {
+            SIGN_NEGATIVE
+        } else {
+            SIGN_POSITIVE
         });
         out.put_u16(self.scale);
         groups[..used].iter().for_each(|g| out.put_u16(*g));

@@ -12,9 +12,10 @@ impl Decimal {
         whole.unwrap_or_else(|| {
             let outermost = Numeric::from_parts(Numeric::MANTISSA_MAX, 0);
             let outermost = outermost.expect("the greatest mantissa fits");
-            match self.is_negative() {
-                true => -outermost,
-                false => outermost,
+            if self.is_negative() {
+                -outermost
+            } else {
+                outermost
             }
         })
     }
@@ -26,9 +27,10 @@ impl Decimal {
     pub fn to_f64(&self) -> Result<f64, NumericError> {
         let value = self.nearest_f64();
         let lost = value.is_infinite() || (value == 0.0 && !self.is_zero());
-        match self.is_finite() && lost {
-            true => Err(NumericError::OutOfRange("double precision")),
-            false => Ok(value),
+        if self.is_finite() && lost {
+            Err(NumericError::OutOfRange("double precision"))
+        } else {
+            Ok(value)
         }
     }
 
@@ -49,9 +51,10 @@ impl Decimal {
             return compact.to_f32();
         }
         let value: f32 = parsed(&self.to_string());
-        match value.is_infinite() || value == 0.0 {
-            true => Err(NumericError::OutOfRange("real")),
-            false => Ok(value),
+        if value.is_infinite() || value == 0.0 {
+            Err(NumericError::OutOfRange("real"))
+        } else {
+            Ok(value)
         }
     }
 

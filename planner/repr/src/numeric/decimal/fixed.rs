@@ -26,9 +26,10 @@ pub(super) fn ln(value: &Decimal, bits: u64) -> BigInt {
     } else {
         let length = value.mantissa.bits();
         let half_to_one = shifted(&value.mantissa, work as i64 - length as i64);
-        match half_to_one < &unit * 7u8 / 10u8 {
-            true => (half_to_one << 1u8, length as i64 - 1, value.scale),
-            false => (half_to_one, length as i64, value.scale),
+        if half_to_one < &unit * 7u8 / 10u8 {
+            (half_to_one << 1u8, length as i64 - 1, value.scale)
+        } else {
+            (half_to_one, length as i64, value.scale)
         }
     };
     let mut total = ln_near_one(y, work);

@@ -60,9 +60,10 @@ impl Decimal {
                 return Ok(one);
             }
             let grows = (magnitude > one) != exponent.is_negative();
-            return Ok(match grows {
-                true => Numeric::INFINITY.into(),
-                false => Decimal::zero(),
+            return Ok(if grows {
+                Numeric::INFINITY.into()
+            } else {
+                Decimal::zero()
             });
         }
         if self.is_negative() && !exponent.is_integral() {
@@ -154,9 +155,10 @@ impl Decimal {
             .max(self.scale.into())
             .max(exponent.scale.into());
         let result = exp_at_scale(result_scale(scale), precision, estimate, argument)?;
-        Ok(match self.is_negative() && exponent.is_odd() {
-            true => result.neg(),
-            false => result,
+        Ok(if self.is_negative() && exponent.is_odd() {
+            result.neg()
+        } else {
+            result
         })
     }
 }
@@ -180,9 +182,10 @@ impl Float {
         let cut = digits.bits().saturating_sub(bits);
         Float {
             // Towards zero for both signs.
-            digits: match digits.is_negative() {
-                true => -(-digits >> cut),
-                false => digits >> cut,
+            digits: if digits.is_negative() {
+                -(-digits >> cut)
+            } else {
+                digits >> cut
             },
             exponent: self.exponent + other.exponent + cut as i64,
         }

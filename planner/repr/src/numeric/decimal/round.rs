@@ -69,9 +69,10 @@ impl Decimal {
     /// Overflow.
     pub fn ceil(&self) -> Result<Decimal, NumericError> {
         let whole = self.trunc(0)?;
-        match *self > whole {
-            true => Decimal::new(whole.mantissa + BigInt::one(), 0),
-            false => Ok(whole),
+        if *self > whole {
+            Decimal::new(whole.mantissa + BigInt::one(), 0)
+        } else {
+            Ok(whole)
         }
     }
 
@@ -81,9 +82,10 @@ impl Decimal {
     /// Overflow.
     pub fn floor(&self) -> Result<Decimal, NumericError> {
         let whole = self.trunc(0)?;
-        match *self < whole {
-            true => Decimal::new(whole.mantissa - BigInt::one(), 0),
-            false => Ok(whole),
+        if *self < whole {
+            Decimal::new(whole.mantissa - BigInt::one(), 0)
+        } else {
+            Ok(whole)
         }
     }
 
@@ -108,9 +110,10 @@ impl Decimal {
         let digits = digit_count(rounded.mantissa.magnitude()) as i32;
         // The position of the first digit that is not zero; fits where it is below the limit.
         let fits = digits - i32::from(rounded.scale) <= i32::from(precision) - i32::from(scale);
-        match rounded.is_zero() || fits {
-            true => Ok(rounded),
-            false => Err(overflow(false)),
+        if rounded.is_zero() || fits {
+            Ok(rounded)
+        } else {
+            Err(overflow(false))
         }
     }
 }

@@ -154,9 +154,10 @@ pub(super) fn checked_value(
         Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint(hint))
     };
     let ConnectionValue::Text(text) = &value else {
-        return match matches!(allowed, Allowed::Text | Allowed::Secret) {
-            true => Ok(value),
-            false => invalid("It cannot be a secret."),
+        return if matches!(allowed, Allowed::Text | Allowed::Secret) {
+            Ok(value)
+        } else {
+            invalid("It cannot be a secret.")
         };
     };
     match allowed {
@@ -248,11 +249,12 @@ fn check_kafka(connection: &Connection) -> Result<(), SqlError> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
     }
-    match uses_sasl {
-        true => check_has(
+    if uses_sasl {
+        check_has(
             connection,
             &["sasl mechanisms", "sasl username", "sasl password"],
-        ),
-        false => Ok(()),
+        )
+    } else {
+        Ok(())
     }
 }

@@ -158,15 +158,16 @@ pub(crate) fn topic_name(options: &[WithOption]) -> Result<String, SqlError> {
         ));
     };
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    match (1..=TOPIC_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
-        true => Ok(name.to_owned()),
-        false => Err(SqlError::new(
+    if (1..=TOPIC_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed) {
+        Ok(name.to_owned())
+    } else {
+        Err(SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,
             format!("invalid name of a topic: \"{name}\""),
         )
         .with_hint(format!(
             "It has up to {TOPIC_BYTES_MAX} letters, digits, dots, underscores and hyphens."
-        ))),
+        )))
     }
 }
 
@@ -246,9 +247,10 @@ pub(crate) fn source_sql(catalog: &Catalog, source: &Source) -> String {
         }
     };
     let options: Vec<String> = options.into_iter().flatten().collect();
-    match options.is_empty() {
-        true => from,
-        false => format!("{from} ({})", options.join(", ")),
+    if options.is_empty() {
+        from
+    } else {
+        format!("{from} ({})", options.join(", "))
     }
 }
 

@@ -119,9 +119,10 @@ fn check_header_names(clauses: &WebhookClauses) -> Result<(), SqlError> {
 }
 
 fn text_or_bytes(is_bytes: bool) -> SqlType {
-    match is_bytes {
-        true => SqlType::Bytea,
-        false => SqlType::Text,
+    if is_bytes {
+        SqlType::Bytea
+    } else {
+        SqlType::Text
     }
 }
 
@@ -207,9 +208,10 @@ pub fn plan_webhook_check(catalog: &Catalog, check: &Check) -> Result<ScalarExpr
         | ScalarExpr::Param(..)
         | ScalarExpr::If { .. } => {}
     });
-    match needs_session {
-        true => Err(refused("functions that need a session")),
-        false => Ok(condition),
+    if needs_session {
+        Err(refused("functions that need a session"))
+    } else {
+        Ok(condition)
     }
 }
 
@@ -274,12 +276,13 @@ pub(super) fn webhook_sql(catalog: &Catalog, webhook: &Webhook, columns: &[Colum
         format!("{value} AS {}{}", quote(name), bytes(*is_bytes))
     };
     let variables: Vec<String> = check.variables.iter().map(variable).collect();
-    match variables.is_empty() {
-        true => format!("{sql} CHECK ({})", check.sql),
-        false => format!(
+    if variables.is_empty() {
+        format!("{sql} CHECK ({})", check.sql)
+    } else {
+        format!(
             "{sql} CHECK (WITH ({}) {})",
             variables.join(", "),
             check.sql
-        ),
+        )
     }
 }

@@ -173,13 +173,12 @@ fn drop_column_at(
     for column in computed_from(session, draft, at) {
         let (name, table) = (&draft.table.columns[column].name, &draft.item.name);
         let dependent = format!("column {name} of table {table}");
-        match cascade {
-            true => {
-                let message = format!("drop cascades to {dependent}");
-                draft.notices.push(Notice::plain(message));
-                drop_column_at(session, draft, column, cascade)?;
-            }
-            false => computed.push(format!("{dependent} depends on {part} of table {table}")),
+        if cascade {
+            let message = format!("drop cascades to {dependent}");
+            draft.notices.push(Notice::plain(message));
+            drop_column_at(session, draft, column, cascade)?;
+        } else {
+            computed.push(format!("{dependent} depends on {part} of table {table}"))
         }
     }
     drop_sequences_of(session, draft, at)?;
@@ -187,9 +186,12 @@ fn drop_column_at(
     let mut keys = vec![];
     for key in &draft.table.keys {
         let hidden = key.columns.iter();
-        let mut hidden = hidden.filter_map(|c| match draft.table.columns[*c].is_hidden() {
-            true => generation_of(&draft.rules, *c),
-            false => None,
+        let mut hidden = hidden.filter_map(|c| {
+            if draft.table.columns[*c].is_hidden() {
+                generation_of(&draft.rules, *c)
+            } else {
+                None
+            }
         });
         if key.columns.contains(&at) || hidden.any(uses) {
             keys.push(key.id);
@@ -244,9 +246,10 @@ fn drop_column_at(
             needed.push(reason);
         }
     }
-    match cascade || needed.is_empty() {
-        true => Ok(()),
-        false => Err(still_needed(&part, &draft.item, &needed)),
+    if cascade || needed.is_empty() {
+        Ok(())
+    } else {
+        Err(still_needed(&part, &draft.item, &needed))
     }
 }
 

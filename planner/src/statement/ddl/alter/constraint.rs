@@ -44,9 +44,10 @@ pub(super) fn add_constraint(
     }
     let key = table_constraint(constraint, &draft.table.columns)?;
     if !is_valid {
-        let what = match key.kind.is_primary() {
-            true => "PRIMARY KEY",
-            false => "UNIQUE",
+        let what = if key.kind.is_primary() {
+            "PRIMARY KEY"
+        } else {
+            "UNIQUE"
         };
         let message = format!("{what} constraints cannot be marked NOT VALID");
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
@@ -86,18 +87,14 @@ pub(super) fn validate_constraint(draft: &mut Draft, name: &Ident) -> Result<(),
     let Some(rule) = draft.rules.iter_mut().find(has_name) else {
         let mut keys = draft.table.keys.iter();
         let is_key = keys.any(|key| key.kind.is_constraint() && key.name == wanted);
-        let error = match is_key {
-            true => {
-                let message = format!(
-                    "constraint \"{wanted}\" of relation \"{table}\" is not a foreign key or check constraint"
-                );
-                SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-            }
-            false => {
-                let message =
-                    format!("constraint \"{wanted}\" of relation \"{table}\" does not exist");
-                SqlError::new(SqlState::UNDEFINED_OBJECT, message)
-            }
+        let error = if is_key {
+            let message = format!(
+                "constraint \"{wanted}\" of relation \"{table}\" is not a foreign key or check constraint"
+            );
+            SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
+        } else {
+            let message = format!("constraint \"{wanted}\" of relation \"{table}\" does not exist");
+            SqlError::new(SqlState::UNDEFINED_OBJECT, message)
         };
         return Err(error.at(position(name.span)));
     };
@@ -189,15 +186,16 @@ fn use_index(
     };
     let Some(at) = draft.table.keys.iter().position(|key| key.name == index) else {
         let mut others = session.catalog.indexes_on(draft.item.id);
-        return match others.any(|(item, _)| item.name == index) {
-            true => refused(
+        return if others.any(|(item, _)| item.name == index) {
+            refused(
                 SqlState::WRONG_OBJECT_TYPE,
                 format!("\"{index}\" is not a unique index"),
-            ),
-            false => refused(
+            )
+        } else {
+            refused(
                 SqlState::UNDEFINED_OBJECT,
                 format!("index \"{index}\" does not exist"),
-            ),
+            )
         };
     };
     let KeyConstraint { kind, columns, .. } = draft.table.keys[at].clone();

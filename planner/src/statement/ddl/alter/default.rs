@@ -54,11 +54,12 @@ fn check_has_default(
         draft.table.columns[column].name, draft.item.name
     );
     let error = SqlError::new(SqlState::SYNTAX_ERROR, message);
-    Err(match is_drop {
-        true => error.with_hint(format!(
+    Err(if is_drop {
+        error.with_hint(format!(
             "Use ALTER TABLE ... ALTER COLUMN ... {instead} instead."
-        )),
-        false => error,
+        ))
+    } else {
+        error
     })
 }
 

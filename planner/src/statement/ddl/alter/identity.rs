@@ -51,9 +51,10 @@ pub(super) fn add_identity(
     }
     if let Some(default) = draft.default_of(at) {
         let is_one = identity_of(session.catalog, draft.item.id, Some(default)).is_some();
-        return Err(refused(match is_one {
-            true => "is already an identity column",
-            false => "already has a default value",
+        return Err(refused(if is_one {
+            "is already an identity column"
+        } else {
+            "already has a default value"
         }));
     }
     let made = ColumnSequence::new(at, &column.ty, Some(identity), options)?;

@@ -71,9 +71,10 @@ pub(crate) fn create_unique_index(
     draft.table.keys.push(KeyConstraint {
         name,
         id,
-        kind: match create.nulls_distinct {
-            true => KeyConstraintKind::Index,
-            false => KeyConstraintKind::IndexNulls,
+        kind: if create.nulls_distinct {
+            KeyConstraintKind::Index
+        } else {
+            KeyConstraintKind::IndexNulls
         },
         columns,
     });

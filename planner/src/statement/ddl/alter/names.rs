@@ -333,9 +333,10 @@ impl<'a> Renaming<'a> {
             let Some((schema, name)) = Self::full_name(self.after, after.id) else {
                 continue;
             };
-            let columns = match columns.is_empty() {
-                true => String::new(),
-                false => format!(" {}", columns.join(", ")),
+            let columns = if columns.is_empty() {
+                String::new()
+            } else {
+                format!(" {}", columns.join(", "))
             };
             let mut text = format!("(SELECT{columns} FROM {schema}.{name})");
             if !relation.has_alias {

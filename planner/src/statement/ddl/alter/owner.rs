@@ -37,9 +37,10 @@ pub(crate) fn role_named(session: &SessionView<'_>, ident: &Ident) -> Result<Rol
 /// The role of this name, which is to own something.
 pub(crate) fn owner_named(session: &SessionView<'_>, ident: &Ident) -> Result<RoleId, SqlError> {
     let role = role_named(session, ident)?;
-    match session.catalog.can_own(role) {
-        true => Ok(role),
-        false => Err(predefined_too_early("own objects").at(position(ident.span))),
+    if session.catalog.can_own(role) {
+        Ok(role)
+    } else {
+        Err(predefined_too_early("own objects").at(position(ident.span)))
     }
 }
 

@@ -83,12 +83,13 @@ fn rename_relation(
 }
 
 fn check_name_free(session: &SessionView<'_>, item: &Item, to: &str) -> Result<(), SqlError> {
-    match taken_names(session, item.schema).contains(to) {
-        true => Err(SqlError::new(
+    if taken_names(session, item.schema).contains(to) {
+        Err(SqlError::new(
             SqlState::DUPLICATE_TABLE,
             format!("relation \"{to}\" already exists"),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -237,18 +237,19 @@ fn retype_default(
 
 fn no_cast(column: &str, ty: &SqlType, has_using: bool) -> SqlError {
     let ty = ty.base_name();
-    let (what, hint) = match has_using {
-        true => (
+    let (what, hint) = if has_using {
+        (
             format!("result of USING clause for column \"{column}\""),
             "You might need to add an explicit cast.".to_owned(),
-        ),
-        false => (
+        )
+    } else {
+        (
             format!("column \"{column}\""),
             format!(
                 "You might need to specify \"USING {}::{ty}\".",
                 syntax::name::quote(column)
             ),
-        ),
+        )
     };
     let message = format!("{what} cannot be cast automatically to type {ty}");
     SqlError::new(SqlState::DATATYPE_MISMATCH, message).with_hint(hint)

@@ -68,12 +68,13 @@ impl<'a> Names<'a> {
     ) -> Result<String, SqlError> {
         let name = match given {
             Some(name) if self.own.contains(&name) => {
-                let message = match self.made.contains(&name) && label == "check" {
-                    true => format!("{label} constraint \"{name}\" already exists"),
-                    false => format!(
+                let message = if self.made.contains(&name) && label == "check" {
+                    format!("{label} constraint \"{name}\" already exists")
+                } else {
+                    format!(
                         "constraint \"{name}\" for relation \"{}\" already exists",
                         self.table
-                    ),
+                    )
                 };
                 return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, message));
             }
@@ -101,9 +102,10 @@ pub(crate) fn joined(table: &str, column: Option<&str>, label: &str) -> String {
     let rest = label.len() + 1 + usize::from(column.is_some());
     let (mut first, mut second) = (table.len(), column.map_or(0, str::len));
     while first + second + rest > NAME_BYTES_MAX {
-        match first > second {
-            true => first -= 1,
-            false => second -= 1,
+        if first > second {
+            first -= 1
+        } else {
+            second -= 1
         }
     }
     let mut name = start(table, first).to_owned();

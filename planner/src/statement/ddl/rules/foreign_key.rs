@@ -142,9 +142,10 @@ fn referenced<'t>(
     let schema = catalog.schemas.get(&item.schema);
     let in_schema = |given: &String| schema.is_some_and(|schema| schema.name == *given);
     let is_own = name.name == item.name && name.schema.as_ref().is_none_or(in_schema);
-    let found = match is_own {
-        true => item,
-        false => match session.resolve(&name)? {
+    let found = if is_own {
+        item
+    } else {
+        match session.resolve(&name)? {
             Relation::Item(found) => found,
             Relation::Builtin(builtin) => {
                 let message = format!(
@@ -155,13 +156,14 @@ fn referenced<'t>(
                     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message).at(name.position)
                 );
             }
-        },
+        }
     };
     let is_temporary = |item: &Item| catalog.temporary_schema_of(item).is_some();
     if is_temporary(found) != is_temporary(item) {
-        let kind = match is_temporary(item) {
-            true => "temporary",
-            false => "permanent",
+        let kind = if is_temporary(item) {
+            "temporary"
+        } else {
+            "permanent"
         };
         let message = format!("constraints on {kind} tables may reference only {kind} tables");
         return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));

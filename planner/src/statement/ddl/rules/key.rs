@@ -31,9 +31,10 @@ pub fn key_parts(rules: &[Rule], table: &Item, key: &KeyConstraint) -> Vec<KeyPa
         KeyPart {
             column: *column,
             is_plain,
-            sql: match is_plain {
-                true => quote(&columns[*column].name),
-                false => generation_of(rules, *column).unwrap_or("?").to_owned(),
+            sql: if is_plain {
+                quote(&columns[*column].name)
+            } else {
+                generation_of(rules, *column).unwrap_or("?").to_owned()
             },
         }
     };

@@ -159,9 +159,10 @@ pub(crate) fn take_calls(hir: Hir, planned: SequenceUse) -> Result<(Hir, Option<
         }
     };
     let found: usize = columns.iter().map(|column| column.calls).sum();
-    match found == planned.calls {
-        true => Ok((hir, Some(Draft { arity, columns }))),
-        false => Err(refused()),
+    if found == planned.calls {
+        Ok((hir, Some(Draft { arity, columns })))
+    } else {
+        Err(refused())
     }
 }
 

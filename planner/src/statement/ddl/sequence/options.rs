@@ -199,15 +199,18 @@ fn number(text: &str) -> Result<i64, SqlError> {
     let is_integer = !text
         .trim_start_matches('-')
         .contains(|c: char| !c.is_ascii_digit());
-    text.parse().map_err(|_| match is_integer {
-        true => SqlError::new(
-            SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
-            format!("value \"{text}\" is out of range for type bigint"),
-        ),
-        false => SqlError::new(
-            SqlState::INVALID_TEXT_REPRESENTATION,
-            format!("invalid input syntax for type bigint: \"{text}\""),
-        ),
+    text.parse().map_err(|_| {
+        if is_integer {
+            SqlError::new(
+                SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
+                format!("value \"{text}\" is out of range for type bigint"),
+            )
+        } else {
+            SqlError::new(
+                SqlState::INVALID_TEXT_REPRESENTATION,
+                format!("invalid input syntax for type bigint: \"{text}\""),
+            )
+        }
     })
 }
 

@@ -144,10 +144,7 @@ pub(crate) fn lower_in_steps(
         width: draft.width,
         steps,
         arity,
-        order_by: match comes_in_order {
-            true => vec![],
-            false => order_by,
-        },
+        order_by: if comes_in_order { vec![] } else { order_by },
         range,
     };
     Ok((mir, steps))
@@ -169,9 +166,10 @@ impl Draft {
             Hir::Let { id, value, body } if calls(&value) => {
                 let mut body = *body;
                 let places = reads_of(&body, id);
-                match places == 1 && put_in_place(&mut body, id, &value) {
-                    true => Draft::of(body),
-                    false => Err(refused()),
+                if places == 1 && put_in_place(&mut body, id, &value) {
+                    Draft::of(body)
+                } else {
+                    Err(refused())
                 }
             }
             Hir::Let { id, value, body } => {
@@ -364,9 +362,10 @@ fn check_functions(scalars: &[HirScalar]) -> Result<(), SqlError> {
             matches!(s, HirScalar::Call { func, .. } if func.is("nextval_oid") || func.name().starts_with("setval"))
         })
     };
-    match scalars.iter().any(is_numbered) {
-        true => Err(refused()),
-        false => Ok(()),
+    if scalars.iter().any(is_numbered) {
+        Err(refused())
+    } else {
+        Ok(())
     }
 }
 

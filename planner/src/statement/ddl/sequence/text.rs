@@ -80,9 +80,10 @@ pub fn with_names<'a>(
         let Some(item) = catalog.item(id) else {
             continue;
         };
-        let name = match is_visible(item) {
-            true => quote(&item.name),
-            false => full_name(catalog, item),
+        let name = if is_visible(item) {
+            quote(&item.name)
+        } else {
+            full_name(catalog, item)
         };
         out.push_str(&sql[done..place.start]);
         out.push_str(&quote_literal(&name));
@@ -155,9 +156,10 @@ pub(crate) fn identity_column(sequence: &Sequence, identity: Identity, ty: &SqlT
         Identity::ByDefault => "BY DEFAULT",
     };
     let options = options(sequence, ty);
-    let options = match options.is_empty() {
-        true => String::new(),
-        false => format!(" ({})", options.join(" ")),
+    let options = if options.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", options.join(" "))
     };
     format!(
         "{} GENERATED {generated} AS IDENTITY{options}",
@@ -178,9 +180,10 @@ fn options(sequence: &Sequence, ty: &SqlType) -> Vec<String> {
         owner: _,
     } = sequence;
     let (least, greatest) = super::options::range(ty).unwrap_or((i64::MIN, i64::MAX));
-    let (usual_min, usual_max) = match *increment > 0 {
-        true => (1, greatest),
-        false => (least, -1),
+    let (usual_min, usual_max) = if *increment > 0 {
+        (1, greatest)
+    } else {
+        (least, -1)
     };
     let first = if *increment > 0 { min } else { max };
     let mut options = vec![];

@@ -228,15 +228,14 @@ fn change_attribute(
         }
     }
     // A type that was made of this one may be an attribute now.
-    match ty.types.iter().any(|field| field.mentions(ty.oid)) {
-        true => {
-            let message = format!(
-                "composite type {} cannot be made a member of itself",
-                quote(&ty.name)
-            );
-            Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
-        }
-        false => Ok(()),
+    if ty.types.iter().any(|field| field.mentions(ty.oid)) {
+        let message = format!(
+            "composite type {} cannot be made a member of itself",
+            quote(&ty.name)
+        );
+        Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message))
+    } else {
+        Ok(())
     }
 }
 

@@ -138,14 +138,13 @@ pub(crate) fn check_types_unused(
         if reasons.is_empty() {
             continue;
         }
-        let error = match cascade {
-            true => unsupported_feature("dropping a type together with these objects")
-                .with_hint("Drop what uses it, and then the type."),
-            false => {
-                let message = format!("cannot drop {what} because other objects depend on it");
-                SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
-                    .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
-            }
+        let error = if cascade {
+            unsupported_feature("dropping a type together with these objects")
+                .with_hint("Drop what uses it, and then the type.")
+        } else {
+            let message = format!("cannot drop {what} because other objects depend on it");
+            SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_hint("Use DROP ... CASCADE to drop the dependent objects too.")
         };
         return Err(error.with_detail(reasons.join("\n")));
     }

@@ -60,19 +60,18 @@ fn grant_roles(parser: &mut StatementParser<'_>, revokes: bool, end: &str) -> Pa
     let members = role_names(parser)?;
     let admin = !revokes && parser.accept(&["WITH", "ADMIN", "OPTION"]);
     granted_by(parser)?;
-    let statement = match revokes {
-        false => RoleStatement::Grant {
+    let statement = if revokes {
+        parse::cascade(parser);
+        RoleStatement::Revoke {
+            roles,
+            members,
+            admin_only,
+        }
+    } else {
+        RoleStatement::Grant {
             roles,
             members,
             admin,
-        },
-        true => {
-            parse::cascade(parser);
-            RoleStatement::Revoke {
-                roles,
-                members,
-                admin_only,
-            }
         }
     };
     Ok(Statement::Role(Box::new(statement)))

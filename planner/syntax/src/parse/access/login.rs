@@ -28,17 +28,20 @@ pub(crate) fn create_login_rule(parser: &mut StatementParser<'_>) -> Parse<State
     }
     let number = rule_number(parser)?;
     let role = for_role(parser)?;
-    let database = match parser.accept(&["IN", "DATABASE"]) {
-        true => Some(parser.ident()?),
-        false => None,
+    let database = if parser.accept(&["IN", "DATABASE"]) {
+        Some(parser.ident()?)
+    } else {
+        None
     };
-    let from = match parser.accept(&["FROM"]) {
-        true => Some(origin(parser)?),
-        false => None,
+    let from = if parser.accept(&["FROM"]) {
+        Some(origin(parser)?)
+    } else {
+        None
     };
-    let encrypted = match parser.accept(&["WITH", "TLS"]) {
-        true => Some(true),
-        false => parser.accept(&["WITHOUT", "TLS"]).then_some(false),
+    let encrypted = if parser.accept(&["WITH", "TLS"]) {
+        Some(true)
+    } else {
+        parser.accept(&["WITHOUT", "TLS"]).then_some(false)
     };
     parser.expect("METHOD")?;
     let mut methods = METHODS.into_iter();
@@ -117,9 +120,10 @@ fn rule_number(parser: &mut StatementParser<'_>) -> Parse<u32> {
 }
 
 fn for_role(parser: &mut StatementParser<'_>) -> Parse<Option<Ident>> {
-    match parser.accept(&["FOR", "ROLE"]) {
-        true => parser.ident().map(Some),
-        false => Ok(None),
+    if parser.accept(&["FOR", "ROLE"]) {
+        parser.ident().map(Some)
+    } else {
+        Ok(None)
     }
 }
 

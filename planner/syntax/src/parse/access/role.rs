@@ -57,9 +57,10 @@ pub(crate) fn alter_role(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 }
 
 fn role_setting(parser: &mut StatementParser<'_>, role: Option<Ident>) -> Parse<Statement> {
-    let database = match parser.accept(&["IN", "DATABASE"]) {
-        true => Some(parser.ident()?),
-        false => None,
+    let database = if parser.accept(&["IN", "DATABASE"]) {
+        Some(parser.ident()?)
+    } else {
+        None
     };
     session_setting(parser, role, database)
 }

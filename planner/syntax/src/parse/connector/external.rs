@@ -30,9 +30,10 @@ pub(crate) fn create_connection(parser: &mut StatementParser<'_>) -> Parse<State
     let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
     let name = parser.object_name()?;
     parser.expect("TO")?;
-    let to = match parser.accept(&["CONFLUENT", "SCHEMA", "REGISTRY"]) {
-        true => "confluent schema registry".to_owned(),
-        false => crate::parse::fold(&parser.ident()?).to_lowercase(),
+    let to = if parser.accept(&["CONFLUENT", "SCHEMA", "REGISTRY"]) {
+        "confluent schema registry".to_owned()
+    } else {
+        crate::parse::fold(&parser.ident()?).to_lowercase()
     };
     let options = parenthesized_options(parser)?;
     let with = options_after_with(parser)?;
@@ -83,9 +84,10 @@ pub(crate) fn alter_external(
 fn connection_changes(parser: &mut StatementParser<'_>) -> Parse<ExternalChange> {
     let (mut set, mut reset) = (vec![], vec![]);
     loop {
-        let list = match parser.accept(&["RESET"]) || parser.accept(&["DROP"]) {
-            true => &mut reset,
-            false => parser.expect("SET").map(|()| &mut set)?,
+        let list = if parser.accept(&["RESET"]) || parser.accept(&["DROP"]) {
+            &mut reset
+        } else {
+            parser.expect("SET").map(|()| &mut set)?
         };
         list.extend(parenthesized_options(parser)?);
         if !parser.accept_token(&Token::Comma) {
@@ -97,9 +99,10 @@ fn connection_changes(parser: &mut StatementParser<'_>) -> Parse<ExternalChange>
 
 /// `[WITH (...)]`
 pub(super) fn options_after_with(parser: &mut StatementParser<'_>) -> Parse<Vec<WithOption>> {
-    match parser.accept(&["WITH"]) {
-        true => parenthesized_options(parser),
-        false => Ok(vec![]),
+    if parser.accept(&["WITH"]) {
+        parenthesized_options(parser)
+    } else {
+        Ok(vec![])
     }
 }
 

@@ -161,9 +161,10 @@ fn source_from(
         }
     } else if parser.accept(&["LOAD", "GENERATOR"]) {
         let name = crate::parse::fold(&parser.ident()?);
-        let options = match parser.peek_is(&Token::LParen) {
-            true => parenthesized_options(parser)?,
-            false => vec![],
+        let options = if parser.peek_is(&Token::LParen) {
+            parenthesized_options(parser)?
+        } else {
+            vec![]
         };
         SourceFrom::Generator { name, options }
     } else {
@@ -186,9 +187,10 @@ pub(crate) fn refresh_source(
     if parser.peek_words(&["REFERENCES"]) {
         return unsupported_after(parser, "ALTER SOURCE ... REFRESH");
     }
-    let tables = match parser.accept(&["TABLE"]) {
-        true => parser.object_names()?,
-        false => vec![],
+    let tables = if parser.accept(&["TABLE"]) {
+        parser.object_names()?
+    } else {
+        vec![]
     };
     Ok(Statement::Ingest(Box::new(IngestStatement::Refresh {
         source,
@@ -209,20 +211,20 @@ fn upstream_tables(parser: &mut StatementParser<'_>) -> Parse<UpstreamTables> {
         parser.expect("TABLES")?;
     }
     parser.expect_token(&Token::LParen)?;
-    let tables = match schemas {
-        true => UpstreamTables::Schemas(create::idents(parser)?),
-        false => {
-            let mut tables = vec![];
-            loop {
-                let reference = parser.object_name()?;
-                let name = match parser.accept(&["AS"]) || parser.accept(&["INTO"]) {
-                    true => Some(parser.object_name()?),
-                    false => None,
-                };
-                tables.push((reference, name));
-                if !parser.accept_token(&Token::Comma) {
-                    break UpstreamTables::Named(tables);
-                }
+    let tables = if schemas {
+        UpstreamTables::Schemas(create::idents(parser)?)
+    } else {
+        let mut tables = vec![];
+        loop {
+            let reference = parser.object_name()?;
+            let name = if parser.accept(&["AS"]) || parser.accept(&["INTO"]) {
+                Some(parser.object_name()?)
+            } else {
+                None
+            };
+            tables.push((reference, name));
+            if !parser.accept_token(&Token::Comma) {
+                break UpstreamTables::Named(tables);
             }
         }
     };
@@ -232,12 +234,11 @@ fn upstream_tables(parser: &mut StatementParser<'_>) -> Parse<UpstreamTables> {
 
 /// `TEXT COLUMNS (...)` or `EXCLUDE COLUMNS (...)`
 fn column_wish(parser: &mut StatementParser<'_>, columns: &mut ColumnWishes) -> Parse<()> {
-    let list = match parser.accept(&["TEXT"]) {
-        true => &mut columns.text,
-        false => {
-            parser.expect("EXCLUDE")?;
-            &mut columns.excluded
-        }
+    let list = if parser.accept(&["TEXT"]) {
+        &mut columns.text
+    } else {
+        parser.expect("EXCLUDE")?;
+        &mut columns.excluded
     };
     parser.expect("COLUMNS")?;
     parser.accept_token(&Token::Eq);

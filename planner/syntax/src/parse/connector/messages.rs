@@ -41,9 +41,10 @@ pub(super) fn message_clauses(
         }
     }
     let envelope = envelope(parser)?.unwrap_or(Envelope::None);
-    let errors_into = match parser.accept(&["ERRORS", "INTO"]) {
-        true => Some(parser.object_name()?),
-        false => None,
+    let errors_into = if parser.accept(&["ERRORS", "INTO"]) {
+        Some(parser.object_name()?)
+    } else {
+        None
     };
     // A registry has the schema of keys, too.
     let needs_key =
@@ -94,15 +95,17 @@ fn format(parser: &mut StatementParser<'_>) -> Parse<FormatClause<ObjectName>> {
         return csv(parser).map(FormatClause::Complete);
     }
     if parser.accept(&["AVRO"]) {
-        return Ok(match parser.accept(&["USING", "SCHEMA"]) {
-            true => FormatClause::AvroSchema(parser.string()?),
-            false => FormatClause::AvroRegistry(registry(parser)?),
+        return Ok(if parser.accept(&["USING", "SCHEMA"]) {
+            FormatClause::AvroSchema(parser.string()?)
+        } else {
+            FormatClause::AvroRegistry(registry(parser)?)
         });
     }
     parser.expect("PROTOBUF")?;
-    let message = match parser.accept(&["MESSAGE"]) {
-        true => Some(parser.string()?.trim_start_matches('.').to_owned()),
-        false => None,
+    let message = if parser.accept(&["MESSAGE"]) {
+        Some(parser.string()?.trim_start_matches('.').to_owned())
+    } else {
+        None
     };
     match message {
         Some(message) if parser.accept(&["USING", "SCHEMA"]) => {
@@ -142,9 +145,10 @@ fn csv(parser: &mut StatementParser<'_>) -> Parse<Format> {
         parser.expect("COLUMNS")?;
         (1..=count).map(|n| format!("column{n}")).collect()
     };
-    let delimiter = match parser.accept(&["DELIMITED", "BY"]) {
-        true => parser.string()?,
-        false => ",".to_owned(),
+    let delimiter = if parser.accept(&["DELIMITED", "BY"]) {
+        parser.string()?
+    } else {
+        ",".to_owned()
     };
     match *delimiter.as_bytes() {
         [delimiter] if !b"\"\r\n".contains(&delimiter) => Ok(Format::Csv { columns, delimiter }),
@@ -182,9 +186,10 @@ pub(super) fn header_column(parser: &mut StatementParser<'_>) -> Parse<(String, 
 
 /// `[AS name]`
 pub(super) fn given_name(parser: &mut StatementParser<'_>) -> Parse<Option<String>> {
-    match parser.accept(&["AS"]) {
-        true => Ok(Some(fold(&parser.ident()?))),
-        false => Ok(None),
+    if parser.accept(&["AS"]) {
+        Ok(Some(fold(&parser.ident()?)))
+    } else {
+        Ok(None)
     }
 }
 

@@ -54,9 +54,10 @@ fn header_filter(parser: &mut StatementParser<'_>) -> Parse<HeaderFilter> {
         return Ok(filter);
     }
     loop {
-        let list = match parser.accept(&["NOT"]) {
-            true => &mut filter.except,
-            false => &mut filter.only,
+        let list = if parser.accept(&["NOT"]) {
+            &mut filter.except
+        } else {
+            &mut filter.only
         };
         list.push(parser.string()?.to_lowercase());
         if !parser.accept_token(&Token::Comma) {

@@ -24,9 +24,10 @@ pub(crate) fn declare(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let hold = parser.accept(&["WITH", "HOLD"]);
     parser.accept(&["WITHOUT", "HOLD"]);
     parser.expect("FOR")?;
-    let source = match parser.peek_words(&["SUBSCRIBE"]) {
-        true => CursorSource::Subscribe(query::subscribe(parser)?),
-        false => CursorSource::Query(query::query(parser)?),
+    let source = if parser.peek_words(&["SUBSCRIBE"]) {
+        CursorSource::Subscribe(query::subscribe(parser)?)
+    } else {
+        CursorSource::Query(query::query(parser)?)
     };
     Ok(Statement::Declare(Declare {
         name,
@@ -83,15 +84,17 @@ fn fetch_direction(parser: &mut StatementParser<'_>) -> Parse<FetchDirection> {
         return Ok(*direction);
     }
     if parser.accept(&["FORWARD"]) {
-        return match parser.accept(&["ALL"]) {
-            true => Ok(FetchDirection::All),
-            false => Ok(onward(fetch_count(parser)?.unwrap_or(1))),
+        return if parser.accept(&["ALL"]) {
+            Ok(FetchDirection::All)
+        } else {
+            Ok(onward(fetch_count(parser)?.unwrap_or(1)))
         };
     }
     if parser.accept(&["BACKWARD"]) {
-        return match parser.accept(&["ALL"]) {
-            true => Ok(FetchDirection::BackwardAll),
-            false => Ok(onward(fetch_count(parser)?.unwrap_or(1).saturating_neg())),
+        return if parser.accept(&["ALL"]) {
+            Ok(FetchDirection::BackwardAll)
+        } else {
+            Ok(onward(fetch_count(parser)?.unwrap_or(1).saturating_neg()))
         };
     }
     for (word, direction) in [
@@ -113,9 +116,10 @@ fn fetch_direction(parser: &mut StatementParser<'_>) -> Parse<FetchDirection> {
 fn fetch_count(parser: &mut StatementParser<'_>) -> Parse<Option<i64>> {
     let negative = parser.accept_token(&Token::Minus);
     let Token::Number(digits, _) = &parser.sqlparser.peek_token_ref().token else {
-        return match negative {
-            true => Err(parser.unexpected()),
-            false => Ok(None),
+        return if negative {
+            Err(parser.unexpected())
+        } else {
+            Ok(None)
         };
     };
     let Ok(n) = digits.parse::<i64>() else {
@@ -127,17 +131,19 @@ fn fetch_count(parser: &mut StatementParser<'_>) -> Parse<Option<i64>> {
 
 pub(crate) fn close(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("CLOSE")?;
-    let name = match parser.accept(&["ALL"]) {
-        true => None,
-        false => Some(parser.ident()?),
+    let name = if parser.accept(&["ALL"]) {
+        None
+    } else {
+        Some(parser.ident()?)
     };
     Ok(Statement::Close { name })
 }
 
 /// So many rows forward; a negative number goes back.
 fn onward(count: i64) -> FetchDirection {
-    match count < 0 {
-        true => FetchDirection::Backward(count.unsigned_abs()),
-        false => FetchDirection::Forward(count.unsigned_abs()),
+    if count < 0 {
+        FetchDirection::Backward(count.unsigned_abs())
+    } else {
+        FetchDirection::Forward(count.unsigned_abs())
     }
 }

@@ -10,17 +10,19 @@ pub(crate) fn notification(parser: &mut StatementParser<'_>) -> Parse<Statement>
         return Ok(Statement::Listen { channel });
     }
     if parser.accept(&["UNLISTEN"]) {
-        let channel = match parser.accept_token(&Token::Mul) {
-            true => None,
-            false => Some(fold(&parser.ident()?)),
+        let channel = if parser.accept_token(&Token::Mul) {
+            None
+        } else {
+            Some(fold(&parser.ident()?))
         };
         return Ok(Statement::Unlisten { channel });
     }
     parser.expect("NOTIFY")?;
     let channel = fold(&parser.ident()?);
-    let payload = match parser.accept_token(&Token::Comma) {
-        true => parser.string()?,
-        false => String::new(),
+    let payload = if parser.accept_token(&Token::Comma) {
+        parser.string()?
+    } else {
+        String::new()
     };
     Ok(Statement::Notify { channel, payload })
 }

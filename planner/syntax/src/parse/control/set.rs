@@ -36,9 +36,10 @@ pub(crate) fn set(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         });
     }
     if parser.accept(&["CONSTRAINTS"]) {
-        let names = match parser.accept(&["ALL"]) {
-            true => None,
-            false => Some(parser.object_names()?),
+        let names = if parser.accept(&["ALL"]) {
+            None
+        } else {
+            Some(parser.object_names()?)
         };
         let deferred = parser.accept(&["DEFERRED"]);
         if !deferred {
@@ -67,9 +68,10 @@ pub(crate) fn set_assignment(parser: &mut StatementParser<'_>) -> Parse<(String,
         if parser.peek_words(words) && *equals != Token::Eq {
             parser.accept(words);
             parser.accept(&["TO"]);
-            let value = match parser.accept(&["LOCAL"]) {
-                true => SetValue::Default,
-                false => set_value(parser)?,
+            let value = if parser.accept(&["LOCAL"]) {
+                SetValue::Default
+            } else {
+                set_value(parser)?
             };
             return Ok((name.to_owned(), value));
         }

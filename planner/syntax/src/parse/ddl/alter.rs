@@ -105,9 +105,10 @@ pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     if parser.at_end() {
         return Err(parser.unexpected());
     }
-    let notes = match kind == ObjectKind::Table {
-        true => constraint_notes(parser, false),
-        false => ConstraintNotes::default(),
+    let notes = if kind == ObjectKind::Table {
+        constraint_notes(parser, false)
+    } else {
+        ConstraintNotes::default()
     };
     let change = match alter_change(parser, kind)? {
         Some(change) => change,
@@ -165,9 +166,10 @@ fn alter_change(parser: &mut StatementParser<'_>, kind: ObjectKind) -> Parse<Opt
         let from = parser.ident()?;
         parser.expect("TO")?;
         let to = parser.ident()?;
-        return Ok(Some(match is_constraint {
-            true => Change::RenameConstraint { from, to },
-            false => Change::RenameColumn { from, to },
+        return Ok(Some(if is_constraint {
+            Change::RenameConstraint { from, to }
+        } else {
+            Change::RenameColumn { from, to }
         }));
     }
     if is_relation && parser.accept(&["SET", "SCHEMA"]) {
@@ -229,9 +231,10 @@ fn alter_action(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
         if parser.accept(&["USER"]) {
             return Ok(AlterAction::Storage);
         }
-        let name = match parser.accept(&["ALL"]) {
-            true => None,
-            false => Some(parser.ident()?),
+        let name = if parser.accept(&["ALL"]) {
+            None
+        } else {
+            Some(parser.ident()?)
         };
         return Ok(AlterAction::Triggers { name, disables });
     }
@@ -291,17 +294,18 @@ fn drop_part(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
     let if_exists = parser.accept(&["IF", "EXISTS"]);
     let name = parser.ident()?;
     let cascade = parse::cascade(parser);
-    Ok(match is_constraint {
-        true => AlterAction::DropConstraint {
+    Ok(if is_constraint {
+        AlterAction::DropConstraint {
             name,
             if_exists,
             cascade,
-        },
-        false => AlterAction::DropColumn {
+        }
+    } else {
+        AlterAction::DropColumn {
             name,
             if_exists,
             cascade,
-        },
+        }
     })
 }
 
@@ -314,9 +318,10 @@ fn alter_column(parser: &mut StatementParser<'_>) -> Parse<AlterAction> {
     if parser.accept(&["TYPE"]) || parser.accept(&["SET", "DATA", "TYPE"]) {
         return column_type(parser, column);
     }
-    let value = match parser.accept(&["SET", "DEFAULT"]) {
-        true => Some(Some(Box::new(parser.expr()?))),
-        false => parser.accept(&["DROP", "DEFAULT"]).then_some(None),
+    let value = if parser.accept(&["SET", "DEFAULT"]) {
+        Some(Some(Box::new(parser.expr()?)))
+    } else {
+        parser.accept(&["DROP", "DEFAULT"]).then_some(None)
     };
     if let Some(value) = value {
         return Ok(AlterAction::SetDefault { column, value });
@@ -386,9 +391,10 @@ fn generated(parser: &mut StatementParser<'_>) -> Parse<Identity> {
     if parser.accept(&["ALWAYS"]) {
         return Ok(Identity::Always);
     }
-    match parser.accept(&["BY", "DEFAULT"]) {
-        true => Ok(Identity::ByDefault),
-        false => Err(parser.unexpected()),
+    if parser.accept(&["BY", "DEFAULT"]) {
+        Ok(Identity::ByDefault)
+    } else {
+        Err(parser.unexpected())
     }
 }
 
@@ -411,13 +417,15 @@ fn add_identity(parser: &mut StatementParser<'_>, column: Ident) -> Parse<AlterA
 
 fn column_type(parser: &mut StatementParser<'_>, column: Ident) -> Parse<AlterAction> {
     let ty = Box::new(parser.sql(|p| p.parse_data_type())?);
-    let collation = match parser.accept(&["COLLATE"]) {
-        true => Some(parser.object_name()?),
-        false => None,
+    let collation = if parser.accept(&["COLLATE"]) {
+        Some(parser.object_name()?)
+    } else {
+        None
     };
-    let using = match parser.accept(&["USING"]) {
-        true => Some(Box::new(parser.expr()?)),
-        false => None,
+    let using = if parser.accept(&["USING"]) {
+        Some(Box::new(parser.expr()?))
+    } else {
+        None
     };
     Ok(AlterAction::SetType {
         column,

@@ -13,15 +13,16 @@ pub(crate) fn comment(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     } else if parser.accept(&["CONSTRAINT"]) {
         let name = parser.ident()?;
         parser.expect("ON")?;
-        match parser.accept(&["DOMAIN"]) {
-            true => CommentOn::DomainConstraint {
+        if parser.accept(&["DOMAIN"]) {
+            CommentOn::DomainConstraint {
                 name,
                 domain: parser.object_name()?,
-            },
-            false => CommentOn::Constraint {
+            }
+        } else {
+            CommentOn::Constraint {
                 name,
                 table: parser.object_name()?,
-            },
+            }
         }
     } else if parser.accept(&["TYPE"]) {
         CommentOn::Type(TypeKeyword::Type, parser.object_name()?)
@@ -33,9 +34,10 @@ pub(crate) fn comment(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         return comment_on_other(parser);
     };
     parser.expect("IS")?;
-    let text = match parser.accept(&["NULL"]) {
-        true => None,
-        false => Some(parser.string()?),
+    let text = if parser.accept(&["NULL"]) {
+        None
+    } else {
+        Some(parser.string()?)
     };
     Ok(Statement::Comment(Comment { on, text }))
 }

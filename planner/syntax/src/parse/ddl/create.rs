@@ -196,9 +196,10 @@ fn create_view(
     } else if recursive {
         return Err(parser.unexpected());
     }
-    let cluster = match materialized {
-        true => in_cluster(parser)?,
-        false => None,
+    let cluster = if materialized {
+        in_cluster(parser)?
+    } else {
+        None
     };
     if parser.accept(&["WITH"]) {
         let options = parenthesized_options(parser)?;
@@ -270,44 +271,45 @@ fn create_index(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.accept(&["CONCURRENTLY"]);
     let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
     let named = !parser.peek_words(&["ON"]) && !parser.peek_words(&["IN", "CLUSTER"]);
-    let name = match named {
-        true => Some(parser.ident()?),
-        false => None,
-    };
+    let name = if named { Some(parser.ident()?) } else { None };
     let cluster = in_cluster(parser)?;
     parser.expect("ON")?;
     parser.accept(&["ONLY"]);
     let on = parser.object_name()?;
-    let method = match parser.accept(&["USING"]) {
-        true => Some(parser.ident()?),
-        false => None,
+    let method = if parser.accept(&["USING"]) {
+        Some(parser.ident()?)
+    } else {
+        None
     };
     let (mut options, mut classes) = (vec![], vec![]);
-    let keys = match default && !parser.peek_is(&Token::LParen) {
-        true => None,
-        false => Some(index_keys(parser, &mut options, &mut classes)?),
+    let keys = if default && !parser.peek_is(&Token::LParen) {
+        None
+    } else {
+        Some(index_keys(parser, &mut options, &mut classes)?)
     };
-    let included = match parser.accept(&["INCLUDE"]) {
-        true => parser.sql(|p| {
-            p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_identifier()))
-        })?,
-        false => vec![],
+    let included = if parser.accept(&["INCLUDE"]) {
+        parser
+            .sql(|p| p.parse_parenthesized(|p| p.parse_comma_separated(|p| p.parse_identifier())))?
+    } else {
+        vec![]
     };
     let nulls_distinct = !parser.accept(&["NULLS", "NOT", "DISTINCT"]);
     if nulls_distinct {
         parser.accept(&["NULLS", "DISTINCT"]);
     }
-    let parameters = match parser.accept(&["WITH"]) {
-        true => parenthesized_options(parser)?,
-        false => vec![],
+    let parameters = if parser.accept(&["WITH"]) {
+        parenthesized_options(parser)?
+    } else {
+        vec![]
     };
     // There is one place for all data.
     if parser.accept(&["TABLESPACE"]) {
         parser.ident()?;
     }
-    let predicate = match parser.accept(&["WHERE"]) {
-        true => Some(parser.expr()?),
-        false => None,
+    let predicate = if parser.accept(&["WHERE"]) {
+        Some(parser.expr()?)
+    } else {
+        None
     };
     if parser.word(0).is_some() {
         return unsupported_after(parser, "CREATE INDEX with");
@@ -382,13 +384,15 @@ fn create_schema(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("CREATE")?;
     parser.expect("SCHEMA")?;
     let if_not_exists = parser.accept(&["IF", "NOT", "EXISTS"]);
-    let name = match parser.peek_words(&["AUTHORIZATION"]) {
-        true => None,
-        false => Some(parser.object_name()?),
+    let name = if parser.peek_words(&["AUTHORIZATION"]) {
+        None
+    } else {
+        Some(parser.object_name()?)
     };
-    let owner = match parser.accept(&["AUTHORIZATION"]) {
-        true => Some(parser.ident()?),
-        false => None,
+    let owner = if parser.accept(&["AUTHORIZATION"]) {
+        Some(parser.ident()?)
+    } else {
+        None
     };
     if parser.word(0).is_some() {
         return unsupported_after(parser, "CREATE SCHEMA with");
@@ -401,9 +405,10 @@ fn create_schema(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 }
 
 pub(crate) fn in_cluster(parser: &mut StatementParser<'_>) -> Parse<Option<Ident>> {
-    match parser.accept(&["IN", "CLUSTER"]) {
-        true => Ok(Some(parser.ident()?)),
-        false => Ok(None),
+    if parser.accept(&["IN", "CLUSTER"]) {
+        Ok(Some(parser.ident()?))
+    } else {
+        Ok(None)
     }
 }
 

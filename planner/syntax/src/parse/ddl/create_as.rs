@@ -63,12 +63,13 @@ pub(super) fn create_table_as(parser: &mut StatementParser<'_>) -> Parse<Stateme
     }
     let on_commit = storage_options(parser)?;
     parser.expect("AS")?;
-    let source = match parser.peek_words(&["EXECUTE"]) {
-        false => TableSource::Query(without_as_of(query::query(parser)?)?),
-        true => match parse::execute(parser)? {
+    let source = if parser.peek_words(&["EXECUTE"]) {
+        match parse::execute(parser)? {
             Statement::Execute { name, args } => TableSource::Prepared { name, args },
             _ => return Err(parser.unexpected()),
-        },
+        }
+    } else {
+        TableSource::Query(without_as_of(query::query(parser)?)?)
     };
     let with_data = !parser.accept(&["WITH", "NO", "DATA"]);
     parser.accept(&["WITH", "DATA"]);

@@ -52,9 +52,10 @@ pub(super) fn alter_retain(
     let resets = parser.peek_words(&["RESET"]);
     parser.sqlparser.advance_token();
     parser.expect_token(&Token::LParen)?;
-    let interval = match resets && parser.accept(&["RETAIN", "HISTORY"]) {
-        true => None,
-        false => Some(retain_history(parser)?),
+    let interval = if resets && parser.accept(&["RETAIN", "HISTORY"]) {
+        None
+    } else {
+        Some(retain_history(parser)?)
     };
     parser.expect_token(&Token::RParen)?;
     Ok(Statement::Retain(Box::new(Retain::Alter {

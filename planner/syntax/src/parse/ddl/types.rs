@@ -96,9 +96,10 @@ pub(super) fn create_domain(parser: &mut StatementParser<'_>) -> Parse<Statement
 }
 
 fn domain_option(parser: &mut StatementParser<'_>) -> Parse<DomainOption> {
-    let name = match parser.accept(&["CONSTRAINT"]) {
-        true => Some(parser.ident()?),
-        false => None,
+    let name = if parser.accept(&["CONSTRAINT"]) {
+        Some(parser.ident()?)
+    } else {
+        None
     };
     let option = parser.sql(|p| p.parse_optional_column_option())?;
     let option = option.ok_or_else(|| parser.unexpected())?;

@@ -62,11 +62,13 @@ fn substring(parser: &mut Parser) -> Result<Expr, ParserError> {
     parser.expect_token(&Token::LParen)?;
     let expr = Box::new(parser.parse_expr()?);
     let special = parser.peek_token_ref().token == Token::Comma;
-    let mut argument =
-        |word| match parser.parse_keyword(word) || parser.consume_token(&Token::Comma) {
-            true => parser.parse_expr().map(|expr| Some(Box::new(expr))),
-            false => Ok(None),
-        };
+    let mut argument = |word| {
+        if parser.parse_keyword(word) || parser.consume_token(&Token::Comma) {
+            parser.parse_expr().map(|expr| Some(Box::new(expr)))
+        } else {
+            Ok(None)
+        }
+    };
     let mut substring_from = argument(Keyword::FROM)?;
     let substring_for = argument(Keyword::FOR)?;
     if substring_from.is_none() {

@@ -44,12 +44,11 @@ impl Body<'_> {
         }
         let has_value =
             self.take(&Token::Assignment) || self.take(&Token::Eq) || self.accept("DEFAULT");
-        let value = match has_value {
-            true => Some(self.value(&[])?),
-            false => {
-                self.semicolon()?;
-                None
-            }
+        let value = if has_value {
+            Some(self.value(&[])?)
+        } else {
+            self.semicolon()?;
+            None
         };
         if not_null && value.is_none() {
             let message = format!(

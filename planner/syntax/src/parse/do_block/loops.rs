@@ -94,16 +94,12 @@ impl Body<'_> {
     pub(super) fn leave(&mut self, goes_on: bool) -> Parse<BlockStatement> {
         let is_label = self.peek().is_some_and(|_| !self.is(self.at, "WHEN"))
             && !self.ends(&sqlparser::tokenizer::Token::SemiColon);
-        let label = match is_label {
-            true => Some(self.name()?),
-            false => None,
-        };
-        let when = match self.accept("WHEN") {
-            true => Some(self.value(&[])?),
-            false => {
-                self.semicolon()?;
-                None
-            }
+        let label = if is_label { Some(self.name()?) } else { None };
+        let when = if self.accept("WHEN") {
+            Some(self.value(&[])?)
+        } else {
+            self.semicolon()?;
+            None
         };
         Ok(BlockStatement::Leave {
             goes_on,

@@ -65,9 +65,10 @@ impl Body<'_> {
         while format.is_some() && self.take(&Token::Comma) {
             values.push(self.expression(&["USING"], true)?);
         }
-        let options = match self.accept("USING") {
-            true => self.raise_options()?,
-            false => vec![],
+        let options = if self.accept("USING") {
+            self.raise_options()?
+        } else {
+            vec![]
         };
         self.semicolon()?;
         let wanted = format
@@ -92,9 +93,10 @@ impl Body<'_> {
         let begin = self.at;
         match self.condition()? {
             Condition::Sqlstate(code) => {
-                let name = match self.is(begin, "SQLSTATE") {
-                    true => code.to_string(),
-                    false => self.text_from(begin).to_lowercase(),
+                let name = if self.is(begin, "SQLSTATE") {
+                    code.to_string()
+                } else {
+                    self.text_from(begin).to_lowercase()
                 };
                 Ok((name, code))
             }

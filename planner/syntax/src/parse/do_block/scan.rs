@@ -36,16 +36,18 @@ impl Body<'_> {
     }
 
     pub(super) fn expect(&mut self, word: &str) -> Parse<()> {
-        match self.accept(word) {
-            true => Ok(()),
-            false => Err(self.unexpected()),
+        if self.accept(word) {
+            Ok(())
+        } else {
+            Err(self.unexpected())
         }
     }
 
     pub(super) fn semicolon(&mut self) -> Parse<()> {
-        match self.take(&Token::SemiColon) {
-            true => Ok(()),
-            false => Err(self.unexpected()),
+        if self.take(&Token::SemiColon) {
+            Ok(())
+        } else {
+            Err(self.unexpected())
         }
     }
 
@@ -69,9 +71,10 @@ impl Body<'_> {
             return Ok(None);
         }
         let name = self.name()?;
-        match self.take(&Token::ShiftRight) {
-            true => Ok(Some(name)),
-            false => Err(self.unexpected()),
+        if self.take(&Token::ShiftRight) {
+            Ok(Some(name))
+        } else {
+            Err(self.unexpected())
         }
     }
 
@@ -152,9 +155,10 @@ impl Body<'_> {
             depth == 0 && (is_end() || (in_list && body.ends(&Token::Comma)))
         });
         let text = self.text_from(from);
-        match text.is_empty() {
-            true => Err(self.unexpected()),
-            false => one(&format!("SELECT {text}")),
+        if text.is_empty() {
+            Err(self.unexpected())
+        } else {
+            one(&format!("SELECT {text}"))
         }
     }
 }

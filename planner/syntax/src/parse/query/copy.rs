@@ -28,9 +28,10 @@ pub(crate) fn copy(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     } else {
         old_copy_options(parser, &mut options)?;
     }
-    let selection = match parser.accept(&["WHERE"]) {
-        true => Some(parser.expr()?),
-        false => None,
+    let selection = if parser.accept(&["WHERE"]) {
+        Some(parser.expr()?)
+    } else {
+        None
     };
     Ok(Statement::Copy(Copy {
         source,

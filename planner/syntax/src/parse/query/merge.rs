@@ -14,9 +14,10 @@ pub(crate) fn merge(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.accept(&["ONLY"]);
     let target = parser.object_name()?;
     parser.accept_token(&Token::Mul);
-    let alias = match parser.accept(&["AS"]) || !parser.peek_words(&["USING"]) {
-        true => Some(parser.ident()?),
-        false => None,
+    let alias = if parser.accept(&["AS"]) || !parser.peek_words(&["USING"]) {
+        Some(parser.ident()?)
+    } else {
+        None
     };
     parser.expect("USING")?;
     let source = parser.sql(Parser::parse_table_and_joins)?;
@@ -44,9 +45,10 @@ fn merge_clause(parser: &mut StatementParser<'_>) -> Parse<MergeClause> {
     parser.expect("WHEN")?;
     let matched = !parser.accept(&["NOT"]);
     parser.expect("MATCHED")?;
-    let condition = match parser.accept(&["AND"]) {
-        true => Some(parser.expr()?),
-        false => None,
+    let condition = if parser.accept(&["AND"]) {
+        Some(parser.expr()?)
+    } else {
+        None
     };
     parser.expect("THEN")?;
     let action = match parser.word(0).as_deref() {
@@ -83,15 +85,14 @@ fn merged_row(parser: &mut StatementParser<'_>) -> Parse<MergeAction> {
         columns = create::idents(parser)?;
         parser.expect_token(&Token::RParen)?;
     }
-    let values = match parser.accept(&["DEFAULT", "VALUES"]) {
-        true => None,
-        false => {
-            parser.expect("VALUES")?;
-            let row = |p: &mut Parser<'static>| {
-                p.parse_parenthesized(|p| p.parse_comma_separated(Parser::parse_expr))
-            };
-            Some(parser.sql(row)?)
-        }
+    let values = if parser.accept(&["DEFAULT", "VALUES"]) {
+        None
+    } else {
+        parser.expect("VALUES")?;
+        let row = |p: &mut Parser<'static>| {
+            p.parse_parenthesized(|p| p.parse_comma_separated(Parser::parse_expr))
+        };
+        Some(parser.sql(row)?)
     };
     Ok(MergeAction::Insert { columns, values })
 }

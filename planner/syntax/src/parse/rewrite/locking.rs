@@ -70,9 +70,10 @@ pub(crate) fn plain_locks(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
                 next,
                 Some(Keyword::LIMIT | Keyword::OFFSET | Keyword::FETCH)
             );
-            match is_early || late.iter().any(|(of, _)| *of == depth) {
-                true => late.push((depth, clause)),
-                false => put(&mut out, clause),
+            if is_early || late.iter().any(|(of, _)| *of == depth) {
+                late.push((depth, clause))
+            } else {
+                put(&mut out, clause)
             }
             at = end;
             continue;

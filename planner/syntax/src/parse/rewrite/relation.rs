@@ -130,9 +130,10 @@ fn around_name(tokens: &[&TokenWithSpan]) -> Vec<usize> {
     match keyword(tokens[0]) {
         Some(Keyword::ONLY) if is(tokens, 1, &Token::LParen) => {
             let close = 2 + name_length(&tokens[2..]);
-            match is(tokens, close, &Token::RParen) {
-                true => vec![0, 1, close],
-                false => vec![],
+            if is(tokens, close, &Token::RParen) {
+                vec![0, 1, close]
+            } else {
+                vec![]
             }
         }
         Some(Keyword::ONLY) => vec![0],

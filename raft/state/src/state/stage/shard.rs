@@ -292,10 +292,7 @@ impl StagedShard {
             }
         }
         let empty = self.updates.without_rows();
-        let stored = match self.truncate {
-            true => Some(&empty),
-            false => stored,
-        };
+        let stored = if self.truncate { Some(&empty) } else { stored };
         let stands = |stored: &Shard| {
             let mut batches = self.updates.batches.iter();
             batches.all(|batch| rows(batch).all(|row| self.stands(stored, batch, row)))

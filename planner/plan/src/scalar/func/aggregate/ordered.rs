@@ -68,9 +68,10 @@ fn array_ordered<'a>(
         return Ok(Datum::Null);
     }
     let values: Vec<Datum<'_>> = rows.iter().filter_map(|row| row.last().copied()).collect();
-    match values.iter().any(|v| matches!(v, Datum::Array(_))) {
-        true => stacked(&values, arena),
-        false => Ok(crate::scalar::func::array::list(&values, arena)),
+    if values.iter().any(|v| matches!(v, Datum::Array(_))) {
+        stacked(&values, arena)
+    } else {
+        Ok(crate::scalar::func::array::list(&values, arena))
     }
 }
 

@@ -66,9 +66,10 @@ fn frame_reach<'a>(
         Datum::Numeric(_) | Datum::Decimal(_) => {
             let (value, offset) = (value.to_decimal(), offset.to_decimal());
             check(offset.is_nan() || offset.is_negative())?;
-            let reach = match is_added {
-                true => value.checked_add(&offset)?,
-                false => value.checked_sub(&offset)?,
+            let reach = if is_added {
+                value.checked_add(&offset)?
+            } else {
+                value.checked_sub(&offset)?
             };
             match (reach.is_nan() && !value.is_nan(), is_greatest) {
                 (false, _) => reach.to_datum(arena),
@@ -86,9 +87,10 @@ fn frame_reach<'a>(
                 return Ok(Datum::Numeric(Numeric::from_i128(reach)?));
             }
             check(offset < Interval::ZERO)?;
-            let offset = match is_added {
-                true => offset,
-                false => offset.checked_neg()?,
+            let offset = if is_added {
+                offset
+            } else {
+                offset.checked_neg()?
             };
             match value {
                 Datum::Date(value) => Datum::Timestamp(value.checked_add_interval(offset)?),
@@ -104,12 +106,13 @@ fn frame_reach<'a>(
 }
 
 fn check(is_invalid: bool) -> Result<(), SqlError> {
-    match is_invalid {
-        false => Ok(()),
-        true => Err(SqlError::new(
+    if is_invalid {
+        Err(SqlError::new(
             SqlState::INVALID_PRECEDING_OR_FOLLOWING_SIZE,
             "invalid preceding or following size in window function",
-        )),
+        ))
+    } else {
+        Ok(())
     }
 }
 

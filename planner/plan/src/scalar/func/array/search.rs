@@ -262,12 +262,13 @@ fn array_replace<'a>(
     };
     let dims: Vec<ArrayDim> = array.dims().collect();
     let mut bytes = a[0].packed_bytes_max();
-    let replaced = array.iter().map(|element| match equal(ty, element, a[1]) {
-        true => {
+    let replaced = array.iter().map(|element| {
+        if equal(ty, element, a[1]) {
             bytes = bytes.saturating_add(a[2].packed_bytes_max());
             a[2]
+        } else {
+            element
         }
-        false => element,
     });
     let replaced: Vec<Datum<'_>> = replaced.collect();
     check_bytes(bytes)?;

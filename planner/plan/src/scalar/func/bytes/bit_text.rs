@@ -68,21 +68,23 @@ fn shifted<'a>(bits: &str, count: i64, arena: &'a RowArena) -> Datum<'a> {
     let lost = usize::try_from(count.unsigned_abs()).map_or(bits.len(), |n| n.min(bits.len()));
     let zeros = "0".repeat(lost);
     let kept = bits.len() - lost;
-    let shifted = match count >= 0 {
-        true => format!("{}{zeros}", &bits[lost..]),
-        false => format!("{zeros}{}", &bits[..kept]),
+    let shifted = if count >= 0 {
+        format!("{}{zeros}", &bits[lost..])
+    } else {
+        format!("{zeros}{}", &bits[..kept])
     };
     Datum::String(arena.push_string(shifted))
 }
 
 fn number(bits: &str, most: usize, ty: &str) -> Result<u64, SqlError> {
-    match bits.len() <= most {
-        true => Ok(bits
+    if bits.len() <= most {
+        Ok(bits
             .bytes()
-            .fold(0, |n, bit| n << 1 | u64::from(bit == b'1'))),
-        false => Err(SqlError::new(
+            .fold(0, |n, bit| n << 1 | u64::from(bit == b'1')))
+    } else {
+        Err(SqlError::new(
             SqlState::NUMERIC_VALUE_OUT_OF_RANGE,
             format!("{ty} out of range"),
-        )),
+        ))
     }
 }

@@ -135,9 +135,10 @@ struct Limited(String);
 impl std::fmt::Write for Limited {
     fn write_str(&mut self, text: &str) -> std::fmt::Result {
         self.0.push_str(text);
-        match self.0.len() <= crate::scalar::func::text::TEXT_BYTES_MAX {
-            true => Ok(()),
-            false => Err(std::fmt::Error),
+        if self.0.len() <= crate::scalar::func::text::TEXT_BYTES_MAX {
+            Ok(())
+        } else {
+            Err(std::fmt::Error)
         }
     }
 }

@@ -346,12 +346,11 @@ fn write_separated(
         Datum::String(text) => push_escaped(text, out),
         Datum::Array(array) => {
             let dims: Vec<usize> = array.dims().map(|dim| dim.length as usize).collect();
-            match dims.is_empty() {
-                true => out.push_str("[]"),
-                false => {
-                    let mut elements = array.iter();
-                    write_dimension(ctx, &dims, &mut elements, shape, separator, out)?;
-                }
+            if dims.is_empty() {
+                out.push_str("[]")
+            } else {
+                let mut elements = array.iter();
+                write_dimension(ctx, &dims, &mut elements, shape, separator, out)?;
             }
         }
         Datum::Record(record) => {
@@ -426,12 +425,11 @@ pub(super) fn write_jsonb(
         Datum::String(text) => writer.string(text)?,
         Datum::Array(array) => {
             let dims: Vec<usize> = array.dims().map(|dim| dim.length as usize).collect();
-            match dims.is_empty() {
-                true => {
-                    writer.begin_array()?;
-                    writer.end()?;
-                }
-                false => put_dimension(ctx, &dims, &mut array.iter(), shape, writer)?,
+            if dims.is_empty() {
+                writer.begin_array()?;
+                writer.end()?;
+            } else {
+                put_dimension(ctx, &dims, &mut array.iter(), shape, writer)?
             }
         }
         Datum::Record(record) => {
@@ -446,9 +444,10 @@ pub(super) fn write_jsonb(
         other => {
             let mut text = String::new();
             scalar_text(ctx, other, &mut text);
-            match is_number(other) {
-                true => writer.event(repr::json::Event::Number(&text))?,
-                false => writer.string(&text)?,
+            if is_number(other) {
+                writer.event(repr::json::Event::Number(&text))?
+            } else {
+                writer.string(&text)?
             }
         }
     }

@@ -116,10 +116,11 @@ pub(super) static TABLE: &[FuncDef] = &[
     // jsonb_insert(value, path, new value, whether to insert it after)
     FuncDef::fallible("jsonb_insert", |_, _, a, arena| {
         let new = a[2].unwrap_jsonb();
-        let change_to = match a.get(3).is_some_and(|after| after.is_true()) {
-            true => Change::InsertAfter(new),
-            false => Change::InsertBefore(new),
-        };
+        let change_to = if a.get(3).is_some_and(|after| after.is_true()) {
+Change::InsertAfter(new)
+} else {
+Change::InsertBefore(new)
+};
         let value = a[0].unwrap_jsonb();
         if a[1].unwrap_array().ndims() > 1 {
             return Err(wrong_subscripts());
@@ -144,10 +145,11 @@ pub(super) static TABLE: &[FuncDef] = &[
         let new = if a[1].is_null() { null } else { a[1] }.unwrap_jsonb();
         let value = match a[0] {
             Datum::Null => make(arena, |writer| {
-                match a[2].is_true() {
-                    true => writer.begin_array()?,
-                    false => writer.begin_object()?,
-                }
+                if a[2].is_true() {
+writer.begin_array()?
+} else {
+writer.begin_object()?
+}
                 Ok(writer.end()?)
             })?,
             value => value,
@@ -217,9 +219,10 @@ fn set<'a>(a: &[Datum<'a>], create: bool, arena: &'a RowArena) -> EvalResult<'a>
     if !value.is_container() {
         return Err(invalid("cannot set path in scalar"));
     }
-    let change_to = match create {
-        true => Change::Create(new),
-        false => Change::Replace(new),
+    let change_to = if create {
+        Change::Create(new)
+    } else {
+        Change::Replace(new)
     };
     change(value, &path(&a[1..2]), change_to, arena)
 }

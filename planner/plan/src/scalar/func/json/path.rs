@@ -128,11 +128,12 @@ fn matches<'a>(
             _ => {}
         }
     }
-    match silent {
-        true => Ok(Datum::Null),
-        false => Err(SqlError::new(
+    if silent {
+        Ok(Datum::Null)
+    } else {
+        Err(SqlError::new(
             SqlState::SINGLETON_SQL_JSON_ITEM_REQUIRED,
             "single boolean result is expected",
-        )),
+        ))
     }
 }

@@ -146,9 +146,12 @@ impl JsonRows {
         let value = Json::of(args[0])?;
         self.check(&value)?;
         let parts = value.parts()?.into_iter();
-        let shown = |value: &Json<'_>, text: bool, row: &mut repr::RowPacker| match text {
-            true => row.push(value.text().as_deref().map_or(Datum::Null, Datum::String)),
-            false => row.push(value.datum()),
+        let shown = |value: &Json<'_>, text: bool, row: &mut repr::RowPacker| {
+            if text {
+                row.push(value.text().as_deref().map_or(Datum::Null, Datum::String))
+            } else {
+                row.push(value.datum())
+            }
         };
         let mut packer = repr::RowPacker::new();
         Ok(parts
@@ -222,9 +225,10 @@ fn records(
         _ => vec![Datum::Null; columns.len()],
     };
     if args[0].is_null() {
-        return Ok(match set {
-            true => vec![],
-            false => vec![Row::pack_slice(&base)],
+        return Ok(if set {
+            vec![]
+        } else {
+            vec![Row::pack_slice(&base)]
         });
     }
     let value = Json::of(args[0])?;
@@ -320,9 +324,10 @@ fn converted<'a>(
             };
             array.add(ctx, value, arena)?;
             let Array { dims, elements, .. } = array;
-            let dims: Vec<ArrayDim> = match elements.is_empty() {
-                true => vec![],
-                false => dims.into_iter().flatten().map(ArrayDim::new).collect(),
+            let dims: Vec<ArrayDim> = if elements.is_empty() {
+                vec![]
+            } else {
+                dims.into_iter().flatten().map(ArrayDim::new).collect()
             };
             Ok(arena.make_datum(|packer| packer.push_array(&dims, elements)))
         }

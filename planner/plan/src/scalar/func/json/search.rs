@@ -73,10 +73,11 @@ fn includes(outer: JsonbRef<'_>, inner: JsonbRef<'_>) -> bool {
 }
 
 fn has_element(array: JsonbArray<'_>, wanted: JsonbRef<'_>) -> bool {
-    match wanted.is_container() {
-        true => array
+    if wanted.is_container() {
+        array
             .iter()
-            .any(|v| v.is_container() && includes(v, wanted)),
-        false => array.iter().any(|v| v == wanted),
+            .any(|v| v.is_container() && includes(v, wanted))
+    } else {
+        array.iter().any(|v| v == wanted)
     }
 }

@@ -18,9 +18,10 @@ pub(crate) static TABLE: &[FuncDef] = &[
         }
         bucket(operand, low, high, count, || {
             // Halves, where the width itself is too large.
-            let (part, whole) = match (high - low).is_infinite() {
-                false => (operand - low, high - low),
-                true => (operand / 2.0 - low / 2.0, high / 2.0 - low / 2.0),
+            let (part, whole) = if (high - low).is_infinite() {
+                (operand / 2.0 - low / 2.0, high / 2.0 - low / 2.0)
+            } else {
+                (operand - low, high - low)
             };
             // A quotient that is rounded to 1 would be beyond the last bucket.
             Ok(((f64::from(count) * (part / whole)) as i32).min(count - 1))
@@ -119,9 +120,10 @@ fn bucket<'a, N: PartialOrd>(
     if low == high {
         return Err(invalid("lower bound cannot equal upper bound"));
     }
-    let (before, beyond) = match low < high {
-        true => (operand < low, operand >= high),
-        false => (operand > low, operand <= high),
+    let (before, beyond) = if low < high {
+        (operand < low, operand >= high)
+    } else {
+        (operand > low, operand <= high)
     };
     let number = match (before, beyond) {
         (true, _) => 0,

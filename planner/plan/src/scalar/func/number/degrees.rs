@@ -16,9 +16,12 @@ pub(crate) static TABLE: &[FuncDef] = &[
     .since(Level(1)),
     FuncDef::fallible("dasind", |_, _, a, _| of_ratio(a, asind)).since(Level(1)),
     FuncDef::fallible("dacosd", |_, _, a, _| {
-        of_ratio(a, |x| match x >= 0.0 {
-            true => acosd_of_positive(x),
-            false => 90.0 + asind_of_positive(-x),
+        of_ratio(a, |x| {
+            if x >= 0.0 {
+                acosd_of_positive(x)
+            } else {
+                90.0 + asind_of_positive(-x)
+            }
         })
     })
     .since(Level(1)),
@@ -121,22 +124,25 @@ fn quotient(above: f64, below: f64, x: f64) -> f64 {
 }
 
 fn asind_of_positive(x: f64) -> f64 {
-    match x <= 0.5 {
-        true => x.asin() / 0.5f64.asin() * 30.0,
-        false => 90.0 - x.acos() / 0.5f64.acos() * 60.0,
+    if x <= 0.5 {
+        x.asin() / 0.5f64.asin() * 30.0
+    } else {
+        90.0 - x.acos() / 0.5f64.acos() * 60.0
     }
 }
 
 fn acosd_of_positive(x: f64) -> f64 {
-    match x <= 0.5 {
-        true => 90.0 - x.asin() / 0.5f64.asin() * 30.0,
-        false => x.acos() / 0.5f64.acos() * 60.0,
+    if x <= 0.5 {
+        90.0 - x.asin() / 0.5f64.asin() * 30.0
+    } else {
+        x.acos() / 0.5f64.acos() * 60.0
     }
 }
 
 fn asind(x: f64) -> f64 {
-    match x >= 0.0 {
-        true => asind_of_positive(x),
-        false => -asind_of_positive(-x),
+    if x >= 0.0 {
+        asind_of_positive(x)
+    } else {
+        -asind_of_positive(-x)
     }
 }

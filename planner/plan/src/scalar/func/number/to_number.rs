@@ -134,17 +134,19 @@ fn write_float<'a>(
     } else if layout.roman {
         format!("{value:.0}")
     } else {
-        let whole = match value.is_infinite() {
-            true => "Infinity".len(),
-            false => format!("{:.0}", value.abs()).len(),
+        let whole = if value.is_infinite() {
+            "Infinity".len()
+        } else {
+            format!("{:.0}", value.abs()).len()
         };
         let places = (significant as usize).saturating_sub(whole);
         layout.post = layout.post.min(places);
         format!("{value:.*}", layout.post)
     };
-    let rounded = match value.is_finite() {
-        true => Decimal::parse(&text).map_err(|_| NumericError::Overflow)?,
-        false => Decimal::from_f64(value),
+    let rounded = if value.is_finite() {
+        Decimal::parse(&text).map_err(|_| NumericError::Overflow)?
+    } else {
+        Decimal::from_f64(value)
     };
     let text = text_of(&rounded, text.starts_with('-'), &layout, Rules::Current)?;
     Ok(Datum::String(arena.push_string(text)))
@@ -300,9 +302,10 @@ impl<'l> Writer<'l> {
             false => ("#".repeat(positions + 1), "#".repeat(layout.post)),
         };
         let overflows = whole.len() > positions;
-        let (whole, fraction) = match overflows {
-            true => ("#".repeat(positions), "#".repeat(layout.post)),
-            false => (whole, fraction),
+        let (whole, fraction) = if overflows {
+            ("#".repeat(positions), "#".repeat(layout.post))
+        } else {
+            (whole, fraction)
         };
         let hides_zero = whole == "0" && layout.post > 0 && layout.first_zero.is_none();
         let is_negative = keeps_minus || value.is_negative();

@@ -244,9 +244,10 @@ fn compile(pattern: &str, mut flags: Flags, rules: Rules) -> Result<(Pattern, bo
 
 /// A pattern that crate `regex` alone reads and searches.
 fn as_written(pattern: &str, flags: Flags, program_bytes_max: usize) -> Result<Pattern, SqlError> {
-    let translated = match flags.literal {
-        true => ::regex::escape(pattern),
-        false => syntax::translate(pattern)?,
+    let translated = if flags.literal {
+        ::regex::escape(pattern)
+    } else {
+        syntax::translate(pattern)?
     };
     let regex = RegexBuilder::new(&translated)
         .case_insensitive(flags.case_insensitive)
@@ -374,9 +375,10 @@ impl<'r, 't> Matches<'r, 't> {
             return Ok(None);
         };
         let (start, end) = found.whole();
-        self.from = match start < end {
-            true => Some(end),
-            false => (self.text[end..].chars().next()).map(|c| end + c.len_utf8()),
+        self.from = if start < end {
+            Some(end)
+        } else {
+            (self.text[end..].chars().next()).map(|c| end + c.len_utf8())
         };
         Ok(Some(found))
     }
@@ -411,12 +413,13 @@ fn parameter(name: &str, value: i32, least: i32) -> Result<usize, SqlError> {
 }
 
 fn not_global(flags: Flags, function: &str) -> Result<(), SqlError> {
-    match flags.global {
-        false => Ok(()),
-        true => Err(SqlError::new(
+    if flags.global {
+        Err(SqlError::new(
             SqlState::INVALID_PARAMETER_VALUE,
             format!("{function}() does not support the \"global\" option"),
-        )),
+        ))
+    } else {
+        Ok(())
     }
 }
 

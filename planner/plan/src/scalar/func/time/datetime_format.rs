@@ -188,12 +188,13 @@ const TEMPLATE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Fails if a template is too long to be read.
 pub(crate) fn check_template(text: &str) -> Result<(), SqlError> {
-    match text.len() <= TEMPLATE_BYTES_MAX {
-        true => Ok(()),
-        false => Err(SqlError::new(
+    if text.len() <= TEMPLATE_BYTES_MAX {
+        Ok(())
+    } else {
+        Err(SqlError::new(
             SqlState::PROGRAM_LIMIT_EXCEEDED,
             "format string is too long",
-        )),
+        ))
     }
 }
 

@@ -24,9 +24,10 @@ fn overlaps<'a>(a: &[Datum<'a>]) -> EvalResult<'a> {
         let known = !one.1.is_null() && !other.1.is_null();
         return Ok(if known { Datum::TRUE } else { Datum::Null });
     }
-    let (first, second) = match one.0 < other.0 {
-        true => (one, other),
-        false => (other, one),
+    let (first, second) = if one.0 < other.0 {
+        (one, other)
+    } else {
+        (other, one)
     };
     Ok(if first.1.is_null() {
         Datum::Null

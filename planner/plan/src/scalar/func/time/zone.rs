@@ -15,18 +15,20 @@ pub(crate) static TABLE: &[FuncDef] = &[
     // timezone(zone, timestamp): that local time as a moment.
     FuncDef::fallible("timestamp_at_zone", |_, _, a, _| {
         let local = a[1].unwrap_timestamp();
-        Ok(Datum::TimestampTz(match local.is_finite() {
-            true => TimeZone::parse_at_local(a[0].unwrap_str(), local)?.to_utc(local)?,
-            false => local,
+        Ok(Datum::TimestampTz(if local.is_finite() {
+            TimeZone::parse_at_local(a[0].unwrap_str(), local)?.to_utc(local)?
+        } else {
+            local
         }))
     })
     .corrects("timestamp_zone", Level(1)),
     // timezone(zone, timestamptz): the moment in local time.
     FuncDef::fallible("timestamptz_at_zone", |_, _, a, _| {
         let utc = a[1].unwrap_timestamptz();
-        Ok(Datum::Timestamp(match utc.is_finite() {
-            true => TimeZone::parse_at_utc(a[0].unwrap_str(), utc)?.to_local(utc),
-            false => utc,
+        Ok(Datum::Timestamp(if utc.is_finite() {
+            TimeZone::parse_at_utc(a[0].unwrap_str(), utc)?.to_local(utc)
+        } else {
+            utc
         }))
     })
     .corrects("timestamptz_zone", Level(1)),

@@ -352,9 +352,10 @@ impl<'e> Run<'e> {
 
     /// Nothing in lax mode; else an error.
     fn missing(&self, sqlstate: SqlState, message: &'static str) -> Outcome {
-        match self.ignores_structure {
-            true => Ok(false),
-            false => Err(Failure::path(sqlstate, message)),
+        if self.ignores_structure {
+            Ok(false)
+        } else {
+            Err(Failure::path(sqlstate, message))
         }
     }
 
@@ -780,14 +781,13 @@ impl<'e> Run<'e> {
             PathKind::Not(inner) => Ok(self.condition(inner, value)?.map(|truth| !truth)),
             PathKind::IsUnknown(inner) => Ok(Some(self.condition(inner, value)?.is_none())),
             PathKind::Exists(inner) => {
-                let result = match self.lax {
-                    true => self.item(inner, value, None, true),
+                let result = if self.lax {
+                    self.item(inner, value, None, true)
+                } else {
                     // There might be an error after the first result.
-                    false => {
-                        let mut all = vec![];
-                        self.item(inner, value, Some(&mut all), false)
-                            .map(|_| !all.is_empty())
-                    }
+                    let mut all = vec![];
+                    self.item(inner, value, Some(&mut all), false)
+                        .map(|_| !all.is_empty())
                 };
                 known(result)
             }

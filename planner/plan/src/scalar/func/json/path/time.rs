@@ -56,10 +56,7 @@ impl<'t> Fields<'t> {
         let hour = self.below(24)?;
         let minute = self.next(':').then(|| self.below(60))??;
         let second = self.next(':').then(|| self.below(60))??;
-        let fraction = match self.next('.') {
-            true => self.number(6)?,
-            false => "0",
-        };
+        let fraction = if self.next('.') { self.number(6)? } else { "0" };
         Some(format!("{hour:02}:{minute:02}:{second:02}.{fraction}"))
     }
 
@@ -74,10 +71,7 @@ impl<'t> Fields<'t> {
             self.next('+');
         }
         let hours = self.below(16)?;
-        let minutes = match self.next(':') {
-            true => self.below(60)?,
-            false => 0,
-        };
+        let minutes = if self.next(':') { self.below(60)? } else { 0 };
         let seconds = hours * 3600 + minutes * 60;
         Some(Some(if west { -seconds } else { seconds }))
     }

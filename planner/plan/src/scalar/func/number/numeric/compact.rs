@@ -99,8 +99,9 @@ fn digits(a: &[Datum<'_>]) -> i32 {
 
 /// The value, unless it is or holds a numeric of more than 38 digits.
 pub(crate) fn without_large(datum: Datum<'_>) -> EvalResult<'_> {
-    match datum.level() <= Level(0) {
-        true => Ok(datum),
-        false => Err(NumericError::Overflow.into()),
+    if datum.level() <= Level(0) {
+        Ok(datum)
+    } else {
+        Err(NumericError::Overflow.into())
     }
 }

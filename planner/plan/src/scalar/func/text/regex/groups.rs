@@ -253,9 +253,10 @@ impl Parts {
                     next = self.compile(*part, next, program, groups)?;
                     Ok::<(), SqlError>(())
                 };
-                match is_forward {
-                    true => parts.iter().rev().try_for_each(&mut each)?,
-                    false => parts.iter().try_for_each(&mut each)?,
+                if is_forward {
+                    parts.iter().rev().try_for_each(&mut each)?
+                } else {
+                    parts.iter().try_for_each(&mut each)?
                 }
                 next
             }
@@ -286,9 +287,10 @@ impl Parts {
         };
         let part = &mut self.parts[part];
         part.kind = kind;
-        let span = match program.is_forward() {
-            true => &mut part.forward,
-            false => &mut part.backward,
+        let span = if program.is_forward() {
+            &mut part.forward
+        } else {
+            &mut part.backward
         };
         *span = Span { first, last };
         Ok(first)

@@ -268,9 +268,10 @@ fn has_one_way(node: &Node, parsed: &Parsed, sets: &[Set], preference: &mut Opti
             max,
             longest,
         } => {
-            let repeats_one_way = match Some(*min) == *max {
-                true => fixed(node, parsed).is_some(),
-                false => matches!(**node, Node::One(_)),
+            let repeats_one_way = if Some(*min) == *max {
+                fixed(node, parsed).is_some()
+            } else {
+                matches!(**node, Node::One(_))
             };
             let agrees = |longest| *preference.get_or_insert(longest) == longest;
             repeats_one_way && longest.is_none_or(agrees)

@@ -57,12 +57,13 @@ impl Set {
 
     #[inline]
     pub(super) fn has(&self, c: char) -> bool {
-        match c.is_ascii() {
-            true => self.ascii >> (c as u32) & 1 == 1,
-            false => self.others.as_ref().is_some_and(|regex| {
+        if c.is_ascii() {
+            self.ascii >> (c as u32) & 1 == 1
+        } else {
+            self.others.as_ref().is_some_and(|regex| {
                 let mut buffer = [0; 4];
                 regex.is_match(c.encode_utf8(&mut buffer))
-            }),
+            })
         }
     }
 }
@@ -385,9 +386,10 @@ impl<'r, 't> Subject<'r, 't> {
                 let places = &self.looks[number];
                 if places.get().is_none() {
                     let look = &self.shared.looks[number];
-                    let way = match look.behind {
-                        true => Way::Forward,
-                        false => Way::Backward,
+                    let way = if look.behind {
+                        Way::Forward
+                    } else {
+                        Way::Backward
                     };
                     let (program, span) = Program::of(&look.node, way, &self.shared.groups)?;
                     let _ = places.set(self.places(&program, span)?);

@@ -98,9 +98,10 @@ impl Fields {
 
     /// The day of the year, also if it is given as a week.
     fn day_of_year(&self) -> i64 {
-        match self.week_of_year != 0 && !self.counts_iso_weeks() {
-            true => first_day_of(self.week_of_year),
-            false => self.day_of_year,
+        if self.week_of_year != 0 && !self.counts_iso_weeks() {
+            first_day_of(self.week_of_year)
+        } else {
+            self.day_of_year
         }
     }
 

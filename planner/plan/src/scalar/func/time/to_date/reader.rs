@@ -26,9 +26,10 @@ pub(super) fn read(text: &str, template: &str) -> Result<Fields, SqlError> {
         match item {
             Item::Char { .. } if exact => reader.skip(1),
             Item::Char { c, quoted: false } if is_separator(*c) => {
-                match reader.rest.starts_with(is_separator) {
-                    true => reader.skip(1),
-                    false => reader.skipped -= 1,
+                if reader.rest.starts_with(is_separator) {
+                    reader.skip(1)
+                } else {
+                    reader.skipped -= 1
                 }
             }
             Item::Char { .. } if reader.skipped > 0 => reader.skipped -= 1,
