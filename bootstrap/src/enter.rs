@@ -5,7 +5,7 @@ use crate::hex;
 use crate::join::{Invitation, JoinFailed, SAY_EVERY, Say, label, settle};
 use crate::keys::{KeyFiles, Promise, Record};
 use crate::token::Secret;
-use crate::wire::{self, Admitted, Ask, Candidate, Reply, Said};
+use crate::wire::{self, Admitted, Ask, Authenticated, Candidate, Reply};
 use bytes::Bytes;
 use host::{BoxFuture, Host, Instant};
 use mesh::ca::{self, NodeKey};
@@ -161,7 +161,7 @@ impl Newcomer<'_> {
             address: self.address.to_owned(),
             wall_us: self.host.clock.wall_us(),
         };
-        let said = Said::new(&candidate, binding, &self.secret.hash(), Role::Asking);
+        let said = Authenticated::new(&candidate, binding, &self.secret.hash(), Role::Asking);
         match exchange(&connection, &Ask::Join(said)).await? {
             Reply::Admitted(admitted) if admitted.has_authority(&authority) => Ok(admitted),
             Reply::Refused(reason) => Err(Denied::Never(reason)),

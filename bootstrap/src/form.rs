@@ -8,7 +8,7 @@ use crate::join::{Invitation, JoinFailed, SAY_EVERY, Say, label, settle};
 use crate::keys::{KeyFiles, Promise, PromisedFounder, Record};
 use crate::member;
 use crate::token::Secret;
-use crate::wire::{self, Admitted, Ask, Founder, MeetReply, Meeting, Reply, Said};
+use crate::wire::{self, Admitted, Ask, Authenticated, Founder, MeetReply, Meeting, Reply};
 use bytes::Bytes;
 use host::{BoxFuture, Host, Instant, TaskHandle};
 use mesh::ca::NodeKey;
@@ -230,7 +230,7 @@ impl Talk {
                 let meeting = said.decode().map_err(|error| error.to_string())?;
                 self.heard(meeting);
                 let reply = MeetReply::Meeting(self.meeting());
-                let said = Said::new(&reply, binding, &self.hash, Role::Answering);
+                let said = Authenticated::new(&reply, binding, &self.hash, Role::Answering);
                 Ok(wire::encode(&Reply::Met(said)).into())
             }
             Ask::Authority | Ask::Join(_) => Ok(wire::encode(&Reply::Busy(
@@ -258,7 +258,7 @@ impl Talk {
         let connection = listener.dial(at).await;
         let connection = connection.map_err(|error| error.to_string())?;
         let binding = connection.binding();
-        let said = Said::new(&self.meeting(), binding, &self.hash, Role::Asking);
+        let said = Authenticated::new(&self.meeting(), binding, &self.hash, Role::Asking);
         let answer = connection.ask(&wire::encode(&Ask::Meet(said))).await;
         let answer = answer.map_err(|error| error.to_string())?;
         let unreadable = |error| format!("its answer cannot be read: {error}");

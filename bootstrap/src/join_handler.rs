@@ -6,7 +6,7 @@ use crate::error::OpenError;
 use crate::hex;
 use crate::keys::{KeyFiles, Peers, Promise};
 use crate::pace::Pace;
-use crate::wire::{self, Admitted, Ask, Candidate, MeetReply, Meeting, Reply, Said};
+use crate::wire::{self, Admitted, Ask, Authenticated, Candidate, MeetReply, Meeting, Reply};
 use bytes::Bytes;
 use host::{BoxFuture, Clock, Host};
 use mesh::ca;
@@ -42,7 +42,7 @@ pub struct Applicant {
     pub public_key: Vec<u8>,
     /// The address at which others reach it, as it says.
     pub address: String,
-    said: Said,
+    said: Authenticated,
     binding: Binding,
 }
 
@@ -138,7 +138,7 @@ impl MemberJoinHandler {
         shown.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn meet(&self, from: IpAddr, said: &Said, binding: Binding) -> Result<Reply, String> {
+    fn meet(&self, from: IpAddr, said: &Authenticated, binding: Binding) -> Result<Reply, String> {
         if !self.meeting_pace.admits(from, self.clock.now()) {
             return Ok(too_busy());
         }
@@ -163,7 +163,7 @@ impl MemberJoinHandler {
                 ))
             }
         };
-        let said = Said::new(&reply, binding, hash, Role::Answering);
+        let said = Authenticated::new(&reply, binding, hash, Role::Answering);
         Ok(Reply::Met(said))
     }
 
@@ -206,7 +206,7 @@ impl MemberJoinHandler {
     fn join(
         &self,
         from: IpAddr,
-        said: Said,
+        said: Authenticated,
         binding: Binding,
     ) -> BoxFuture<'static, Result<Bytes, String>> {
         let at_once = |reply: Reply| -> BoxFuture<'static, Result<Bytes, String>> {

@@ -1,6 +1,6 @@
 //! Several nodes in one process, which meet over loopback.
 
-use crate::wire::{self, Ask, Candidate, Reply, Said};
+use crate::wire::{self, Ask, Authenticated, Candidate, Reply};
 use crate::*;
 use bytes::Bytes;
 use host::{BoxFuture, Clock, Host, Instant, RealClock, Rng};
@@ -645,7 +645,7 @@ fn admission(
         address: address.to_owned(),
         wall_us: Host::real().clock.wall_us(),
     };
-    let said = Said::new(&candidate, connection.binding(), hash, Role::Asking);
+    let said = Authenticated::new(&candidate, connection.binding(), hash, Role::Asking);
     wire::encode(&Ask::Join(said))
 }
 

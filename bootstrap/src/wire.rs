@@ -1,7 +1,7 @@
 //! The messages of the join endpoint (`mesh::join`).
 //!
 //! Founders send each other `Ask::Meet`: which others each has met, and whether it has agreed already. A node with a
-//! one-time token sends `Ask::Authority` and then `Ask::Join`. A [`Said`] proves that its sender knows the token. Enums
+//! one-time token sends `Ask::Authority` and then `Ask::Join`. A [`Authenticated`] proves that its sender knows the token. Enums
 //! are append-only.
 
 use crate::keys::{Peer, Peers};
@@ -20,17 +20,17 @@ const ADDRESS_BYTES_MAX: usize = 253 + 6;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Ask {
     /// A [`Meeting`], from a founder with the bootstrap token. The answer is [`Reply::Met`].
-    Meet(Said),
+    Meet(Authenticated),
     /// Which authority certifies nodes here? The answer is [`Reply::Authority`].
     Authority,
     /// A [`Candidate`], from a node with a join token. The answer is [`Reply::Admitted`] or [`Reply::Refused`].
-    Join(Said),
+    Join(Authenticated),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Reply {
     /// A [`MeetReply`].
-    Met(Said),
+    Met(Authenticated),
     /// The authority's certificate (DER).
     Authority(Vec<u8>),
     Admitted(Admitted),
@@ -42,7 +42,7 @@ pub(crate) enum Reply {
 
 /// An encoded value, and the proof that its sender knows the token.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Said {
+pub(crate) struct Authenticated {
     body: Vec<u8>,
     proof: [u8; 32],
 }
@@ -126,11 +126,16 @@ impl Admitted {
     }
 }
 
-impl Said {
-    pub(crate) fn new<T: Serialize>(value: &T, binding: Binding, hash: &[u8], role: Role) -> Said {
+impl Authenticated {
+    pub(crate) fn new<T: Serialize>(
+        value: &T,
+        binding: Binding,
+        hash: &[u8],
+        role: Role,
+    ) -> Authenticated {
         let body = codec::encode(VERSION, value);
         let proof = binding.prove(hash, role, &body);
-        Said { body, proof }
+        Authenticated { body, proof }
     }
 
     /// Whether the sender knows the token.
@@ -197,7 +202,7 @@ mod tests {
 
     #[test]
     fn the_bytes_of_messages_stay() {
-        let said = Said {
+        let said = Authenticated {
             body: vec![1, 2],
             proof: [3; 32],
         };

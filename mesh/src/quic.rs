@@ -42,7 +42,7 @@ use crate::join::{JoinEndpoint, JoinHandler};
 use crate::local::{self, SharedRegistry};
 use crate::reach::{self, Families};
 use crate::registry::Registry;
-use crate::strangers::Strangers;
+use crate::strangers::PreAuthLimiter;
 use crate::{CallError, CallHandler, Caller, LinkStats, Message, Stream, StreamHandler, Transport};
 
 pub(crate) use config::strange;
@@ -260,7 +260,7 @@ impl ConnectionIdGenerator for RandomIds {
 }
 
 async fn accept(shared: Arc<Shared>) {
-    let strangers = Strangers::new(shared.config.limits.unauthenticated_max);
+    let strangers = PreAuthLimiter::new(shared.config.limits.unauthenticated_max);
     while let Some(incoming) = shared.endpoint.accept().await {
         if strangers.is_crowded() && !incoming.remote_address_validated() {
             // Cannot fail: the address is not validated.

@@ -16,7 +16,7 @@ const IPV6_PREFIX_BITS: u32 = 64;
 
 /// The places. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Strangers {
+pub(crate) struct PreAuthLimiter {
     places_max: usize,
     inner: Arc<Mutex<Inner>>,
 }
@@ -36,22 +36,22 @@ struct Place {
 }
 
 /// One place. Dropping it frees the place.
-pub(crate) struct Stranger {
+pub(crate) struct PreAuthPermit {
     number: u64,
     lost: Arc<Notify>,
-    strangers: Strangers,
+    strangers: PreAuthLimiter,
 }
 
-impl Strangers {
-    pub(crate) fn new(places_max: usize) -> Strangers {
-        Strangers {
+impl PreAuthLimiter {
+    pub(crate) fn new(places_max: usize) -> PreAuthLimiter {
+        PreAuthLimiter {
             places_max,
             inner: Arc::default(),
         }
     }
 
     /// Takes a place for a connection from `address`; `None` if all others are being served.
-    pub(crate) fn enter(&self, address: IpAddr) -> Option<Stranger> {
+    pub(crate) fn enter(&self, address: IpAddr) -> Option<PreAuthPermit> {
         let mut inner = self.lock();
         if inner.places.len() >= self.places_max {
             let loses = inner.oldest_of_most()?;
@@ -68,7 +68,7 @@ impl Strangers {
         };
         inner.places.insert(number, place);
         drop(inner);
-        Some(Stranger {
+        Some(PreAuthPermit {
             number,
             lost,
             strangers: self.clone(),
@@ -98,7 +98,7 @@ impl Inner {
     }
 }
 
-impl Stranger {
+impl PreAuthPermit {
     /// Waits until the place is given to somebody else. The connection has to end then.
     pub(crate) async fn lost(&self) {
         self.lost.notified().await;
@@ -112,7 +112,7 @@ impl Stranger {
     }
 }
 
-impl Drop for Stranger {
+impl Drop for PreAuthPermit {
     fn drop(&mut self) {
         self.strangers.lock().places.remove(&self.number);
     }
@@ -132,13 +132,13 @@ fn prefix(address: IpAddr) -> IpAddr {
 mod tests {
     use super::*;
 
-    fn lost(stranger: &Stranger) -> bool {
+    fn lost(stranger: &PreAuthPermit) -> bool {
         !stranger.set_busy(false)
     }
 
     #[test]
     fn the_address_with_the_most_idle_connections_gives_up_its_oldest() {
-        let strangers = Strangers::new(4);
+        let strangers = PreAuthLimiter::new(4);
         let enter = |address: &str| strangers.enter(address.parse().unwrap());
         let many = ["2001:db8::1", "2001:db8::2", "2001:db8::ff:3"].map(|a| enter(a).unwrap());
         assert!(strangers.is_crowded());

@@ -214,7 +214,7 @@ impl Printer<'_> {
             Hir::Threshold { .. } => "Threshold".to_owned(),
             Hir::Union { .. } => "Union".to_owned(),
             Hir::Recursive { id, distinct, .. } => {
-                if distinct {
+                if *distinct {
                     format!("Recursive distinct l{id}")
                 } else {
                     format!("Recursive l{id}")

@@ -410,8 +410,8 @@ pub fn item_desc(item: &Item) -> Option<RelationDesc> {
             for key in &table.keys {
                 // A UNIQUE constraint lets NULLs repeat. Plans of views are kept, so they cannot rely
                 // on a UNIQUE index, which can be dropped.
-                let is_lasting = key.kind.is_constraint() && !key.kind.is_deferrable();
-                if is_lasting && key.columns.iter().all(|c| !columns[*c].nullable) {
+                let is_permanent = key.kind.is_constraint() && !key.kind.is_deferrable();
+                if is_permanent && key.columns.iter().all(|c| !columns[*c].nullable) {
                     desc = desc.with_key(key.columns.clone());
                 }
             }

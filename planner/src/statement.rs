@@ -28,7 +28,7 @@ pub use ddl::sequence::{
 pub use ddl::temporary::TemporaryPlan;
 pub use ddl::types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, broken_rule};
 pub use definition::stored::{
-    lasting_query, plan_ordered_query, plan_stored_expr, plan_stored_query,
+    plan_ordered_query, plan_stored_expr, plan_stored_query, stable_query,
 };
 pub use dml::drawn::{DrawnDefault, with_drawn};
 pub use dml::given::{PAIRS, is_given};

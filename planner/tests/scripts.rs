@@ -868,7 +868,7 @@ fn definitions_keep_their_columns() {
         let old = old
             .replace("from b", "from public.b")
             .replace("join b", "join public.b");
-        let lasting = planner::statement::lasting_query(&runner.catalog, view.id, &old);
+        let lasting = planner::statement::stable_query(&runner.catalog, view.id, &old);
         assert_eq!(lasting.expect("a text"), stored, "{old}");
         views.push((view.id, stored));
     }

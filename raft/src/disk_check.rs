@@ -35,11 +35,11 @@ pub(crate) struct DiskCheck {
     /// All members support the request. Until then no disk is suspected.
     pub open: AtomicBool,
     pub opened: Notify,
-    told: Mutex<Told>,
+    told: Mutex<DiskStatus>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Told {
+struct DiskStatus {
     /// A majority has answered since this node started.
     confirmed: bool,
     /// What the disk held before it was set back.
@@ -52,7 +52,7 @@ impl DiskCheck {
         if !self.open.load(Ordering::SeqCst) {
             return true;
         }
-        let Told { confirmed, lost } = *self.lock();
+        let DiskStatus { confirmed, lost } = *self.lock();
         let has_it = |lost: Held| held(wal, shared).is_some_and(|now| now.has(lost));
         confirmed && lost.is_none_or(has_it)
     }
@@ -62,7 +62,7 @@ impl DiskCheck {
         self.lock().lost
     }
 
-    fn lock(&self) -> MutexGuard<'_, Told> {
+    fn lock(&self) -> MutexGuard<'_, DiskStatus> {
         self.told.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -10,8 +10,8 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use host::BoxFuture;
+use host::inline_polling::hand_over;
 use host::metrics::BusyMeter;
-use host::turn::hand_over;
 use openraft::OptionalSend;
 use openraft_rt_tokio::TokioRuntime;
 

@@ -41,7 +41,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use host::metrics::{self, Histogram, IntCounter, IntGauge};
-use host::{Clock, Disk, Host, ThreadHandle, turn};
+use host::{Clock, Disk, Host, ThreadHandle, inline_polling};
 
 use crate::{FatalHook, GroupId};
 use group::{Found, GroupLog, cached_bytes};
@@ -502,7 +502,7 @@ impl Wal {
         done: Done,
     ) -> io::Result<()> {
         self.enqueue(group, entries, done)?;
-        if !turn::at_last(&self.inline) {
+        if !inline_polling::at_last(&self.inline) {
             self.shared.work.notify_one();
         }
         Ok(())

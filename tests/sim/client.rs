@@ -1,6 +1,6 @@
 //! What clients do at a gateway: the steps of a session without its SQL.
 
-use crate::history::Told;
+use crate::history::WriteOutcome;
 use crate::nodes::{Life, Shared};
 use catalog::session::Session;
 use catalog::{Column, DEFAULT_ROLE, Item, ItemKind, Table};
@@ -158,11 +158,13 @@ pub async fn commit(shared: Shared, life: Arc<Life>, value: i32, txn: Txn) -> St
         history.floor()
     };
     let (told, text) = match on(&life, life.adapter.committer.commit(txn)).await {
-        Some(Ok(Outcome::Committed { ts })) => (Told::Committed(ts), "committed".to_owned()),
-        Some(Ok(other)) => (Told::Refused, outcome(&other)),
-        Some(Err(error)) if error.sqlstate == UNKNOWN => (Told::Nothing, failed(&error)),
-        Some(Err(error)) => (Told::Refused, failed(&error)),
-        None => (Told::Nothing, "connection lost".to_owned()),
+        Some(Ok(Outcome::Committed { ts })) => {
+            (WriteOutcome::Committed(ts), "committed".to_owned())
+        }
+        Some(Ok(other)) => (WriteOutcome::Refused, outcome(&other)),
+        Some(Err(error)) if error.sqlstate == UNKNOWN => (WriteOutcome::Nothing, failed(&error)),
+        Some(Err(error)) => (WriteOutcome::Refused, failed(&error)),
+        None => (WriteOutcome::Nothing, "connection lost".to_owned()),
     };
     shared.trace.note(&format!("write {value}: {text}"));
     shared.history().end_write(value, floor, told);

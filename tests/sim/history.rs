@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What became of a write, as its client knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum WriteOutcome {
     Nothing,
     Committed(Timestamp),
     /// It has not happened and never will.
@@ -17,7 +17,7 @@ pub enum Told {
 
 #[derive(Default)]
 pub struct History {
-    writes: BTreeMap<i32, Told>,
+    writes: BTreeMap<i32, WriteOutcome>,
     /// Everything at or before it was there for somebody already.
     floor: Timestamp,
     /// What was seen at a timestamp.
@@ -33,11 +33,11 @@ impl History {
     }
 
     pub fn begin_write(&mut self, value: i32) {
-        self.writes.insert(value, Told::Nothing);
+        self.writes.insert(value, WriteOutcome::Nothing);
     }
 
-    pub fn end_write(&mut self, value: i32, floor: Timestamp, told: Told) {
-        if let Told::Committed(ts) = told {
+    pub fn end_write(&mut self, value: i32, floor: Timestamp, told: WriteOutcome) {
+        if let WriteOutcome::Committed(ts) = told {
             if ts <= floor {
                 self.violate(format!(
                     "{value} was written at {ts}, but {floor} had been seen before"
@@ -67,17 +67,19 @@ impl History {
             let problem = match self.writes.get(value) {
                 _ if *count != 1 => Some(format!("is there {count} times")),
                 None => Some("was never written".to_owned()),
-                Some(Told::Refused) => Some("was refused".to_owned()),
-                Some(Told::Committed(at)) if *at > ts => Some(format!("was written at {at}")),
-                Some(Told::Committed(_) | Told::Nothing) => None,
+                Some(WriteOutcome::Refused) => Some("was refused".to_owned()),
+                Some(WriteOutcome::Committed(at)) if *at > ts => {
+                    Some(format!("was written at {at}"))
+                }
+                Some(WriteOutcome::Committed(_) | WriteOutcome::Nothing) => None,
             };
             if let Some(problem) = problem {
                 self.violate(format!("a read at {ts} shows {value}, which {problem}"));
             }
         }
-        let missing = |(value, told): (&i32, &Told)| match told {
-            Told::Committed(at) if *at <= ts && !rows.contains_key(value) => Some(*value),
-            Told::Committed(_) | Told::Nothing | Told::Refused => None,
+        let missing = |(value, told): (&i32, &WriteOutcome)| match told {
+            WriteOutcome::Committed(at) if *at <= ts && !rows.contains_key(value) => Some(*value),
+            WriteOutcome::Committed(_) | WriteOutcome::Nothing | WriteOutcome::Refused => None,
         };
         for value in self.writes.iter().filter_map(missing).collect::<Vec<_>>() {
             self.violate(format!("a read at {ts} misses {value}"));
@@ -120,7 +122,7 @@ impl History {
 
     /// Writes that were acknowledged, and all.
     pub fn counts(&self) -> (usize, usize) {
-        let committed = |told: &&Told| matches!(told, Told::Committed(_));
+        let committed = |told: &&WriteOutcome| matches!(told, WriteOutcome::Committed(_));
         let acknowledged = self.writes.values().filter(committed).count();
         (acknowledged, self.writes.len())
     }

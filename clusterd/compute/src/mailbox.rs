@@ -102,7 +102,7 @@ pub struct Mailboxes {
 
 /// The exclusive right to send orders. It makes all workers receive them in the same order, so that
 /// a snapshot and the table changes after it fit together.
-pub struct Turn<'a> {
+pub struct SendPermit<'a> {
     mailboxes: &'a Mailboxes,
     _alone: MutexGuard<'a, ()>,
 }
@@ -115,8 +115,8 @@ impl Mailboxes {
         }
     }
 
-    pub fn turn(&self) -> Turn<'_> {
-        Turn {
+    pub fn turn(&self) -> SendPermit<'_> {
+        SendPermit {
             mailboxes: self,
             _alone: lock(&self.turn),
         }
@@ -137,7 +137,7 @@ impl Deref for Mailboxes {
     }
 }
 
-impl Turn<'_> {
+impl SendPermit<'_> {
     pub fn order(&self, order: &Order) {
         for mailbox in self.mailboxes.iter() {
             mailbox.push_order(order.clone());

@@ -81,7 +81,7 @@ enum Backlog {
 
 /// The holder of the turn in a step, if it is not an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum StepOwner {
     /// The inputs of this dataflow.
     Inputs(usize),
     /// The worker, to free memory: see [`Pace::clean`].
@@ -142,7 +142,7 @@ impl Pace {
     }
 
     /// Begins a step and chooses who has the turn.
-    pub fn begin_step(&self) -> Option<Turn> {
+    pub fn begin_step(&self) -> Option<StepOwner> {
         self.0.step.update(|step| step + 1);
         let now = self.0.clock.now();
         let has_read = now < self.0.read_until.get();
@@ -159,7 +159,7 @@ impl Pace {
         let next = behind.next();
         if next.is_none() && last != CLEANING.dataflow && !self.0.garbage.borrow().is_empty() {
             self.0.turn.set(Some(CLEANING));
-            return Some(Turn::Cleaning);
+            return Some(StepOwner::Cleaning);
         }
         let next = next.or_else(|| backlogs.first_key_value());
         let furthest = next.and_then(|(place, _)| {
@@ -168,7 +168,7 @@ impl Pace {
         });
         self.0.turn.set(furthest.map(|(place, _)| *place));
         match furthest {
-            Some((place, Backlog::Inputs)) => Some(Turn::Inputs(place.dataflow)),
+            Some((place, Backlog::Inputs)) => Some(StepOwner::Inputs(place.dataflow)),
             Some((_, Backlog::Operator(activator))) => {
                 activator.activate();
                 None
@@ -499,7 +499,12 @@ mod tests {
                 "one at least, then for a while"
             );
         }
-        for (place, turn) in [(1, None), (2, None), (3, Some(Turn::Inputs(3))), (1, None)] {
+        for (place, turn) in [
+            (1, None),
+            (2, None),
+            (3, Some(StepOwner::Inputs(3))),
+            (1, None),
+        ] {
             pace.begin_round();
             assert_eq!(pace.begin_step(), turn);
             let done = all.map(pieces);
@@ -569,7 +574,7 @@ mod tests {
         let mut turns = 0;
         while pace.has_garbage() {
             pace.begin_round();
-            if pace.begin_step() == Some(Turn::Cleaning) {
+            if pace.begin_step() == Some(StepOwner::Cleaning) {
                 let before = Rc::strong_count(&rows);
                 pace.clean();
                 assert!(Rc::strong_count(&rows) < before || !pace.has_garbage());

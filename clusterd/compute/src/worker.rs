@@ -9,7 +9,7 @@ mod tables;
 use crate::account::DataflowUse;
 use crate::footprint::Footprint;
 use crate::mailbox::{Mailbox, Mailboxes, Order, Wanted};
-use crate::pace::{Pace, Turn, Turns};
+use crate::pace::{Pace, StepOwner, Turns};
 use crate::render::DataflowToken;
 use crate::render::import::Gate;
 use crate::render::subscribe::SubscribeSink;
@@ -145,8 +145,8 @@ impl ComputeWorker {
             self.feed(None);
         }
         match turn {
-            Some(Turn::Inputs(dataflow)) => self.feed(Some(dataflow)),
-            Some(Turn::Cleaning) => self.pace.clean(),
+            Some(StepOwner::Inputs(dataflow)) => self.feed(Some(dataflow)),
+            Some(StepOwner::Cleaning) => self.pace.clean(),
             None => {}
         }
         self.timely.step();

@@ -7,8 +7,6 @@ mod engine;
 mod lir;
 #[path = "support/multiplicities.rs"]
 mod multiplicities;
-#[path = "support/naive.rs"]
-mod naive;
 #[path = "support/windows.rs"]
 mod windows;
 
@@ -600,7 +598,7 @@ fn check(name: &str, dataflow: &Dataflow, workers: usize, seed: u64) {
         }
     }
     for (ts, tables) in history.range(as_of..) {
-        let expected = naive::content(dataflow, tables, *ts);
+        let expected = lir_interpreter::content(dataflow, tables, *ts);
         assert_eq!(
             peeked(&mut engine, arity, *ts),
             expected,
@@ -836,7 +834,7 @@ fn dataflows_read_indexes_of_others() {
         for (ts, tables) in history.range(as_of..) {
             assert_eq!(
                 peeked(&mut engine, 5, *ts),
-                naive::content(&meaning, tables, *ts),
+                lir_interpreter::content(&meaning, tables, *ts),
                 "seed {seed} at {ts}"
             );
         }
@@ -854,7 +852,7 @@ fn dataflows_read_indexes_of_others() {
         let ts = engine.commit(random_writes(&mut random, &mut tables));
         assert_eq!(
             peeked(&mut engine, 5, ts),
-            naive::content(&meaning, &tables, ts),
+            lir_interpreter::content(&meaning, &tables, ts),
             "seed {seed} without its indexes' owners"
         );
         engine.replica.shutdown();

@@ -19,7 +19,7 @@ pub struct Failure {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FailureKind {
     /// It tries again after a pause.
-    Passing,
+    Transient,
     /// The same: the database has no room for more rows.
     Full,
     /// It ends: another runner has taken over.
@@ -79,7 +79,7 @@ impl From<crate::Error> for Failure {
             Error::TooLarge { .. } => FailureKind::TooLarge,
             Error::UnknownType { .. } => FailureKind::Unsupported,
             error if error.is_final() => FailureKind::Final,
-            _ => FailureKind::Passing,
+            _ => FailureKind::Transient,
         };
         Failure {
             hint: error.hint(),
@@ -99,7 +99,7 @@ impl From<Failure> for SqlError {
         let sqlstate = match kind {
             FailureKind::TooLarge => SqlState::PROGRAM_LIMIT_EXCEEDED,
             FailureKind::Unsupported => SqlState::FEATURE_NOT_SUPPORTED,
-            FailureKind::Passing | FailureKind::Full => {
+            FailureKind::Transient | FailureKind::Full => {
                 SqlState::SQLCLIENT_UNABLE_TO_ESTABLISH_SQLCONNECTION
             }
             FailureKind::Final | FailureKind::Deposed | FailureKind::Tables(_) => {

@@ -9,12 +9,12 @@ const METADATA_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254)
 
 /// Refuses addresses that are link-local or belong to this database. Every connection to another system asks it first.
 #[derive(Clone, Debug, Default)]
-pub struct Guard {
+pub struct AddressFilter {
     /// Hosts and ports of this database's own nodes.
     pub own: Vec<(String, u16)>,
 }
 
-impl Guard {
+impl AddressFilter {
     /// The addresses of a host. One that is forbidden forbids all: whoever controls the name could else choose.
     pub async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, Error> {
         let found = tokio::net::lookup_host((host, port)).await;

@@ -48,7 +48,7 @@ pub mod tls;
 
 pub use error::{Error, KeyProblem, Place, ServerError};
 pub use failure::{Failure, FailureKind};
-pub use guard::Guard;
+pub use guard::AddressFilter;
 pub use hidden::is_hidden;
 pub use lag::Lag;
 pub use postgres::{Lsn, Position};

@@ -188,7 +188,7 @@ async fn first_copy(
     };
     let copied = copied.await;
     // The server would keep its log for nobody. But the commit of a deposed run may have happened, and needs the slot then.
-    if copied.as_ref().is_err_and(is_lasting)
+    if copied.as_ref().is_err_and(is_permanent)
         && let Err(error) = slot::drop_existing(connection, &source.slot).await
     {
         tracing::warn!(
@@ -212,7 +212,7 @@ async fn later_copy(
     let of_new_tables = |error: Error| match error {
         // It concerns one of them.
         Error::Value { .. } => error,
-        error if is_lasting(&error) => Error::NotCopied {
+        error if is_permanent(&error) => Error::NotCopied {
             tables: source.tables.keys().copied().collect(),
             source: Box::new(error),
         },
@@ -254,7 +254,7 @@ async fn commit_copy(
 }
 
 /// Whether another run would meet the error, too.
-fn is_lasting(error: &Error) -> bool {
+fn is_permanent(error: &Error) -> bool {
     error.is_final() && !matches!(error, Error::Target(TargetError::Deposed))
 }
 

@@ -124,7 +124,7 @@ fn all_tables_failed() -> Failure {
 /// Waits before the next attempt. Returns the failure if there is none.
 async fn interrupted(run: Run<'_>, failure: Failure, pause: &mut Duration) -> Result<(), Failure> {
     let state = match failure.kind {
-        FailureKind::Passing => State::Stalled,
+        FailureKind::Transient => State::Stalled,
         FailureKind::Full => State::Paused,
         FailureKind::Deposed
         | FailureKind::Final

@@ -53,7 +53,7 @@ impl Room {
 
 /// Whether and when a dataflow is built.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Turn {
+pub enum BuildOrder {
     Any,
     /// After all others, one at a time.
     Last,
@@ -118,15 +118,15 @@ impl Builds {
     }
 
     /// Whether and when to build a dataflow, given these sizes. `name` is used in the error.
-    pub fn turn(&self, build: Build, room: Room, name: &str) -> Turn {
+    pub fn turn(&self, build: Build, room: Room, name: &str) -> BuildOrder {
         match self.records.iter().find(|record| record.build == build) {
-            None => Turn::Any,
+            None => BuildOrder::Any,
             Some(record)
                 if record.failures >= FAILURES_MAX && !room.is_better_than(&record.room) =>
             {
-                Turn::Never(record.disabled_error(name))
+                BuildOrder::Never(record.disabled_error(name))
             }
-            Some(_) => Turn::Last,
+            Some(_) => BuildOrder::Last,
         }
     }
 
@@ -242,13 +242,13 @@ mod tests {
     }
 
     fn is_off(builds: &Builds, room: Room) -> bool {
-        matches!(builds.turn(build(1), room, "v"), Turn::Never(_))
+        matches!(builds.turn(build(1), room, "v"), BuildOrder::Never(_))
     }
 
     #[test]
     fn a_dataflow_is_disabled_after_repeated_failures_until_there_is_more_memory() {
         let mut builds = Builds::default();
-        assert_eq!(builds.turn(build(1), ROOM, "v"), Turn::Any);
+        assert_eq!(builds.turn(build(1), ROOM, "v"), BuildOrder::Any);
         for _ in 0..FAILURES_MAX {
             assert!(!is_off(&builds, ROOM));
             builds.failed(seen(1, false, 9), "too large");
@@ -258,7 +258,7 @@ mod tests {
         assert!(is_off(&builds, ROOM));
         assert!(builds.is_off(ClusterId(1), GlobalId(1)));
         assert_eq!(builds.others_at_failure(build(1)), ROOM.others_bytes);
-        assert_eq!(builds.turn(build(2), ROOM, "w"), Turn::Any);
+        assert_eq!(builds.turn(build(2), ROOM, "w"), BuildOrder::Any);
         assert!(!builds.is_off(ClusterId(1), GlobalId(2)));
         let mut tried = builds.clone();
         tried.look(&[seen(1, false, 9)], false, |_| true);
@@ -281,7 +281,7 @@ mod tests {
             hash: 8,
             ..build(1)
         };
-        assert_eq!(builds.turn(other_plan, ROOM, "v"), Turn::Any);
+        assert_eq!(builds.turn(other_plan, ROOM, "v"), BuildOrder::Any);
         let mut settled = builds.clone();
         settled.look(&[seen(1, true, 301)], false, |_| true);
         assert_eq!(settled, Builds::default());
@@ -300,7 +300,7 @@ mod tests {
             enough = enough.after_start();
         }
         assert!(is_off(&short, ROOM));
-        assert_eq!(enough.turn(build(1), ROOM, "v"), Turn::Last);
+        assert_eq!(enough.turn(build(1), ROOM, "v"), BuildOrder::Last);
         enough.look(&[seen(1, true, 0)], false, |_| true);
         assert_eq!(enough, Builds::default(), "it was built at last");
     }

@@ -26,7 +26,7 @@ use catalog::Cluster;
 use repr::{ClusterId, NodeId, ReplicaId};
 use state::{Command, Placement, State};
 
-pub use leaving::{Handovers, PATIENCE, Said};
+pub use leaving::{Handovers, PATIENCE, ReplicaReport};
 pub use unled::Unled;
 
 use nodes::Nodes;

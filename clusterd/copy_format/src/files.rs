@@ -5,7 +5,7 @@
 use super::store::{Export, Input, Store};
 use bytes::Bytes;
 use config::Config;
-use host::turn::block_in_place;
+use host::block_in_place;
 use host::{BoxFuture, Host};
 use planner::plans::CopyOptions;
 use planner::statement::CopyPlace;

@@ -5,7 +5,7 @@ use super::json::Value;
 use super::store::{Export, FileEncoder, GroupRows, Input, Parquet, ParquetFile, Store};
 use bytes::Bytes;
 use futures::{FutureExt, TryFutureExt};
-use host::turn::block_in_place;
+use host::block_in_place;
 use host::{BoxFuture, Host};
 use objects::parquet::{Cell, Reader, TAIL_BYTES, Writer};
 use objects::s3::{self, Bucket, Layout, Login, Object, Selection};

@@ -19,7 +19,7 @@ use executor::transaction::catalog_ops::{
     warn_of_lost_history,
 };
 use executor::transaction::scratch::write_unlinked;
-use host::turn::block_in_place;
+use host::block_in_place;
 use planner::plans::{AlterPlan, SequenceChanges};
 use repr::error::Result;
 use repr::{Datum, GlobalId, Level, Row, RowArena, SqlError, SqlState};

@@ -142,7 +142,7 @@ pub async fn change_catalog(
         | DdlPlan::AlterSchema { .. } => {
             let cancel = Arc::clone(&session.cancel);
             let ops = || plan::budget::within(cancel, || catalog_ops(session, plan, &catalog));
-            host::turn::block_in_place(ops)?.0?
+            host::block_in_place(ops)?.0?
         }
         DdlPlan::Alter(alter) => {
             Box::pin(alter::alter(session, alter, point, &catalog)).await?;

@@ -69,7 +69,7 @@ pub(super) fn followed(
             return Ok(item);
         }
     };
-    *sql = planner::statement::lasting_query(before, item.id, sql)?;
+    *sql = planner::statement::stable_query(before, item.id, sql)?;
     let query = planner::statement::plan_stored_query(catalog, item.id, sql)?;
     for (column, ty) in columns.iter_mut().zip(query.types()) {
         column.nullable = ty.nullable;

@@ -10,7 +10,7 @@ use super::{Maker, plan_again};
 use catalog::{Catalog, Item, ItemKind};
 use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
 use executor::transaction::scratch;
-use host::turn::block_in_place;
+use host::block_in_place;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use planner::statement::{AlterTypePlan, DomainScan, TypePlan, TypeStep};
 use repr::error::Result;

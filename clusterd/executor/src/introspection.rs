@@ -11,7 +11,7 @@ use catalog::access::READ_ALL_STATS;
 use catalog::{Catalog, SequencePosition};
 use plan::scalar::catalog_fns::CatalogFns;
 use planner::builtin;
-use planner::statement::rights::Guard;
+use planner::statement::rights::Authorizer;
 use repr::error::Result;
 use repr::{Datum, GlobalId, PgTimestamp, RelationDesc, Row, SqlError};
 use session::Session;
@@ -182,7 +182,7 @@ fn readable_position(
     id: GlobalId,
     catalog: &Catalog,
 ) -> Option<SequencePosition> {
-    let guard = Guard::of(catalog, session.context.role()).ok()?;
+    let guard = Authorizer::of(catalog, session.context.role()).ok()?;
     guard.check_any(id, CURRENT).ok()?;
     sequence_position(&session.adapter, &session.txn, id)
 }
@@ -220,7 +220,7 @@ fn setting_rows(context: &Context, table: &mut Table) {
 fn activity_rows(adapter: &Adapter, context: &Context, catalog: &Catalog, table: &mut Table) {
     let oid = |id: u64| u32::try_from(id).map_or(Datum::Null, Datum::Oid);
     let time = |time: Option<PgTimestamp>| time.map_or(Datum::Null, Datum::TimestampTz);
-    let guard = Guard::of(catalog, context.role());
+    let guard = Authorizer::of(catalog, context.role());
     // What others run may contain their data.
     let may_see = |user: &str| {
         let guard = guard.as_ref().ok();

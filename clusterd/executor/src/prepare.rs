@@ -417,7 +417,7 @@ fn session_desc(
 /// delayed.
 pub fn block_in_place_if<T>(long: bool, work: impl FnOnce() -> T) -> T {
     if long {
-        host::turn::block_in_place(work)
+        host::block_in_place(work)
     } else {
         work()
     }

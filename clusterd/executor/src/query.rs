@@ -963,9 +963,7 @@ fn read_table(
         BoundAccess::Scan if view.row_count(shard) <= INLINE_SCAN_ROWS => {
             view.scan(shard, reader, &session.cancel)
         }
-        BoundAccess::Scan => {
-            host::turn::block_in_place(|| view.scan(shard, reader, &session.cancel))
-        }
+        BoundAccess::Scan => host::block_in_place(|| view.scan(shard, reader, &session.cancel)),
     }
 }
 
@@ -996,7 +994,7 @@ pub(crate) fn show_rows(
     mir: &plan::Mir,
     point: &ReadPoint,
     settled: bool,
-    see: once::See<'_>,
+    see: once::RowSink<'_>,
 ) -> Result<()> {
     let view = own_view(&session.txn, point);
     let catalog = view.state.catalog();
@@ -1012,7 +1010,7 @@ pub(crate) fn show_rows(
         threads: &session.adapter.helpers,
         time: Some(view.ts),
     };
-    Ok(host::turn::block_in_place(|| {
+    Ok(host::block_in_place(|| {
         once::show(mir, settled, &env, see)
     })?)
 }
@@ -1071,7 +1069,7 @@ fn interpret(
     let rows = if is_small {
         evaluate()
     } else {
-        host::turn::block_in_place(evaluate)
+        host::block_in_place(evaluate)
     };
     Ok(rows?)
 }

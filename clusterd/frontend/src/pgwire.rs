@@ -47,7 +47,7 @@ use session::Session;
 use session::adapter::{Account, Adapter, SessionStart};
 use session::guard::{self, may_still_fail, start_clock};
 use session::login::places::SessionPlaces;
-use session::login::strangers::Stranger;
+use session::login::strangers::PreAuthPermit;
 use session::registry::CancelHandle;
 use session::rights::without_hidden_values;
 use session::socket::ClientSocket;
@@ -96,7 +96,7 @@ pub struct Arrival {
     pub tls: Arc<Tls>,
     pub via: Via,
     /// The client's place until it has logged in.
-    pub stranger: Stranger,
+    pub pre_auth: PreAuthPermit,
     /// Where it then gets a place for its session.
     pub places: Arc<SessionPlaces>,
 }
@@ -114,7 +114,7 @@ pub fn serve(arrival: Arrival, stream: TcpStream) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let entered = tokio::select! {
             biased;
-            () = arrival.stranger.must_go() => None,
+            () = arrival.pre_auth.must_go() => None,
             entered = Box::pin(enter(&arrival, stream)) => entered,
         };
         drop(arrival);
@@ -147,7 +147,7 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Entered> {
         adapter,
         tls,
         via,
-        stranger,
+        pre_auth,
         places,
     } = arrival;
     let began = tokio::time::Instant::now();
@@ -158,7 +158,7 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Entered> {
         match via {
             Via::Tcp(proxies) => {
                 let ends = Ends::of(&mut stream, proxies).await?;
-                stranger.is_at(ends.client.ip());
+                pre_auth.is_at(ends.client.ip());
                 (start.client, start.port) = (Some(ends.client), Some(ends.server.port()));
             }
             Via::Socket(account, port) => {

@@ -301,11 +301,11 @@ impl Introduction<'_> {
                 Ok(outcomes) => return Ok(outcomes),
                 Err(error) => error,
             };
-            let passing = matches!(
+            let transient = matches!(
                 error.kind(),
                 ErrorKind::Unreachable | ErrorKind::UnknownOutcome
             );
-            if !passing {
+            if !transient {
                 let detail = error.detail.clone().unwrap_or_default();
                 return Err(anyhow!("{error}: {detail}"));
             }

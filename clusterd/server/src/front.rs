@@ -11,7 +11,7 @@ use host::Host;
 use repr::Network;
 use session::adapter::Adapter;
 use session::login::places::SessionPlaces;
-use session::login::strangers::Strangers;
+use session::login::strangers::PreAuthLimiter;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -79,7 +79,7 @@ impl Front {
             host: host.clone(),
             serving,
             tls: Arc::clone(&tls),
-            strangers: Strangers::new(places.strangers),
+            strangers: PreAuthLimiter::new(places.strangers),
             sessions: Arc::new(SessionPlaces::new(places.sql)),
             stopping,
         };
@@ -119,7 +119,7 @@ impl Listener {
             }
             Listener::Socket(socket, port) => {
                 let (stream, uid) = socket.accept().await?;
-                let account = host::turn::block_in_place(|| socket::account(uid));
+                let account = host::block_in_place(|| socket::account(uid));
                 Ok((
                     stream,
                     Ipv4Addr::UNSPECIFIED.into(),
@@ -136,7 +136,7 @@ struct Entrance {
     host: Host,
     serving: Serving,
     tls: Arc<Tls>,
-    strangers: Arc<Strangers>,
+    strangers: Arc<PreAuthLimiter>,
     sessions: Arc<SessionPlaces>,
     stopping: watch::Receiver<bool>,
 }
@@ -161,12 +161,12 @@ impl Entrance {
                 adapter: self.serving.adapter().ok_or_else(|| self.serving.stage()),
                 tls: Arc::clone(&self.tls),
                 via,
-                stranger: self.strangers.enter(from).await,
+                pre_auth: self.strangers.enter(from).await,
                 places: Arc::clone(&self.sessions),
             };
             let session = pgwire::serve(arrival, stream);
             // The remaining work of a lone write is done after the client has its answer.
-            let session = host::turn::settling(Box::pin(session));
+            let session = host::inline_polling::settling(Box::pin(session));
             drop(self.host.spawn.spawn("session", Box::pin(session)));
         }
     }

@@ -122,7 +122,7 @@ impl Leader {
         let replans = &catalog.replans;
         let mistakes = match self.seen.catalog.replace(catalog.version) {
             Some(version) if version == catalog.version => BTreeMap::new(),
-            Some(_) | None => host::turn::block_in_place(|| self.seen.mistakes(catalog)),
+            Some(_) | None => host::block_in_place(|| self.seen.mistakes(catalog)),
         };
         if !mistakes.is_empty() || replans.examined < catalog.level {
             return vec![CatalogOp::WantReplans {
@@ -163,7 +163,7 @@ impl Leader {
             item: item.id,
             takes_over: false,
         }];
-        let (old, new) = match host::turn::block_in_place(|| planned_now(catalog, item)) {
+        let (old, new) = match host::block_in_place(|| planned_now(catalog, item)) {
             Ok(new) => (item.plan(), new),
             Err(error) => {
                 tracing::error!(object, why, %error, "replanning an object failed, so it keeps its old plan: drop it and create it again");

@@ -31,7 +31,7 @@ use helpers::Helpers;
 use host::metrics::{Histogram, IntCounter, SECONDS_BUCKETS, counter, histogram};
 use host::{BoxFuture, Host};
 use lease::Leases;
-use mail::Mail;
+use mail::NotificationHub;
 use mesh::{Message, Refusal, Request, Transport};
 use node::env::Env;
 use node::env::commit::Committer;
@@ -144,7 +144,7 @@ pub struct Adapter {
     pub own_commits: own::OwnCommits,
     pub leases: Leases,
     /// Notifications, and news about the locks of this node's sessions.
-    pub mail: Arc<Mail>,
+    pub mail: Arc<NotificationHub>,
     /// Numbers of sequences that are reserved for this node.
     pub sequences: Arc<Sequences>,
     pub backups: Backups,
@@ -202,7 +202,7 @@ impl Adapter {
             async move { env.propose(&command).await.map(drop) }
         };
         let forget = ended::tell(gateway, receiver, Arc::clone(&host.clock), propose);
-        let mail = Mail::new(gateway);
+        let mail = NotificationHub::new(gateway);
         let delivered = Arc::clone(&mail);
         env.storage()
             .hear(move |changes| delivered.deliver(changes));

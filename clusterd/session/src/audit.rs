@@ -21,7 +21,7 @@ const EVENTS_MAX: usize = 100;
 const TEXT_BYTES_MAX: usize = 1024;
 
 /// What was done, to which kind of object, its name, and details.
-pub(crate) type Deed = (&'static str, &'static str, String, String);
+pub(crate) type AuditAction = (&'static str, &'static str, String, String);
 
 /// Notes who changes the catalog, beside the changes of a transaction.
 pub fn audited(session: &Session, ops: &[CatalogOp]) -> Option<CatalogOp> {
@@ -31,7 +31,7 @@ pub fn audited(session: &Session, ops: &[CatalogOp]) -> Option<CatalogOp> {
         return None;
     }
     let names = Names { catalog, ops };
-    let mut deeds: Vec<Deed> = ops.iter().flat_map(|op| names.deeds(op)).collect();
+    let mut deeds: Vec<AuditAction> = ops.iter().flat_map(|op| names.deeds(op)).collect();
     deeds.dedup();
     let more = deeds.len().saturating_sub(EVENTS_MAX);
     deeds.truncate(EVENTS_MAX);
@@ -43,13 +43,13 @@ pub fn audited(session: &Session, ops: &[CatalogOp]) -> Option<CatalogOp> {
 }
 
 /// Notes a change of nodes or keys, which is no part of a transaction.
-pub async fn audit_alone(session: &mut Session, deed: Deed) {
+pub async fn audit_alone(session: &mut Session, deed: AuditAction) {
     let events = vec![event(session, deed)];
     log(&events);
     session.adapter.note_events(events).await;
 }
 
-fn event(session: &Session, (action, kind, object, details): Deed) -> AuditEvent {
+fn event(session: &Session, (action, kind, object, details): AuditAction) -> AuditEvent {
     AuditEvent {
         role: session.context.user.clone(),
         client: session.client.clone(),
@@ -141,7 +141,7 @@ impl Names<'_> {
     }
 
     /// `None`: a temporary object, which concerns nobody else.
-    fn of_item(&self, action: &'static str, item: &Item, details: String) -> Option<Deed> {
+    fn of_item(&self, action: &'static str, item: &Item, details: String) -> Option<AuditAction> {
         let is_temporary = self
             .catalog
             .schemas
@@ -210,12 +210,12 @@ impl Names<'_> {
         (kind, self.in_schema(external.schema, &external.name))
     }
 
-    fn about(&self, action: &'static str, on: &Subject, details: String) -> Deed {
+    fn about(&self, action: &'static str, on: &Subject, details: String) -> AuditAction {
         let (kind, name) = self.subject(on);
         (action, kind, name, details)
     }
 
-    fn rule(&self, action: &'static str, number: u32, rule: &LoginRule) -> Deed {
+    fn rule(&self, action: &'static str, number: u32, rule: &LoginRule) -> AuditAction {
         let database = rule
             .database
             .map(|id| self.subject(&Subject::Database(id)).1);
@@ -241,7 +241,11 @@ impl Names<'_> {
     }
 
     /// An object, and the rules that go with it.
-    fn drop_with_rules(&self, on: &Subject, names_it: impl Fn(&LoginRule) -> bool) -> Vec<Deed> {
+    fn drop_with_rules(
+        &self,
+        on: &Subject,
+        names_it: impl Fn(&LoginRule) -> bool,
+    ) -> Vec<AuditAction> {
         let rules = self
             .catalog
             .logins
@@ -254,7 +258,7 @@ impl Names<'_> {
             .collect()
     }
 
-    fn deeds(&self, op: &CatalogOp) -> Vec<Deed> {
+    fn deeds(&self, op: &CatalogOp) -> Vec<AuditAction> {
         let none = String::new;
         let one = |action, kind, name: &str| vec![(action, kind, name.to_owned(), none())];
         let item = |action, id: &GlobalId, details: String| {

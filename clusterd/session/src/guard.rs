@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Ends a statement early: when it is cancelled, at its timeout, or at shutdown.
-pub struct Guard {
+pub struct StatementLimits {
     cancel: Arc<CancelHandle>,
     timeout: Option<Duration>,
 }
 
-impl Guard {
+impl StatementLimits {
     /// Runs the statement. It is ended early only if its commit has not been sent. Long function
     /// calls are interrupted, too.
     pub async fn run<T>(self, mut statement: impl Future<Output = Result<T>> + Unpin) -> Result<T> {
@@ -41,15 +41,15 @@ impl Guard {
         }
     }
 
-    /// As [`Guard::run`], for work that does not wait.
+    /// As [`StatementLimits::run`], for work that does not wait.
     pub fn compute<T>(self, work: impl FnOnce() -> T) -> T {
         let _running = self.cancel.running(self.timeout);
         plan::interruptible(self.cancel, work)
     }
 }
 
-pub fn guard(session: &Session) -> Guard {
-    Guard {
+pub fn guard(session: &Session) -> StatementLimits {
+    StatementLimits {
         cancel: Arc::clone(&session.cancel),
         timeout: session.context.settings.statement_timeout(),
     }

@@ -37,7 +37,7 @@ use messages::Messages;
 use numbers::SessionNumbers;
 use pgwire::messages::response::TransactionStatus;
 use plan::memory::{Account, Pool};
-use planner::statement::rights::Guard;
+use planner::statement::rights::Authorizer;
 use registry::{CancelHandle, Registered, SessionKey};
 use repr::error::{ErrorKind, Result};
 use repr::format::FormatCtx;
@@ -129,7 +129,7 @@ impl Session {
                     message,
                 )));
             }
-            let guard = Guard::of(&catalog, &start.user)?;
+            let guard = Authorizer::of(&catalog, &start.user)?;
             if guard
                 .check(Subject::Database(id), Privileges::CONNECT)
                 .is_err()
@@ -194,7 +194,7 @@ impl Session {
         if !login::has_same_logins(&latest, &catalog) {
             adapter.sessions.follow_roles(&latest);
         }
-        settings.know_mail(Arc::clone(&adapter.mail), key.number);
+        settings.set_notification_hub(Arc::clone(&adapter.mail), key.number);
         settings.node_started_at = adapter.started_at;
         let memory = adapter.memory.part();
         let kept = Account::new(&memory);

@@ -19,7 +19,7 @@ use crate::adapter::{Adapter, SessionStart};
 use catalog::Catalog;
 use catalog::access::{RoleDetails, Verifier};
 use catalog::logins::{Method, TokenHash};
-use host::turn::block_in_place;
+use host::block_in_place;
 use policy::{Demand, Refusal};
 use postgres_protocol::authentication::sasl::{ChannelBinding, ScramSha256};
 use repr::error::{ErrorKind, Result};

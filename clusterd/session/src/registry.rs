@@ -169,7 +169,7 @@ impl CancelHandle {
     #[cold]
     fn computes_long(&self) {
         // A thread that has handed its tasks over gets them back only if no other has taken them.
-        host::turn::block_in_place(std::thread::yield_now);
+        host::block_in_place(std::thread::yield_now);
         let Some((_, Some(socket))) = self.attached.get() else {
             return;
         };

@@ -10,7 +10,7 @@ use catalog::grants::Privileges;
 use catalog::{Catalog, DEFAULT_ROLE, Subject};
 use host::Instant;
 use parking_lot::Mutex;
-use planner::statement::rights::{Guard, Needs};
+use planner::statement::rights::{Authorizer, Needs};
 use repr::error::Result;
 use repr::{GlobalId, Level, SqlError, SqlState};
 use state::command::{CatalogOp, Check};
@@ -34,7 +34,7 @@ impl Admission {
     pub fn check(&mut self, catalog: &Catalog) -> Result<()> {
         let rights = rights_version(catalog, self.has_own_catalog);
         if rights != self.rights {
-            Guard::of(catalog, &self.user)?.check_needs(&self.needs)?;
+            Authorizer::of(catalog, &self.user)?.check_needs(&self.needs)?;
             self.rights = rights;
         }
         Ok(())
@@ -68,7 +68,7 @@ pub async fn confirm_rights(session: &Session) -> Result<()> {
     let adapter = &session.adapter;
     {
         let state = adapter.env.storage().view();
-        if Guard::of(state.catalog(), session.context.role())?.is_superuser() {
+        if Authorizer::of(state.catalog(), session.context.role())?.is_superuser() {
             return Ok(());
         }
     }
@@ -128,7 +128,7 @@ pub fn check_still_allowed(session: &Session, needs: &Needs, point: &ReadPoint) 
     let latest = session.adapter.env.storage().view();
     let version = |catalog: &Catalog| rights_version(catalog, !session.txn.catalog_ops.is_empty());
     if version(point.state.catalog()) != version(latest.catalog()) {
-        Guard::of(latest.catalog(), session.context.role())?.check_needs(needs)?;
+        Authorizer::of(latest.catalog(), session.context.role())?.check_needs(needs)?;
     }
     Ok(())
 }
@@ -146,7 +146,7 @@ pub fn without_hidden_values(session: &Session, mut error: SqlError) -> SqlError
         None => state.catalog(),
     };
     let may_read = || {
-        let guard = Guard::of(catalog, session.context.role()).ok()?;
+        let guard = Authorizer::of(catalog, session.context.role()).ok()?;
         let database = catalog.database_by_name(&session.context.database)?;
         let schema = catalog.schema_by_name(database.id, &violated.schema)?;
         let table = catalog.item_by_name(schema.id, violated.table.as_ref()?)?;
@@ -183,7 +183,7 @@ pub fn check_sequence(
     catalog: &Catalog,
     written: Option<GlobalId>,
 ) -> Result<()> {
-    let guard = Guard::of(catalog, session.context.role())?;
+    let guard = Authorizer::of(catalog, session.context.role())?;
     if guard.is_superuser() {
         return Ok(());
     }
@@ -196,7 +196,7 @@ pub fn check_sequence(
     let latest = session.adapter.env.storage().view();
     let is_known = session.txn.catalog_ops.is_empty() && latest.catalog().item(id).is_some();
     if session.txn.block != Block::Auto && is_known {
-        let guard = Guard::of(latest.catalog(), session.context.role())?;
+        let guard = Authorizer::of(latest.catalog(), session.context.role())?;
         guard.check_any(id, enough)?;
     }
     Ok(())
@@ -216,7 +216,7 @@ pub fn check_cancels(
     let Some(role) = other.and_then(|other| catalog.role_by_name(&other.user)) else {
         return Ok(());
     };
-    let guard = Guard::of(catalog, context.role())?;
+    let guard = Authorizer::of(catalog, context.role())?;
     if guard.may_signal(role) {
         return Ok(());
     }

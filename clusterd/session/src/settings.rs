@@ -3,7 +3,7 @@
 mod missing;
 mod value;
 
-use crate::adapter::mail::Mail;
+use crate::adapter::mail::NotificationHub;
 use parking_lot::Mutex;
 use plan::memory::{Account, Charge};
 use planner::session::display_name;
@@ -599,7 +599,7 @@ pub struct Settings {
     /// Parsed values that every statement needs. Updated by each change.
     hot: Hot,
     /// Which channels the session listens to is told like a setting.
-    mail: Option<(Arc<Mail>, u64)>,
+    mail: Option<(Arc<NotificationHub>, u64)>,
     /// Changes that `set_config` has asked for in rows of the running query. Copies of the settings share them.
     asked: Arc<Mutex<Vec<ChargedChange>>>,
     /// Counts the memory of values.
@@ -677,7 +677,7 @@ impl Settings {
     }
 
     /// Called when the session has a number.
-    pub fn know_mail(&mut self, mail: Arc<Mail>, session: u64) {
+    pub fn set_notification_hub(&mut self, mail: Arc<NotificationHub>, session: u64) {
         self.mail = Some((mail, session));
     }
 

@@ -88,7 +88,7 @@ impl Wake for Queue {
 impl Queue {
     /// If a lone writer is waiting for its answer, the listener is woken after it.
     fn wake_listener(self: &Arc<Self>) {
-        host::turn::wake_later(&self.clone().into());
+        host::inline_polling::wake_later(&self.clone().into());
     }
 
     fn push(self: &Arc<Self>, changes: &[Arc<Changes>], newest: &Arc<State>) {

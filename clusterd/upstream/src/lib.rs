@@ -14,7 +14,7 @@ pub mod runner;
 use catalog::external::{Connection, ConnectionValue, External, System};
 use catalog::source::{TableOrigin, UpstreamTable};
 use catalog::{Catalog, Item, Origin};
-use connect::{Connector, Failure, Guard, Tls, TlsMode};
+use connect::{AddressFilter, Connector, Failure, Tls, TlsMode};
 use host::Clock;
 use node::membership::keys::Keeper;
 use repr::error::Result;
@@ -127,8 +127,8 @@ impl<'a> Options<'a> {
         })
     }
 
-    pub fn guard(&self) -> Guard {
-        Guard {
+    pub fn guard(&self) -> AddressFilter {
+        AddressFilter {
             own: own_addresses(self.outside),
         }
     }

@@ -70,7 +70,7 @@ impl Sender {
 impl plan::Interrupt for Sender {
     fn check(&self) -> Result<(), SqlError> {
         // Only long work asks, so another thread may take over the other tasks of this one.
-        match host::turn::block_in_place(|| self.0.map(ClientSocket::presence)) {
+        match host::block_in_place(|| self.0.map(ClientSocket::presence)) {
             None | Some(Presence::Present) => Ok(()),
             Some(Presence::Terminated | Presence::Gone) => Err(SqlError::new(
                 SqlState::QUERY_CANCELED,

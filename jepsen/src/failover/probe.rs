@@ -11,7 +11,7 @@ use harness::{Sql, sqlstate};
 use tokio::task::JoinHandle;
 
 use super::Clients;
-use crate::mesh::entries::{Entries, Told};
+use crate::mesh::entries::{Entries, WriteOutcome};
 
 /// No operation may take longer.
 const HUNG_AFTER: Duration = Duration::from_secs(30);
@@ -227,18 +227,18 @@ impl Session {
         let (told, error) = match done {
             Ok(Ok(())) => {
                 log.spans.push(Span { begin, end });
-                (Told::Acknowledged, None)
+                (WriteOutcome::Acknowledged, None)
             }
             Ok(Err(error)) if ["08007", "40003"].contains(&sqlstate(&error).as_str()) => {
                 log.unknown += 1;
-                (Told::Unknown, None)
+                (WriteOutcome::Unknown, None)
             }
             Ok(Err(error)) if error.as_db_error().is_some() => {
-                (Told::Refused, Some(error_text(&error)))
+                (WriteOutcome::Refused, Some(error_text(&error)))
             }
-            Ok(Err(error)) => (Told::Unknown, Some(error.to_string())),
+            Ok(Err(error)) => (WriteOutcome::Unknown, Some(error.to_string())),
             Err(_) => (
-                Told::Unknown,
+                WriteOutcome::Unknown,
                 Some(format!("no answer within {HUNG_AFTER:?}")),
             ),
         };

@@ -15,7 +15,7 @@ pub const SETUP: &str = "
 
 /// What a client was told of one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Told {
+pub enum WriteOutcome {
     Acknowledged,
     Refused,
     Unknown,
@@ -23,7 +23,7 @@ pub enum Told {
 
 /// What all clients were told, by client and number.
 #[derive(Default)]
-pub struct Entries(Mutex<BTreeMap<(u64, u64), Told>>);
+pub struct Entries(Mutex<BTreeMap<(u64, u64), WriteOutcome>>);
 
 /// Inserts until the run is stopped.
 pub async fn run(shared: Arc<Shared>, entries: Arc<Entries>, number: usize) {
@@ -36,9 +36,9 @@ pub async fn run(shared: Arc<Shared>, entries: Arc<Entries>, number: usize) {
         if let Some(sql) = hopper.hop().await {
             let text = format!("insert into entry values ({client}, {seq})");
             let told = match hopper.attempt("insert", sql.run(&text)).await {
-                Ok(()) => Told::Acknowledged,
-                Err(failure) if failure.is_unknown() => Told::Unknown,
-                Err(_) => Told::Refused,
+                Ok(()) => WriteOutcome::Acknowledged,
+                Err(failure) if failure.is_unknown() => WriteOutcome::Unknown,
+                Err(_) => WriteOutcome::Refused,
             };
             entries.tell(client, seq, told);
         }
@@ -47,7 +47,7 @@ pub async fn run(shared: Arc<Shared>, entries: Arc<Entries>, number: usize) {
 }
 
 impl Entries {
-    pub fn tell(&self, client: u64, seq: u64, told: Told) {
+    pub fn tell(&self, client: u64, seq: u64, told: WriteOutcome) {
         let mut known = self.0.lock().expect("entries");
         known.insert((client, seq), told);
     }
@@ -69,10 +69,10 @@ impl Entries {
         let (mut acknowledged, mut unknown, mut applied) = (0, 0, 0);
         for (row, told) in known.iter() {
             match (told, there.remove(row).unwrap_or(0)) {
-                (Told::Acknowledged, 1) => acknowledged += 1,
-                (Told::Refused, 0) => {}
-                (Told::Unknown, 0) => unknown += 1,
-                (Told::Unknown, 1) => (unknown, applied) = (unknown + 1, applied + 1),
+                (WriteOutcome::Acknowledged, 1) => acknowledged += 1,
+                (WriteOutcome::Refused, 0) => {}
+                (WriteOutcome::Unknown, 0) => unknown += 1,
+                (WriteOutcome::Unknown, 1) => (unknown, applied) = (unknown + 1, applied + 1),
                 (told, n) => {
                     bail!("LOST, doubled or a phantom: {row:?} was {told:?} and is there {n} times")
                 }

@@ -12,7 +12,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::client::{Failure, Hopper, Shared, think};
-use super::entries::Told;
+use super::entries::WriteOutcome;
 
 pub const SETUP: &str = "
     create sequence ticket;
@@ -32,7 +32,7 @@ pub struct Orders(Mutex<Known>);
 #[derive(Default)]
 struct Known {
     /// By client and number: the order's id, if it got so far.
-    orders: BTreeMap<(u64, u64), (Told, Option<i64>)>,
+    orders: BTreeMap<(u64, u64), (WriteOutcome, Option<i64>)>,
     tickets: BTreeSet<i64>,
     /// By counter: acknowledged increments, and those whose outcome is not known.
     tally: BTreeMap<u64, (u64, u64)>,
@@ -60,11 +60,11 @@ pub async fn run(shared: Arc<Shared>, orders: Arc<Orders>, number: usize, seed: 
     }
 }
 
-fn told(failure: &Failure) -> Told {
+fn told(failure: &Failure) -> WriteOutcome {
     if failure.is_unknown() {
-        Told::Unknown
+        WriteOutcome::Unknown
     } else {
-        Told::Refused
+        WriteOutcome::Refused
     }
 }
 
@@ -94,10 +94,10 @@ impl Orders {
                 if ended.is_err() {
                     hopper.leave();
                 }
-                (Told::Refused, None)
+                (WriteOutcome::Refused, None)
             }
             Ok(id) => match hopper.attempt("commit", sql.run("commit")).await {
-                Ok(()) => (Told::Acknowledged, id.parse().ok()),
+                Ok(()) => (WriteOutcome::Acknowledged, id.parse().ok()),
                 Err(failure) => (told(&failure), id.parse().ok()),
             },
         };
@@ -162,15 +162,15 @@ impl Orders {
         for (order, (told, id)) in &known.orders {
             let found = there.remove(order);
             let is_right = match told {
-                Told::Acknowledged => found.is_some() && found == *id,
-                Told::Refused => found.is_none(),
-                Told::Unknown => found.is_none() || found == *id,
+                WriteOutcome::Acknowledged => found.is_some() && found == *id,
+                WriteOutcome::Refused => found.is_none(),
+                WriteOutcome::Unknown => found.is_none() || found == *id,
             };
             ensure!(
                 is_right,
                 "order {order:?} with id {id:?} was {told:?}, and its id is {found:?}"
             );
-            acknowledged += usize::from(*told == Told::Acknowledged);
+            acknowledged += usize::from(*told == WriteOutcome::Acknowledged);
         }
         ensure!(there.is_empty(), "orders that nobody placed: {there:?}");
         for (counter, (sure, unknown)) in &known.tally {

@@ -13,14 +13,14 @@ use super::{
     UNAUTHENTICATED_MAX,
 };
 use crate::quic::{CLOSED_MALFORMED, CLOSED_REJECTED, CLOSED_STOPPING};
-use crate::strangers::{Stranger, Strangers};
+use crate::strangers::{PreAuthLimiter, PreAuthPermit};
 use crate::{LogLimit, Versions};
 
 /// The join endpoint of a node, with or without a certificate.
 pub(crate) struct JoinEndpoint {
     versions: Versions,
     handler: RwLock<Option<Arc<dyn JoinHandler>>>,
-    strangers: Strangers,
+    strangers: PreAuthLimiter,
     log_limit: LogLimit,
 }
 
@@ -29,7 +29,7 @@ impl JoinEndpoint {
         JoinEndpoint {
             versions,
             handler: RwLock::default(),
-            strangers: Strangers::new(UNAUTHENTICATED_MAX),
+            strangers: PreAuthLimiter::new(UNAUTHENTICATED_MAX),
             log_limit: LogLimit::default(),
         }
     }
@@ -90,7 +90,7 @@ impl JoinEndpoint {
         &self,
         host: &Host,
         connection: &Connection,
-        place: &Stranger,
+        place: &PreAuthPermit,
     ) -> Result<(), End> {
         let from = connection.remote_address();
         let binding = Binding::of(connection);

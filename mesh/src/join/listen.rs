@@ -18,7 +18,7 @@ use super::{
 use crate::ca::{self, NodeKey};
 use crate::quic::{CLOSED_STOPPING, strange, tls};
 use crate::reach::Families;
-use crate::strangers::Strangers;
+use crate::strangers::PreAuthLimiter;
 use crate::{StartError, Versions};
 
 /// How long closing waits until the peers are told.
@@ -167,7 +167,7 @@ impl Drop for JoinListener {
 }
 
 async fn accept(endpoint: Endpoint, join_endpoint: Arc<JoinEndpoint>, host: Host) {
-    let strangers = Strangers::new(UNAUTHENTICATED_MAX);
+    let strangers = PreAuthLimiter::new(UNAUTHENTICATED_MAX);
     while let Some(incoming) = endpoint.accept().await {
         let Some(place) = strangers.enter(incoming.remote_address().ip()) else {
             // The client tries again.

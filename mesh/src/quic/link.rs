@@ -6,26 +6,23 @@
 
 mod dial;
 
+use super::frame::{Decoder, Frame, FrameError, SMALL_FRAME_BYTES_MAX, frame_limit};
+use super::hello::{CLOSED_MALFORMED, CLOSED_STOPPING};
+use super::queue::{Batch, Large, Queue};
+use super::{Shared, pump};
+use crate::stats::Counters;
+use crate::stream::pipe;
+use crate::{CallError, LinkStats, Message, Stream};
+use bytes::Bytes;
+use host::inline_polling::hand_over;
+use protocol::{Kind, Lane};
+use quinn::{Connection, RecvStream, SendStream};
+use repr::NodeId;
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-
-use bytes::Bytes;
-use host::turn::hand_over;
-use protocol::{Kind, Lane};
-use quinn::{Connection, RecvStream, SendStream};
-use repr::NodeId;
 use tokio::sync::{Notify, oneshot};
-
-use super::Shared;
-use super::frame::{Decoder, Frame, FrameError, SMALL_FRAME_BYTES_MAX, frame_limit};
-use super::hello::{CLOSED_MALFORMED, CLOSED_STOPPING};
-use super::pump;
-use super::queue::{Batch, Large, Queue};
-use crate::stats::Counters;
-use crate::stream::pipe;
-use crate::{CallError, LinkStats, Message, Stream};
 
 type Answer = Result<Bytes, CallError>;
 

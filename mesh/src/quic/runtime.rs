@@ -1,16 +1,14 @@
 //! Runs quinn's tasks through [`Spawn`], like all others.
 
-use std::fmt;
+use host::Spawn;
+use host::inline_polling::hand_over;
+use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use std::future::Future;
-use std::io;
 use std::net::UdpSocket;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Instant;
-
-use host::Spawn;
-use host::turn::hand_over;
-use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
+use std::{fmt, io};
 
 /// tokio's sockets and timers. A single request can pass through the tasks on one thread, see [`host::turn`].
 pub(super) struct HostRuntime(pub Arc<dyn Spawn>);

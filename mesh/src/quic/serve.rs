@@ -22,7 +22,7 @@ use super::queue::{Batch, Queue};
 use super::tls;
 use crate::registry::Registry;
 use crate::stats::Counters;
-use crate::strangers::Stranger;
+use crate::strangers::PreAuthPermit;
 use crate::{Caller, Refusal, Request, Stream};
 
 /// Time limit for a client's handshake, and for the first frame of a stream.
@@ -30,7 +30,7 @@ const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Does the handshake with a client, and serves it until the connection ends. `place` counts it as unauthenticated
 /// until the handshake is done.
-pub(super) async fn serve(shared: Arc<Shared>, incoming: Incoming, place: Stranger) {
+pub(super) async fn serve(shared: Arc<Shared>, incoming: Incoming, place: PreAuthPermit) {
     let from = incoming.remote_address();
     let met = tokio::select! {
         biased;

@@ -187,8 +187,11 @@ impl Grouping<'_> {
         let width = self.aggregates.len();
         let mut more = 0;
         if is_new {
-            more += packer.byte_len() + Keyed::ROW_BYTES + width * size_of::<Running>();
             partials.extend(self.aggregates.iter().map(|a| Running::new(a.expr)));
+            let new = partials[partials.len() - width..].iter();
+            more += packer.byte_len()
+                + Keyed::ROW_BYTES
+                + new.map(Running::initial_bytes).sum::<usize>();
         }
         let partials = &mut partials[group * width..(group + 1) * width];
         for (partial, aggregate) in partials.iter_mut().zip(&self.aggregates) {

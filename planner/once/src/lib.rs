@@ -45,7 +45,7 @@ pub enum Next {
 }
 
 /// Whoever takes rows: each with the number of its copies.
-pub type See<'a> = &'a mut dyn FnMut(RowRef<'_>, Diff) -> Result<Next, SqlError>;
+pub type RowSink<'a> = &'a mut dyn FnMut(RowRef<'_>, Diff) -> Result<Next, SqlError>;
 
 /// The relations that a query reads. Its threads may wait for them.
 pub trait Relations {
@@ -58,8 +58,8 @@ pub trait Relations {
     /// Shows all rows, in the same order each time. No row is shown twice.
     ///
     /// # Errors
-    /// Also those of `see`, here as below.
-    fn scan(&self, id: GlobalId, see: See<'_>) -> Result<Next, SqlError>;
+    /// Also those of `sink`, here as below.
+    fn scan(&self, id: GlobalId, sink: RowSink<'_>) -> Result<Next, SqlError>;
 
     /// The same rows in any order, to be read by several threads; `None`: one after another only.
     ///
@@ -73,10 +73,10 @@ pub trait Relations {
     ///
     /// # Errors
     /// As above.
-    fn sample(&self, id: GlobalId, rows: usize, see: See<'_>) -> Result<(), SqlError> {
+    fn sample(&self, id: GlobalId, rows: usize, sink: RowSink<'_>) -> Result<(), SqlError> {
         let mut left = rows;
         self.scan(id, &mut |row, diff| {
-            see(row, diff)?;
+            sink(row, diff)?;
             left = left.saturating_sub(1);
             Ok(if left == 0 { Next::Enough } else { Next::More })
         })?;
@@ -111,7 +111,7 @@ pub trait Parts: Sync {
     ///
     /// # Errors
     /// As for [`Relations`].
-    fn scan(&self, numbers: Range<usize>, see: See<'_>) -> Result<Next, SqlError>;
+    fn scan(&self, numbers: Range<usize>, sink: RowSink<'_>) -> Result<Next, SqlError>;
 }
 
 /// Threads that may help with a query.
@@ -160,7 +160,7 @@ pub trait OpenIndex: Sync {
     ///
     /// # Errors
     /// As for [`Relations`], here as below.
-    fn find(&self, key: RowRef<'_>, see: See<'_>) -> Result<Next, SqlError>;
+    fn find(&self, key: RowRef<'_>, sink: RowSink<'_>) -> Result<Next, SqlError>;
 
     /// How many rows there are, at most.
     ///
@@ -172,7 +172,8 @@ pub trait OpenIndex: Sync {
     ///
     /// # Errors
     /// As above.
-    fn scan(&self, between: &Between, backwards: bool, see: See<'_>) -> Result<Next, SqlError>;
+    fn scan(&self, between: &Between, backwards: bool, sink: RowSink<'_>)
+    -> Result<Next, SqlError>;
 }
 
 /// What a query may cost, and when it has to stop.
@@ -235,15 +236,15 @@ pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, D
 /// number of copies, which takes away earlier or later ones: only the sum counts.
 ///
 /// # Errors
-/// As for [`run`]; those of `see`.
-pub fn show(plan: &Mir, settled: bool, env: &Env<'_>, see: See<'_>) -> Result<(), SqlError> {
+/// As for [`run`]; those of `sink`.
+pub fn show(plan: &Mir, settled: bool, env: &Env<'_>, sink: RowSink<'_>) -> Result<(), SqlError> {
     plan::guarded(|| {
         let mut query = Query::new(env, false);
         let mut pipeline = query.build(plan)?;
         if settled {
             pipeline = query.settled(pipeline)?;
         }
-        query.run(&pipeline, see)?;
+        query.run(&pipeline, sink)?;
         Ok(())
     })
 }

@@ -2,7 +2,7 @@
 
 use super::lookup::Lookup;
 use super::recursive::Recursion;
-use super::{Between, Next, OpenIndex, Query, See};
+use super::{Between, Next, OpenIndex, Query, RowSink};
 use plan::effort;
 use plan::guard::guarded;
 use plan::memory::{Held, Ledger};
@@ -220,19 +220,19 @@ impl<'r> Way<'r> {
     }
 
     #[inline]
-    fn take(&mut self, row: RowRef<'_>, diff: Diff, see: See<'_>) -> Result<Next, SqlError> {
+    fn take(&mut self, row: RowRef<'_>, diff: Diff, sink: RowSink<'_>) -> Result<Next, SqlError> {
         self.runner.tick(&self.until_check)?;
         let until_check = &self.until_check;
         self.runner
-            .push(self.steps, row, diff, &mut self.scratch, until_check, see)
+            .push(self.steps, row, diff, &mut self.scratch, until_check, sink)
     }
 }
 
 impl Query<'_> {
-    /// Shows `see` what comes out of a pipeline.
-    pub fn run(&self, pipeline: &Pipeline<'_>, see: See<'_>) -> Result<Next, SqlError> {
+    /// Shows `sink` what comes out of a pipeline.
+    pub fn run(&self, pipeline: &Pipeline<'_>, sink: RowSink<'_>) -> Result<Next, SqlError> {
         let mut way = Way::new(self.runner, &pipeline.steps);
-        let mut take = |row: RowRef<'_>, diff: Diff| way.take(row, diff, see);
+        let mut take = |row: RowRef<'_>, diff: Diff| way.take(row, diff, sink);
         match &pipeline.source {
             Source::Relation(id) => {
                 let parts = if self.in_order {
@@ -274,12 +274,12 @@ impl Query<'_> {
         }
     }
 
-    /// Shows what comes out of a pipeline to several who gather it, each on a thread: `begin` makes one, and `see` gives it a row. Which gets which differs from time to time.
+    /// Shows what comes out of a pipeline to several who gather it, each on a thread: `begin` makes one, and `sink` gives it a row. Which gets which differs from time to time.
     pub fn share<S: Send>(
         &self,
         pipeline: &Pipeline<'_>,
         begin: &(dyn Fn() -> S + Sync),
-        see: &(dyn Fn(&mut S, RowRef<'_>, Diff) -> Result<Next, SqlError> + Sync),
+        sink: &(dyn Fn(&mut S, RowRef<'_>, Diff) -> Result<Next, SqlError> + Sync),
     ) -> Result<Vec<S>, SqlError> {
         let parts = match &pipeline.source {
             Source::Relation(id) => self.env.relations.parts(*id)?,
@@ -291,7 +291,7 @@ impl Query<'_> {
         };
         let Some(parts) = parts.filter(|parts| parts.count() >= 2 * SHARED_ROWS) else {
             let mut all = begin();
-            self.run(pipeline, &mut |row, diff| see(&mut all, row, diff))?;
+            self.run(pipeline, &mut |row, diff| sink(&mut all, row, diff))?;
             return Ok(vec![all]);
         };
         let (parts, runner, steps) = (&*parts, self.runner, &pipeline.steps[..]);
@@ -305,7 +305,7 @@ impl Query<'_> {
                 }
                 let numbers = first..parts.count().min(first + SHARED_ROWS);
                 let mut take = |row: RowRef<'_>, diff: Diff| {
-                    way.take(row, diff, &mut |row, diff| see(&mut own, row, diff))
+                    way.take(row, diff, &mut |row, diff| sink(&mut own, row, diff))
                 };
                 parts.scan(numbers, &mut take)?;
             }
@@ -376,26 +376,26 @@ impl Runner<'_> {
         diff: Diff,
         scratch: &mut [Scratch],
         until_check: &Cell<u32>,
-        see: See<'_>,
+        sink: RowSink<'_>,
     ) -> Result<Next, SqlError> {
         let (Some((step, steps)), Some((own, scratch))) =
             (steps.split_first(), scratch.split_first_mut())
         else {
-            return see(row, diff);
+            return sink(row, diff);
         };
         match step {
             Step::Block(block) => {
                 own.row.clear();
                 if block.evaluate_into(row, &mut own.mfp, &mut own.row)? {
                     let row = own.row.as_row_ref();
-                    self.push(steps, row, diff, scratch, until_check, see)
+                    self.push(steps, row, diff, scratch, until_check, sink)
                 } else {
                     Ok(Next::More)
                 }
             }
             Step::Negate => {
                 let diff = diff.checked_neg().ok_or_else(SqlError::too_many_rows)?;
-                self.push(steps, row, diff, scratch, until_check, see)
+                self.push(steps, row, diff, scratch, until_check, sink)
             }
             Step::FlatMap { func, args } => {
                 let arena = RowArena::new();
@@ -411,7 +411,7 @@ impl Runner<'_> {
                     own.row.extend_row(added.as_ref());
                     let row = own.row.as_row_ref();
                     let diff = times_both(diff, times)?;
-                    if self.push(steps, row, diff, scratch, until_check, see)? == Next::Enough {
+                    if self.push(steps, row, diff, scratch, until_check, sink)? == Next::Enough {
                         return Ok(Next::Enough);
                     }
                 }
@@ -427,7 +427,7 @@ impl Runner<'_> {
                     }
                     let row = own.row.as_row_ref();
                     let diff = times_both(diff, times)?;
-                    if self.push(steps, row, diff, scratch, until_check, see)? == Next::Enough {
+                    if self.push(steps, row, diff, scratch, until_check, sink)? == Next::Enough {
                         return Ok(Next::Enough);
                     }
                 }
@@ -458,14 +458,14 @@ impl Runner<'_> {
                         return Ok(Next::More);
                     }
                     let diff = times_both(diff, times)?;
-                    self.push(steps, row.as_row_ref(), diff, scratch, until_check, see)
+                    self.push(steps, row.as_row_ref(), diff, scratch, until_check, sink)
                 })
             }
             Step::Unmatched { key, by } => {
                 let (key, rest) = split(row, *key);
                 match by.find(key).next() {
                     Some(_) => Ok(Next::More),
-                    None => self.push(steps, rest, diff, scratch, until_check, see),
+                    None => self.push(steps, rest, diff, scratch, until_check, sink),
                 }
             }
             Step::Missing { key, from, found } => {
@@ -480,7 +480,7 @@ impl Runner<'_> {
                     })?;
                 }
                 if is_missing {
-                    self.push(steps, rest, diff, scratch, until_check, see)
+                    self.push(steps, rest, diff, scratch, until_check, sink)
                 } else {
                     Ok(Next::More)
                 }

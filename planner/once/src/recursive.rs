@@ -2,7 +2,7 @@
 
 use super::keyed::Keyed;
 use super::pipeline::{Gathered, Pipeline, Source};
-use super::{Next, Query, See};
+use super::{Next, Query, RowSink};
 use hashbrown::HashMap;
 use plan::memory::Held;
 use plan::mfp::Mfp;
@@ -65,7 +65,11 @@ impl<'q> Query<'q> {
     }
 
     /// Shows the rows of the base, then those of each step.
-    pub(super) fn repeat(&self, recursion: &Recursion<'_>, see: See<'_>) -> Result<Next, SqlError> {
+    pub(super) fn repeat(
+        &self,
+        recursion: &Recursion<'_>,
+        sink: RowSink<'_>,
+    ) -> Result<Next, SqlError> {
         let types = recursion.distinct.as_deref();
         let mut seen = types.map(|types| Seen {
             types,
@@ -85,7 +89,7 @@ impl<'q> Query<'q> {
                 }
             };
             last.push(row, diff)?;
-            see(row, diff)
+            sink(row, diff)
         };
         let mut last = Gathered::new(&self.ledger);
         let base = &recursion.base;

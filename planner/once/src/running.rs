@@ -1,31 +1,24 @@
 //! Partial results of aggregates over rows that come one by one and never go: a query that runs once needs no more of a group.
 
 use hashbrown::HashSet;
-use plan::agg::{AggregateExpr, AggregateFunc};
+use plan::agg::{Accumulator, AggregateExpr, AggregateFunc};
 use repr::{Datum, Diff, Numeric, Row, RowPacker, SqlError};
 use std::cmp::Ordering;
 
 /// What is known of the values so far, enough for the aggregate over all of them.
 #[derive(Clone, Debug)]
 pub(super) enum Running {
-    /// How many there were that are not NULL.
-    Count(i128),
-    /// Of integers; `None`: there was none.
-    Sum(Option<i128>),
+    /// Counts and sums of a fixed size.
+    Sums(Accumulator),
     /// Of numerics, and partial sums that would not fit with it.
     Numeric(Option<Numeric>, Vec<(Row, Diff)>),
     /// The least or the greatest.
     Best(Option<Row>),
-    /// How many were true, and false.
-    Truth(Diff, Diff),
     /// Each value once.
     Distinct(HashSet<Row>),
     /// All of them: the aggregate depends on their order.
     Values(Vec<(Row, Diff)>),
 }
-
-/// A power of two that products of sums stay far below.
-const LARGE: i64 = 1 << 62;
 
 impl Running {
     /// At the beginning.
@@ -34,24 +27,39 @@ impl Running {
             // It keeps NULLs, too.
             AggregateFunc::ArrayAgg { .. } => Running::Values(vec![]),
             _ if aggregate.distinct => Running::Distinct(HashSet::new()),
-            AggregateFunc::Count => Running::Count(0),
-            AggregateFunc::SumInt | AggregateFunc::SumInt8 => Running::Sum(None),
+            AggregateFunc::Count
+            | AggregateFunc::SumInt
+            | AggregateFunc::SumInt8
+            | AggregateFunc::SumInterval
+            | AggregateFunc::BoolAnd
+            | AggregateFunc::BoolOr
+            | AggregateFunc::BitAnd(_)
+            | AggregateFunc::BitOr(_)
+            | AggregateFunc::BitXor(_) => {
+                Accumulator::new(&aggregate.func).map_or(Running::Values(vec![]), Running::Sums)
+            }
             AggregateFunc::SumNumeric { .. } | AggregateFunc::SumDecimal { .. } => {
                 Running::Numeric(None, vec![])
             }
             AggregateFunc::Min(_) | AggregateFunc::Max(_) => Running::Best(None),
-            AggregateFunc::BoolAnd | AggregateFunc::BoolOr => Running::Truth(0, 0),
             AggregateFunc::SumFloat32
             | AggregateFunc::SumFloat64
-            | AggregateFunc::SumInterval
             | AggregateFunc::StringAgg
             | AggregateFunc::Spread { .. }
             | AggregateFunc::SpreadDecimal { .. }
-            | AggregateFunc::SpreadFloat(_)
-            | AggregateFunc::BitAnd(_)
-            | AggregateFunc::BitOr(_)
-            | AggregateFunc::BitXor(_) => Running::Values(vec![]),
+            | AggregateFunc::SpreadFloat(_) => Running::Values(vec![]),
         }
+    }
+
+    /// What a new one takes.
+    pub fn initial_bytes(&self) -> usize {
+        let heap = match self {
+            Running::Sums(sums) => sums.heap_bytes(),
+            Running::Numeric(..) | Running::Best(_) | Running::Distinct(_) | Running::Values(_) => {
+                0
+            }
+        };
+        size_of::<Running>() + heap
     }
 
     /// Takes in a value that occurs so many times; returns how many bytes more are kept.
@@ -61,15 +69,7 @@ impl Running {
             return 0;
         }
         match self {
-            Running::Count(count) => *count += i128::from(times),
-            Running::Sum(sum) => {
-                let value = match value {
-                    Datum::Int16(n) => i64::from(n),
-                    Datum::Int32(n) => i64::from(n),
-                    other => other.unwrap_int64(),
-                };
-                *sum.get_or_insert(0) += i128::from(value) * i128::from(times);
-            }
+            Running::Sums(sums) => sums.add(value, times),
             Running::Numeric(sum, rest) => {
                 let before = sum.unwrap_or(Numeric::ZERO);
                 let next = value.compact_numeric().and_then(|value| match times {
@@ -96,13 +96,6 @@ impl Running {
                     return more;
                 }
             }
-            Running::Truth(truths, falsehoods) => {
-                if value.unwrap_bool() {
-                    *truths += times
-                } else {
-                    *falsehoods += times
-                }
-            }
             Running::Distinct(values) => {
                 let value = Row::pack_slice(&[value]);
                 let bytes = size_of::<Row>() + value.heap_bytes();
@@ -118,9 +111,7 @@ impl Running {
     /// Takes in what is known of other values.
     pub fn merge(&mut self, other: Running, func: &AggregateFunc) {
         match (self, other) {
-            (Running::Count(count), Running::Count(more)) => *count += more,
-            (Running::Sum(sum), Running::Sum(Some(more))) => *sum.get_or_insert(0) += more,
-            (Running::Sum(_), Running::Sum(None)) => {}
+            (Running::Sums(sums), Running::Sums(more)) => sums.merge(&more),
             (this @ Running::Numeric(..), Running::Numeric(sum, rest)) => {
                 for (row, times) in rest {
                     this.add(func, row.column(0), times);
@@ -134,10 +125,6 @@ impl Running {
                     this.add(func, best.column(0), 1);
                 }
             }
-            (Running::Truth(truths, falsehoods), Running::Truth(more_truths, more_falsehoods)) => {
-                *truths += more_truths;
-                *falsehoods += more_falsehoods;
-            }
             (Running::Distinct(values), Running::Distinct(more)) => values.extend(more),
             (Running::Values(values), Running::Values(more)) => values.extend(more),
             (this, other) => unreachable!("one aggregate has {this:?} and {other:?}"),
@@ -148,27 +135,12 @@ impl Running {
     pub fn finish(&self, aggregate: &AggregateExpr, out: &mut RowPacker) -> Result<(), SqlError> {
         let arena = repr::RowArena::new();
         let values: Vec<(Datum<'_>, Diff)> = match self {
-            Running::Count(count) => {
-                let count = i64::try_from(*count).map_err(|_| SqlError::out_of_range("bigint"))?;
-                vec![(Datum::TRUE, count)]
+            Running::Sums(sums) => {
+                out.push(sums.value(&aggregate.func)?);
+                return Ok(());
             }
-            Running::Sum(None) | Running::Best(None) => vec![],
-            Running::Sum(Some(sum)) => {
-                let sign = if *sum < 0 { -1 } else { 1 };
-                let (many, rest) = (sum.abs() / i128::from(LARGE), sum.abs() % i128::from(LARGE));
-                vec![
-                    (Datum::Int64(sign * LARGE), many as Diff),
-                    (Datum::Int64(sign * rest as i64), 1),
-                ]
-            }
+            Running::Best(None) => vec![],
             Running::Best(Some(best)) => vec![(best.column(0), 1)],
-            Running::Truth(truths, falsehoods) => {
-                let counted = [(Datum::TRUE, *truths), (Datum::FALSE, *falsehoods)];
-                counted
-                    .into_iter()
-                    .filter(|(_, times)| *times > 0)
-                    .collect()
-            }
             Running::Numeric(sum, rest) => {
                 let sum = sum.iter().map(|sum| (Datum::Numeric(*sum), 1));
                 sum.chain(rest.iter().map(|(row, times)| (row.column(0), *times)))

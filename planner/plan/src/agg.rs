@@ -1,9 +1,11 @@
 //! Aggregate functions.
 
+mod accumulator;
 mod bits;
 mod eval;
 mod spread;
 
+pub use accumulator::Accumulator;
 pub use eval::{COLLECTED_BYTES_MAX, too_large};
 pub(crate) use eval::{add_float32, add_float64, overflow};
 pub(crate) use spread::Float;

@@ -399,7 +399,7 @@ fn item(
             alias,
             sample: None,
         } => {
-            let (left, env) = if lateral {
+            let (left, env) = if *lateral {
                 (left, env)
             } else {
                 (None, env.without_items())

@@ -31,6 +31,7 @@ use plan::AggregateFunc;
 use plan::mir::ColumnOrder;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::clauses::is_variadic;
 use syntax::ast::position;
 use syntax::ast::sql::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
@@ -39,7 +40,6 @@ use syntax::ast::sql::{
 use syntax::error::unsupported_feature;
 use syntax::extension;
 use syntax::parse::fold;
-use syntax::parse::rewrite::records::is_variadic;
 use window::Windows;
 
 /// Functions whose arguments have names and defaults.

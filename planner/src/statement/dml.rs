@@ -44,6 +44,7 @@ use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::rc::Rc;
 use std::sync::Arc;
 use subfield::{field_target, with_field};
+use syntax::ast::clauses::subscripts;
 use syntax::ast::position;
 use syntax::ast::sql::{
     AccessExpr, Assignment, AssignmentTarget, Delete, Expr, FromTable, Ident, Insert, ObjectName,
@@ -53,7 +54,6 @@ use syntax::ast::sql::{
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
-use syntax::parse::rewrite::subscript::subscripts;
 use writable::Shown;
 
 /// A table to be written.

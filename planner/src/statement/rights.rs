@@ -2,7 +2,7 @@
 //!
 //! It has three parts. Looking a name up needs USAGE on its schema ([`check_lookup`]). What a
 //! statement reads, writes and locks is listed in [`Needs`]. What it creates, changes or drops follows
-//! from its plan (`Guard::check_plan`).
+//! from its plan (`Authorizer::check_plan`).
 //!
 //! It runs when a statement is planned. A plan is used again only while neither the catalog nor the
 //! session's role has changed, so that a privilege which is revoked counts from the next statement
@@ -38,13 +38,13 @@ use std::sync::Arc;
 /// 42501 unless the role may look up names in the schema. Stored definitions have no role, and may.
 pub fn check_lookup(catalog: &Catalog, role: &str, schema: &Schema) -> Result<(), SqlError> {
     match catalog.role_by_name(role) {
-        Some(role) if !role.superuser => Guard::new(catalog, role).check_usage(schema),
+        Some(role) if !role.superuser => Authorizer::new(catalog, role).check_usage(schema),
         Some(_) | None => Ok(()),
     }
 }
 
 /// One role and what it may do in one catalog.
-pub struct Guard<'a> {
+pub struct Authorizer<'a> {
     catalog: &'a Catalog,
     role: &'a Role,
     rights: Rights,
@@ -55,18 +55,18 @@ pub struct Guard<'a> {
 impl SessionView<'_> {
     /// # Errors
     /// If the session's role was dropped.
-    pub fn guard(&self) -> Result<Guard<'_>, SqlError> {
-        Ok(Guard {
+    pub fn guard(&self) -> Result<Authorizer<'_>, SqlError> {
+        Ok(Authorizer {
             database: self.database,
-            ..Guard::of(self.catalog, self.current_user)?
+            ..Authorizer::of(self.catalog, self.current_user)?
         })
     }
 }
 
-impl<'a> Guard<'a> {
+impl<'a> Authorizer<'a> {
     /// # Errors
     /// If there is no such role.
-    pub fn of(catalog: &'a Catalog, role: &str) -> Result<Guard<'a>, SqlError> {
+    pub fn of(catalog: &'a Catalog, role: &str) -> Result<Authorizer<'a>, SqlError> {
         let found = catalog.role_by_name(role);
         let missing = || {
             SqlError::new(
@@ -74,11 +74,11 @@ impl<'a> Guard<'a> {
                 format!("role \"{role}\" does not exist"),
             )
         };
-        Ok(Guard::new(catalog, found.ok_or_else(missing)?))
+        Ok(Authorizer::new(catalog, found.ok_or_else(missing)?))
     }
 
-    fn new(catalog: &'a Catalog, role: &'a Role) -> Guard<'a> {
-        Guard {
+    fn new(catalog: &'a Catalog, role: &'a Role) -> Authorizer<'a> {
+        Authorizer {
             catalog,
             role,
             rights: catalog.rights_of(role.id),

@@ -5,6 +5,7 @@
 //! position in the whole SQL text (the first character being 1); see [`position`].
 
 mod block;
+pub mod clauses;
 mod connector;
 mod external;
 mod grant;

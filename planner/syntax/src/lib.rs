@@ -9,6 +9,7 @@
 pub mod ast;
 pub mod error;
 pub mod extension;
+pub mod hoist;
 pub mod name;
 pub mod parse;
 pub mod similar;

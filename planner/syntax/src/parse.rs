@@ -18,7 +18,7 @@ mod misspelled;
 pub mod node;
 mod option;
 mod query;
-pub mod rewrite;
+pub(crate) mod rewrite;
 pub mod stored;
 
 use crate::ast::{Discard, Drop, NoOp, ObjectKind, Prepare, Statement, Truncate, sql};
@@ -156,7 +156,7 @@ static DIALECT: dialect::Postgres = dialect::Postgres;
 
 /// A parser at some token of one statement.
 pub(crate) struct StatementParser<'s> {
-    source: &'s Source<'s>,
+    pub(crate) source: &'s Source<'s>,
     /// The tokens of `sqlparser`, whose indexes are those of `Parser::index`.
     tokens: Vec<TokenWithSpan>,
     sqlparser: Parser<'static>,
@@ -164,10 +164,10 @@ pub(crate) struct StatementParser<'s> {
     depth: usize,
 }
 
-type Parse<T> = Result<T, SqlError>;
+pub(crate) type Parse<T> = Result<T, SqlError>;
 
 impl<'s> StatementParser<'s> {
-    fn new(source: &'s Source<'s>, tokens: Vec<TokenWithSpan>) -> StatementParser<'s> {
+    pub(crate) fn new(source: &'s Source<'s>, tokens: Vec<TokenWithSpan>) -> StatementParser<'s> {
         StatementParser {
             source,
             sqlparser: new_parser(&tokens),
@@ -185,7 +185,7 @@ impl<'s> StatementParser<'s> {
     // Building blocks.
 
     /// Runs a piece of sqlparser and translates its error.
-    fn sql<T>(
+    pub(crate) fn sql<T>(
         &mut self,
         f: impl FnOnce(&mut Parser<'static>) -> Result<T, ParserError>,
     ) -> Parse<T> {
@@ -462,7 +462,7 @@ fn dml(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     let subscripts = take_subscripts(parser, Where::Outside)?;
     let mut statement = parser.sql(|p| p.parse_statement())?;
     rewrite::subscript::put_back(&mut statement, &subscripts);
-    let locked = rewrite::hoist::take_locking(&mut statement, 0)?;
+    let locked = crate::hoist::take_locking(&mut statement, 0)?;
     let statement = match statement {
         sql::Statement::Insert(mut insert) => {
             rewrite::conflict::put_back(&mut insert, &conflicts);

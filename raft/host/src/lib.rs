@@ -17,8 +17,10 @@
 
 #![forbid(unsafe_code)]
 
+mod blocking;
 mod clock;
 mod disk;
+pub mod inline_polling;
 mod memory;
 pub mod metrics;
 mod panics;
@@ -27,8 +29,8 @@ mod rng;
 pub mod sim;
 mod skew;
 mod spawn;
-pub mod turn;
 
+pub use blocking::block_in_place;
 pub use clock::{Clock, Instant, RealClock};
 pub use disk::{Disk, DiskFile, DiskLock, OpenMode, RealDisk};
 pub use memory::Memory;

@@ -10,8 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use host::inline_polling::Job;
 use host::metrics::{BusyMeter, waiting};
-use host::turn::Job;
 
 use super::format::{self, BatchHeader, HEADER_BYTES, SegmentHeader};
 use super::group::next_index;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use connect::{FailureKind, Guard, Tls};
+use connect::{AddressFilter, FailureKind, Tls};
 use harness::kafka::Broker;
 use kafka::{Brokers, Sasl, Source};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -138,7 +138,7 @@ async fn a_sink_and_a_source_work_with_tls_and_a_password() {
         sasl: sasl("SCRAM-SHA-512", "secret"),
         ..with("")
     };
-    refused(scram, FailureKind::Passing, "supported mechanisms: PLAIN").await;
+    refused(scram, FailureKind::Transient, "supported mechanisms: PLAIN").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -165,7 +165,7 @@ async fn a_broker_has_to_prove_its_name() {
         client_key: None,
         ..authority.client()
     };
-    let passing = |brokers, part| refused(brokers, FailureKind::Passing, part);
+    let passing = |brokers, part| refused(brokers, FailureKind::Transient, part);
     tokio::join!(
         passing(with(&impostor, authority.client()), "verify failed"),
         passing(with(&front, Authority::new().client()), "verify failed"),
@@ -242,7 +242,12 @@ async fn a_sink_and_a_source_log_in_by_scram() {
         let database = database(&source);
         let runner = Runner::start(source, database.access());
         gets(&runner, &database, A, &[r#"{"id":1,"name":"a"}"#]).await;
-        refused(with("other secret"), FailureKind::Passing, "wrong password").await;
+        refused(
+            with("other secret"),
+            FailureKind::Transient,
+            "wrong password",
+        )
+        .await;
     }
 }
 
@@ -253,14 +258,14 @@ async fn tansu_refuses_an_unknown_user_of_scram() {
         sasl: sasl("SCRAM-SHA-256", "secret"),
         ..plain(&broker.address())
     };
-    refused(brokers, FailureKind::Passing, "SASL").await;
+    refused(brokers, FailureKind::Transient, "SASL").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guard_refuses_given_and_advertised_addresses() {
     let (broker, node) = fronted(Demands::default());
     let guarded = |address: &str, own: &str| Brokers {
-        guard: Guard {
+        guard: AddressFilter {
             own: vec![(own.to_owned(), node.socket().port())],
         },
         ..plain(address)

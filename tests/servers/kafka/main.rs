@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use connect::model::{Hook, Step};
-use connect::{Connector, Ended, Failure, FailureKind, Guard, State, Status, Target};
+use connect::{AddressFilter, Connector, Ended, Failure, FailureKind, State, Status, Target};
 use host::{BoxFuture, Clock, RealClock};
 use kafka::Brokers;
 use tokio::sync::{Notify, watch};
@@ -32,7 +32,7 @@ fn plain(address: &str) -> Brokers {
         addresses: vec![address.to_owned()],
         tls: None,
         sasl: None,
-        guard: Guard::default(),
+        guard: AddressFilter::default(),
     }
 }
 

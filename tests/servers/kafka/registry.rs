@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use catalog::topic::{Envelope, SinkFormat};
-use connect::{FailureKind, Guard, Tls};
+use connect::{AddressFilter, FailureKind, Tls};
 use formats::Registered;
 use harness::registry::Registry as Server;
 use kafka::{Registry, Sink, Table};
@@ -20,7 +20,7 @@ fn client(url: String) -> Registry {
         url,
         login: None,
         tls: Tls::default(),
-        guard: Guard::default(),
+        guard: AddressFilter::default(),
     }
 }
 
@@ -62,16 +62,16 @@ async fn bad_answers_and_settings_are_named() {
     refused(&registry, FailureKind::Final, "no subject \"s\"").await;
     server.require_authorization("Basic dXNlcjpzZWNyZXQ=");
     registry.login = Some(("user".to_owned(), "other secret".to_owned()));
-    refused(&registry, FailureKind::Passing, "401").await;
+    refused(&registry, FailureKind::Transient, "401").await;
     assert!(registry.try_login().await.is_err());
     registry.login = Some(("user".to_owned(), "secret".to_owned()));
     assert_eq!(registry.try_login().await, Ok(()));
 
     let huge = " ".repeat(9 << 20);
     for (status, body, kind, part) in [
-        (404, "<html>", FailureKind::Passing, "404"),
-        (302, "", FailureKind::Passing, "302"),
-        (200, "<html>", FailureKind::Passing, "not that of a"),
+        (404, "<html>", FailureKind::Transient, "404"),
+        (302, "", FailureKind::Transient, "302"),
+        (200, "<html>", FailureKind::Transient, "not that of a"),
         (200, &huge, FailureKind::TooLarge, "8 MiB"),
     ] {
         server.force_answer(Some((status, body)));
@@ -122,7 +122,7 @@ async fn a_registry_has_to_prove_its_name() {
         with(&wrong, authority.client()),
         with(&right, by_the_system),
     ] {
-        refused(&registry, FailureKind::Passing, "certificate").await;
+        refused(&registry, FailureKind::Transient, "certificate").await;
     }
 }
 

@@ -199,7 +199,7 @@ async fn changes_in_another_form_are_never_skipped() {
         let refusal = inspect(&source.server, &clock())
             .await
             .expect_err("a refusal");
-        assert_failure(&refusal, FailureKind::Passing, name, name);
+        assert_failure(&refusal, FailureKind::Transient, name, name);
         server.execute(&format!("set global {name} = {right}"));
     }
     for (name, wrong, right) in [
@@ -212,7 +212,7 @@ async fn changes_in_another_form_are_never_skipped() {
             .expect_err("a refusal");
         assert_failure(
             &refusal,
-            FailureKind::Passing,
+            FailureKind::Transient,
             wrong,
             &format!("Set {name} = {right}"),
         );

@@ -74,7 +74,7 @@ fn login(server: &MariaDb) -> Server {
         user: "cdc".to_owned(),
         password: Some("correct horse".to_owned()),
         tls: connect::Tls::default(),
-        guard: connect::Guard::default(),
+        guard: connect::AddressFilter::default(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! What is refused before anything is copied.
 
-use connect::FailureKind::{Final, Passing, TooLarge, Unsupported};
+use connect::FailureKind::{Final, TooLarge, Transient, Unsupported};
 use mysql::{Column, check_copy, try_login};
 use repr::SqlType;
 use tokio::io::AsyncWriteExt;
@@ -124,7 +124,7 @@ async fn a_wrong_password_or_a_missing_privilege_says_what_to_do() {
     let refusal = try_login(&source.server, &clock())
         .await
         .expect_err("a refusal");
-    assert_failure(&refusal, Passing, "Access denied", "PASSWORD");
+    assert_failure(&refusal, Transient, "Access denied", "PASSWORD");
     assert!(!format!("{refusal:?}").contains("horse"));
     let runner = Runner::start(&source, database_of(&source).access());
     runner
@@ -160,7 +160,7 @@ async fn only_a_server_that_the_guard_allows_and_that_speaks_the_protocol_is_use
         user: "cdc".to_owned(),
         password: None,
         tls: connect::Tls::default(),
-        guard: connect::Guard::default(),
+        guard: connect::AddressFilter::default(),
     };
     let clock = clock();
     let answer = async {
@@ -171,7 +171,7 @@ async fn only_a_server_that_the_guard_allows_and_that_speaks_the_protocol_is_use
             .expect("a client that reads");
     };
     let (refusal, ()) = tokio::join!(try_login(&server, &clock), answer);
-    assert_eq!(refusal.expect_err("a refusal").kind, Passing);
+    assert_eq!(refusal.expect_err("a refusal").kind, Transient);
 
     server.guard.own.push((server.host.clone(), server.port));
     let refusal = try_login(&server, &clock).await.expect_err("a refusal");

@@ -310,18 +310,18 @@ impl ToHash for repr::RowRef<'_> {
 
 /// The output last emitted for a group.
 #[derive(Default, PartialEq)]
-pub enum Said {
+pub enum LastOutput {
     #[default]
     Nothing,
     Row(Row),
     Error(Box<SqlError>),
 }
 
-impl From<Result<Row, SqlError>> for Said {
+impl From<Result<Row, SqlError>> for LastOutput {
     fn from(result: Result<Row, SqlError>) -> Self {
         match result {
-            Ok(row) => Said::Row(row),
-            Err(error) => Said::Error(Box::new(error)),
+            Ok(row) => LastOutput::Row(row),
+            Err(error) => LastOutput::Error(Box::new(error)),
         }
     }
 }
@@ -341,7 +341,14 @@ impl GroupOutput {
     }
 
     /// Retracts the previous output and emits the current one.
-    fn change(&mut self, key: &Row, said: &mut Said, now: Said, time: T, out: &mut Changes) {
+    fn change(
+        &mut self,
+        key: &Row,
+        said: &mut LastOutput,
+        now: LastOutput,
+        time: T,
+        out: &mut Changes,
+    ) {
         if *said == now {
             return;
         }
@@ -350,13 +357,14 @@ impl GroupOutput {
         *said = now;
     }
 
-    fn say(&mut self, key: &Row, what: &Said, time: T, diff: WideDiff, out: &mut Changes) {
+    fn say(&mut self, key: &Row, what: &LastOutput, time: T, diff: WideDiff, out: &mut Changes) {
         match what {
-            Said::Nothing => {}
-            Said::Row(values) => self
-                .mfp
-                .apply(&[key.as_ref(), values.as_ref()], time, diff, out),
-            Said::Error(error) => out.push_err(error, time, diff),
+            LastOutput::Nothing => {}
+            LastOutput::Row(values) => {
+                self.mfp
+                    .apply(&[key.as_ref(), values.as_ref()], time, diff, out)
+            }
+            LastOutput::Error(error) => out.push_err(error, time, diff),
         }
     }
 }
@@ -383,7 +391,7 @@ struct Sums {
 #[derive(Default)]
 struct SumState {
     accum: Accum,
-    said: Said,
+    said: LastOutput,
 }
 
 impl GroupLogic for Sums {
@@ -407,13 +415,13 @@ impl GroupLogic for Sums {
 
     fn emit(&mut self, key: &Row, state: &mut SumState, time: T, out: &mut Changes) {
         let now = match i64::try_from(state.accum.slot(TOTAL)) {
-            Ok(0) => Said::Nothing,
+            Ok(0) => LastOutput::Nothing,
             Ok(1..) => self
                 .plan
                 .finish_row(&state.accum, &mut self.output.packer)
                 .into(),
-            Ok(..0) => Said::Error(Box::new(negative_group(&self.doubts))),
-            Err(_) => Said::Error(Box::new(SqlError::too_many_rows())),
+            Ok(..0) => LastOutput::Error(Box::new(negative_group(&self.doubts))),
+            Err(_) => LastOutput::Error(Box::new(SqlError::too_many_rows())),
         };
         self.output.change(key, &mut state.said, now, time, out);
     }

@@ -68,34 +68,34 @@ type Kept = BTreeMap<Rc<Ordered>, Entry>;
 #[derive(Default)]
 struct Entry {
     count: WideDiff,
-    said: Said,
+    said: LastValues,
 }
 
 /// The values last emitted for a row, those of each copy.
 #[derive(Default, PartialEq)]
-enum Said {
+enum LastValues {
     #[default]
     Nothing,
     Once(Row),
     Several(Vec<(Row, Diff)>),
 }
 
-impl Said {
-    fn new(mut values: Vec<(Row, Diff)>) -> Said {
+impl LastValues {
+    fn new(mut values: Vec<(Row, Diff)>) -> LastValues {
         match values.as_slice() {
-            [] => Said::Nothing,
+            [] => LastValues::Nothing,
             [(_, 1)] => values
                 .pop()
-                .map_or(Said::Nothing, |(row, _)| Said::Once(row)),
-            _ => Said::Several(values),
+                .map_or(LastValues::Nothing, |(row, _)| LastValues::Once(row)),
+            _ => LastValues::Several(values),
         }
     }
 
     fn bytes(&self) -> usize {
         match self {
-            Said::Nothing => 0,
-            Said::Once(values) => values.heap_bytes(),
-            Said::Several(values) => {
+            LastValues::Nothing => 0,
+            LastValues::Once(values) => values.heap_bytes(),
+            LastValues::Several(values) => {
                 let bytes =
                     |(values, _): &(Row, Diff)| size_of::<(Row, Diff)>() + values.heap_bytes();
                 values.iter().map(bytes).sum()
@@ -228,7 +228,7 @@ impl Windows {
                 *steps -= 1;
                 gone.push(Rc::clone(row));
             }
-            let now = Said::new(std::mem::take(&mut work.values));
+            let now = LastValues::new(std::mem::take(&mut work.values));
             self.say(row, &mut entry.said, now, time, out);
             work.last = Some(Rc::clone(row));
         }
@@ -252,7 +252,7 @@ impl Windows {
                 break;
             }
             *steps -= 1;
-            self.say(row, &mut entry.said, Said::Nothing, time, out);
+            self.say(row, &mut entry.said, LastValues::Nothing, time, out);
             if entry.count == WideDiff::ZERO {
                 gone.push(Rc::clone(row));
             }
@@ -271,7 +271,14 @@ impl Windows {
     }
 
     /// Emits the difference between the values that a row had and those that it has.
-    fn say(&mut self, row: &Ordered, said: &mut Said, now: Said, time: T, out: &mut Changes) {
+    fn say(
+        &mut self,
+        row: &Ordered,
+        said: &mut LastValues,
+        now: LastValues,
+        time: T,
+        out: &mut Changes,
+    ) {
         if *said == now {
             return;
         }
@@ -281,9 +288,9 @@ impl Windows {
         let mut changes: Vec<(Row, Diff)> = vec![];
         for (said, sign) in [(&before, -1), (&*said, 1)] {
             match said {
-                Said::Nothing => {}
-                Said::Once(values) => changes.push((values.clone(), sign)),
-                Said::Several(values) => {
+                LastValues::Nothing => {}
+                LastValues::Once(values) => changes.push((values.clone(), sign)),
+                LastValues::Several(values) => {
                     changes.extend(values.iter().map(|(v, copies)| (v.clone(), sign * copies)));
                 }
             }

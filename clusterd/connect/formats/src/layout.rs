@@ -179,7 +179,7 @@ fn metadata_column(what: &Included, alias: Option<&str>) -> Option<Column> {
         Included::Timestamp => ("timestamp", SqlType::Timestamp(None), true),
         Included::Headers => ("headers", SqlType::Jsonb, false),
         Included::Header { name, is_bytes } => {
-            if is_bytes {
+            if *is_bytes {
                 (name.as_str(), SqlType::Bytea, true)
             } else {
                 (name.as_str(), SqlType::Text, true)

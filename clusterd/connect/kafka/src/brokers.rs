@@ -1,11 +1,11 @@
 //! How to reach the brokers of a cluster.
 
-use connect::{Failure, Guard, Tls};
+use connect::{AddressFilter, Failure, Tls};
 use rdkafka::ClientConfig;
 
 use crate::native::{Client, Role, Settings};
 use crate::worker::Worker;
-use crate::{lasting, passing};
+use crate::{permanent, transient};
 
 /// A connection to Kafka.
 #[derive(Clone)]
@@ -16,7 +16,7 @@ pub struct Brokers {
     pub tls: Option<Tls>,
     pub sasl: Option<Sasl>,
     /// Also applies to the addresses that brokers advertise.
-    pub guard: Guard,
+    pub guard: AddressFilter,
 }
 
 /// A login by password.
@@ -64,7 +64,7 @@ impl Brokers {
 
     pub(crate) async fn settings(&self) -> Result<Settings, Failure> {
         if self.addresses.is_empty() {
-            return Err(lasting("the connection has no brokers"));
+            return Err(permanent("the connection has no brokers"));
         }
         for address in &self.addresses {
             let (host, port) = split(address)?;
@@ -116,12 +116,12 @@ impl Brokers {
 
 /// It passes: somebody may create the topic, and a broker that has just started may not know it yet.
 pub(crate) fn missing(topic: &str) -> Failure {
-    passing(format!("topic \"{topic}\" does not exist"))
+    transient(format!("topic \"{topic}\" does not exist"))
 }
 
 fn set_tls(config: &mut ClientConfig, tls: &Tls) -> Result<(), Failure> {
     if tls.client_certificate.is_some() != tls.client_key.is_some() {
-        return Err(lasting(
+        return Err(permanent(
             "a client's certificate and its key belong together",
         ));
     }
@@ -136,7 +136,7 @@ fn set_tls(config: &mut ClientConfig, tls: &Tls) -> Result<(), Failure> {
             None => {}
             // An empty text would count as no setting.
             Some(Ok(pem)) if pem.contains("-----BEGIN ") => drop(config.set(name, pem)),
-            Some(_) => return Err(lasting("a certificate or key is not in PEM form")),
+            Some(_) => return Err(permanent("a certificate or key is not in PEM form")),
         }
     }
     Ok(())
@@ -154,18 +154,18 @@ fn split(address: &str) -> Result<(&str, u16), Failure> {
         (!host.is_empty() && host.chars().all(is_plain)).then_some((host, port))
     });
     parts.ok_or_else(|| {
-        lasting(format!("\"{address}\" is not the address of a broker"))
+        permanent(format!("\"{address}\" is not the address of a broker"))
             .with_hint("Write host:port. Several brokers go into BROKERS ('a:9092', 'b:9092').")
     })
 }
 
 /// The same guard with addresses instead of names, because librdkafka asks it where it cannot wait.
-async fn resolved(guard: &Guard) -> Guard {
+async fn resolved(guard: &AddressFilter) -> AddressFilter {
     let mut own = vec![];
     for (host, port) in &guard.own {
         let found = tokio::net::lookup_host((host.as_str(), *port)).await;
         let found = found.into_iter().flatten();
         own.extend(found.map(|address| (address.ip().to_string(), *port)));
     }
-    Guard { own }
+    AddressFilter { own }
 }

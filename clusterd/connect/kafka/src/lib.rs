@@ -42,11 +42,11 @@ pub use registry::Registry;
 pub use sink::{Batch, Changes, Feed, Sink};
 pub use source::{Source, Table, error_columns};
 
-fn passing(message: impl Into<String>) -> Failure {
-    Failure::new(FailureKind::Passing, message)
+fn transient(message: impl Into<String>) -> Failure {
+    Failure::new(FailureKind::Transient, message)
 }
 
-fn lasting(message: impl Into<String>) -> Failure {
+fn permanent(message: impl Into<String>) -> Failure {
     Failure::new(FailureKind::Final, message)
 }
 

@@ -16,7 +16,7 @@ use std::ffi::{CStr, CString, c_char, c_int};
 use std::ptr::{self, NonNull};
 use std::time::Duration;
 
-use connect::{Failure, FailureKind, Guard, Tls};
+use connect::{AddressFilter, Failure, FailureKind, Tls};
 use host::{Clock, Instant, RealClock};
 use rdkafka::ClientConfig;
 use rdkafka::bindings as c;
@@ -30,7 +30,7 @@ pub(crate) use consumer::{Consumer, Item, Message};
 pub(crate) use producer::Producer;
 
 use crate::worker::Abandoned;
-use crate::{lasting, passing};
+use crate::{permanent, transient};
 
 /// How long an answer may take.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
@@ -43,7 +43,7 @@ const SLICE_MS: c_int = 50;
 pub(crate) struct Settings {
     pub config: ClientConfig,
     /// Without names.
-    pub guard: Guard,
+    pub guard: AddressFilter,
     /// What `config` says about TLS, for relays.
     pub tls: Option<Tls>,
     /// Where relays run.
@@ -174,7 +174,7 @@ impl Client {
     fn check_wanted(&self) -> Result<(), Failure> {
         self.inner.context().check()?;
         if self.abandoned.is_set() {
-            Err(passing("the Kafka client was closed"))
+            Err(transient("the Kafka client was closed"))
         } else {
             Ok(())
         }
@@ -213,7 +213,7 @@ impl Wait<'_> {
         let cause = trouble
             .as_deref()
             .map_or("no answer in time", without_thread);
-        Err(passing(format!("cannot {}: {cause}", self.doing)).with_hint(
+        Err(transient(format!("cannot {}: {cause}", self.doing)).with_hint(
             "Check that the brokers run, that this node reaches the addresses that they advertise, and the connection's SECURITY PROTOCOL.",
         ))
     }
@@ -254,30 +254,30 @@ impl Error {
     fn while_doing(self, doing: &str) -> Failure {
         let (kind, hint) = match self.code {
             Code::Authentication | Code::SaslAuthenticationFailed => (
-                FailureKind::Passing,
+                FailureKind::Transient,
                 Some("Check the connection's SASL MECHANISMS, SASL USERNAME and SASL PASSWORD."),
             ),
             Code::SSL => (
-                FailureKind::Passing,
+                FailureKind::Transient,
                 Some("Check the connection's SECURITY PROTOCOL and its certificates."),
             ),
             Code::TopicAuthorizationFailed
             | Code::ClusterAuthorizationFailed
             | Code::TransactionalIdAuthorizationFailed => (
-                FailureKind::Passing,
+                FailureKind::Transient,
                 Some("Allow it to the connection's user in the ACLs of the brokers."),
             ),
             // The sink tries again with smaller batches.
             Code::MessageBatchTooLarge => (FailureKind::TooLarge, None),
             Code::MessageSizeTooLarge => (
-                FailureKind::Passing,
+                FailureKind::Transient,
                 Some("Raise max.message.bytes of the topic. A message has at most 32 MiB."),
             ),
             Code::InvalidTopic => (
                 FailureKind::Final,
                 Some("The name of a topic has up to 249 letters, digits, '.', '_' and '-'."),
             ),
-            _ => (FailureKind::Passing, None),
+            _ => (FailureKind::Transient, None),
         };
         Failure {
             message: format!("cannot {doing}: {}", without_thread(&self.reason)),
@@ -296,7 +296,7 @@ fn without_thread(line: &str) -> &str {
 
 fn refused_settings(error: KafkaError) -> Failure {
     // The errors themselves would show the value, which may be a secret.
-    lasting(match error {
+    permanent(match error {
         KafkaError::ClientConfig(_, _, name, _) => {
             format!("the Kafka client does not take this value of {name}")
         }

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use connect::{Failure, FailureKind, Guard, Tls};
+use connect::{AddressFilter, Failure, FailureKind, Tls};
 use formats::Registered;
 use reqwest::{Certificate, Client, Identity, Method, StatusCode, Url, header, redirect};
 use serde_json::{Value, json};
 
-use crate::{lasting, passing};
+use crate::{permanent, transient};
 
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// Of one answer, and of a schema with all that it refers to.
@@ -24,7 +24,7 @@ pub struct Registry {
     pub login: Option<(String, String)>,
     /// For `https`. Without root certificates those of the system count. The name is always verified, whatever the mode says.
     pub tls: Tls,
-    pub guard: Guard,
+    pub guard: AddressFilter,
 }
 
 impl Registry {
@@ -47,7 +47,7 @@ impl Registry {
         let path = ["subjects", subject, "versions", "latest"];
         match session.get(&path).await?.found_or_missing()? {
             Some(schema) => session.with_references(&schema).await,
-            None => Err(lasting(format!(
+            None => Err(permanent(format!(
                 "the schema registry has no subject \"{subject}\""
             ))),
         }
@@ -74,7 +74,7 @@ impl Registry {
                 "the schema registry refuses the schema for subject \"{subject}\": {}",
                 answer.words()
             );
-            return Err(lasting(message).with_hint(
+            return Err(permanent(message).with_hint(
                 "Use another topic, delete the subject, or change its compatibility level.",
             ));
         }
@@ -94,7 +94,7 @@ impl Registry {
             .redirect(redirect::Policy::none())
             .no_proxy()
             .timeout(ANSWER_TIME_MAX);
-        let not_pem = || lasting("a certificate or key is not in PEM form");
+        let not_pem = || permanent("a certificate or key is not in PEM form");
         if let Some(pem) = &self.tls.root_certificates {
             let roots = Certificate::from_pem_bundle(pem).ok();
             let roots = roots.filter(|roots| !roots.is_empty());
@@ -110,7 +110,7 @@ impl Registry {
                 client = client.identity(Identity::from_pem(&pem).map_err(|_| not_pem())?);
             }
             (Some(_), None) | (None, Some(_)) => {
-                return Err(lasting(
+                return Err(permanent(
                     "a client's certificate and its key belong together",
                 ));
             }
@@ -134,7 +134,7 @@ impl Registry {
             is_plain.then_some((url, host, port))
         });
         parts.ok_or_else(|| {
-            lasting("the URL of the schema registry is not valid").with_hint(
+            permanent("the URL of the schema registry is not valid").with_hint(
                 "Write http://host:port or https://host:port, perhaps with a path. A login goes into USERNAME and PASSWORD.",
             )
         })
@@ -214,8 +214,8 @@ impl Session<'_> {
             request = request.body(body.to_string());
         }
         let unreachable = |error: reqwest::Error| {
-            let cause = Failure::of(FailureKind::Passing, &error.without_url());
-            passing(format!("cannot reach the schema registry: {cause}"))
+            let cause = Failure::of(FailureKind::Transient, &error.without_url());
+            transient(format!("cannot reach the schema registry: {cause}"))
         };
         let mut response = request.send().await.map_err(unreachable)?;
         let mut body = vec![];
@@ -267,7 +267,7 @@ impl Answer {
         if self.status.is_success() {
             return Ok(self.body);
         }
-        let failure = passing(format!("the schema registry answers {}", self.words()));
+        let failure = transient(format!("the schema registry answers {}", self.words()));
         Err(match self.status.as_u16() {
             401 | 403 => failure.with_hint("Check the connection's USERNAME and PASSWORD."),
             300..=399 => {
@@ -290,5 +290,6 @@ impl Answer {
 }
 
 fn not_a_registry() -> Failure {
-    passing("the answer is not that of a schema registry").with_hint("Check the connection's URL.")
+    transient("the answer is not that of a schema registry")
+        .with_hint("Check the connection's URL.")
 }

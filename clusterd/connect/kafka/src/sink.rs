@@ -17,7 +17,7 @@ use repr::{Diff, Row, Timestamp};
 use self::writer::Writer;
 use crate::native::Config;
 use crate::worker::Worker;
-use crate::{Brokers, Registry, format_failure, lasting};
+use crate::{Brokers, Registry, format_failure, permanent};
 
 /// How often the database hears of progress, at most. Each time costs an entry of its log.
 const REPORT_PERIOD: Duration = Duration::from_secs(1);
@@ -172,7 +172,7 @@ impl Sink {
     ) -> Result<(Worker<Writer>, Option<Timestamp>), Failure> {
         let reported = claim.position.as_deref().map(str::parse::<Timestamp>);
         let reported = reported.transpose().map_err(|_| {
-            lasting("the position of the sink is not valid").with_hint(CREATE_AGAIN)
+            permanent("the position of the sink is not valid").with_hint(CREATE_AGAIN)
         })?;
         let writer = Writer::start(self, self.encoder().await?, batch_bytes_max).await?;
         let may_create = reported.is_none();
@@ -194,7 +194,7 @@ impl Sink {
                 "topic \"{}\" has lost progress of the sink, so it is unknown which changes were written",
                 self.progress_topic
             );
-            return Err(lasting(message).with_hint(CREATE_AGAIN));
+            return Err(permanent(message).with_hint(CREATE_AGAIN));
         }
         let prepare = move |writer: &mut Writer| writer.prepare_topic(progress);
         writer.call(prepare).await?;
@@ -207,7 +207,7 @@ impl Sink {
             return Ok(encoder);
         };
         let registry = self.registry.as_ref();
-        let registry = registry.ok_or_else(|| lasting("the sink has no schema registry"))?;
+        let registry = registry.ok_or_else(|| permanent("the sink has no schema registry"))?;
         let subject = |part| format!("{}-{part}", self.topic);
         let key = match key {
             Some(key) => Some(registry.register(&subject("key"), &key).await?),

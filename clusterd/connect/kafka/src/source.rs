@@ -146,7 +146,7 @@ impl Source {
                 // The next attempt might not see the gap again.
                 (
                     Err(Failure {
-                        kind: FailureKind::Passing | FailureKind::Full,
+                        kind: FailureKind::Transient | FailureKind::Full,
                         ..
                     }),
                     Some(gap),

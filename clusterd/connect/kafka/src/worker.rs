@@ -6,7 +6,7 @@ use std::sync::{Arc, mpsc};
 use connect::Failure;
 use tokio::sync::oneshot;
 
-use crate::passing;
+use crate::transient;
 
 type Job<T> = Box<dyn FnOnce(&mut T) + Send>;
 
@@ -49,7 +49,7 @@ impl<T: 'static> Worker<T> {
             .name(name.to_owned())
             .stack_size(host::STACK_BYTES)
             .spawn(work)
-            .map_err(|error| passing(format!("cannot start a thread: {error}")))?;
+            .map_err(|error| transient(format!("cannot start a thread: {error}")))?;
         created.await.unwrap_or_else(|_| Err(ended()))?;
         Ok(worker)
     }
@@ -77,5 +77,5 @@ impl<T> Drop for Worker<T> {
 }
 
 pub(crate) fn ended() -> Failure {
-    passing("the thread of a Kafka client has ended")
+    transient("the thread of a Kafka client has ended")
 }

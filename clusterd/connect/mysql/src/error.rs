@@ -200,7 +200,7 @@ impl Error {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
-        use FailureKind::{Final, Passing, Tables, TooLarge, Unsupported};
+        use FailureKind::{Final, Tables, TooLarge, Transient, Unsupported};
         let hint = |text: &str| Some(text.to_owned());
         let message = error.to_string();
         let (kind, hint) = match error {
@@ -212,21 +212,23 @@ impl From<Error> for Failure {
             }
             Error::Shared(error) => return error.into(),
             Error::Connect { .. } => (
-                Passing,
+                Transient,
                 hint("Check HOST, PORT and the SSL options of the connection."),
             ),
             Error::Lost(_)
             | Error::Timeout { .. }
             | Error::Protocol(_)
-            | Error::SnapshotMissed { .. } => (Passing, None),
-            Error::Server { code, .. } => (Passing, server_hint(code).and_then(hint)),
-            Error::NoReplication(_) => (Passing, hint("Grant REPLICATION SLAVE on *.* upstream.")),
+            | Error::SnapshotMissed { .. } => (Transient, None),
+            Error::Server { code, .. } => (Transient, server_hint(code).and_then(hint)),
+            Error::NoReplication(_) => {
+                (Transient, hint("Grant REPLICATION SLAVE on *.* upstream."))
+            }
             Error::Version(_) => (
                 Unsupported,
                 hint("A source needs MySQL 8.0 or MariaDB 10.5, or later."),
             ),
             Error::Setting { name, needed, .. } => (
-                Passing,
+                Transient,
                 Some(format!(
                     "Set {name} = {needed} upstream, also in the server's configuration."
                 )),
@@ -237,7 +239,7 @@ impl From<Error> for Failure {
                     "Start the server with log_bin. A source that exists needs ALTER SOURCE ... REFRESH then.",
                 ),
             ),
-            Error::SameServerId => (Passing, None),
+            Error::SameServerId => (Transient, None),
             Error::OtherServer { .. } | Error::OtherLog { .. } | Error::LongTransaction { .. } => {
                 (Final, hint(REFRESH))
             }

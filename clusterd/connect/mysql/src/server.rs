@@ -6,7 +6,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connect::{Failure, Guard, Tls, TlsMode};
+use connect::{AddressFilter, Failure, Tls, TlsMode};
 use futures::FutureExt;
 use host::Clock;
 use mysql_async::prelude::Queryable;
@@ -34,7 +34,7 @@ pub struct Server {
     pub user: String,
     pub password: Option<String>,
     pub tls: Tls,
-    pub guard: Guard,
+    pub guard: AddressFilter,
 }
 
 /// Logs in to a server, and does nothing there.

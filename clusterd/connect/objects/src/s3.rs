@@ -8,7 +8,7 @@ mod select;
 use std::ops::Range;
 
 use bytes::Bytes;
-use connect::Guard;
+use connect::AddressFilter;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AwsAuthorizer, AwsCredential};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
 use object_store::path::Path;
@@ -39,7 +39,7 @@ pub struct Login {
     pub session_token: Option<String>,
     pub region: Option<String>,
     pub endpoint: Option<String>,
-    pub guard: Guard,
+    pub guard: AddressFilter,
 }
 
 impl Login {

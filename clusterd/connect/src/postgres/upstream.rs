@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::{Guard, Tls};
+use crate::{AddressFilter, Tls};
 
 /// An upstream server and the login to it.
 #[derive(Clone)]
@@ -13,7 +13,7 @@ pub struct Upstream {
     pub user: String,
     pub password: Option<String>,
     pub tls: Tls,
-    pub guard: Guard,
+    pub guard: AddressFilter,
 }
 
 impl Upstream {
@@ -26,7 +26,7 @@ impl Upstream {
             user: user.to_owned(),
             password: None,
             tls: Tls::default(),
-            guard: Guard::default(),
+            guard: AddressFilter::default(),
         }
     }
 }

@@ -31,7 +31,7 @@ const STEP_MAX: Duration = Duration::from_secs(5);
 
 /// A report of a CLUSTER's leader about its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Said {
+pub struct ReplicaReport {
     pub epoch: Epoch,
     /// The version of the catalog that the leader has acted on.
     pub catalog_version: u64,
@@ -56,7 +56,7 @@ impl Handovers {
     pub fn heard(
         &mut self,
         state: &State,
-        said: &BTreeMap<ClusterId, Said>,
+        said: &BTreeMap<ClusterId, ReplicaReport>,
         seen: u64,
         now: Duration,
     ) {

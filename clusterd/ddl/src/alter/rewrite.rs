@@ -13,7 +13,7 @@ use executor::transaction::bulk::propose_piece;
 use executor::transaction::commit::{CHUNK_BYTES, send_transaction};
 use executor::transaction::scratch::check_level;
 use executor::transaction::stage::{self, staging_token};
-use host::turn::block_in_place;
+use host::block_in_place;
 use node::env::commit::{TRANSACTION_BYTES_MAX, transaction_too_large};
 use plan::ScalarExpr;
 use plan::memory::Share;

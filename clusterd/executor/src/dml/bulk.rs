@@ -22,7 +22,7 @@ use crate::transaction::commit::{CHUNK_BYTES, send_transaction};
 use crate::transaction::places::Places;
 use crate::transaction::scratch::{self, check_level};
 use catalog::{Item, ItemKind};
-use host::turn::block_in_place;
+use host::block_in_place;
 use once::Next;
 use optimizer::optimize::{BoundAccess, BoundPath, Execution, SelectPath, TableAccess};
 use plan::memory::Pool;

@@ -3,7 +3,7 @@
 use ::upstream::runner::RunnerId;
 use catalog::grants::Privileges;
 use catalog::{Item, Origin, Subject};
-use planner::statement::rights::Guard;
+use planner::statement::rights::Authorizer;
 use repr::{Datum, GlobalId, Level, NodeId, PgTimestamp};
 use session::adapter::Adapter;
 use session::context::Context;
@@ -64,7 +64,7 @@ pub(super) fn connector_statuses(
     table: &mut Table,
 ) {
     let catalog = state.catalog();
-    let guard = Guard::of(catalog, context.role()).ok();
+    let guard = Authorizer::of(catalog, context.role()).ok();
     for item in connectors_here(context, state, of_sinks) {
         let id = item.id.to_string();
         let mut row = vec![
@@ -87,7 +87,7 @@ pub(super) fn connector_statuses(
             continue;
         }
         // Errors can contain values of rows.
-        let may_read = |guard: &Guard<'_>| {
+        let may_read = |guard: &Authorizer<'_>| {
             guard
                 .check(Subject::Item(item.id), Privileges::SELECT)
                 .is_ok()

@@ -358,7 +358,7 @@ impl Compiler<'_> {
             has_costly_constants(&mir) || select_size(&mir, &oracle, &options) > INLINE_NODES;
         let optimize = || optimize_select(mir, finishing, &oracle, &options);
         let mut exec = if long {
-            host::turn::block_in_place(optimize)?
+            host::block_in_place(optimize)?
         } else {
             optimize()?
         };

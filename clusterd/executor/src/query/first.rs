@@ -5,7 +5,7 @@
 //! the rows up to the last one that is wanted. Other values are computed only for those.
 
 use crate::query::Rows;
-use host::turn::block_in_place;
+use host::block_in_place;
 use node::lead::PeekRequest;
 use plan::mir::ColumnOrder;
 use plan::{Finishing, Func, Mfp, ScalarExpr};

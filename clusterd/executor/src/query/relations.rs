@@ -7,7 +7,7 @@
 use crate::introspection;
 use crate::query::Budget;
 use crate::query::view::TableView;
-use ::once::{self, Between, Index, Next, OpenIndex, See};
+use ::once::{self, Between, Index, Next, OpenIndex, RowSink};
 use catalog::Catalog;
 use catalog::ItemKind;
 use plan::eval::Collections;
@@ -125,10 +125,10 @@ impl once::Relations for GatewayRelations<'_> {
         size
     }
 
-    fn scan(&self, id: GlobalId, see: See<'_>) -> std::result::Result<Next, SqlError> {
+    fn scan(&self, id: GlobalId, sink: RowSink<'_>) -> std::result::Result<Next, SqlError> {
         if id.is_system() {
             for (row, diff) in self.system_rows(id)?.iter() {
-                if see(row.as_ref(), *diff)? == Next::Enough {
+                if sink(row.as_ref(), *diff)? == Next::Enough {
                     return Ok(Next::Enough);
                 }
             }
@@ -136,7 +136,7 @@ impl once::Relations for GatewayRelations<'_> {
         }
         let mut cursor = self.shard(id)?.cursor(self.view.ts);
         while let Some((row, diff)) = cursor.next() {
-            if see(row, diff)? == Next::Enough {
+            if sink(row, diff)? == Next::Enough {
                 return Ok(Next::Enough);
             }
         }
@@ -154,11 +154,16 @@ impl once::Relations for GatewayRelations<'_> {
         Ok(parts.map(|parts| Box::new(TableParts(parts)) as Box<dyn once::Parts>))
     }
 
-    fn sample(&self, id: GlobalId, rows: usize, see: See<'_>) -> std::result::Result<(), SqlError> {
+    fn sample(
+        &self,
+        id: GlobalId,
+        rows: usize,
+        sink: RowSink<'_>,
+    ) -> std::result::Result<(), SqlError> {
         let mut result = Ok(());
         let mut take = |row: RowRef<'_>, diff: Diff| {
             if result.is_ok() {
-                result = see(row, diff).map(drop);
+                result = sink(row, diff).map(drop);
             }
         };
         if id.is_system() {
@@ -228,10 +233,14 @@ impl once::Parts for TableParts {
         self.0.len()
     }
 
-    fn scan(&self, numbers: Range<usize>, see: See<'_>) -> std::result::Result<Next, SqlError> {
+    fn scan(
+        &self,
+        numbers: Range<usize>,
+        sink: RowSink<'_>,
+    ) -> std::result::Result<Next, SqlError> {
         let mut result = Ok(Next::More);
         self.0.scan(numbers, |row, diff| {
-            result = see(row, diff);
+            result = sink(row, diff);
             matches!(result, Ok(Next::More))
         });
         result
@@ -267,11 +276,11 @@ impl TableIndex<'_> {
 }
 
 impl OpenIndex for TableIndex<'_> {
-    fn find(&self, key: RowRef<'_>, see: See<'_>) -> std::result::Result<Next, SqlError> {
+    fn find(&self, key: RowRef<'_>, sink: RowSink<'_>) -> std::result::Result<Next, SqlError> {
         let mut result = Ok(Next::More);
         let mut take = |row: RowRef<'_>, diff: Diff| {
             if let Ok(Next::More) = result {
-                result = see(row, diff);
+                result = sink(row, diff);
             }
             matches!(result, Ok(Next::More))
         };
@@ -295,7 +304,7 @@ impl OpenIndex for TableIndex<'_> {
         &self,
         between: &Between,
         backwards: bool,
-        see: See<'_>,
+        sink: RowSink<'_>,
     ) -> std::result::Result<Next, SqlError> {
         let (from, to) = (unpacked(&between.from), unpacked(&between.to));
         let mut result = Ok(Next::More);
@@ -303,7 +312,7 @@ impl OpenIndex for TableIndex<'_> {
         let go_on = || self.cancel.check().is_ok();
         self.ordered()?
             .scan(&range, backwards, &go_on, |row, diff| {
-                result = see(row, diff);
+                result = sink(row, diff);
                 matches!(result, Ok(Next::More))
             });
         self.cancel.check()?;

@@ -86,7 +86,7 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     });
     // Sorting a million rows would block other sessions on this thread.
     let writes = if session.txn.write_bytes > CHUNK_BYTES {
-        host::turn::block_in_place(|| session.txn.take_writes())
+        host::block_in_place(|| session.txn.take_writes())
     } else {
         session.txn.take_writes()
     };

@@ -24,7 +24,7 @@ use std::sync::Arc;
 pub fn settle_references(session: &mut Session, point: &ReadPoint) -> Result<()> {
     match session.txn.references.noted.count() {
         0 => Ok(()),
-        count if count > KEYS_LISTED_MAX => host::turn::block_in_place(|| settle(session, point)),
+        count if count > KEYS_LISTED_MAX => host::block_in_place(|| settle(session, point)),
         _ => settle(session, point),
     }
 }
@@ -251,7 +251,7 @@ pub fn check_references(
     session.txn.reads.shards.extend(shards);
     let rows = state.shard(link.child_table.shard);
     let mut rows = rows.ok_or_else(SqlError::conflict)?.cursor(ts);
-    host::turn::block_in_place(|| {
+    host::block_in_place(|| {
         for number in 0usize.. {
             if number.is_multiple_of(ROWS_PER_CHECK) {
                 session.cancel.check()?;

@@ -95,7 +95,7 @@ async fn stage_places(session: &Session, txn: &mut Txn, writes: Vec<Write>) -> R
     }
     for (shard, mut updates) in by_shard {
         let places = match state.shard(shard) {
-            Some(rows) => host::turn::block_in_place(|| take_deletions(rows, at, &mut updates)),
+            Some(rows) => host::block_in_place(|| take_deletions(rows, at, &mut updates)),
             None => vec![],
         };
         for (first, runs) in places {

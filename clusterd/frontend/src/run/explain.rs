@@ -53,7 +53,7 @@ pub(crate) async fn explain(
         },
         ExplainStage::Decorrelated | ExplainStage::Optimized | ExplainStage::Physical => {
             let text = || explain_statement(session, explain, point);
-            host::turn::block_in_place(|| prepare::planner(session).limited(text))??
+            host::block_in_place(|| prepare::planner(session).limited(text))??
         }
         ExplainStage::Timestamp => explain_timestamp(session, explain, params, point).await?,
     };

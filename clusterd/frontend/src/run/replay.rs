@@ -31,7 +31,7 @@ use repr::error::Result;
 use repr::{GlobalId, SqlError};
 use session::Session;
 use session::adapter::Adapter;
-use session::adapter::fair::{Contended, Turn};
+use session::adapter::fair::{Contended, QueuePermit};
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::registry::CancelHandle;
 use session::statement::access::needs_read_point;
@@ -187,7 +187,7 @@ async fn replay_until_committed(session: &mut Session) -> Result<(), Failure> {
 
 /// Waits for the turn to change the catalog. Cancellation is checked here, because a commit at
 /// the end of a pipeline does not run under a guard.
-async fn catalog_turn(adapter: &Arc<Adapter>, cancel: &Arc<CancelHandle>) -> Result<Turn> {
+async fn catalog_turn(adapter: &Arc<Adapter>, cancel: &Arc<CancelHandle>) -> Result<QueuePermit> {
     tokio::select! {
         biased;
         turn = adapter.turn(Contended::CATALOG) => Ok(turn),

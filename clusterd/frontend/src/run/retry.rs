@@ -8,7 +8,7 @@ use executor::transaction::locks::try_again;
 use repr::error::Result;
 use session::Session;
 use session::adapter::Adapter;
-use session::adapter::fair::{Contended, Place, Turn};
+use session::adapter::fair::{Contended, Place, QueuePermit};
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
@@ -33,7 +33,7 @@ struct Line {
     /// The place in a queue that the next attempt uses: it begins or joins a round.
     place: Option<Place>,
     /// Kept during all further attempts.
-    turn: Option<Turn>,
+    turn: Option<QueuePermit>,
     /// Whether `turn` makes all other writers to the table wait.
     ahead: bool,
     has_queued: bool,

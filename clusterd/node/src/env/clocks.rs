@@ -6,7 +6,7 @@
 //! the time. Other nodes' clocks are stored as an offset to CLOCK_BOOTTIME, which cannot be set: so
 //! setting this node's wall clock does not affect them.
 
-use super::steering::{Course, Inputs, Steering, Told};
+use super::steering::{ClockBounds, Course, Inputs, Steering};
 use host::Clock;
 use parking_lot::Mutex;
 use repr::{NodeId, Timestamp};
@@ -56,7 +56,7 @@ pub struct Clocks {
 struct Known {
     readings: BTreeMap<NodeId, Reading>,
     /// The combined result of the clocks at the last step, and CLOCK_BOOTTIME at that moment.
-    told: Option<(Told, u64)>,
+    told: Option<(ClockBounds, u64)>,
     steering: Steering,
     reported: Reported,
 }
@@ -121,7 +121,7 @@ impl Clocks {
     pub fn wall(&self, own: Reading, last_ts: Timestamp) -> u64 {
         let known = self.known.lock();
         match known.told {
-            Some((Told { clocks: 2.., .. }, _)) => {
+            Some((ClockBounds { clocks: 2.., .. }, _)) => {
                 let right = known.right(own, last_ts);
                 let within = OWN_WITHIN.as_micros() as u64;
                 own.wall_us
@@ -153,7 +153,7 @@ impl Clocks {
             .readings
             .retain(|_, reading| now.saturating_sub(reading.boot_us) <= micros(REMEMBERED));
         let clocks = known.readings.values().map(|reading| reading.at(now));
-        let Some(told) = Told::by(clocks.collect()) else {
+        let Some(told) = ClockBounds::by(clocks.collect()) else {
             unreachable!("this node's clock is one of them")
         };
         known.told = Some((told, now));
@@ -198,7 +198,7 @@ impl Known {
 
     /// Logs changes in the state of the clocks and of the time: once when a problem begins, and
     /// once when it ends.
-    fn report(&mut self, own: NodeId, told: Told, right: u64, boot_us: u64) {
+    fn report(&mut self, own: NodeId, told: ClockBounds, right: u64, boot_us: u64) {
         let Known {
             readings,
             steering,

@@ -17,10 +17,10 @@ use crate::env::{Applied, Env, disk_full};
 use crate::outcome::unknown_outcome;
 use catalog::rules::Rule;
 use futures::stream::{FuturesUnordered, StreamExt};
+use host::inline_polling::alone;
 use host::metrics::{
     BYTES_BUCKETS, BusyMeter, COUNT_BUCKETS, Histogram, IntGauge, SECONDS_BUCKETS, gauge, histogram,
 };
-use host::turn::alone;
 use repr::error::Result;
 use repr::{SqlError, SqlState};
 use state::command::Check;

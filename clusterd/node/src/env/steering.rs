@@ -51,19 +51,19 @@ const fn micros(time: Duration) -> i64 {
 /// both are the median. With two clocks they are the lower and the higher one, because it is
 /// unknown which is right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Told {
+pub struct ClockBounds {
     pub from_us: u64,
     pub to_us: u64,
     /// Number of clocks considered.
     pub clocks: usize,
 }
 
-impl Told {
+impl ClockBounds {
     /// Returns `None` if there are no clocks.
-    pub fn by(mut clocks: Vec<u64>) -> Option<Told> {
+    pub fn by(mut clocks: Vec<u64>) -> Option<ClockBounds> {
         clocks.sort_unstable();
         let last = clocks.len().checked_sub(1)?;
-        Some(Told {
+        Some(ClockBounds {
             from_us: clocks[last / 2],
             to_us: clocks[last.div_ceil(2)],
             clocks: clocks.len(),
@@ -71,8 +71,8 @@ impl Told {
     }
 
     /// The same clocks after `passed_us` microseconds.
-    pub fn later(&self, passed_us: u64) -> Told {
-        Told {
+    pub fn later(&self, passed_us: u64) -> ClockBounds {
+        ClockBounds {
             from_us: self.from_us.saturating_add(passed_us),
             to_us: self.to_us.saturating_add(passed_us),
             clocks: self.clocks,
@@ -100,7 +100,7 @@ pub struct Inputs {
     pub last_ts: Timestamp,
     /// Whether this node leads ENV.
     pub leads: bool,
-    pub told: Told,
+    pub told: ClockBounds,
     /// Number of members of ENV's group.
     pub members: usize,
 }

@@ -50,7 +50,7 @@ struct Victim {
     seen: Instant,
 }
 
-struct Guard {
+struct MemoryMonitor {
     clusters: Arc<Clusters>,
     memory: Arc<NodeMemory>,
     victim: Option<Victim>,
@@ -71,7 +71,7 @@ pub(super) async fn run(clusters: Arc<Clusters>, memory: Arc<NodeMemory>) {
     )
     .set(i64::try_from(memory.limit_bytes).unwrap_or(i64::MAX));
     let clock = Arc::clone(&clusters.shared.host.clock);
-    let mut guard = Guard {
+    let mut guard = MemoryMonitor {
         clusters,
         memory,
         victim: None,
@@ -98,7 +98,7 @@ pub(super) async fn run(clusters: Arc<Clusters>, memory: Arc<NodeMemory>) {
     }
 }
 
-impl Guard {
+impl MemoryMonitor {
     /// Returns how many bytes can still be allocated before a dataflow has to be given up.
     async fn look(&mut self) -> u64 {
         let machine = &self.memory.machine;

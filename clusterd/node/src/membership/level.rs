@@ -57,7 +57,7 @@ pub fn mark(
     data_dir: Arc<Mutex<DataDir>>,
 ) -> impl Future<Output = ()> + Send {
     let mark = move |level| {
-        let marked = host::turn::block_in_place(|| data_dir.lock().mark_level(&host, level));
+        let marked = host::block_in_place(|| data_dir.lock().mark_level(&host, level));
         // A node with a full disk has to serve. Its next start tries again.
         if let Err(error) = marked {
             tracing::warn!(%error, "recording the feature level in the data directory failed");

@@ -5,7 +5,7 @@ use super::Neighbours;
 use crate::env::Env;
 use crate::lead::Clusters;
 use crate::named;
-use controller::placement::{Handovers, Liveness, PATIENCE, Said, Unled, decide};
+use controller::placement::{Handovers, Liveness, PATIENCE, ReplicaReport, Unled, decide};
 use host::{Host, Instant};
 use protocol::cluster::LedCluster;
 use repr::{ClusterId, NodeId, ReplicaId};
@@ -114,7 +114,7 @@ impl Look {
         let said = said
             .into_iter()
             .map(|(cluster, led)| (cluster, said_of(led)));
-        let said: BTreeMap<ClusterId, Said> = said.collect();
+        let said: BTreeMap<ClusterId, ReplicaReport> = said.collect();
         let now = self.host.clock.now();
         // The leaders may not know placements made while they were being asked.
         let since_start = Duration::from_nanos(now.as_nanos());
@@ -158,9 +158,9 @@ impl Look {
     }
 }
 
-fn said_of(led: LedCluster) -> Said {
+fn said_of(led: LedCluster) -> ReplicaReport {
     let level = led.replicas.iter().filter(|replica| replica.level);
-    Said {
+    ReplicaReport {
         epoch: led.epoch,
         catalog_version: led.catalog_version,
         level: level.map(|of| (of.replica, of.node)).collect(),

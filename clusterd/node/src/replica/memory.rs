@@ -1,7 +1,7 @@
 //! The memory limit of this node's replicas, and the record of dataflows that did not fit.
 
 use compute::{DataflowUse, Standing, is_temporary};
-use controller::builds::{Build, Builds, Room, Seen, Turn};
+use controller::builds::{Build, BuildOrder, Builds, Room, Seen};
 use host::{Host, Instant, Memory, OpenMode};
 use parking_lot::Mutex;
 use plan::Dataflow;
@@ -122,9 +122,9 @@ impl NodeMemory {
         };
         kept.rooms.insert((build.cluster, build.dataflow), room);
         match kept.builds.turn(build, room, name) {
-            Turn::Any => Standing::Free,
-            Turn::Last => Standing::Last,
-            Turn::Never(reason) => Standing::Refused(reason),
+            BuildOrder::Any => Standing::Free,
+            BuildOrder::Last => Standing::Last,
+            BuildOrder::Never(reason) => Standing::Refused(reason),
         }
     }
 

@@ -93,7 +93,7 @@ fn failure(error: SqlError) -> Failure {
     Failure {
         message: format!("cannot read the changes: {}", error.message),
         hint: error.hint.clone(),
-        kind: FailureKind::Passing,
+        kind: FailureKind::Transient,
     }
 }
 

@@ -90,14 +90,14 @@ struct Waiter {
 /// The result of waiting in a queue.
 pub enum Place {
     /// The statement is the first in the queue.
-    First(Turn),
+    First(QueuePermit),
     /// The statement is the next in this round.
     Next(Box<Round>),
 }
 
 /// The right of a statement to go first. When it is dropped, the next statement in the queue gets
 /// it.
-pub struct Turn {
+pub struct QueuePermit {
     shared: Arc<Shared>,
     of: Contended,
     /// Statements with lower numbers were waiting when the round began.
@@ -140,7 +140,7 @@ impl FairQueues {
             let Some(queue) = queues.get_mut(&of) else {
                 queues.insert(of, Queue::default());
                 self.shared.count.fetch_add(1, Ordering::Relaxed);
-                return Place::First(Turn::new(&self.shared, of));
+                return Place::First(QueuePermit::new(&self.shared, of));
             };
             let (call, called) = oneshot::channel();
             queue.waiting.push_back(Waiter {
@@ -157,7 +157,7 @@ impl FairQueues {
     }
 
     /// Waits for a turn that is not shared in a round.
-    pub async fn turn(&self, of: Contended) -> Turn {
+    pub async fn turn(&self, of: Contended) -> QueuePermit {
         match self.wait(of, false).await {
             Place::First(turn) => turn,
             Place::Next(_) => unreachable!("only those who join are called into a round"),
@@ -175,9 +175,9 @@ impl FairQueues {
     }
 }
 
-impl Turn {
-    fn new(shared: &Arc<Shared>, of: Contended) -> Turn {
-        Turn {
+impl QueuePermit {
+    fn new(shared: &Arc<Shared>, of: Contended) -> QueuePermit {
+        QueuePermit {
             shared: Arc::clone(shared),
             of,
             until: 0,
@@ -231,7 +231,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for QueuePermit {
     fn drop(&mut self) {
         // The next statement requests its own turn at the leader.
         self.at_leader = None;
@@ -239,7 +239,7 @@ impl Drop for Turn {
             return;
         }
         while let Some(next) = self.leave() {
-            let turn = Turn::new(&self.shared, self.of);
+            let turn = QueuePermit::new(&self.shared, self.of);
             match next.call.send(Place::First(turn)) {
                 Ok(()) => return,
                 // The statement was cancelled in the meantime: call the one after it.

@@ -20,7 +20,7 @@ const NOTIFICATION_BYTES: usize = 64;
 
 /// The inboxes of this node's sessions.
 #[derive(Debug)]
-pub struct Mail {
+pub struct NotificationHub {
     gateway: Gateway,
     boxes: Mutex<Boxes>,
 }
@@ -57,9 +57,9 @@ enum Lost {
     Place,
 }
 
-impl Mail {
-    pub fn new(gateway: Gateway) -> Arc<Mail> {
-        Arc::new(Mail {
+impl NotificationHub {
+    pub fn new(gateway: Gateway) -> Arc<NotificationHub> {
+        Arc::new(NotificationHub {
             gateway,
             boxes: Mutex::default(),
         })
@@ -271,7 +271,7 @@ mod tests {
         }))
     }
 
-    fn deliver(mail: &Mail, signals: Vec<Signal>) {
+    fn deliver(mail: &NotificationHub, signals: Vec<Signal>) {
         mail.deliver(Some(&Changes {
             signals,
             ..Changes::default()
@@ -280,7 +280,7 @@ mod tests {
 
     #[test]
     fn listeners_get_what_is_sent_to_their_channels() {
-        let mail = Mail::new(GATEWAY);
+        let mail = NotificationHub::new(GATEWAY);
         mail.listen(1, DATABASE, "a");
         mail.listen(1, DATABASE, "b");
         mail.listen(2, DATABASE, "b");
@@ -306,7 +306,7 @@ mod tests {
 
     #[test]
     fn a_session_that_may_miss_something_has_to_end() {
-        let mail = Mail::new(GATEWAY);
+        let mail = NotificationHub::new(GATEWAY);
         let session = |number| catalog::session::Session {
             gateway: GATEWAY,
             number,
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn who_looks_too_late_is_woken_all_the_same() {
-        let mail = Mail::new(GATEWAY);
+        let mail = NotificationHub::new(GATEWAY);
         let inbox = mail.inbox(1);
         let of = |gateway| Signal::Locked(catalog::session::Session { gateway, number: 1 });
         let other = Gateway {

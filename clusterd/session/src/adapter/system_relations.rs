@@ -1,7 +1,7 @@
 //! Rows of system relations that follow from the catalog alone. They are computed once for each version of the catalog, and queries find them by OID or name.
 
 use catalog::Catalog;
-use once::{Between, Index, Next, OpenIndex, See};
+use once::{Between, Index, Next, OpenIndex, RowSink};
 use planner::builtin;
 use repr::{Datum, Diff, GlobalId, Row, RowRef, SqlError, SqlType};
 use std::cmp::Ordering;
@@ -160,7 +160,7 @@ impl SystemIndex {
     fn show<'a>(
         &self,
         rows: impl Iterator<Item = &'a u32>,
-        see: See<'_>,
+        see: RowSink<'_>,
     ) -> Result<Next, SqlError> {
         for row in rows {
             let (row, diff) = &self.relation.rows[*row as usize];
@@ -173,7 +173,7 @@ impl SystemIndex {
 }
 
 impl OpenIndex for SystemIndex {
-    fn find(&self, key: RowRef<'_>, see: See<'_>) -> Result<Next, SqlError> {
+    fn find(&self, key: RowRef<'_>, see: RowSink<'_>) -> Result<Next, SqlError> {
         let places = self.first(key, false)..self.first(key, true);
         self.show(self.order()[places].iter(), see)
     }
@@ -182,7 +182,7 @@ impl OpenIndex for SystemIndex {
         Ok(self.places(between).len() as u64)
     }
 
-    fn scan(&self, between: &Between, backwards: bool, see: See<'_>) -> Result<Next, SqlError> {
+    fn scan(&self, between: &Between, backwards: bool, see: RowSink<'_>) -> Result<Next, SqlError> {
         let rows = self.order()[self.places(between)].iter();
         if backwards {
             self.show(rows.rev(), see)

@@ -6,7 +6,7 @@
 //! commit ensure correctness.
 
 use crate::adapter::Adapter;
-use crate::adapter::fair::{Contended, Place, Turn};
+use crate::adapter::fair::{Contended, Place, QueuePermit};
 use bytes::Bytes;
 use host::BoxFuture;
 use mesh::{Message, Refusal, Request, Stream, Transport};
@@ -32,12 +32,12 @@ impl Adapter {
     }
 
     /// Like [`Adapter::queue`], for a statement that does not take part in a round.
-    pub async fn turn(&self, of: Contended) -> Turn {
+    pub async fn turn(&self, of: Contended) -> QueuePermit {
         let turn = self.fair.turn(of).await;
         self.at_leader(turn).await
     }
 
-    async fn at_leader(&self, mut turn: Turn) -> Turn {
+    async fn at_leader(&self, mut turn: QueuePermit) -> QueuePermit {
         let understood = self.env.storage().view().catalog().level >= Level(1);
         let leader = self
             .env

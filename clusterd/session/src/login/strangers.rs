@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// The connections, and their limit.
-pub struct Strangers {
+pub struct PreAuthLimiter {
     max: usize,
     /// How many more may be closing while new ones are accepted.
     closing_max: usize,
@@ -57,9 +57,9 @@ impl Taken {
     }
 }
 
-impl Strangers {
-    pub fn new(max: usize) -> Arc<Strangers> {
-        Arc::new(Strangers {
+impl PreAuthLimiter {
+    pub fn new(max: usize) -> Arc<PreAuthLimiter> {
+        Arc::new(PreAuthLimiter {
             max,
             closing_max: max.div_ceil(8),
             taken: Mutex::default(),
@@ -68,7 +68,7 @@ impl Strangers {
     }
 
     /// A place for a new connection. Waits only until connections that had to go are closed.
-    pub async fn enter(self: &Arc<Self>, from: IpAddr) -> Stranger {
+    pub async fn enter(self: &Arc<Self>, from: IpAddr) -> PreAuthPermit {
         loop {
             let left = self.left.notified();
             {
@@ -81,7 +81,7 @@ impl Strangers {
         }
     }
 
-    fn take(self: &Arc<Self>, taken: &mut Taken, source: Source) -> Stranger {
+    fn take(self: &Arc<Self>, taken: &mut Taken, source: Source) -> PreAuthPermit {
         if taken.by_id.len() >= self.max {
             taken.make_room();
         }
@@ -89,7 +89,7 @@ impl Strangers {
         taken.next += 1;
         let (id, close) = (taken.next, Arc::new(Notify::new()));
         taken.add(id, source, Arc::clone(&close));
-        Stranger {
+        PreAuthPermit {
             all: Arc::clone(self),
             id,
             close,
@@ -98,13 +98,13 @@ impl Strangers {
 }
 
 /// The place of one connection, until it is dropped.
-pub struct Stranger {
-    all: Arc<Strangers>,
+pub struct PreAuthPermit {
+    all: Arc<PreAuthLimiter>,
     id: u64,
     close: Arc<Notify>,
 }
 
-impl Stranger {
+impl PreAuthPermit {
     /// A load balancer has told where the client is.
     pub fn is_at(&self, address: IpAddr) {
         let mut taken = self.all.taken.lock();
@@ -120,7 +120,7 @@ impl Stranger {
     }
 }
 
-impl Drop for Stranger {
+impl Drop for PreAuthPermit {
     fn drop(&mut self) {
         let mut taken = self.all.taken.lock();
         taken.forget(self.id);
@@ -141,7 +141,7 @@ mod tests {
 
     #[tokio::test]
     async fn whoever_has_the_most_connections_loses_the_oldest() {
-        let strangers = Arc::new(Strangers {
+        let strangers = Arc::new(PreAuthLimiter {
             max: 4,
             closing_max: 20,
             taken: Mutex::default(),
@@ -153,7 +153,7 @@ mod tests {
         for _ in 0..20 {
             many.push(enter(2).await);
         }
-        let gone = |place: &Stranger| place.must_go().now_or_never().is_some();
+        let gone = |place: &PreAuthPermit| place.must_go().now_or_never().is_some();
         assert!(!gone(&other));
         let gone: Vec<bool> = many.iter().map(gone).collect();
         assert_eq!(gone.iter().filter(|gone| **gone).count(), 17);
@@ -161,7 +161,7 @@ mod tests {
         // They came through a load balancer.
         many[17].is_at(address(1));
         let _more = [enter(3).await, enter(3).await];
-        let gone = |place: &Stranger| place.must_go().now_or_never().is_some();
+        let gone = |place: &PreAuthPermit| place.must_go().now_or_never().is_some();
         assert_eq!(
             [&other, &many[17], &many[18], &many[19]].map(gone),
             [true, false, true, false]
@@ -170,7 +170,7 @@ mod tests {
 
     #[tokio::test]
     async fn new_connections_wait_while_too_many_are_closing() {
-        let strangers = Strangers::new(1);
+        let strangers = PreAuthLimiter::new(1);
         let mut closing = vec![];
         for _ in 0..2 {
             closing.push(strangers.enter(address(1)).await);

@@ -161,7 +161,7 @@ impl RowSet {
     /// If the result is too large.
     pub fn gather(&mut self, cancel: &CancelHandle, pool: &Arc<Pool>) -> Result<()> {
         if let Rows::Scanned(rows) = &mut self.rows {
-            let rows = host::turn::block_in_place(|| gather(rows, cancel, pool))?;
+            let rows = host::block_in_place(|| gather(rows, cancel, pool))?;
             self.rows = Rows::Gathered(rows.into_iter());
         }
         Ok(())

@@ -112,7 +112,7 @@ impl Iterator for ScannedRows {
     fn next(&mut self) -> Option<SqlResult<Row>> {
         if self.ready.is_empty() {
             let found = match self.read() {
-                Ok(true) if self.ready.is_empty() => host::turn::block_in_place(|| self.search()),
+                Ok(true) if self.ready.is_empty() => host::block_in_place(|| self.search()),
                 read => read.map(|_| ()),
             };
             if let Err(error) = found {

@@ -8,7 +8,7 @@
 //! So if many clients increment one row, a single log entry contains all increments that have
 //! arrived since the previous one.
 
-use crate::adapter::fair::{Place, Turn};
+use crate::adapter::fair::{Place, QueuePermit};
 use crate::transaction::{Block, Transaction};
 use host::Instant;
 use repr::{ShardId, SqlError, Timestamp};
@@ -27,7 +27,7 @@ pub struct Round {
     pub statements: usize,
     pub begun: Instant,
     pub fate: watch::Sender<Fate>,
-    pub turn: Turn,
+    pub turn: QueuePermit,
 }
 
 /// The state or outcome of a round.
@@ -49,7 +49,7 @@ pub enum Fate {
 }
 
 impl Round {
-    pub fn begin(mut turn: Turn, now: Instant) -> Round {
+    pub fn begin(mut turn: QueuePermit, now: Instant) -> Round {
         turn.admit();
         Round {
             txn: Transaction::new(Block::Auto, false),

@@ -1,6 +1,6 @@
 //! Physical plans of random queries against the interpreter, with and without arrangements to use.
 
-use crate::lower_lir::reference::{Reference, consolidated};
+use crate::lower_lir::reference::rows_of;
 use crate::lower_lir::{Imports, Time, lower};
 use crate::transform::join_implementation::join_implementation;
 use crate::transform::pipeline::optimize;
@@ -76,16 +76,8 @@ fn check(
         linear += text.matches("inear").count();
         delta += text.matches("elta").count();
         lookups += text.matches("ookup").count();
-        let mut reference = Reference {
-            relations,
-            lowered: &lowered,
-            locals: BTreeMap::new(),
-            arranged: BTreeMap::new(),
-        };
-        let rows = reference
-            .eval(&lowered.node)
-            .unwrap_or_else(|e| panic!("{e} {text}"));
-        assert_eq!(consolidated(rows), expected, "{text}");
+        let rows = rows_of(&lowered, relations).unwrap_or_else(|e| panic!("{e} {text}"));
+        assert_eq!(rows, expected, "{text}");
     });
     println!("{name}: {linear} linear, {delta} delta, {lookups} lookups");
 }

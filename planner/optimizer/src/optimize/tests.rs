@@ -2,12 +2,13 @@
 
 use crate::access::extract::KeyForm;
 use crate::lower_lir::Lowered;
-use crate::lower_lir::reference::{Reference, Rows, consolidated};
+use crate::lower_lir::reference::rows_of;
 use crate::optimize::{
     Arrangement, BoundAccess, BoundPath, BoundSelect, Execution, OptimizerCatalog, SelectOptions,
     SelectPath, StoredKey, StoredRelation, optimize_select,
 };
 use crate::transform::random::{Dice, Relation, Relations, random_plan};
+use lir_interpreter::{Rows, consolidated};
 use plan::explain::{NoNames, explain_mir};
 use plan::lir::Dataflow;
 use plan::scalar::EvalCtx;
@@ -235,13 +236,7 @@ impl TestCatalog {
             indexes: dataflow.indexes.clone(),
             late: vec![],
         };
-        let mut reference = Reference {
-            relations: &self.relations,
-            lowered: &lowered,
-            locals: BTreeMap::new(),
-            arranged: BTreeMap::new(),
-        };
-        reference.eval(node).unwrap()
+        rows_of(&lowered, &self.relations).unwrap()
     }
 }
 

@@ -73,9 +73,9 @@ impl once::Relations for Stored<'_> {
         Ok(self.0.rows(id)?.len() as u64 * 1_000)
     }
 
-    fn scan(&self, id: GlobalId, see: once::See<'_>) -> Result<Next, SqlError> {
+    fn scan(&self, id: GlobalId, sink: once::RowSink<'_>) -> Result<Next, SqlError> {
         for (row, diff) in self.0.rows(id)?.iter() {
-            if see(row.as_ref(), *diff)? == Next::Enough {
+            if sink(row.as_ref(), *diff)? == Next::Enough {
                 return Ok(Next::Enough);
             }
         }
@@ -131,8 +131,8 @@ impl Sorted {
 }
 
 impl once::OpenIndex for Sorted {
-    fn find(&self, key: RowRef<'_>, see: once::See<'_>) -> Result<Next, SqlError> {
-        self.scan(&once::Between::equal(&key.to_row()), false, see)
+    fn find(&self, key: RowRef<'_>, sink: once::RowSink<'_>) -> Result<Next, SqlError> {
+        self.scan(&once::Between::equal(&key.to_row()), false, sink)
     }
 
     fn count(&self, between: &once::Between) -> Result<u64, SqlError> {
@@ -146,7 +146,7 @@ impl once::OpenIndex for Sorted {
         &self,
         between: &once::Between,
         backwards: bool,
-        see: once::See<'_>,
+        sink: once::RowSink<'_>,
     ) -> Result<Next, SqlError> {
         let mut rows: Vec<&(Row, Diff)> = self.rows.iter().collect();
         if backwards {
@@ -156,7 +156,7 @@ impl once::OpenIndex for Sorted {
             .into_iter()
             .filter(|(row, _)| self.is_between(row, between))
         {
-            if see(row.as_ref(), *diff)? == Next::Enough {
+            if sink(row.as_ref(), *diff)? == Next::Enough {
                 return Ok(Next::Enough);
             }
         }

@@ -3,9 +3,9 @@
 use super::ORDERED_FLOATS_MAX;
 use super::exact::ExactSum;
 use super::frame::{Parts, Range};
-use crate::agg::{AggregateFunc, Float, Spread, add_float32, add_float64, overflow};
+use crate::agg::{Accumulator, AggregateFunc, Float, Spread, add_float32, add_float64, overflow};
 use repr::numeric::{Moments, Precision};
-use repr::{Datum, Decimal, Interval, Numeric, RowArena, SqlError, SqlState, SqlType, TimeError};
+use repr::{Datum, Decimal, Numeric, RowArena, SqlError, SqlState};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,25 +13,8 @@ use std::collections::{BTreeMap, VecDeque};
 pub(super) type Values<'v, 'a> = &'v dyn Fn(usize) -> Datum<'a>;
 
 /// What is known of the values in the parts of a frame. NULLs do not count.
-pub(super) enum Accumulator {
-    Count(i64),
-    Integers {
-        sum: i128,
-        count: i64,
-    },
-    Truth {
-        truths: i64,
-        falsehoods: i64,
-    },
-    Intervals {
-        parts: [i128; 3],
-        count: i64,
-    },
-    /// How often each bit is set.
-    Bits {
-        ones: Box<[i64; 64]>,
-        count: i64,
-    },
+pub(super) enum FrameState {
+    Sums(Accumulator),
     Numbers(Numbers),
     /// For each part the best value, the best of those behind it, and so on.
     Best([VecDeque<usize>; 3]),
@@ -90,42 +73,35 @@ pub(crate) fn aggregate<'a>(
     floats.value(func)
 }
 
-impl Accumulator {
+impl FrameState {
     /// Of no value. `moves`: whether rows leave the frame.
-    pub fn new(func: &AggregateFunc, moves: bool) -> Accumulator {
+    pub fn new(func: &AggregateFunc, moves: bool) -> FrameState {
         match func {
-            AggregateFunc::Count => Accumulator::Count(0),
-            AggregateFunc::SumInt | AggregateFunc::SumInt8 => {
-                Accumulator::Integers { sum: 0, count: 0 }
+            AggregateFunc::Count
+            | AggregateFunc::SumInt
+            | AggregateFunc::SumInt8
+            | AggregateFunc::SumInterval
+            | AggregateFunc::BoolAnd
+            | AggregateFunc::BoolOr
+            | AggregateFunc::BitAnd(_)
+            | AggregateFunc::BitOr(_)
+            | AggregateFunc::BitXor(_) => {
+                Accumulator::new(func).map_or(FrameState::Reread, FrameState::Sums)
             }
             AggregateFunc::SumNumeric { .. }
             | AggregateFunc::SumDecimal { .. }
             | AggregateFunc::Spread { .. }
-            | AggregateFunc::SpreadDecimal { .. } => Accumulator::Numbers(Numbers::default()),
+            | AggregateFunc::SpreadDecimal { .. } => FrameState::Numbers(Numbers::default()),
             AggregateFunc::SumFloat32 | AggregateFunc::SumFloat64 if moves => {
-                Accumulator::Floats(Box::new(Floats::new()))
+                FrameState::Floats(Box::new(Floats::new()))
             }
-            AggregateFunc::SumFloat32 => Accumulator::Float32(None),
-            AggregateFunc::SumFloat64 => Accumulator::Float64(None),
-            AggregateFunc::SumInterval => Accumulator::Intervals {
-                parts: [0; 3],
-                count: 0,
-            },
-            AggregateFunc::Min(_) | AggregateFunc::Max(_) => Accumulator::Best(Default::default()),
-            AggregateFunc::BoolAnd | AggregateFunc::BoolOr => Accumulator::Truth {
-                truths: 0,
-                falsehoods: 0,
-            },
-            AggregateFunc::BitAnd(_) | AggregateFunc::BitOr(_) | AggregateFunc::BitXor(_) => {
-                Accumulator::Bits {
-                    ones: Box::new([0; 64]),
-                    count: 0,
-                }
-            }
-            AggregateFunc::SpreadFloat(_) if !moves => Accumulator::Spread(Float::default()),
+            AggregateFunc::SumFloat32 => FrameState::Float32(None),
+            AggregateFunc::SumFloat64 => FrameState::Float64(None),
+            AggregateFunc::Min(_) | AggregateFunc::Max(_) => FrameState::Best(Default::default()),
+            AggregateFunc::SpreadFloat(_) if !moves => FrameState::Spread(Float::default()),
             AggregateFunc::SpreadFloat(_)
             | AggregateFunc::ArrayAgg { .. }
-            | AggregateFunc::StringAgg => Accumulator::Reread,
+            | AggregateFunc::StringAgg => FrameState::Reread,
         }
     }
 
@@ -139,7 +115,7 @@ impl Accumulator {
         steps: &mut usize,
     ) -> Result<bool, SqlError> {
         let rows: usize = wanted.iter().map(|(start, end)| end - start).sum();
-        if matches!(self, Accumulator::Reread) {
+        if matches!(self, FrameState::Reread) {
             *held = wanted;
             *steps = steps.saturating_sub(rows);
             return Ok(true);
@@ -149,7 +125,7 @@ impl Accumulator {
                 return Ok(false);
             }
         }
-        if matches!(self, Accumulator::Floats(_)) && rows <= ORDERED_FLOATS_MAX {
+        if matches!(self, FrameState::Floats(_)) && rows <= ORDERED_FLOATS_MAX {
             *steps = steps.saturating_sub(rows);
         }
         Ok(true)
@@ -211,39 +187,9 @@ impl Accumulator {
         }
         let times = if is_added { 1 } else { -1 };
         match self {
-            Accumulator::Count(count) => *count += times,
-            Accumulator::Integers { sum, count } => {
-                *sum += i128::from(integer(value)) * i128::from(times);
-                *count += times;
-            }
-            Accumulator::Truth { truths, falsehoods } => {
-                if value.unwrap_bool() {
-                    *truths += times
-                } else {
-                    *falsehoods += times
-                }
-            }
-            Accumulator::Intervals { parts, count } => {
-                let Interval {
-                    months,
-                    days,
-                    micros,
-                } = value.unwrap_interval();
-                let changes = [months.into(), days.into(), micros];
-                for (part, change) in parts.iter_mut().zip(changes) {
-                    *part += i128::from(change) * i128::from(times);
-                }
-                *count += times;
-            }
-            Accumulator::Bits { ones, count } => {
-                let bits = integer(value);
-                for (bit, ones) in ones.iter_mut().enumerate() {
-                    *ones += (bits >> bit & 1) * times;
-                }
-                *count += times;
-            }
-            Accumulator::Numbers(numbers) => numbers.change(value, times, spread(func).is_some()),
-            Accumulator::Best(best) => {
+            FrameState::Sums(sums) => sums.add(value, times),
+            FrameState::Numbers(numbers) => numbers.change(value, times, spread(func).is_some()),
+            FrameState::Best(best) => {
                 let best = &mut best[part];
                 if !is_added {
                     if best.front() == Some(&position) {
@@ -262,19 +208,19 @@ impl Accumulator {
                 }
                 best.push_back(position);
             }
-            Accumulator::Floats(floats) => floats.change(float(value), times),
-            Accumulator::Float32(sum) if is_added => {
+            FrameState::Floats(floats) => floats.change(float(value), times),
+            FrameState::Float32(sum) if is_added => {
                 *sum = Some(add_float32(sum.unwrap_or(-0.0), value.unwrap_float32(), 1)?);
             }
-            Accumulator::Float64(sum) if is_added => {
+            FrameState::Float64(sum) if is_added => {
                 *sum = Some(add_float64(sum.unwrap_or(-0.0), value.unwrap_float64(), 1)?);
             }
-            Accumulator::Spread(state) if is_added => state.add(value.unwrap_float64(), 1.0)?,
+            FrameState::Spread(state) if is_added => state.add(value.unwrap_float64(), 1.0)?,
             // These frames only grow; should one not, all of its rows leave.
-            Accumulator::Float32(_) | Accumulator::Float64(_) | Accumulator::Spread(_) => {
-                *self = Accumulator::new(func, false);
+            FrameState::Float32(_) | FrameState::Float64(_) | FrameState::Spread(_) => {
+                *self = FrameState::new(func, false);
             }
-            Accumulator::Reread => {}
+            FrameState::Reread => {}
         }
         Ok(())
     }
@@ -287,62 +233,13 @@ impl Accumulator {
         values: Values<'_, 'a>,
         arena: &'a RowArena,
     ) -> Result<Datum<'a>, SqlError> {
-        let none_or = |count: i64, value: Datum<'a>| if count == 0 { Datum::Null } else { value };
         match self {
-            Accumulator::Count(count) => Ok(Datum::Int64(*count)),
-            Accumulator::Integers { count: 0, .. } => Ok(Datum::Null),
-            Accumulator::Integers { sum, .. } => match func {
-                AggregateFunc::SumInt8 => Ok(Datum::Numeric(Numeric::from_i128(*sum)?)),
-                _ => i64::try_from(*sum)
-                    .map(Datum::Int64)
-                    .map_err(|_| SqlError::out_of_range("bigint")),
-            },
-            Accumulator::Truth { truths, falsehoods } => {
-                let is_true = match func {
-                    AggregateFunc::BoolAnd => *falsehoods == 0,
-                    _ => *truths > 0,
-                };
-                Ok(none_or(truths + falsehoods, Datum::Bool(is_true)))
-            }
-            Accumulator::Intervals { count: 0, .. } => Ok(Datum::Null),
-            Accumulator::Intervals {
-                parts: [months, days, micros],
-                ..
-            } => {
-                let (months, days) = (i32::try_from(*months), i32::try_from(*days));
-                let (Ok(months), Ok(days), Ok(micros)) = (months, days, i64::try_from(*micros))
-                else {
-                    return Err(TimeError::IntervalOutOfRange.into());
-                };
-                Ok(Datum::Interval(Interval {
-                    months,
-                    days,
-                    micros,
-                }))
-            }
-            Accumulator::Bits { ones, count } => {
-                let is_set = |ones: i64| match func {
-                    AggregateFunc::BitAnd(_) => ones == *count,
-                    AggregateFunc::BitXor(_) => ones % 2 == 1,
-                    _ => ones > 0,
-                };
-                let bits = ones.iter().enumerate();
-                let bits = bits.fold(0i64, |all, (bit, ones)| {
-                    all | i64::from(is_set(*ones)) << bit
-                });
-                // Signs were extended, so that narrowing loses nothing.
-                let value = match func.output_type() {
-                    SqlType::Int16 => Datum::Int16(bits as i16),
-                    SqlType::Int32 => Datum::Int32(bits as i32),
-                    _ => Datum::Int64(bits),
-                };
-                Ok(none_or(*count, value))
-            }
-            Accumulator::Numbers(numbers) => match spread(func) {
+            FrameState::Sums(sums) => sums.value(func),
+            FrameState::Numbers(numbers) => match spread(func) {
                 Some(measure) => numbers.spread(measure, arena),
                 None => numbers.sum(arena),
             },
-            Accumulator::Best(best) => {
+            FrameState::Best(best) => {
                 let wanted = match func {
                     AggregateFunc::Min(_) => Ordering::Less,
                     _ => Ordering::Greater,
@@ -357,7 +254,7 @@ impl Accumulator {
                 });
                 Ok(best.unwrap_or(Datum::Null))
             }
-            Accumulator::Floats(floats) => {
+            FrameState::Floats(floats) => {
                 let rows: usize = parts.iter().map(|(start, end)| end - start).sum();
                 if rows > ORDERED_FLOATS_MAX {
                     floats.value(func)
@@ -365,16 +262,16 @@ impl Accumulator {
                     reread(func, parts, values, arena)
                 }
             }
-            Accumulator::Float32(sum) => Ok(Datum::from(*sum)),
-            Accumulator::Float64(sum) => Ok(Datum::from(*sum)),
-            Accumulator::Spread(state) => match func {
+            FrameState::Float32(sum) => Ok(Datum::from(*sum)),
+            FrameState::Float64(sum) => Ok(Datum::from(*sum)),
+            FrameState::Spread(state) => match func {
                 AggregateFunc::SpreadFloat(measure) => Ok(state.measure(*measure)),
                 _ => Err(SqlError::new(
                     SqlState::INTERNAL_ERROR,
                     "an aggregate has no measure",
                 )),
             },
-            Accumulator::Reread => reread(func, parts, values, arena),
+            FrameState::Reread => reread(func, parts, values, arena),
         }
     }
 }
@@ -396,14 +293,6 @@ fn spread(func: &AggregateFunc) -> Option<Spread> {
             Some(*measure)
         }
         _ => None,
-    }
-}
-
-fn integer(value: Datum<'_>) -> i64 {
-    match value {
-        Datum::Int16(n) => n.into(),
-        Datum::Int32(n) => n.into(),
-        other => other.unwrap_int64(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Computes window functions position by position, from what is known of the position before.
 
-use super::accumulate::Accumulator;
+use super::accumulate::FrameState;
 use super::frame::{Edges, Parts, Range, parts};
 use super::{Exclude, FrameUnits, Operand, WindowExpr, WindowFunc, bucket, compare_keys, nth};
 use crate::mir::ColumnOrder;
@@ -46,7 +46,7 @@ pub(super) struct Peers {
 struct Function {
     edges: Edges,
     parts: Parts,
-    accumulator: Option<Accumulator>,
+    accumulator: Option<FrameState>,
     /// The aggregate over `parts`, once it was asked for.
     value: Option<Row>,
     /// The number of buckets, and the first position that has one.
@@ -118,7 +118,7 @@ impl Evaluation {
     pub fn new(spec: Spec<'_>) -> Evaluation {
         let functions = spec.functions.iter().map(|expr| Function {
             accumulator: match &expr.func {
-                WindowFunc::Aggregate(func) => Some(Accumulator::new(func, expr.frame.moves())),
+                WindowFunc::Aggregate(func) => Some(FrameState::new(func, expr.frame.moves())),
                 _ => None,
             },
             ..Function::default()

@@ -37,7 +37,7 @@ impl<'de, T: Deserialize<'de>> DeserializeSeed<'de> for Seed<T> {
     type Value = T;
 
     fn deserialize<D: Deserializer<'de>>(self, inner: D) -> Result<T, D::Error> {
-        T::deserialize(Guard {
+        T::deserialize(DepthLimited {
             inner,
             depth: self.depth,
         })
@@ -45,19 +45,19 @@ impl<'de, T: Deserialize<'de>> DeserializeSeed<'de> for Seed<T> {
 }
 
 /// Anything of serde's, with how much deeper it may nest.
-struct Guard<I> {
+struct DepthLimited<I> {
     inner: I,
     depth: u32,
 }
 
-impl<I> Guard<I> {
-    fn new(inner: I, depth: u32) -> Guard<I> {
-        Guard { inner, depth }
+impl<I> DepthLimited<I> {
+    fn new(inner: I, depth: u32) -> DepthLimited<I> {
+        DepthLimited { inner, depth }
     }
 
-    fn deeper<V, E: Error>(&self, visitor: V) -> Result<Guard<V>, E> {
+    fn deeper<V, E: Error>(&self, visitor: V) -> Result<DepthLimited<V>, E> {
         match self.depth.checked_sub(1) {
-            Some(depth) => Ok(Guard::new(visitor, depth)),
+            Some(depth) => Ok(DepthLimited::new(visitor, depth)),
             None => Err(E::custom("values nest too deeply")),
         }
     }
@@ -82,7 +82,7 @@ macro_rules! nested {
     )*};
 }
 
-impl<'de, D: Deserializer<'de>> Deserializer<'de> for Guard<D> {
+impl<'de, D: Deserializer<'de>> Deserializer<'de> for DepthLimited<D> {
     type Error = D::Error;
 
     flat!(
@@ -129,7 +129,7 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Guard<D> {
     }
 }
 
-impl<'de, V: Visitor<'de>> Visitor<'de> for Guard<V> {
+impl<'de, V: Visitor<'de>> Visitor<'de> for DepthLimited<V> {
     type Value = V::Value;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -143,40 +143,41 @@ impl<'de, V: Visitor<'de>> Visitor<'de> for Guard<V> {
 
     #[inline]
     fn visit_some<D: Deserializer<'de>>(self, some: D) -> Result<V::Value, D::Error> {
-        self.inner.visit_some(Guard::new(some, self.depth))
+        self.inner.visit_some(DepthLimited::new(some, self.depth))
     }
 
     #[inline]
     fn visit_newtype_struct<D: Deserializer<'de>>(self, new: D) -> Result<V::Value, D::Error> {
-        self.inner.visit_newtype_struct(Guard::new(new, self.depth))
+        self.inner
+            .visit_newtype_struct(DepthLimited::new(new, self.depth))
     }
 
     #[inline]
     fn visit_seq<A: SeqAccess<'de>>(self, seq: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_seq(Guard::new(seq, self.depth))
+        self.inner.visit_seq(DepthLimited::new(seq, self.depth))
     }
 
     #[inline]
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_map(Guard::new(map, self.depth))
+        self.inner.visit_map(DepthLimited::new(map, self.depth))
     }
 
     #[inline]
     fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<V::Value, A::Error> {
-        self.inner.visit_enum(Guard::new(data, self.depth))
+        self.inner.visit_enum(DepthLimited::new(data, self.depth))
     }
 }
 
-impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for Guard<S> {
+impl<'de, S: DeserializeSeed<'de>> DeserializeSeed<'de> for DepthLimited<S> {
     type Value = S::Value;
 
     #[inline]
     fn deserialize<D: Deserializer<'de>>(self, inner: D) -> Result<S::Value, D::Error> {
-        self.inner.deserialize(Guard::new(inner, self.depth))
+        self.inner.deserialize(DepthLimited::new(inner, self.depth))
     }
 }
 
-impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Guard<A> {
+impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for DepthLimited<A> {
     type Error = A::Error;
 
     #[inline]
@@ -184,7 +185,8 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Guard<A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.inner.next_element_seed(Guard::new(seed, self.depth))
+        self.inner
+            .next_element_seed(DepthLimited::new(seed, self.depth))
     }
 
     #[inline]
@@ -193,7 +195,7 @@ impl<'de, A: SeqAccess<'de>> SeqAccess<'de> for Guard<A> {
     }
 }
 
-impl<'de, A: MapAccess<'de>> MapAccess<'de> for Guard<A> {
+impl<'de, A: MapAccess<'de>> MapAccess<'de> for DepthLimited<A> {
     type Error = A::Error;
 
     #[inline]
@@ -201,12 +203,14 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Guard<A> {
         &mut self,
         seed: S,
     ) -> Result<Option<S::Value>, A::Error> {
-        self.inner.next_key_seed(Guard::new(seed, self.depth))
+        self.inner
+            .next_key_seed(DepthLimited::new(seed, self.depth))
     }
 
     #[inline]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, A::Error> {
-        self.inner.next_value_seed(Guard::new(seed, self.depth))
+        self.inner
+            .next_value_seed(DepthLimited::new(seed, self.depth))
     }
 
     #[inline]
@@ -216,9 +220,9 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Guard<A> {
     }
 }
 
-impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for Guard<A> {
+impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for DepthLimited<A> {
     type Error = A::Error;
-    type Variant = Guard<A::Variant>;
+    type Variant = DepthLimited<A::Variant>;
 
     #[inline]
     fn variant_seed<S: DeserializeSeed<'de>>(
@@ -226,11 +230,11 @@ impl<'de, A: EnumAccess<'de>> EnumAccess<'de> for Guard<A> {
         seed: S,
     ) -> Result<(S::Value, Self::Variant), A::Error> {
         let (value, variant) = self.inner.variant_seed(seed)?;
-        Ok((value, Guard::new(variant, self.depth)))
+        Ok((value, DepthLimited::new(variant, self.depth)))
     }
 }
 
-impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Guard<A> {
+impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for DepthLimited<A> {
     type Error = A::Error;
 
     #[inline]
@@ -241,13 +245,13 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Guard<A> {
     #[inline]
     fn newtype_variant_seed<S: DeserializeSeed<'de>>(self, seed: S) -> Result<S::Value, A::Error> {
         self.inner
-            .newtype_variant_seed(Guard::new(seed, self.depth))
+            .newtype_variant_seed(DepthLimited::new(seed, self.depth))
     }
 
     #[inline]
     fn tuple_variant<V: Visitor<'de>>(self, len: usize, visitor: V) -> Result<V::Value, A::Error> {
         self.inner
-            .tuple_variant(len, Guard::new(visitor, self.depth))
+            .tuple_variant(len, DepthLimited::new(visitor, self.depth))
     }
 
     #[inline]
@@ -257,6 +261,6 @@ impl<'de, A: VariantAccess<'de>> VariantAccess<'de> for Guard<A> {
         visitor: V,
     ) -> Result<V::Value, A::Error> {
         self.inner
-            .struct_variant(fields, Guard::new(visitor, self.depth))
+            .struct_variant(fields, DepthLimited::new(visitor, self.depth))
     }
 }

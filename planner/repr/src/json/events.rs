@@ -112,7 +112,7 @@ impl<'a> Events<'a> {
                     }
                     (None, _) => return Err(self.lexer.error(Problem::ExpectedEnd)),
                     (Some(is_object), Token::Comma) => {
-                        self.state = if is_object { State::Key } else { State::Value };
+                        self.state = if *is_object { State::Key } else { State::Value };
                         continue;
                     }
                     (Some(true), Token::ObjectEnd) => self.close(Event::ObjectEnd),

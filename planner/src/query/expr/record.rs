@@ -7,10 +7,10 @@ use crate::query::{Ctx, QueryContext};
 use crate::types::cast::{self, CastContext};
 use crate::types::coerce::Typed;
 use repr::{Datum, SqlError, SqlState, SqlType};
+use syntax::ast::clauses::is_all_fields;
 use syntax::ast::position;
 use syntax::ast::sql::{AccessExpr, Expr, Ident, Spanned};
 use syntax::parse::fold;
-use syntax::parse::rewrite::records::is_all_fields;
 
 /// A field by its name. `root` is what the value is written as.
 pub(super) fn field(value: Typed, field: &Ident, root: &Expr) -> Result<Typed, SqlError> {

@@ -119,7 +119,7 @@ pub(super) fn special(
             substring_for.as_deref(),
         )
         .map_err(|e| {
-            if special {
+            if *special {
                 e
             } else {
                 of_catalog("substring")(e)

@@ -22,6 +22,7 @@ use plan::TableFunc;
 use plan::table_func::StepCall;
 use repr::{Row, SqlError, SqlState, SqlType};
 use std::rc::Rc;
+use syntax::ast::clauses::{is_no_alias, is_rows_from};
 use syntax::ast::position;
 use syntax::ast::sql::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectName, ObjectNamePart, Spanned,
@@ -29,7 +30,6 @@ use syntax::ast::sql::{
 };
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
-use syntax::parse::rewrite::records::{is_no_alias, is_rows_from};
 
 /// A call in FROM as it is written.
 pub(super) struct Written<'s> {

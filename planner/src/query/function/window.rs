@@ -18,6 +18,7 @@ use plan::window::{Bound, Frame, FrameUnits, Operand};
 use plan::{WindowExpr, WindowFunc};
 use repr::error::Cause;
 use repr::{ColumnType, SqlError, SqlState, SqlType};
+use syntax::ast::clauses::window_head;
 use syntax::ast::position;
 use syntax::ast::sql::{
     DuplicateTreatment, Expr, Function, FunctionArg, FunctionArgExpr, FunctionArgumentClause,
@@ -26,7 +27,6 @@ use syntax::ast::sql::{
 };
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
-use syntax::parse::rewrite::window::window_head;
 
 /// Whether window functions may stand in an expression.
 #[derive(Clone, Copy)]

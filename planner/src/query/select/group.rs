@@ -10,11 +10,11 @@ use crate::types::coerce::Typed;
 use crate::types::equality::check_equality;
 use repr::{Datum, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
+use syntax::ast::clauses::is_distinct_sets;
 use syntax::ast::position;
 use syntax::ast::sql::{Expr, GroupByExpr, Spanned};
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
-use syntax::parse::rewrite::grouping::is_distinct_sets;
 
 /// The keys and aggregates of a query's Reduce, and the rewriting of expressions over its input to ones over its output.
 pub(super) struct Grouping<'s> {

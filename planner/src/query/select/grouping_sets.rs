@@ -9,12 +9,12 @@ use crate::query::{Ctx, QueryContext};
 use crate::types::cast;
 use crate::types::coerce::Typed;
 use repr::{ColumnType, Datum, RowPacker, SqlError, SqlState, SqlType};
+use syntax::ast::clauses::is_grouping_sets;
 use syntax::ast::position;
 use syntax::ast::sql::{
     Expr, FunctionArg, FunctionArgExpr, FunctionArguments, ObjectNamePart, Spanned,
 };
 use syntax::parse::fold;
-use syntax::parse::rewrite::grouping::is_grouping_sets;
 
 /// PostgreSQL's limits.
 const CUBE_MAX: usize = 12;

@@ -15,11 +15,11 @@ use repr::{SqlError, SqlState};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
+use syntax::ast::clauses::written_lock;
 use syntax::ast::position;
 use syntax::ast::sql::{Distinct, Ident, ObjectNamePart, Query, Select, SetExpr, TableFactor};
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
-use syntax::parse::rewrite::locking::written_lock;
 
 /// What a planner knows of the locks of its query.
 #[derive(Default)]

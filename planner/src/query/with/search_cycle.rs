@@ -2,13 +2,13 @@
 
 use crate::query::select::output_name;
 use repr::{SqlError, SqlState};
+use syntax::ast::clauses::{Cycle, Search, search_and_cycle};
 use syntax::ast::sql::{
     self, Cte, Expr, Ident, ObjectName, Query, Select, SelectItem,
     SelectItemQualifiedWildcardKind as Star, SetExpr, TableFactor,
 };
 use syntax::error::unsupported_feature;
 use syntax::name::quote;
-use syntax::parse::rewrite::search_cycle::{Cycle, Search, clauses};
 use syntax::parse::{fold, parse_expr, parse_query};
 
 /// The relation of the rows to which columns are added.
@@ -21,7 +21,7 @@ fn not_recursive() -> SqlError {
 /// Only recursive queries have the clauses.
 pub(crate) fn refuse_clauses(cte: &Cte) -> Result<(), SqlError> {
     match &cte.from {
-        Some(name) => clauses(name).and(Err(not_recursive())),
+        Some(name) => search_and_cycle(name).and(Err(not_recursive())),
         None => Ok(()),
     }
 }
@@ -32,7 +32,7 @@ pub(super) fn with_columns(cte: &Cte) -> Result<Cte, SqlError> {
     let Some(name) = cte.from.take() else {
         return Ok(cte);
     };
-    let (search, cycle) = clauses(&name)?;
+    let (search, cycle) = search_and_cycle(&name)?;
     let table = fold(&cte.alias.name);
     let columns = columns(&cte)?;
     let SetExpr::SetOperation { left, right, .. } = cte.query.body.as_mut() else {
@@ -148,7 +148,7 @@ fn ordered(search: &Search) -> Added {
         set,
     } = search;
     let last = format!("{ROWS}.{}", quote(&carried(set)));
-    let (begin, next) = if breadth_first {
+    let (begin, next) = if *breadth_first {
         (
             row("0::pg_catalog.int8", columns),
             row(&format!("({last}).f1 + 1"), columns),

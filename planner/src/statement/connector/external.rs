@@ -111,7 +111,7 @@ fn create_external(
 ) -> Result<Plan, SqlError> {
     let name = Name::new(name)?;
     let schema = session.schema_for(&name)?;
-    crate::statement::ddl::temporary::check_lasting(schema)?;
+    crate::statement::ddl::temporary::check_permanent(schema)?;
     match check_external_free(session, schema.id, &name.name) {
         Err(taken) if if_not_exists => return Ok(skipping(tag, &taken)),
         free => free?,
@@ -211,7 +211,7 @@ fn set_options(
 
 fn schema_of_external(session: &SessionView<'_>, to: &Ident) -> Result<SchemaId, SqlError> {
     let schema = session.schema(&fold(to))?;
-    crate::statement::ddl::temporary::check_lasting(schema)?;
+    crate::statement::ddl::temporary::check_permanent(schema)?;
     Ok(schema.id)
 }
 

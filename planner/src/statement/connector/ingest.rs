@@ -16,7 +16,7 @@ use crate::names::Relation;
 use crate::plans::{DdlPlan, Plan};
 use crate::session::SessionView;
 use crate::statement::ddl::table::check_free;
-use crate::statement::ddl::temporary::check_lasting;
+use crate::statement::ddl::temporary::check_permanent;
 use catalog::source::TableOrigin;
 use catalog::{Catalog, Item, ItemKind, Origin, Source};
 use repr::{ClusterId, GlobalId, Level, SchemaId, ShardId, SqlError, SqlState};
@@ -111,7 +111,7 @@ pub(super) fn new_connector(
     }
     let name = Name::new(&head.name)?;
     let schema = session.schema_for(&name)?;
-    check_lasting(schema)?;
+    check_permanent(schema)?;
     if let Some(plan) = check_free(session, schema.id, &name, head.if_not_exists, tag)? {
         return Ok(plan);
     }
@@ -270,7 +270,7 @@ fn table_from_source(session: &SessionView<'_>, table: &TableFromSource) -> Resu
     } = table;
     let name = Name::new(name)?;
     let schema = session.schema_for(&name)?;
-    check_lasting(schema)?;
+    check_permanent(schema)?;
     if let Some(plan) = check_free(session, schema.id, &name, *if_not_exists, TAG)? {
         return Ok(plan);
     }
@@ -340,7 +340,7 @@ fn wanted_tables(
                         match &name.schema {
                             Some(_) => {
                                 let schema = session.schema_for(&name)?;
-                                check_lasting(schema)?;
+                                check_permanent(schema)?;
                                 (schema.id, name.name)
                             }
                             None => (schema, name.name),

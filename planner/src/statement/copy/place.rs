@@ -6,7 +6,7 @@ use crate::session::SessionView;
 use crate::statement::bytes_of;
 use crate::statement::connector::external::connection_to;
 use crate::statement::ddl::cluster::check_superuser;
-use crate::statement::rights::Guard;
+use crate::statement::rights::Authorizer;
 use catalog::Subject;
 use catalog::external::System;
 use catalog::grants::Privileges;
@@ -99,7 +99,7 @@ pub(super) fn copy_place(
     })))
 }
 
-impl Guard<'_> {
+impl Authorizer<'_> {
     /// Files are for superusers, which was checked when the statement was planned.
     pub(crate) fn check_place(&self, place: Option<&CopyPlace>) -> Result<(), SqlError> {
         match place.and_then(|place| place.connection) {

@@ -1,6 +1,6 @@
 //! DROP, REPLAN, TRUNCATE.
 
-use super::temporary::check_lasting;
+use super::temporary::check_permanent;
 use crate::names::Relation;
 use crate::plans::{DdlPlan, DropPlan, Plan};
 use crate::session::SessionView;
@@ -97,7 +97,7 @@ pub(crate) fn plan_drop(session: &SessionView<'_>, drop: &Drop) -> Result<Plan, 
             ObjectKind::Schema => match session.schema(&name.name) {
                 Ok(schema) => {
                     guard.check_owner(Subject::Schema(schema.id))?;
-                    check_lasting(schema)?;
+                    check_permanent(schema)?;
                     plan.schemas.push(schema.id);
                 }
                 Err(_) if drop.if_exists => plan.notices.push(skipping(drop.kind, &name.name)),

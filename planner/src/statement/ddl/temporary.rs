@@ -143,7 +143,7 @@ pub(super) fn on_commit(
 }
 
 /// Refuses to change a schema that ends with its session.
-pub(crate) fn check_lasting(schema: &Schema) -> Result<(), SqlError> {
+pub(crate) fn check_permanent(schema: &Schema) -> Result<(), SqlError> {
     if schema.is_temporary() {
         Err(
             unsupported_feature("changing or dropping the schema of temporary objects")

@@ -104,7 +104,7 @@ struct ViewReadOptions {
 }
 
 /// The text of a stored query with its stars written out: release 0.1.0 stored them. It means the same when what it reads gets more columns.
-pub fn lasting_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String, SqlError> {
+pub fn stable_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String, SqlError> {
     let query = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
         let planner = QueryContext::of_stored_definition(session);

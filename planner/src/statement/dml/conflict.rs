@@ -21,11 +21,11 @@ use catalog::KeyConstraint;
 use plan::ScalarExpr;
 use repr::{SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
+use syntax::ast::clauses::{Inference, inference};
 use syntax::ast::position;
 use syntax::ast::sql::{ConflictTarget, DoUpdate, OnConflict, OnConflictAction};
 use syntax::name::Name;
 use syntax::parse::fold;
-use syntax::parse::rewrite::conflict::{Inference, inference};
 
 /// `scope` has the table's columns.
 pub(crate) fn on_conflict(

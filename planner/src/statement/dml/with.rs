@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 use syntax::ast::sql::{self, Cte, Query, SetExpr, Statement as SqlStatement};
 use syntax::ast::{QueryStatement, Statement, With, position};
 use syntax::error::unsupported_feature;
-use syntax::parse::rewrite::hoist::{Apart, TAKEN, apart, is_apart, query_of};
+use syntax::hoist::{HoistScope, apart, hoisted_name, is_apart, query_of};
 use syntax::parse::{fold, parse_query};
 
 /// Plans a statement whose subqueries lock something, so that each of them runs once, before it.
@@ -31,7 +31,7 @@ pub(crate) fn in_parts(
         apart: true,
         ..*scx
     };
-    for which in [Apart::Calling, Apart::All] {
+    for which in [HoistScope::Calling, HoistScope::All] {
         let Some(with) = apart(statement, which)? else {
             continue;
         };
@@ -99,7 +99,7 @@ pub(crate) fn plan_with(
                 };
                 ctes.add_written(&cte.alias, returned, plan.desc().as_ref(), kind)?;
                 written.push(WrittenPlan {
-                    name: fold(&cte.alias.name),
+                    name: hoisted_name(cte).map_or_else(|| fold(&cte.alias.name), str::to_owned),
                     returned,
                     plan,
                     recursion: None,
@@ -254,7 +254,7 @@ fn recursive(clause: &sql::With, number: usize) -> Result<Cte, SqlError> {
 /// The error of a subquery that was made a WITH query and cannot be one.
 fn of_taken(cte: &Cte, error: SqlError) -> SqlError {
     let is_correlated = error.cause == Some(Cause::NoFromItem);
-    if is_correlated && cte.alias.name.value.starts_with(TAKEN) {
+    if is_correlated && hoisted_name(cte).is_some() {
         unsupported_feature("a subquery that locks rows and reads the row around it")
             .with_hint("Write it so that it can run once, before the statement.")
             .at(error.position.unwrap_or(0))

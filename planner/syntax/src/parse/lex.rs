@@ -10,7 +10,7 @@ use sqlparser::tokenizer::{Location, Span, Token, TokenWithSpan, Tokenizer, Whit
 use std::ops::Range;
 
 /// The text, with a way from characters to bytes.
-pub(super) struct Source<'s> {
+pub(crate) struct Source<'s> {
     text: &'s str,
     /// Byte offset of each character and of the end; empty if the text is ASCII.
     bytes: Vec<usize>,
@@ -535,6 +535,13 @@ impl<'s> Source<'s> {
             let what = match &token.token {
                 Token::Word(word) if word.value.is_empty() && word.quote_style == Some('"') => {
                     "zero-length delimited identifier"
+                }
+                // Only HTTP can carry it. Encodings of `ast::clauses` rely on its absence.
+                Token::Word(word) if word.value.contains('\0') => {
+                    return Err(SqlError::new(
+                        SqlState::CHARACTER_NOT_IN_REPERTOIRE,
+                        "invalid byte sequence for encoding \"UTF8\": 0x00",
+                    ));
                 }
                 Token::Placeholder(name)
                     if name.starts_with('$')

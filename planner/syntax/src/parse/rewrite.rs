@@ -1,14 +1,13 @@
 //! Syntax of PostgreSQL that sqlparser does not read, rewritten into tokens that it does.
 
-pub mod conflict;
+pub(crate) mod conflict;
 pub(super) mod constraint;
-pub mod fetch_first;
-pub mod grouping;
-pub mod hoist;
-pub mod locking;
-pub mod records;
+pub(crate) mod fetch_first;
+pub(crate) mod grouping;
+pub(crate) mod locking;
+pub(crate) mod records;
 pub(super) mod relation;
-pub mod search_cycle;
+pub(crate) mod search_cycle;
 pub(super) mod select_list;
-pub mod subscript;
-pub mod window;
+pub(crate) mod subscript;
+pub(crate) mod window;

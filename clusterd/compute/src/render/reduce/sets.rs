@@ -1,7 +1,7 @@
 //! Groups that keep individual values: for min and max in SQL order, for DISTINCT each value once,
 //! for lists all of them.
 
-use super::{GroupOutput, Said, compose, negative_group};
+use super::{GroupOutput, LastOutput, compose, negative_group};
 use crate::footprint::{Doubts, Footprint};
 use crate::render::accum::{Accum, AccumPlan};
 use crate::render::groups::{ENTRY_BYTES, GroupLogic, kept_row_bytes, maintain};
@@ -146,7 +146,7 @@ const QUERY_LIST_BYTES_MAX: usize = 2 * plan::agg::COLLECTED_BYTES_MAX;
 struct State {
     rows: WideDiff,
     parts: Vec<Kept>,
-    said: Said,
+    said: LastOutput,
 }
 
 enum Kept {
@@ -355,10 +355,10 @@ impl GroupLogic for Sets {
 
     fn emit(&mut self, key: &Row, state: &mut State, time: T, out: &mut Changes) {
         let now = match state.rows.count() {
-            Ok(0) => Said::Nothing,
+            Ok(0) => LastOutput::Nothing,
             Ok(1..) => self.finish(state).into(),
-            Ok(..0) => Said::Error(Box::new(negative_group(&self.doubts))),
-            Err(too_many) => Said::Error(Box::new(too_many)),
+            Ok(..0) => LastOutput::Error(Box::new(negative_group(&self.doubts))),
+            Err(too_many) => LastOutput::Error(Box::new(too_many)),
         };
         self.output.change(key, &mut state.said, now, time, out);
     }

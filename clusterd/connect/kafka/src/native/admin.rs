@@ -12,7 +12,7 @@ use rdkafka::{Offset, TopicPartitionList};
 use super::{
     ANSWER_TIME_MAX, Client, Error, Event, Queue, SLICE_MS, Wait, slice, text, topic_name,
 };
-use crate::{lasting, passing};
+use crate::{permanent, transient};
 
 /// A topic that exists.
 #[derive(Clone, Debug)]
@@ -138,7 +138,8 @@ impl Client {
     pub(crate) fn create_topic(&self, topic: &NewTopic<'_>) -> Result<Topic, Failure> {
         let doing = format!("create topic \"{}\"", topic.name);
         let mut wait = self.wait(&doing, 3 * ANSWER_TIME_MAX);
-        let new = Described::new(topic).map_err(|why| lasting(format!("cannot {doing}: {why}")))?;
+        let new =
+            Described::new(topic).map_err(|why| permanent(format!("cannot {doing}: {why}")))?;
         // SAFETY: the call copies the description.
         let answer = self.request(&mut wait, |queue| unsafe {
             c::rd_kafka_CreateTopics(self.ptr(), &mut { new.0 }, 1, ptr::null(), queue);
@@ -200,7 +201,7 @@ impl Client {
 }
 
 pub(super) fn incomplete(doing: &str) -> Failure {
-    passing(format!("cannot {doing}: the broker's answer is incomplete"))
+    transient(format!("cannot {doing}: the broker's answer is incomplete"))
 }
 
 /// A new topic in the form of librdkafka.

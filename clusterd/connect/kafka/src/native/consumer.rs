@@ -8,7 +8,7 @@ use rdkafka::bindings as c;
 use rdkafka::error::RDKafkaErrorCode as Code;
 
 use super::{Client, Error, Event, Role, SLICE_MS, Settings, slice, text, topic_name};
-use crate::passing;
+use crate::transient;
 use crate::worker::Abandoned;
 
 /// librdkafka holds 16 MiB of messages, and the answer to one fetch for each broker.
@@ -169,7 +169,7 @@ fn last_error(doing: &str) -> Failure {
     // SAFETY: it only reads a variable of this thread.
     match Error::of(unsafe { c::rd_kafka_last_error() }) {
         Some(error) => error.while_doing(doing),
-        None => passing(format!("cannot {doing}")),
+        None => transient(format!("cannot {doing}")),
     }
 }
 

@@ -7,7 +7,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, OnceLock};
 
-use connect::{Failure, Guard, Tls};
+use connect::{AddressFilter, Failure, Tls};
 use rdkafka::ClientContext;
 use socket2::SockAddr;
 use tokio::net::TcpSocket;
@@ -16,10 +16,10 @@ use tokio::task::JoinSet;
 
 use super::relay::Relay;
 use super::tls::Encryption;
-use crate::{lasting, passing};
+use crate::{permanent, transient};
 
 pub(super) struct Context {
-    guard: Guard,
+    guard: AddressFilter,
     /// The first broker that was refused, and its address.
     refused: OnceLock<(String, SocketAddr)>,
     relays: Option<Relays>,
@@ -40,7 +40,7 @@ impl Relays {
     pub(super) fn new(tls: Option<&Tls>, runtime: Handle) -> Result<Relays, Failure> {
         let encryption = tls.map(Encryption::new).transpose();
         let encryption = encryption
-            .map_err(|error| lasting(format!("cannot use the settings for TLS: {error}")))?;
+            .map_err(|error| permanent(format!("cannot use the settings for TLS: {error}")))?;
         Ok(Relays {
             encryption,
             runtime,
@@ -95,7 +95,7 @@ impl Relays {
 impl ClientContext for Context {}
 
 impl Context {
-    pub(super) fn new(guard: Guard, relays: Option<Relays>) -> Context {
+    pub(super) fn new(guard: AddressFilter, relays: Option<Relays>) -> Context {
         Context {
             guard,
             refused: OnceLock::new(),
@@ -115,7 +115,7 @@ impl Context {
     /// Fails once an address was refused, or a relay has refused its broker.
     pub(super) fn check(&self) -> Result<(), Failure> {
         if let Some(why) = self.relays.as_ref().and_then(|all| all.unusable.get()) {
-            return Err(passing(why));
+            return Err(transient(why));
         }
         match self.refused.get().cloned() {
             Some((host, address)) => Err(connect::Error::ForbiddenAddress { host, address }.into()),

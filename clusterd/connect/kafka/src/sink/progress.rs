@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use super::{CREATE_AGAIN, Sink};
 use crate::native::{Consumer, Item};
 use crate::worker::Worker;
-use crate::{lasting, passing};
+use crate::{permanent, transient};
 
 /// How long reading may stand still.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ pub(super) async fn read(sink: &Sink, end: i64) -> Result<Option<Progress>, Fail
         Progress::decode(&value).ok_or_else(|| {
             let topic = &sink.progress_topic;
             let message = format!("the sink's record in topic \"{topic}\" is not valid");
-            lasting(message).with_hint(CREATE_AGAIN)
+            permanent(message).with_hint(CREATE_AGAIN)
         })
     };
     last.await?.map(decode).transpose()
@@ -78,7 +78,7 @@ fn last_value(
             }
             Some(Item::End { offset, .. }) => next = offset,
             Some(Item::OutOfRange { .. }) => {
-                return Err(passing(format!(
+                return Err(transient(format!(
                     "topic \"{topic}\" was shortened while the sink read it"
                 )));
             }
@@ -86,7 +86,7 @@ fn last_value(
             None => {
                 let open = "another writer has an open transaction in it";
                 let cause = consumer.trouble().unwrap_or(open.to_owned());
-                return Err(passing(format!(
+                return Err(transient(format!(
                     "cannot read topic \"{topic}\" to its end: {cause}"
                 )));
             }

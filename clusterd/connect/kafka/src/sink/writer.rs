@@ -10,7 +10,7 @@ use super::{Batch, CREATE_AGAIN, Sink};
 use crate::brokers::missing;
 use crate::native::{NewTopic, Place, Producer};
 use crate::worker::Worker;
-use crate::{format_failure, ids_differ, lasting};
+use crate::{format_failure, ids_differ, permanent};
 
 /// Has the time of a change, in decimal microseconds since the Unix epoch.
 const TIMESTAMP_HEADER: &CStr = c"clusterd-timestamp";
@@ -33,7 +33,9 @@ impl Writer {
         batch_bytes_max: usize,
     ) -> Result<Worker<Writer>, Failure> {
         if sink.topic == sink.progress_topic {
-            return Err(lasting("the topic of a sink cannot be its progress topic"));
+            return Err(permanent(
+                "the topic of a sink cannot be its progress topic",
+            ));
         }
         let settings = sink.brokers.settings().await?;
         let (id, compression) = (sink.id.clone(), sink.compression.clone());
@@ -151,7 +153,7 @@ impl Writer {
     fn deleted(&self) -> Failure {
         let topic = &self.topic;
         let message = format!("topic \"{topic}\" was deleted with what the sink had written");
-        lasting(message).with_hint(CREATE_AGAIN)
+        permanent(message).with_hint(CREATE_AGAIN)
     }
 }
 

@@ -21,7 +21,7 @@ use connect::{Failure, FailureKind, TableId};
 
 use super::topic::Ends;
 use crate::native::{Config, TopicConfig};
-use crate::passing;
+use crate::transient;
 
 /// A shorter retention counts as this one. A table that keeps up is current as of up to two surveys ago.
 const RETENTION_MIN: Duration = Duration::from_secs(3);
@@ -135,7 +135,7 @@ impl Compaction {
                     "cannot tell whether compaction has removed tombstones: {}",
                     gap()
                 );
-                Err(passing(message).with_hint(
+                Err(transient(message).with_hint(
                     "Allow DescribeConfigs on the topic to the connection's user in the ACLs of the brokers.",
                 ))
             }

@@ -14,7 +14,7 @@ use super::compaction::{Compaction, OffsetGap};
 use super::topic::Gap;
 use super::{Position, Reader, Source, Table};
 use crate::native::{Item, Message};
-use crate::{format_failure, lasting};
+use crate::{format_failure, permanent};
 
 /// A batch takes no more messages once it has this size.
 const BATCH_BYTES: usize = 1 << 20;
@@ -285,7 +285,7 @@ impl<'a> Follower<'a> {
         if let (Some(key), Some(value)) = (&table.key_registry, &table.value_registry)
             && key.url != value.url
         {
-            return Err(lasting(
+            return Err(permanent(
                 "keys and values with different schema registries are not supported",
             ));
         }
@@ -362,7 +362,7 @@ impl<'a> Follower<'a> {
         let table = self.table;
         let registry = table.value_registry.as_ref();
         let registry = registry.or(table.key_registry.as_ref());
-        let registry = registry.ok_or_else(|| lasting("the table has no schema registry"))?;
+        let registry = registry.ok_or_else(|| permanent("the table has no schema registry"))?;
         self.request.take_if(|(asked, _)| *asked != id);
         let (_, request) =
             (self.request).get_or_insert_with(|| (id, Box::pin(registry.schema(id))));

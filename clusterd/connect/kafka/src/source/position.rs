@@ -11,7 +11,7 @@ use repr::GlobalId;
 use serde_json::{Map, Value, json};
 
 use super::topic::REFRESH;
-use crate::lasting;
+use crate::permanent;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Position {
@@ -32,7 +32,9 @@ impl Position {
         let position = claim.position.as_deref().and_then(Position::parse);
         let mut position = position
             .filter(|position| tables.iter().all(|id| position.tables.contains_key(id)))
-            .ok_or_else(|| lasting("the position of the source is not valid").with_hint(REFRESH))?;
+            .ok_or_else(|| {
+                permanent("the position of the source is not valid").with_hint(REFRESH)
+            })?;
         position.tables.retain(|id, _| tables.contains(id));
         position
             .current_as_of_ms

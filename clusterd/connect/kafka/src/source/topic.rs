@@ -8,7 +8,7 @@ use super::{Position, Source};
 use crate::brokers::missing;
 use crate::native::{Client, Config, Place, Topic};
 use crate::worker::Worker;
-use crate::{ids_differ, lasting, passing};
+use crate::{ids_differ, permanent, transient};
 
 pub(super) const REFRESH: &str =
     "ALTER SOURCE ... REFRESH empties the tables and reads what the topic has now.";
@@ -63,7 +63,7 @@ impl<'a> Inspector<'a> {
             let message =
                 "the brokers belong to another cluster than the one that the source has read";
             return Err(
-                lasting(message).with_hint(format!("Correct the connection. Or: {REFRESH}"))
+                permanent(message).with_hint(format!("Correct the connection. Or: {REFRESH}"))
             );
         }
         self.check_identity(&position, &topic)?;
@@ -135,7 +135,7 @@ impl<'a> Inspector<'a> {
         match oldest.await {
             Ok(oldest) if offset < oldest => {
                 let expired = self.check_oldest(position, partition, oldest);
-                expired.err().unwrap_or_else(|| passing(message))
+                expired.err().unwrap_or_else(|| transient(message))
             }
             // The offset is beyond the end, and no table is before it.
             Ok(_) => all_spoiled(position, message),
@@ -210,7 +210,7 @@ impl<'a> Inspector<'a> {
             ),
             None => return Ok(()),
         };
-        Err(lasting(message).with_hint("Create the source again with other offsets."))
+        Err(permanent(message).with_hint("Create the source again with other offsets."))
     }
 
     fn check_identity(&self, position: &Position, topic: &Topic) -> Result<(), Failure> {
@@ -219,7 +219,7 @@ impl<'a> Inspector<'a> {
         let is_same = position.topic.is_some() && position.topic == topic.id;
         if has_shrunk && is_same {
             // Brokers learn of a new partition one after another.
-            return Err(passing(format!(
+            return Err(transient(format!(
                 "a broker does not know all partitions of topic \"{name}\""
             )));
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use connect::Guard;
+use connect::AddressFilter;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use object_store::ClientOptions;
@@ -27,7 +27,7 @@ const RESPONSE_BYTES_MAX: usize = 2 * REQUEST_BYTES_MAX;
 pub(super) struct Pinned(reqwest::Client);
 
 impl Pinned {
-    pub async fn to(endpoint: &Url, guard: &Guard) -> Result<Pinned, Error> {
+    pub async fn to(endpoint: &Url, guard: &AddressFilter) -> Result<Pinned, Error> {
         let host = endpoint.host_str().unwrap_or_default();
         let port = endpoint.port_or_known_default().unwrap_or_default();
         let addresses = guard.addresses(host.trim_matches(['[', ']']), port).await;

@@ -3,7 +3,7 @@
 use crate::transaction::bulk::chunks::Chunks;
 use crate::transaction::scratch::{self, apply_to_scratch, empty_txn};
 use catalog::Item;
-use host::turn::block_in_place;
+use host::block_in_place;
 use repr::error::Result;
 use session::Session;
 use session::adapter::read_point::ReadPoint;

@@ -1,6 +1,6 @@
 //! The writes of large changes, computed in chunks by another scan of the table.
 
-use host::turn::block_in_place;
+use host::block_in_place;
 use repr::{Diff, Row, SqlError};
 use session::statement::compiled::DmlKind;
 use session::transaction::ROW_BYTES;

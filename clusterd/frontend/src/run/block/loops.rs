@@ -59,7 +59,7 @@ async fn run_range(session: &mut Session, of: &Loop, frame: &mut Frame) -> Resul
     let mut found = false;
     let mut done = Flow::Next;
     let inside = frame.variables.len();
-    let is_inside = |at: i32| if reverse { at >= end } else { at <= end };
+    let is_inside = |at: i32| if *reverse { at >= end } else { at <= end };
     while is_inside(at) {
         found = true;
         // The statements may change it, which does not change the next value.
@@ -71,7 +71,7 @@ async fn run_range(session: &mut Session, of: &Loop, frame: &mut Frame) -> Resul
             done = flow;
             break;
         }
-        let next = if reverse {
+        let next = if *reverse {
             at.checked_sub(by)
         } else {
             at.checked_add(by)

@@ -10,7 +10,7 @@ use copy_format::files::Files;
 use copy_format::objects;
 use copy_format::store::{Export, FileEncoder, Input, Parquet, Store};
 use executor::transaction::block::{abandon_pipeline, begin_pipeline};
-use host::turn::block_in_place;
+use host::block_in_place;
 use planner::plans::{CopyFormat, CopyOptions};
 use planner::statement::CopyPlace;
 use repr::error::Result;

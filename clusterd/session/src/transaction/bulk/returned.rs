@@ -4,7 +4,7 @@ use super::{Walk, found::held_bytes};
 use crate::statement::compiled::DmlKind;
 use crate::statement::new_rows::NewRows;
 use crate::statement::output::{RESULT_BYTES_MAX, result_too_large};
-use host::turn::block_in_place;
+use host::block_in_place;
 use plan::ScalarExpr;
 use plan::memory::{Pool, Share};
 use plan::scalar::EvalCtx;

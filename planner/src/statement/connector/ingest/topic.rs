@@ -3,7 +3,7 @@
 use super::WantedTables;
 use crate::session::SessionView;
 use crate::statement::connector::external::connection_to;
-use crate::statement::ddl::temporary::check_lasting;
+use crate::statement::ddl::temporary::check_permanent;
 use catalog::external::System;
 use catalog::topic::{Envelope, Included};
 use repr::{GlobalId, SchemaId, SqlError};
@@ -45,7 +45,7 @@ pub(super) fn wanted_topic(
     let placed = |name: &ObjectName| {
         let name = Name::new(name)?;
         let schema = session.schema_for(&name)?;
-        check_lasting(schema).map(|()| (schema.id, name.name))
+        check_permanent(schema).map(|()| (schema.id, name.name))
     };
     Ok(WantedTables::Topic(Box::new(WantedTopic {
         into,

@@ -13,7 +13,7 @@ use crate::statement::create_sql;
 use crate::statement::ddl::sequence::text::sequence_of;
 use crate::statement::ddl::types::usage::{text_of_rule, texts_of, texts_of_type};
 use crate::statement::definition::stored::{
-    lasting_query, mentions_of_default, mentions_of_expr, mentions_of_query,
+    mentions_of_default, mentions_of_expr, mentions_of_query, stable_query,
 };
 use crate::statement::query::item_kind;
 use crate::types::declared::full_name;
@@ -156,7 +156,7 @@ impl<'a> Renaming<'a> {
 
     /// The text of a view's query.
     pub fn query(self, id: GlobalId, sql: &str) -> Result<String, SqlError> {
-        let lasting = lasting_query(self.before, id, sql)?;
+        let lasting = stable_query(self.before, id, sql)?;
         let mentions = mentions_of_query(self.before, id, &lasting)?;
         let means_the_same = |text: &str| {
             let now = mentions_of_query(self.after, id, text);

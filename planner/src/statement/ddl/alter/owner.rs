@@ -7,7 +7,7 @@ use crate::session::SessionView;
 use crate::statement::access::role::{RolePlan, predefined_too_early};
 use crate::statement::ddl::comment;
 use crate::statement::ddl::taken::taken_names;
-use crate::statement::ddl::temporary::{check_lasting, check_move};
+use crate::statement::ddl::temporary::{check_move, check_permanent};
 use crate::statement::query::item_kind;
 use catalog::grants::Privileges;
 use catalog::{Catalog, Item, ItemKind, Schema};
@@ -62,7 +62,7 @@ pub(super) fn give_schema(
     actions: &[AlterAction],
 ) -> Result<Plan, SqlError> {
     let schema = session.schema(&name.name)?;
-    check_lasting(schema)?;
+    check_permanent(schema)?;
     let owner = owner_among(session, actions)?.unwrap_or(schema.owner);
     Ok(Plan::Ddl(DdlPlan::AlterSchema {
         schema: Schema {

@@ -11,7 +11,7 @@ use crate::statement::ddl::alter;
 use crate::statement::ddl::cluster::rename_cluster;
 use crate::statement::ddl::drop::skipping;
 use crate::statement::ddl::taken::taken_names;
-use crate::statement::ddl::temporary::check_lasting;
+use crate::statement::ddl::temporary::check_permanent;
 use crate::statement::ddl::types::usage::{text_of_rule, texts_of, texts_of_type};
 use catalog::{Catalog, Database, Item, ItemKind, Schema};
 use repr::{GlobalId, SqlError, SqlState};
@@ -221,7 +221,7 @@ fn redefined(
 
 fn rename_schema(session: &SessionView<'_>, name: &Name, to: &Ident) -> Result<Plan, SqlError> {
     let schema = session.schema(&name.name)?;
-    check_lasting(schema)?;
+    check_permanent(schema)?;
     let (new, at) = (fold(to), position(to.span));
     if is_system_schema(&new) || new.starts_with("pg_") {
         let message = format!("unacceptable schema name \"{new}\"");

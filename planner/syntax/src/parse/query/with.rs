@@ -1,12 +1,11 @@
 //! WITH before a query or a statement that changes rows.
 
 use crate::ast::{Statement, With, sql};
-use crate::parse;
 use crate::parse::ddl::create_as::select_into;
 use crate::parse::rewrite::conflict::{self, Inferred, take_conflict_targets};
-use crate::parse::rewrite::hoist;
 use crate::parse::rewrite::subscript::{self, Where, take_subscripts};
 use crate::parse::{Parse, StatementParser, query};
+use crate::{hoist, parse};
 use sqlparser::ast::SetExpr;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::keywords::Keyword;

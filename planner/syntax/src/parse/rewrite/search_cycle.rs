@@ -29,10 +29,10 @@ pub struct Cycle {
 }
 
 /// Stands between the parts of the name. No identifier has it.
-const PART: char = '\u{1}';
+const PART: char = '\0';
 
 /// The clauses that a name holds.
-pub fn clauses(name: &Ident) -> Result<(Option<Search>, Option<Cycle>), SqlError> {
+pub fn search_and_cycle(name: &Ident) -> Result<(Option<Search>, Option<Cycle>), SqlError> {
     if name.quote_style != Some(QUOTE) {
         // Somebody wrote FROM behind the WITH query.
         return Err(SqlError::syntax(Some(&name.value)).at(position(name.span)));
@@ -219,7 +219,7 @@ mod tests {
             search breadth first by n set o cycle n, \"M\" set c to 'y' default 'n' using p select * from t";
         let query = parse_query(text).expect(text);
         let from = query.with.and_then(|with| with.cte_tables[0].from.clone());
-        let (search, cycle) = super::clauses(&from.expect("a name")).expect(text);
+        let (search, cycle) = super::search_and_cycle(&from.expect("a name")).expect(text);
         let (search, cycle) = (search.expect("SEARCH"), cycle.expect("CYCLE"));
         assert!(search.breadth_first && search.columns == ["n"] && search.set == "o");
         assert_eq!(

@@ -30,6 +30,13 @@ const EXCLUDES: [(&[&str], &str, Exclude); 4] = [
 pub fn window_head(spec: &WindowSpec) -> WindowHead<'_> {
     let (text, position) = match &spec.window_name {
         None => ("", 0),
+        Some(ident) if ident.quote_style != Some('[') => {
+            return WindowHead {
+                extends: Some(&ident.value),
+                exclude: Exclude::NoOthers,
+                position: position(ident.span),
+            };
+        }
         Some(ident) => (ident.value.as_str(), position(ident.span)),
     };
     let (exclude, extends) = match text.split_once(':') {

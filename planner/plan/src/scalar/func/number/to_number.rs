@@ -327,7 +327,7 @@ impl<'l> Writer<'l> {
             fraction: fraction.chars().collect(),
             hides_zero,
             overflows,
-            sign_written: layout.sign == Sign::Apart
+            sign_written: layout.sign == Sign::HoistScope
                 || (layout.compact && !is_negative && layout.sign == Sign::Floating),
             digit_written: false,
             out: String::new(),
@@ -427,7 +427,7 @@ impl<'l> Writer<'l> {
             (Sign::Leading, false) => self.out.push('+'),
             (Sign::Angled, true) => self.out.push('<'),
             (Sign::Angled, false) => self.blank(),
-            (Sign::Trailing, _) | (Sign::Apart, _) => {}
+            (Sign::Trailing, _) | (Sign::HoistScope, _) => {}
         }
     }
 
@@ -438,7 +438,7 @@ impl<'l> Writer<'l> {
             (Sign::Trailing, false) => self.out.push('+'),
             (Sign::Angled, true) => self.out.push('>'),
             (Sign::Angled, false) => self.blank(),
-            (Sign::Floating | Sign::Leading | Sign::Apart, _) => {}
+            (Sign::Floating | Sign::Leading | Sign::HoistScope, _) => {}
         }
     }
 }

@@ -38,7 +38,7 @@ pub(super) enum Sign {
     /// `PR`: angle brackets around negative numbers.
     Angled,
     /// `MI`, `PL` and `SG` have places of their own.
-    Apart,
+    HoistScope,
 }
 
 #[derive(Clone, Debug)]
@@ -192,7 +192,7 @@ impl Layout {
                 }
                 // PL alone shows only plus signs; a minus still goes before the digits.
                 if keyword != "PL" {
-                    self.sign = Sign::Apart;
+                    self.sign = Sign::HoistScope;
                 }
                 self.items.push(match keyword {
                     "MI" => Item::Minus,

@@ -12,12 +12,17 @@ use crate::parse::Parse;
 use repr::SqlError;
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 
-/// How the names of such WITH queries begin. No text has a name like this.
-pub const TAKEN: &str = "locked rows ";
+/// Ends the names of such WITH queries. No identifier has it, so they hide no relation of the user.
+const MARK: char = '\0';
+
+/// The name of a WITH query for messages, if it was a subquery.
+pub fn hoisted_name(cte: &Cte) -> Option<&str> {
+    cte.alias.name.value.strip_suffix(MARK)
+}
 
 /// Which subqueries are taken out of a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Apart {
+pub enum HoistScope {
     /// Those with FOR UPDATE and its like.
     Locking,
     /// Those that call functions of locks, too. One in FROM stays where it is.
@@ -28,10 +33,10 @@ pub enum Apart {
 
 /// Takes the locking subqueries out of a statement, as WITH queries. `count` is how many the whole statement has so far.
 pub(crate) fn take_locking(statement: &mut Statement, count: usize) -> Parse<Vec<Cte>> {
-    take(statement, Apart::Locking, count)
+    take(statement, HoistScope::Locking, count)
 }
 
-fn take(statement: &mut Statement, which: Apart, count: usize) -> Parse<Vec<Cte>> {
+fn take(statement: &mut Statement, which: HoistScope, count: usize) -> Parse<Vec<Cte>> {
     let mut taken = Taken {
         which,
         first: count,
@@ -65,7 +70,7 @@ fn take(statement: &mut Statement, which: Apart, count: usize) -> Parse<Vec<Cte>
 }
 
 /// A statement as one whose WITH queries do what locks something; `None` if there is nothing of the kind.
-pub fn apart(statement: &ast::Statement, which: Apart) -> Result<Option<With>, SqlError> {
+pub fn apart(statement: &ast::Statement, which: HoistScope) -> Result<Option<With>, SqlError> {
     let mut statement = statement.clone();
     let mut ctes = vec![];
     let mut clause = match &mut statement {
@@ -175,7 +180,7 @@ pub fn query_of(body: &SetExpr) -> Result<Query, SqlError> {
 }
 
 struct Taken {
-    which: Apart,
+    which: HoistScope,
     first: usize,
     queries: Vec<Cte>,
 }
@@ -253,8 +258,8 @@ impl Taken {
     /// A query in FROM, WITH or a set operation.
     fn source(&mut self, query: &mut Box<Query>) -> Parse<()> {
         match self.which {
-            Apart::Calling if query.locks.is_empty() => self.inside(query),
-            Apart::Locking | Apart::Calling | Apart::All => self.query(query),
+            HoistScope::Calling if query.locks.is_empty() => self.inside(query),
+            HoistScope::Locking | HoistScope::Calling | HoistScope::All => self.query(query),
         }
     }
 
@@ -284,13 +289,13 @@ impl Taken {
         // What it reads comes before it.
         self.inside(query)?;
         let is_wanted = match self.which {
-            Apart::Locking => !query.locks.is_empty(),
-            Apart::Calling | Apart::All => is_apart(query),
+            HoistScope::Locking => !query.locks.is_empty(),
+            HoistScope::Calling | HoistScope::All => is_apart(query),
         };
         if !is_wanted {
             return Ok(());
         }
-        let name = format!("{TAKEN}{}", self.first + self.queries.len() + 1);
+        let name = format!("locked rows {}{MARK}", self.first + self.queries.len() + 1);
         let read = format!("with \"{name}\" as (select 1) select * from \"{name}\"");
         let mut read = crate::parse::parse_query(&read)?;
         let with = read.with.take();

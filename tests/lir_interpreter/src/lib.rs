@@ -1,4 +1,9 @@
-//! The content of a physical plan at one time, computed as simply as possible.
+//! The content of a physical plan (LIR) at one time, computed as simply as possible.
+//!
+//! It shows what a plan means, not how the engine works. Tests of the optimizer compare it with the
+//! interpreter of relational plans, tests of `compute` with running dataflows.
+
+#![forbid(unsafe_code)]
 
 use plan::lir::*;
 use plan::mir::{ColumnOrder, Id};
@@ -8,20 +13,32 @@ use repr::{Datum, Diff, GlobalId, Row, RowArena, SqlError, SqlType, Timestamp};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// Rows with their multiplicities.
+pub type Rows = Vec<(Row, Diff)>;
+
+/// The same rows in order, each once.
+pub fn consolidated(rows: Rows) -> Rows {
+    let mut sums: BTreeMap<Row, Diff> = BTreeMap::new();
+    for (row, diff) in rows {
+        *sums.entry(row).or_default() += diff;
+    }
+    sums.into_iter().filter(|(_, diff)| *diff != 0).collect()
+}
+
 /// Rows and all errors.
 #[derive(Clone, Default)]
-pub struct Content {
-    pub rows: Vec<(Row, Diff)>,
-    pub errors: Vec<SqlError>,
+struct Content {
+    rows: Rows,
+    errors: Vec<SqlError>,
 }
 
 impl Content {
+    fn into_result(self) -> Result<Rows, SqlError> {
+        self.errors.into_iter().min().map_or(Ok(self.rows), Err)
+    }
+
     fn consolidated(mut self) -> Self {
-        let mut sums: BTreeMap<Row, Diff> = BTreeMap::new();
-        for (row, diff) in self.rows {
-            *sums.entry(row).or_default() += diff;
-        }
-        self.rows = sums.into_iter().filter(|(_, d)| *d != 0).collect();
+        self.rows = consolidated(self.rows);
         self
     }
 
@@ -53,10 +70,11 @@ impl Content {
     }
 }
 
-pub struct Naive<'a> {
-    pub tables: &'a BTreeMap<u64, Vec<(Row, Diff)>>,
-    pub dataflow: &'a Dataflow,
-    pub ts: Timestamp,
+struct Interpreter<'a> {
+    sources: &'a BTreeMap<GlobalId, SourceImport>,
+    /// The rows of a relation that the dataflow imports.
+    input: &'a dyn Fn(GlobalId) -> Rows,
+    ts: Timestamp,
     bound: BTreeMap<Id, Content>,
 }
 
@@ -74,17 +92,17 @@ pub fn content(
     tables: &BTreeMap<u64, Vec<(Row, Diff)>>,
     ts: Timestamp,
 ) -> Result<Vec<(Row, Diff)>, SqlError> {
-    let mut naive = Naive {
-        tables,
-        dataflow,
+    let mut interpreter = Interpreter {
+        sources: &dataflow.sources,
+        input: &|id| tables[&dataflow.sources[&id].shard.0].clone(),
         ts,
         bound: BTreeMap::new(),
     };
     for (id, node) in &dataflow.objects {
-        let content = naive.eval(node);
-        naive.bound.insert(*id, content);
+        let content = interpreter.eval(node);
+        interpreter.bound.insert(*id, content);
     }
-    let mut content = naive.get(dataflow.exports[0].from).consolidated();
+    let mut content = interpreter.get(dataflow.exports[0].from).consolidated();
     if let ExportKind::Index { key, .. } = &dataflow.exports[0].kind {
         let failed = content
             .rows
@@ -92,10 +110,22 @@ pub fn content(
             .filter_map(|(row, _)| eval_row(key, row).err());
         content.errors.extend(failed);
     }
-    match content.errors.into_iter().min() {
-        Some(error) => Err(error),
-        None => Ok(content.rows),
-    }
+    content.into_result()
+}
+
+/// The content of one node, in order; or its least error. `input` has the rows of the relations that it imports, as sources or as arrangements.
+pub fn node_content(
+    node: &Node,
+    sources: &BTreeMap<GlobalId, SourceImport>,
+    input: &dyn Fn(GlobalId) -> Rows,
+) -> Result<Rows, SqlError> {
+    let mut interpreter = Interpreter {
+        sources,
+        input,
+        ts: 0,
+        bound: BTreeMap::new(),
+    };
+    interpreter.eval(node).consolidated().into_result()
 }
 
 fn eval_row(exprs: &[ScalarExpr], row: &Row) -> Result<Row, SqlError> {
@@ -112,7 +142,7 @@ fn concat(a: &Row, b: &Row) -> Row {
     Row::pack(a.iter().chain(b.iter()))
 }
 
-impl Naive<'_> {
+impl Interpreter<'_> {
     fn get(&self, id: Id) -> Content {
         if let Some(content) = self.bound.get(&id) {
             return content.clone();
@@ -120,14 +150,19 @@ impl Naive<'_> {
         let Id::Global(global) = id else {
             panic!("unbound {id:?}")
         };
-        let source = &self.dataflow.sources[&global];
-        let rows = self.tables[&source.shard.0].clone();
+        let content = self.imported(global);
+        match self.sources.get(&global) {
+            Some(source) => content.through(&source.mfp, self.ts),
+            None => content,
+        }
+    }
+
+    fn imported(&self, id: GlobalId) -> Content {
+        let rows = consolidated((self.input)(id));
         Content {
             rows,
             errors: vec![],
         }
-        .consolidated()
-        .through(&source.mfp, self.ts)
     }
 
     fn eval(&mut self, node: &Node) -> Content {
@@ -147,7 +182,11 @@ impl Naive<'_> {
                 lookup,
                 mfp,
             } => {
-                let mut content = self.get(*id);
+                let mut content = match id {
+                    // The filter of a source does not apply to an imported arrangement.
+                    Id::Global(global) if !self.bound.contains_key(id) => self.imported(*global),
+                    _ => self.get(*id),
+                };
                 if let Some(keys) = lookup {
                     content
                         .rows
@@ -186,37 +225,26 @@ impl Naive<'_> {
                     .iter()
                     .map(|input| self.eval(input).consolidated())
                     .collect();
-                let (start, initial, stages) = match plan {
+                match plan {
                     JoinPlan::Linear {
                         start,
                         initial,
                         stages,
-                    } => (*start, initial, stages),
+                    } => self.join(&inputs, *start, initial, stages),
                     JoinPlan::Delta { paths } => {
-                        (paths[0].source, &paths[0].initial, &paths[0].stages)
-                    }
-                };
-                let mut stream = inputs[start].clone().through(initial, self.ts);
-                for (i, input) in inputs.iter().enumerate() {
-                    if i != start {
-                        stream.errors.extend(input.errors.iter().cloned());
-                    }
-                }
-                for stage in stages {
-                    let joined = stream.each(|row| {
-                        let key = eval_row(&stage.stream_key, row)?;
-                        if key.iter().any(|d| d.is_null()) {
-                            return Ok(vec![]);
+                        let join = |path: &DeltaPath| {
+                            self.join(&inputs, path.source, &path.initial, &path.stages)
+                                .consolidated()
+                        };
+                        let first = join(&paths[0]);
+                        // Over complete inputs each path alone gives the whole join.
+                        for other in paths[1..].iter().map(join) {
+                            let has_errors = !first.errors.is_empty() || !other.errors.is_empty();
+                            assert!(has_errors || first.rows == other.rows, "paths differ");
                         }
-                        let matches = inputs[stage.lookup].rows.iter();
-                        let matches = matches.filter(|(other, _)| {
-                            eval_row(&stage.lookup_key, other).unwrap() == key
-                        });
-                        Ok(matches.map(|(other, d)| (concat(row, other), *d)).collect())
-                    });
-                    stream = joined.through(&stage.closure, self.ts);
+                        first
+                    }
                 }
-                stream
             }
             Node::Reduce { input, plan } => self.reduce(input, plan),
             Node::TopK { input, plan } => self.top_k(input, plan),
@@ -242,6 +270,39 @@ impl Naive<'_> {
             Node::ArrangeBy { input, .. } => self.eval(input),
             Node::Window { input, plan } => self.window(input, plan),
         }
+    }
+
+    /// Keys are compared as bytes; rows with a NULL in one do not join.
+    fn join(
+        &self,
+        inputs: &[Content],
+        start: usize,
+        initial: &Mfp,
+        stages: &[JoinStage],
+    ) -> Content {
+        let mut stream = inputs[start].clone().through(initial, self.ts);
+        for (i, input) in inputs.iter().enumerate() {
+            if i != start {
+                stream.errors.extend(input.errors.iter().cloned());
+            }
+        }
+        for stage in stages {
+            let joined = stream.each(|row| {
+                assert_eq!(row.arity(), stage.stream_arity);
+                let key = eval_row(&stage.stream_key, row)?;
+                if key.iter().any(|d| d.is_null()) {
+                    return Ok(vec![]);
+                }
+                let matches = inputs[stage.lookup].rows.iter();
+                let matches = matches.filter(|(other, _)| {
+                    assert_eq!(other.arity(), stage.lookup_arity);
+                    eval_row(&stage.lookup_key, other).unwrap() == key
+                });
+                Ok(matches.map(|(other, d)| (concat(row, other), *d)).collect())
+            });
+            stream = joined.through(&stage.closure, self.ts);
+        }
+        stream
     }
 
     /// As the interpreter defines it.
@@ -316,9 +377,13 @@ impl Naive<'_> {
         }
         for (_, mut rows) in groups {
             rows.sort_by(|a, b| order(&plan.order_key, a, b).then_with(|| a.cmp(b)));
-            let limit = plan.limit.as_ref().map_or(usize::MAX, |l| {
-                l.as_literal().unwrap().unwrap_int64() as usize
-            });
+            let limit = plan
+                .limit
+                .as_ref()
+                .map(|limit| limit.as_literal().expect("a constant"));
+            let limit = limit
+                .filter(|limit| !limit.is_null())
+                .map_or(usize::MAX, |limit| limit.unwrap_int64() as usize);
             out.rows.extend(
                 rows.into_iter()
                     .skip(plan.offset as usize)

@@ -19,13 +19,12 @@ use std::sync::atomic::{AtomicBool, AtomicU8, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// How often a task may wake itself before the thread continues with others.
 const POLLS_MAX: u32 = 4;
 
 thread_local! {
-    static TURN: Turn = const { Turn {
+    static POLLER: InlinePoller = const { InlinePoller {
         of: Cell::new(ptr::null()),
         settled: Cell::new(false),
         due: RefCell::new(VecDeque::new()),
@@ -35,7 +34,7 @@ thread_local! {
 }
 
 /// The state of a thread that serves a lone request.
-struct Turn {
+pub(crate) struct InlinePoller {
     /// The request that is being served; null: none.
     of: Cell<*const Requester>,
     /// Whether [`Settling`] will do the remaining work at the end.
@@ -56,7 +55,7 @@ pub trait Job: Send + Sync {
     fn leave(&self);
 }
 
-impl Turn {
+impl InlinePoller {
     fn is_on(&self) -> bool {
         !self.of.get().is_null()
     }
@@ -90,15 +89,15 @@ impl Turn {
 }
 
 /// Queries this thread's turn; false while the thread is exiting.
-fn is_on(of: impl FnOnce(&Turn) -> bool) -> bool {
-    TURN.try_with(of).unwrap_or(false)
+fn is_on(of: impl FnOnce(&InlinePoller) -> bool) -> bool {
+    POLLER.try_with(of).unwrap_or(false)
 }
 
 /// Wakes a task after the lone request that this thread serves has been answered, or at once if
 /// there is none.
 pub fn wake_later(task: &Waker) {
-    if is_on(Turn::is_on) {
-        TURN.with(|turn| turn.later.borrow_mut().push(task.clone()))
+    if is_on(InlinePoller::is_on) {
+        POLLER.with(|turn| turn.later.borrow_mut().push(task.clone()))
     } else {
         task.wake_by_ref()
     }
@@ -107,23 +106,16 @@ pub fn wake_later(task: &Waker) {
 /// Queues a job to run when the lone request of this thread would otherwise begin to wait. By then,
 /// the work that other tasks do for it has begun. False: this thread serves no lone request.
 pub fn at_last(job: &Arc<impl Job + 'static>) -> bool {
-    let on = is_on(Turn::is_on);
+    let on = is_on(InlinePoller::is_on);
     if on {
-        TURN.with(|turn| turn.last.borrow_mut().push_back(job.clone()));
+        POLLER.with(|turn| turn.last.borrow_mut().push_back(job.clone()));
     }
     on
 }
 
-/// Like [`tokio::task::block_in_place`], but first leaves the deferred work of this thread to the
-/// runtime, so that it does not have to wait. In a single-threaded runtime, as in a simulation, no
-/// other thread can take over; `work` runs all the same.
-pub fn block_in_place<T>(work: impl FnOnce() -> T) -> T {
-    TURN.with(Turn::leave);
-    let flavor = Handle::try_current().map(|runtime| runtime.runtime_flavor());
-    match flavor {
-        Ok(RuntimeFlavor::CurrentThread) => work(),
-        _ => tokio::task::block_in_place(work),
-    }
+/// Leaves the deferred work of this thread to the runtime.
+pub(crate) fn leave_deferred() {
+    POLLER.with(InlinePoller::leave);
 }
 
 /// Serves a lone request: see the module documentation. The caller pins the future, because moving
@@ -135,7 +127,7 @@ pub async fn alone<T>(mut request: impl Future<Output = T> + Unpin) -> T {
 
 /// The task that waits for a lone request.
 struct Requester {
-    task: Waker,
+    pub(crate) task: Waker,
     /// Whether it was woken during its own turn.
     woken: AtomicBool,
 }
@@ -155,11 +147,11 @@ impl Wake for Requester {
 }
 
 /// Ends a turn, even if a job panics.
-struct EndTurn;
+struct EndPolling;
 
-impl Drop for EndTurn {
+impl Drop for EndPolling {
     fn drop(&mut self) {
-        TURN.with(|turn| {
+        POLLER.with(|turn| {
             turn.of.set(ptr::null());
             if !turn.settled.get() {
                 turn.leave();
@@ -173,7 +165,7 @@ fn take_turn<F: Future + Unpin>(
     requester: &mut Option<Arc<Requester>>,
     cx: &mut Context<'_>,
 ) -> Poll<F::Output> {
-    if is_on(Turn::is_on) {
+    if is_on(InlinePoller::is_on) {
         // A nested request belongs to the turn of the outer one.
         return Pin::new(request).poll(cx);
     }
@@ -186,15 +178,15 @@ fn take_turn<F: Future + Unpin>(
         })
     }));
     let waker = Waker::from(requester.clone());
-    TURN.with(|turn| turn.of.set(Arc::as_ptr(requester)));
-    let _end = EndTurn;
+    POLLER.with(|turn| turn.of.set(Arc::as_ptr(requester)));
+    let _end = EndPolling;
     loop {
         let polled = Pin::new(&mut *request).poll(&mut Context::from_waker(&waker));
         if polled.is_ready() {
             return polled;
         }
         while !requester.woken.swap(false, SeqCst) {
-            match TURN.with(|turn| turn.next().or_else(|| turn.next_last())) {
+            match POLLER.with(|turn| turn.next().or_else(|| turn.next_last())) {
                 Some(job) => job.run(),
                 None => return Poll::Pending,
             }
@@ -215,7 +207,7 @@ struct Settle;
 
 impl Drop for Settle {
     fn drop(&mut self) {
-        TURN.with(|turn| {
+        POLLER.with(|turn| {
             turn.settled.set(false);
             if thread::panicking() {
                 turn.leave()
@@ -230,7 +222,7 @@ impl<F: Future + Unpin> Future for Settling<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        TURN.with(|turn| turn.settled.set(true));
+        POLLER.with(|turn| turn.settled.set(true));
         let _settle = Settle;
         Pin::new(&mut self.0).poll(cx)
     }
@@ -265,7 +257,7 @@ struct Shared<F: Future> {
     /// Locked while the task is polled, and by the runtime's task to take the result.
     work: Mutex<Work<F>>,
     /// Waker of the runtime's task, once it has begun.
-    task: OnceLock<Waker>,
+    pub(crate) task: OnceLock<Waker>,
 }
 
 enum Work<F: Future> {
@@ -355,8 +347,8 @@ where
         if woken != Ok(IDLE) {
             return;
         }
-        if is_on(Turn::is_on) {
-            TURN.with(|turn| turn.due.borrow_mut().push_back(self))
+        if is_on(InlinePoller::is_on) {
+            POLLER.with(|turn| turn.due.borrow_mut().push_back(self))
         } else {
             self.leave()
         }
@@ -414,9 +406,9 @@ mod tests {
     use tokio::runtime::{Builder, Runtime};
     use tokio::sync::{Notify, mpsc, oneshot};
 
-    type Said = Arc<Mutex<Vec<(&'static str, ThreadId)>>>;
+    type PollLog = Arc<Mutex<Vec<(&'static str, ThreadId)>>>;
 
-    fn say(said: &Said, what: &'static str) {
+    fn say(said: &PollLog, what: &'static str) {
         let entry = (what, thread::current().id());
         said.lock().unwrap().push(entry);
     }
@@ -429,7 +421,7 @@ mod tests {
     type Request = oneshot::Sender<()>;
 
     /// Simulates a Raft group: each request passes through the core and the apply task.
-    fn log(said: &Said) -> mpsc::UnboundedSender<Request> {
+    fn log(said: &PollLog) -> mpsc::UnboundedSender<Request> {
         let (propose, mut proposed) = mpsc::unbounded_channel::<Request>();
         let (commit, mut committed) = mpsc::unbounded_channel::<Request>();
         let (applied, mut hear) = mpsc::unbounded_channel();
@@ -474,7 +466,7 @@ mod tests {
         propose
     }
 
-    async fn ask(log: mpsc::UnboundedSender<Request>, said: Said) {
+    async fn ask(log: mpsc::UnboundedSender<Request>, said: PollLog) {
         let (request, answer) = oneshot::channel();
         log.send(request).unwrap();
         answer.await.unwrap();
@@ -483,7 +475,7 @@ mod tests {
 
     #[test]
     fn a_lone_request_is_served_by_its_own_thread_and_answered_first() {
-        let said = Said::default();
+        let said = PollLog::default();
         threads(4).block_on(async {
             let log = log(&said);
             // Let all tasks start and wait.
@@ -510,7 +502,7 @@ mod tests {
 
     #[test]
     fn unsettled_work_is_left_to_the_runtime() {
-        let said = Said::default();
+        let said = PollLog::default();
         threads(1).block_on(async {
             let log = log(&said);
             for _ in 0..3 {
