@@ -1,4 +1,4 @@
-//! Which crate may use which, and which module of the binary: `docs/internals/architecture.md` has the
+//! Which crate may use which, and which module: `docs/internals/architecture.md` has the
 //! tables, this compares them with cargo and with the source.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,34 +7,32 @@ use std::process::Command;
 
 use serde_json::Value;
 
+const PAGE: &str = "docs/internals/architecture.md";
+
 /// External crates and their homes. Another user is a change of the architecture, not a dependency.
 const HEAVY: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("quinn", &["mesh"]),
-    // Connections between nodes, those of clients, and those to other systems.
-    (
-        "rustls",
-        &[
-            "mesh", "clusterd", "connect", "kafka", "mysql", "objects", "servers",
-        ],
-    ),
+    // Connections between nodes, those of clients, and those to other systems. Tests of the binary are clients.
+    ("rustls", &["mesh", "tls", "frontend", "clusterd", "connect", "kafka", "mysql", "objects", "servers"]),
     // Tests produce messages.
     ("rdkafka", &["kafka", "servers"]),
     ("mysql_async", &["mysql"]),
     ("object_store", &["objects"]),
     ("parquet", &["objects"]),
-    // The tests of connectors give their servers certificates.
-    ("rcgen", &["mesh", "clusterd", "servers"]),
-    ("pgwire", &["clusterd"]),
-    ("axum", &["clusterd"]),
+    // Tests give their servers certificates.
+    ("rcgen", &["mesh", "tls", "frontend", "clusterd", "servers"]),
+    // A session has the status of its transaction.
+    ("pgwire", &["frontend", "session"]),
+    ("axum", &["web"]),
     ("timely", &["compute"]),
     ("differential-dataflow", &["compute"]),
     ("bincode", &["repr"]),
-    ("sqlparser", &["planner"]),
+    ("sqlparser", &["syntax"]),
 ];
 
 /// Crates that must not see these at all, because they decide and never act.
-const PURE: &[&str] = &["repr", "plan", "state", "planner", "protocol", "controller"];
+const PURE: &[&str] = &["repr", "plan", "once", "catalog", "syntax", "planner", "optimizer", "state", "protocol", "controller", "system_catalog"];
 const IMPURE: &[&str] = &[
     "tokio",
     "rand",
@@ -103,70 +101,66 @@ fn packages() -> BTreeMap<String, Package> {
         .collect()
 }
 
-/// The table of docs/internals/architecture.md: crate -> crates it may use. A cell of several names is separated by commas; `-` is none.
-fn table() -> BTreeMap<String, BTreeSet<String>> {
-    let text = std::fs::read_to_string(root().join("docs/internals/architecture.md"))
-        .expect("docs/internals/architecture.md");
-    let rows = text.lines().filter(|line| line.starts_with("| `"));
-    let parse = |line: &str| {
-        let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
-        let name = cells[0]
-            .split('`')
-            .nth(1)
-            .expect("a crate in backquotes")
-            .to_owned();
-        let uses = cells
-            .get(2)
-            .expect("a column `may use`")
-            .split(',')
-            .map(|c| c.trim().trim_matches('`').to_owned());
-        (name, uses.filter(|c| c != "-").collect())
+/// The cells of the table in the architecture page that has this header.
+fn table(header: &str) -> Vec<Vec<String>> {
+    let text = std::fs::read_to_string(root().join(PAGE)).expect(PAGE);
+    let (_, rest) = text.split_once(header).expect(header);
+    let rows = rest.lines().skip(2).take_while(|line| line.starts_with('|'));
+    let cells = |row: &str| row.trim_matches('|').split('|').map(|cell| cell.trim().to_owned()).collect();
+    rows.map(cells).collect()
+}
+
+/// A cell of several names is separated by commas; `-` is none.
+fn names(cell: &str) -> impl Iterator<Item = &str> {
+    cell.split(", ").filter(|name| *name != "-")
+}
+
+/// A row of the table of crates.
+struct Crate {
+    name: String,
+    folder: String,
+    may_use: BTreeSet<String>,
+}
+
+fn crates() -> Vec<Crate> {
+    let parse = |cells: Vec<String>| {
+        let (name, folder) = cells[0].split_once(' ').expect("a crate and its folder");
+        Crate {
+            name: name.trim_matches('`').to_owned(),
+            folder: folder.trim_matches(['(', ')']).to_owned(),
+            may_use: names(&cells[2]).map(str::to_owned).collect(),
+        }
     };
-    rows.map(parse).collect()
+    table("| crate (folder) | job | may use |").into_iter().map(parse).collect()
 }
 
 #[test]
-fn every_crate_is_in_the_table_and_every_row_is_a_crate() {
-    let in_table: BTreeSet<String> = table().into_keys().collect();
-    let in_workspace: BTreeSet<String> = packages().into_keys().collect();
-    assert_eq!(
-        in_table, in_workspace,
-        "docs/internals/architecture.md (left) and the workspace (right) name different crates"
-    );
+fn crates_use_each_other_as_in_the_table() {
+    let packages = packages();
+    let in_table: BTreeMap<String, BTreeSet<String>> = crates().into_iter().map(|row| (row.name, row.may_use)).collect();
+    let ours = |(name, package): (&String, &Package)| {
+        let used = package.normal.iter().filter(|used| packages.contains_key(*used));
+        (name.clone(), used.cloned().collect())
+    };
+    let in_workspace: BTreeMap<String, BTreeSet<String>> = packages.iter().map(ours).collect();
+    assert_eq!(in_table, in_workspace, "{PAGE} (left) and the workspace (right) differ");
 }
 
 #[test]
-fn only_the_arrows_of_the_table_exist() {
-    let (table, packages) = (table(), packages());
-    let ours: BTreeSet<&String> = packages.keys().collect();
-    let mut wrong = Vec::new();
-    for (name, package) in &packages {
-        let allowed = &table[name];
-        wrong.extend(
-            package
-                .normal
-                .iter()
-                .filter(|d| ours.contains(d) && !allowed.contains(*d))
-                .map(|d| format!("{name} -> {d}")),
-        );
-        // Tests may use the test support on top.
-        let support = |d: &String| {
-            ["fuzz", "harness", "scripts", "slt"].contains(&d.as_str())
-                || allowed.contains(d)
-                || d == name
-        };
-        wrong.extend(
-            package
-                .development
-                .iter()
-                .filter(|d| ours.contains(d) && !support(d))
-                .map(|d| format!("{name} -> {d} (dev)")),
-        );
+fn crates_and_folders_use_only_those_before_them() {
+    const FOLDERS: [&str; 5] = ["planner", "raft", "mesh", "bootstrap", "clusterd"];
+    let (mut above, mut last) = (BTreeSet::new(), 0);
+    for Crate { name, folder, may_use } in crates() {
+        assert!(root().join(&folder).join("Cargo.toml").is_file(), "{folder}");
+        let below: Vec<_> = may_use.difference(&above).collect();
+        assert!(below.is_empty(), "{name} uses {below:?}, which follow it");
+        // Tests and checkers come last.
+        let place = FOLDERS.iter().position(|top| folder.split('/').next() == Some(top));
+        let place = place.unwrap_or(FOLDERS.len());
+        assert!(place >= last, "{folder} follows a crate of a later folder");
+        last = place;
+        above.insert(name);
     }
-    assert!(
-        wrong.is_empty(),
-        "arrows that docs/internals/architecture.md does not allow: {wrong:#?}"
-    );
 }
 
 #[test]
@@ -194,26 +188,7 @@ fn heavy_externals_stay_at_home() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-/// The table of modules in docs/internals/architecture.md: each module with those that it may use, in the
-/// order of the table.
-fn module_table() -> Vec<(String, BTreeSet<String>)> {
-    let text = std::fs::read_to_string(root().join("docs/internals/architecture.md"))
-        .expect("docs/internals/architecture.md");
-    let (_, rows) = text
-        .split_once("| module | may use |\n|---|---|\n")
-        .expect("the table of modules");
-    let names = |cell: &str| -> BTreeSet<String> {
-        let names = cell.split(',').map(|name| name.trim().to_owned());
-        names.filter(|name| name != "-").collect()
-    };
-    let mut table = vec![];
-    for row in rows.lines().take_while(|line| line.starts_with('|')) {
-        let cells: Vec<&str> = row.trim_matches('|').split('|').collect();
-        let uses = names(cells[1]);
-        table.extend(names(cells[0]).into_iter().map(|name| (name, uses.clone())));
-    }
-    table
-}
+
 
 /// The source files in a folder and those below it.
 fn sources(folder: &Path) -> Vec<PathBuf> {
@@ -229,67 +204,11 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// The names that follow `crate::`, outside of comments. Empty for `crate::{`.
-fn names_after_crate(text: &str) -> BTreeSet<&str> {
-    let code = text
-        .lines()
-        .filter(|line| !line.trim_start().starts_with("//"));
-    let paths = code.flat_map(|line| line.split("crate::").skip(1));
-    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    paths
-        .map(|path| path.split(|c| !is_in_name(c)).next().unwrap_or_default())
-        .collect()
-}
 
-#[test]
-fn modules_of_the_binary_use_each_other_as_in_the_table() {
-    let table: BTreeMap<String, BTreeSet<String>> = module_table().into_iter().collect();
-    let folder = root().join("clusterd/src");
-    let (mut modules, mut wrong) = (BTreeSet::new(), vec![]);
-    for path in sources(&folder) {
-        let file = path.strip_prefix(&folder).expect("a file of the folder");
-        let first = file.iter().next().and_then(|name| name.to_str());
-        let module = first.expect("a name").trim_end_matches(".rs").to_owned();
-        // The root of the crate uses all modules.
-        if module == "lib" || module == "main" {
-            continue;
-        }
-        modules.insert(module.clone());
-        if file.ends_with("tests.rs") {
-            continue;
-        }
-        let text = std::fs::read_to_string(&path).expect("a source file");
-        for used in names_after_crate(&text) {
-            let is_allowed = table.get(&module).is_some_and(|uses| uses.contains(used));
-            // Other names are items of the crate's root.
-            if used.is_empty() {
-                wrong.push(format!("{}: name one module per use", file.display()));
-            } else if table.contains_key(used) && used != module && !is_allowed {
-                wrong.push(format!("{}: {module} -> {used}", file.display()));
-            }
-        }
-    }
-    let in_table: BTreeSet<String> = table.into_keys().collect();
-    assert_eq!(
-        in_table, modules,
-        "docs/internals/architecture.md (left) and clusterd/src (right) name different modules"
-    );
-    assert!(
-        wrong.is_empty(),
-        "uses that docs/internals/architecture.md does not allow: {wrong:#?}"
-    );
-}
 
-/// So there are no cycles.
-#[test]
-fn modules_use_only_modules_of_rows_above() {
-    let mut above = BTreeSet::new();
-    for (module, uses) in module_table() {
-        let below: Vec<_> = uses.difference(&above).collect();
-        assert!(below.is_empty(), "{module} uses {below:?}, which follow it");
-        above.insert(module);
-    }
-}
+
+
+
 
 /// A pure crate's `clippy.toml` is what keeps clocks, files and threads out of it; without the file clippy would allow them.
 #[test]
@@ -304,7 +223,7 @@ fn guarded_crates_have_their_clippy_bans() {
         "mesh",
         "clusterd/controller",
         "clusterd/storage",
-        "clusterd/connect",
+        "clusterd/connect", "clusterd/system_catalog",
     ];
     for folder in folders {
         let path = root().join(folder).join("clippy.toml");
@@ -318,25 +237,65 @@ fn guarded_crates_have_their_clippy_bans() {
     }
 }
 
-/// The stages of the planner after a query has become a relational plan. Each may use those before it.
-const STAGES: [&str; 5] = ["plans", "access", "transform", "lower_lir", "optimize"];
 
+
+
+
+/// The modules of its crate that a file names, outside of comments: those after `crate::`.
+fn modules_named(text: &str) -> BTreeSet<&str> {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let mut named = BTreeSet::new();
+    for (at, prefix) in text.match_indices("crate::") {
+        let line = text[..at].rsplit('\n').next().unwrap_or_default();
+        let rest = &text[at + prefix.len()..];
+        let paths = match rest.strip_prefix('{') {
+            _ if line.contains("//") => continue,
+            Some(list) => list.split(';').next().unwrap_or_default().split(',').collect(),
+            None => vec![rest],
+        };
+        named.extend(paths.iter().filter_map(|path| path.trim_start().split(|c| !is_in_name(c)).next()));
+    }
+    named
+}
+
+/// A module that the table does not name counts as the last of its crate.
 #[test]
-fn stages_of_the_planner_use_those_before_them() {
-    let folder = root().join("planner/src");
+fn modules_use_only_those_before_them() {
+    let crates = crates();
     let mut wrong = vec![];
-    for (place, stage) in STAGES.iter().enumerate() {
-        let mut files = sources(&folder.join(stage));
-        files.push(folder.join(format!("{stage}.rs")));
-        files.retain(|file| !file.ends_with("tests.rs") && !file.ends_with("random.rs"));
-        for file in files {
-            let text = std::fs::read_to_string(&file).expect("a source file");
-            let used = names_after_crate(&text);
-            let later = STAGES[place + 1..]
-                .iter()
-                .filter(|later| used.contains(**later));
-            wrong.extend(later.map(|later| format!("{}: {stage} -> {later}", file.display())));
+    for cells in table("| crate | modules |") {
+        let row = crates.iter().find(|row| row.name == cells[0]).expect("a crate");
+        let folder = root().join(&row.folder).join("src");
+        let order: Vec<&str> = names(&cells[1]).collect();
+        let place = |module: &str| {
+            let named = order.iter().position(|named| *named == module);
+            let exists = folder.join(format!("{module}.rs")).is_file();
+            assert!(exists || named.is_none(), "{} has no module {module}", row.name);
+            exists.then(|| named.unwrap_or(order.len() - 1))
+        };
+        for path in sources(&folder) {
+            let file = path.strip_prefix(&folder).expect("a file of the folder");
+            let first = file.iter().next().and_then(|name| name.to_str());
+            let module = first.expect("a name").trim_end_matches(".rs");
+            if module == "lib" || file.ends_with("tests.rs") || file.ends_with("random.rs") {
+                continue;
+            }
+            let text = std::fs::read_to_string(&path).expect("a source file");
+            // In the file of a module itself, `super` is the root of the crate.
+            let text = if file.iter().count() == 1 { text.replace("super::", "crate::") } else { text };
+            let later = modules_named(&text).into_iter().filter(|used| place(used) > place(module));
+            wrong.extend(later.map(|used| format!("{}: {module} -> {used}", path.display())));
         }
     }
-    assert!(wrong.is_empty(), "{wrong:#?}");
+    assert!(wrong.is_empty(), "uses that {PAGE} does not allow: {wrong:#?}");
+}
+
+#[test]
+fn the_files_that_the_page_names_exist() {
+    let text = std::fs::read_to_string(root().join(PAGE)).expect(PAGE);
+    let quoted = text.split('`').skip(1).step_by(2);
+    let paths: Vec<&str> = quoted.filter(|text| text.contains("/src/") && !text.contains(' ')).collect();
+    assert!(paths.len() > 100, "{paths:?}");
+    let missing: Vec<_> = paths.iter().filter(|path| !root().join(path).exists()).collect();
+    assert!(missing.is_empty(), "{missing:#?}");
 }

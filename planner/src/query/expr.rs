@@ -32,12 +32,8 @@ use operands::Operands;
 use repr::error::Cause;
 use repr::{SqlError, SqlState, SqlType};
 use special::row_fields;
-use sqlparser::tokenizer::Span;
-use syntax::ast::position;
-use syntax::ast::sql::{
-    AccessExpr, Array, BinaryOperator, CaseWhen, CastKind, DataType, Expr, FunctionArg,
-    FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Spanned, UnaryOperator,
-};
+use syntax::ast::{Span, position};
+use syntax::ast::sql::{AccessExpr, Array, BinaryOperator, CaseWhen, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Spanned, UnaryOperator};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;

@@ -27,6 +27,7 @@ use repr::Timestamp;
 pub use role::{Password, RoleOption, RoleSetting, RoleStatement};
 pub use sequence::{AlterSequence, CreateSequence, Overriding, SequenceChange, SequenceOption};
 pub use sqlparser::ast as sql;
+pub use sqlparser::tokenizer::Span;
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
 pub use types::{
     Attribute, AttributeChange, DomainOption, LabelPlace, TypeChange, TypeKeyword, TypeStatement,

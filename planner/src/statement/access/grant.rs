@@ -11,7 +11,7 @@ use crate::statement::rights::name_of;
 use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges, add, usual_for_new};
 use catalog::{Item, Subject};
 use repr::{Notice, RoleId, SqlError, SqlState};
-use sqlparser::ast::{Ident, ObjectName};
+use syntax::ast::sql::{Ident, ObjectName};
 use syntax::ast::{GrantStatement, GrantTerms, GrantedOn, ObjectKind, TypeKeyword, position};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;

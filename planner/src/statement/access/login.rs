@@ -9,7 +9,7 @@ use crate::statement::ddl::create::duration_us;
 use catalog::Subject;
 use catalog::logins::{ClientOrigin, LoginRule, Method, TokenHash};
 use repr::{DatabaseId, Notice, RoleId, SqlError, SqlState};
-use sqlparser::ast::Ident;
+use syntax::ast::sql::Ident;
 use syntax::ast::{LoginStatement, ValidFor, position};
 use syntax::parse::fold;
 

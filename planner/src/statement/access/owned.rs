@@ -9,7 +9,7 @@ use crate::statement::ddl::sequence::check_not_identity;
 use catalog::Subject;
 use catalog::grants::Grant;
 use repr::{GlobalId, RoleId, SchemaId, SqlError, SqlState};
-use sqlparser::ast::Ident;
+use syntax::ast::sql::Ident;
 use std::collections::BTreeSet;
 use syntax::ast::{Drop, ObjectKind};
 

@@ -17,7 +17,7 @@ use repr::format::parse_datum;
 use repr::{
     DatabaseId, Datum, Notice, RelationDesc, RoleId, RowArena, SqlError, SqlState, SqlType,
 };
-use sqlparser::ast::{Ident, ObjectName};
+use syntax::ast::sql::{Ident, ObjectName};
 use syntax::ast::{ObjectKind, Password, RoleOption, RoleSetting, RoleStatement, position};
 use syntax::name::Name;
 use syntax::parse::fold;

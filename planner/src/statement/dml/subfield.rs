@@ -141,7 +141,7 @@ impl Given {
         match given {
             None => Expr::Value(ValueWithSpan {
                 value: Value::Null,
-                span: sqlparser::tokenizer::Span::empty(),
+                span: syntax::ast::Span::empty(),
             }),
             Some(Given::Value(value)) => *value,
             Some(Given::Fields(all)) => {

@@ -228,8 +228,8 @@ mod tests {
     fn limits_follow_type_and_direction() {
         let number = |n: i64| n.to_string();
         let of = |ty: &str| {
-            SequenceOption::As(sqlparser::ast::DataType::Custom(
-                sqlparser::ast::ObjectName::from(vec![sqlparser::ast::Ident::new(ty)]),
+            SequenceOption::As(syntax::ast::sql::DataType::Custom(
+                syntax::ast::sql::ObjectName::from(vec![syntax::ast::sql::Ident::new(ty)]),
                 vec![],
             ))
         };
