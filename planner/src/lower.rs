@@ -20,7 +20,7 @@ mod sequence;
 mod window;
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
-use limit::Wanted;
+use limit::TopKSpec;
 pub use limit::rows_up_to;
 use plan::mir::{Id, JoinImplementation};
 use plan::{AggregateExpr, AggregateFunc, Func, Mir, ScalarExpr};
@@ -249,7 +249,7 @@ impl Lower {
                 offset,
             } => {
                 let input = self.relation(*input, outer)?;
-                let wanted = Wanted {
+                let wanted = TopKSpec {
                     group_key,
                     order_key,
                     limit,

@@ -21,7 +21,7 @@ use crate::query::with::recursive::{self, with_recursive};
 use crate::scope::{Scope, ScopeColumn, ascending};
 use crate::session::SessionView;
 use crate::types::cast::CastContext;
-use crate::types::coerce::{Coercer, Rewritten, Typed};
+use crate::types::coerce::{Coercer, LiteralRewrite, Typed};
 use function::window::Windows;
 use mentions::Mentions;
 use plan::Finishing;
@@ -49,7 +49,7 @@ pub struct QueryContext<'a> {
     /// Where relations are named, for writing the text with full names.
     uses: RefCell<Vec<NameUse>>,
     /// Constants that a stored definition must have in another form.
-    rewritten: Option<RefCell<Vec<Rewritten>>>,
+    rewritten: Option<RefCell<Vec<LiteralRewrite>>>,
     /// NATURAL joins of a definition.
     naturals: RefCell<Vec<NaturalUse>>,
     /// The text is that of a stored definition.
@@ -343,7 +343,7 @@ impl<'a> QueryContext<'a> {
         self.naturals.take()
     }
 
-    pub fn take_rewritten(&self) -> Vec<Rewritten> {
+    pub fn take_rewritten(&self) -> Vec<LiteralRewrite> {
         self.rewritten.as_ref().map_or(vec![], RefCell::take)
     }
 

@@ -13,7 +13,7 @@ use repr::{GlobalId, SqlError};
 use std::ops::Range;
 
 /// The rows of `base` that pass `block`, and for which `by` has no row with the same key.
-pub(super) struct Unmatched<'m> {
+pub(super) struct AntiJoin<'m> {
     base: &'m Mir,
     block: Mfp,
     by: &'m Mir,
@@ -27,7 +27,7 @@ pub(super) struct Unmatched<'m> {
 const WORTH: u64 = 8;
 
 /// An index that has exactly the columns of a key.
-struct Indexed {
+struct IndexMatch {
     id: GlobalId,
     index: Index,
     /// Where each column of the index is in the key.
@@ -35,7 +35,7 @@ struct Indexed {
 }
 
 /// The inputs of a union that together are such rows, and the others.
-pub(super) fn unmatched(inputs: &[Mir]) -> (Vec<Unmatched<'_>>, Vec<&Mir>) {
+pub(super) fn unmatched(inputs: &[Mir]) -> (Vec<AntiJoin<'_>>, Vec<&Mir>) {
     let mut others: Vec<&Mir> = inputs.iter().collect();
     let mut found = vec![];
     let mut at = 0;
@@ -68,7 +68,7 @@ fn negated(input: &Mir) -> Option<(Mfp, &Mir)> {
     Some((inner.compose(outer), base))
 }
 
-fn less<'m>(all: &'m Mir, outer: &Mfp, join: &'m Mir) -> Option<Unmatched<'m>> {
+fn less<'m>(all: &'m Mir, outer: &Mfp, join: &'m Mir) -> Option<AntiJoin<'m>> {
     let Mir::Join {
         inputs,
         equivalences,
@@ -103,7 +103,7 @@ fn less<'m>(all: &'m Mir, outer: &Mfp, join: &'m Mir) -> Option<Unmatched<'m>> {
         let is_known = |c: &usize| key.iter().any(|(_, of)| *of == ScalarExpr::Column(*c));
         // Else a row would be taken away several times.
         if by.keys().iter().any(|unique| unique.iter().all(is_known)) {
-            return Some(Unmatched {
+            return Some(AntiJoin {
                 base,
                 block,
                 by,
@@ -135,8 +135,8 @@ pub(super) fn unarranged(plan: &Mir) -> &Mir {
 }
 
 impl<'q> Query<'q> {
-    pub fn anti_join(&mut self, of: Unmatched<'_>) -> Result<Pipeline<'q>, SqlError> {
-        let Unmatched {
+    pub fn anti_join(&mut self, of: AntiJoin<'_>) -> Result<Pipeline<'q>, SqlError> {
+        let AntiJoin {
             base,
             block,
             by,
@@ -161,23 +161,25 @@ impl<'q> Query<'q> {
         let outputs = (arity..arity + width).chain(0..arity);
         let block = self.at_this_time(block).map(own).project(outputs);
         let input = self.build_block(base, block)?;
-        let mut input = self.settled(input)?;
+        let mut input = self.ensure_consolidated(input)?;
 
         let (by_block, by_base) = Mfp::extract_from(by);
         let by_block = self.at_this_time(by_block);
         let step = match indexed {
-            Some(Indexed { id, index, .. }) if self.is_much_smaller(&input, id)? => Step::Missing {
-                key: width,
-                from: self.env.relations.open(id, &index)?,
-                found: MfpPlan::with_ctx(by_block.project([]), self.env.ctx.clone()),
-            },
+            Some(IndexMatch { id, index, .. }) if self.is_much_smaller(&input, id)? => {
+                Step::IndexAntiJoin {
+                    key: width,
+                    from: self.env.relations.open(id, &index)?,
+                    found: MfpPlan::with_ctx(by_block.project([]), self.env.ctx.clone()),
+                }
+            }
             _ => {
                 let arity = by_block.output_arity();
                 let by_block = by_block.map(other).project(arity..arity + width);
                 let by = self.build_block(by_base, by_block)?;
-                let by = self.settled(by)?;
+                let by = self.ensure_consolidated(by)?;
                 let by = Lookup::new(self.gather(&by)?, width, self.env.limits.check)?;
-                Step::Unmatched { key: width, by }
+                Step::AntiJoin { key: width, by }
             }
         };
         input.steps.push(step);
@@ -186,7 +188,7 @@ impl<'q> Query<'q> {
     }
 
     /// The index of a relation whose columns are those of the key.
-    fn indexed(&self, by: &Mir, key: &[(ScalarExpr, ScalarExpr)]) -> Option<Indexed> {
+    fn indexed(&self, by: &Mir, key: &[(ScalarExpr, ScalarExpr)]) -> Option<IndexMatch> {
         let (block, base) = Mfp::extract_from(by);
         let Mir::Get {
             id: Id::Global(id),
@@ -210,7 +212,7 @@ impl<'q> Query<'q> {
         indexes.find_map(|index| {
             let place = |c: &usize| columns.iter().position(|own| own == c);
             let order: Vec<usize> = index.columns.iter().map(place).collect::<Option<_>>()?;
-            (order.len() == columns.len()).then_some(Indexed {
+            (order.len() == columns.len()).then_some(IndexMatch {
                 id: *id,
                 index,
                 order,
@@ -223,7 +225,7 @@ impl<'q> Query<'q> {
         let rows = match &input.source {
             Source::Relation(id) => self.env.relations.size(*id)?,
             Source::Rows(rows) => rows.rows.len() as u64,
-            Source::Found { keys, .. } => keys.len() as u64,
+            Source::IndexLookup { keys, .. } => keys.len() as u64,
             Source::Between { .. } | Source::Several(_) | Source::Recursive(_) => return Ok(false),
         };
         Ok(rows.saturating_mul(WORTH) <= self.env.relations.size(than)?)

@@ -1,8 +1,8 @@
 //! Groups: a partial result for each, while the rows go by.
 
-use super::keyed::Keyed;
-use super::pipeline::{Gathered, Pipeline, Step};
-use super::running::Running;
+use super::keyed::KeyTable;
+use super::pipeline::{Pipeline, RowBuffer, Step};
+use super::running::PartialAggregate;
 use super::{Next, Query};
 use plan::agg::AggregateExpr;
 use plan::memory::Held;
@@ -33,9 +33,9 @@ enum Argument<'a> {
 
 /// The groups that one thread has seen.
 struct Groups {
-    keys: Keyed,
+    keys: KeyTable,
     /// Those of each group, one after another.
-    partials: Vec<Running>,
+    partials: Vec<PartialAggregate>,
     held: Held,
     /// What the groups of others held that were added to these.
     added: Vec<Held>,
@@ -80,7 +80,7 @@ impl<'q> Query<'q> {
         let block = self.at_this_time(block);
         let block = block.map(computed).project(outputs);
         let input = self.build_block(base, block)?;
-        let input = self.settled(input)?;
+        let input = self.ensure_consolidated(input)?;
         let groups = self.groups(input, &grouping)?;
         Ok(Pipeline::of_rows(groups))
     }
@@ -89,7 +89,7 @@ impl<'q> Query<'q> {
         &self,
         mut input: Pipeline<'_>,
         grouping: &Grouping<'_>,
-    ) -> Result<Gathered, SqlError> {
+    ) -> Result<RowBuffer, SqlError> {
         // The last block need not pack what is taken apart at once.
         let block = match input.steps.pop() {
             Some(Step::Block(block)) => block.mfp().clone(),
@@ -101,7 +101,7 @@ impl<'q> Query<'q> {
         let block = MfpPlan::of_values(block, self.env.ctx.clone());
         let ledger = &self.ledger;
         let begin = || Groups {
-            keys: Keyed::default(),
+            keys: KeyTable::default(),
             partials: vec![],
             held: ledger.held(),
             added: vec![],
@@ -130,7 +130,7 @@ impl<'q> Query<'q> {
         let check = self.env.limits.check;
         groups.try_for_each(|more| grouping.merge(&mut all, more, check))?;
 
-        let (mut rows, mut packer) = (Gathered::new(&self.ledger), RowPacker::new());
+        let (mut rows, mut packer) = (RowBuffer::new(&self.ledger), RowPacker::new());
         let width = grouping.aggregates.len();
         let mut order: Vec<usize> = (0..all.keys.rows.len()).collect();
         if self.in_order {
@@ -167,8 +167,8 @@ impl Grouping<'_> {
         &self,
         values: Values<'_, '_>,
         diff: Diff,
-        keys: &mut Keyed,
-        partials: &mut Vec<Running>,
+        keys: &mut KeyTable,
+        partials: &mut Vec<PartialAggregate>,
         packer: &mut RowPacker,
     ) -> Result<usize, SqlError> {
         if diff < 0 {
@@ -187,11 +187,15 @@ impl Grouping<'_> {
         let width = self.aggregates.len();
         let mut more = 0;
         if is_new {
-            partials.extend(self.aggregates.iter().map(|a| Running::new(a.expr)));
+            partials.extend(
+                self.aggregates
+                    .iter()
+                    .map(|a| PartialAggregate::new(a.expr)),
+            );
             let new = partials[partials.len() - width..].iter();
             more += packer.byte_len()
-                + Keyed::ROW_BYTES
-                + new.map(Running::initial_bytes).sum::<usize>();
+                + KeyTable::ROW_BYTES
+                + new.map(PartialAggregate::initial_bytes).sum::<usize>();
         }
         let partials = &mut partials[group * width..(group + 1) * width];
         for (partial, aggregate) in partials.iter_mut().zip(&self.aggregates) {
@@ -221,7 +225,7 @@ impl Grouping<'_> {
             let own = partials.by_ref().take(width);
             let (group, is_new) = all.keys.number(key);
             if is_new {
-                all.held.add(key.byte_len() + Keyed::ROW_BYTES)?;
+                all.held.add(key.byte_len() + KeyTable::ROW_BYTES)?;
                 all.partials.extend(own);
                 continue;
             }

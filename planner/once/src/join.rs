@@ -3,7 +3,7 @@
 use super::Query;
 use super::anti::unarranged;
 use super::group::canonical;
-use super::join_order::{Order, Way, order};
+use super::join_order::{AccessMethod, Order, order};
 use super::lookup::Lookup;
 use super::pipeline::{Pipeline, Step};
 use super::side::{From, Input};
@@ -177,7 +177,7 @@ impl<'q> Query<'q> {
         let then = self.with_constants(&classes.types, &mut read, then)?;
         let Order { first, then: order } =
             order(&read.iter().map(|input| &input.side).collect::<Vec<_>>());
-        let order: Vec<(usize, Option<Way>)> = std::iter::once((first, None))
+        let order: Vec<(usize, Option<AccessMethod>)> = std::iter::once((first, None))
             .chain(order.into_iter().map(|(next, way)| (next, Some(way))))
             .collect();
         let plan = Plan {
@@ -271,7 +271,7 @@ impl<'q> Query<'q> {
         plan: &Plan<'_>,
         stage: usize,
         input: Input,
-        way: Option<Way>,
+        way: Option<AccessMethod>,
         layout: &mut Layout,
     ) -> Result<Step<'q>, SqlError> {
         let Input {
@@ -296,7 +296,7 @@ impl<'q> Query<'q> {
         let then = plan.end_of(stage, then, layout);
         let then = MfpPlan::with_ctx(then, self.env.ctx.clone());
         match (from, way) {
-            (From::Relation(id, block), Some(Way::Find { index, .. })) => {
+            (From::Relation(id, block), Some(AccessMethod::Find { index, .. })) => {
                 let found = block.project(own);
                 Ok(Step::Find {
                     key,
@@ -318,7 +318,11 @@ impl<'q> Query<'q> {
 }
 
 /// What happens at each input of an order.
-fn stages(classes: &Classes<'_>, inputs: &[Input], order: &[(usize, Option<Way>)]) -> Vec<Stage> {
+fn stages(
+    classes: &Classes<'_>,
+    inputs: &[Input],
+    order: &[(usize, Option<AccessMethod>)],
+) -> Vec<Stage> {
     let mut stages = vec![];
     for (at, (input, way)) in order.iter().enumerate() {
         let joined = |columns: usize, inputs_before: usize| {
@@ -330,7 +334,7 @@ fn stages(classes: &Classes<'_>, inputs: &[Input], order: &[(usize, Option<Way>)
         let own = &inputs[*input].columns;
         let keys = match way {
             None => vec![],
-            Some(Way::Find { index, columns }) => {
+            Some(AccessMethod::Find { index, columns }) => {
                 let by = inputs[*input].indexes[*index].1[..*columns].iter();
                 by.filter_map(|by| {
                     let known = classes.member(by.class, &before)?;
@@ -338,7 +342,7 @@ fn stages(classes: &Classes<'_>, inputs: &[Input], order: &[(usize, Option<Way>)
                 })
                 .collect()
             }
-            Some(Way::Gather) => (0..classes.members.len())
+            Some(AccessMethod::Gather) => (0..classes.members.len())
                 .filter_map(|class| {
                     let known = classes.member(class, &before)?;
                     let found = classes.member(class, &|c| own.contains(&c))?;

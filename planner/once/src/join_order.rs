@@ -39,7 +39,7 @@ impl Side {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum AccessMethod {
     /// All of its rows are gathered.
     Gather,
     /// Its rows are found by the first columns of an index.
@@ -50,7 +50,7 @@ pub(super) enum Way {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Order {
     pub first: usize,
-    pub then: Vec<(usize, Way)>,
+    pub then: Vec<(usize, AccessMethod)>,
 }
 
 struct Guess {
@@ -106,7 +106,7 @@ fn from(first: usize, sides: &[&Side]) -> Guess {
 struct Step {
     cost: f64,
     rows: f64,
-    way: Way,
+    way: AccessMethod,
     is_cross: bool,
 }
 
@@ -135,7 +135,7 @@ fn step(side: &Side, rows: f64, known: &[(usize, f64)], domain: &dyn Fn(usize) -
     let mut best = Step {
         cost: gathered + joined * JOIN,
         rows: joined,
-        way: Way::Gather,
+        way: AccessMethod::Gather,
         is_cross: ties.is_empty(),
     };
     for (index, columns) in side.indexes.iter().enumerate() {
@@ -163,7 +163,7 @@ fn step(side: &Side, rows: f64, known: &[(usize, f64)], domain: &dyn Fn(usize) -
         let cost = rows * FIND + rows * found * JUMP + joined * JOIN;
         if cost < best.cost {
             best.cost = cost;
-            best.way = Way::Find {
+            best.way = AccessMethod::Find {
                 index,
                 columns: by.len(),
             };
@@ -191,7 +191,7 @@ mod tests {
         let one = side(1.0, 1.0, &[(0, 1.0)], &[]);
         let large = side(1e6, 1e6, &[(0, 1e6)], &[&[0]]);
         let found = order(&[&large, &one]);
-        let way = Way::Find {
+        let way = AccessMethod::Find {
             index: 0,
             columns: 1,
         };
@@ -210,7 +210,7 @@ mod tests {
             ..side(2e5, 2e5, &[(0, 2e5)], &[&[0]])
         };
         let found = order(&[&large, &listed]);
-        let way = Way::Find {
+        let way = AccessMethod::Find {
             index: 0,
             columns: 1,
         };
@@ -225,7 +225,7 @@ mod tests {
         let filtered = side(1.0, 25.0, &[(1, 1.0)], &[]);
         let found = order(&[&small, &facts, &filtered]);
         assert_eq!(found.first, 1);
-        assert_eq!(found.then[0], (2, Way::Gather));
+        assert_eq!(found.then[0], (2, AccessMethod::Gather));
     }
 
     #[test]

@@ -4,20 +4,20 @@ use hashbrown::HashTable;
 use repr::{RowList, RowRef};
 
 #[derive(Default)]
-pub(super) struct Keyed {
+pub(super) struct KeyTable {
     pub rows: RowList,
     hashes: Vec<u64>,
     by_hash: HashTable<u32>,
 }
 
-impl Keyed {
+impl KeyTable {
     /// The number of this row, and whether it is new.
     ///
     /// # Panics
     /// If there are four billion: the memory of a query ends before.
     #[inline]
     pub fn number(&mut self, row: RowRef<'_>) -> (usize, bool) {
-        let Keyed {
+        let KeyTable {
             rows,
             hashes,
             by_hash,

@@ -27,7 +27,7 @@ mod top;
 mod window;
 
 use hashbrown::HashMap;
-use pipeline::{Gathered, Pipeline, Runner, Source, Step};
+use pipeline::{Pipeline, RowBuffer, Runner, Source, Step};
 use plan::memory::{Ledger, Pool};
 use plan::mfp::{Mfp, MfpPlan};
 use plan::mir::{Id, Mir};
@@ -219,7 +219,7 @@ pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, D
             return Ok(vec![]);
         }
         let pipeline = query.build(plan)?;
-        let pipeline = query.settled(pipeline)?;
+        let pipeline = query.ensure_consolidated(pipeline)?;
         let (mut rows, mut held) = (vec![], query.ledger.held());
         query.run(&pipeline, &mut |row, diff| {
             let row = row.to_row();
@@ -232,17 +232,22 @@ pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, D
     })
 }
 
-/// Shows the rows of a plan one after another, without collecting them; rows may repeat. Unless they are to be `settled`, a row may also be shown with a negative
+/// Shows the rows of a plan one after another, without collecting them; rows may repeat. Unless they are to be `ensure_consolidated`, a row may also be shown with a negative
 /// number of copies, which takes away earlier or later ones: only the sum counts.
 ///
 /// # Errors
 /// As for [`run`]; those of `sink`.
-pub fn show(plan: &Mir, settled: bool, env: &Env<'_>, sink: RowSink<'_>) -> Result<(), SqlError> {
+pub fn show(
+    plan: &Mir,
+    is_consolidated: bool,
+    env: &Env<'_>,
+    sink: RowSink<'_>,
+) -> Result<(), SqlError> {
     plan::guarded(|| {
         let mut query = Query::new(env, false);
         let mut pipeline = query.build(plan)?;
-        if settled {
-            pipeline = query.settled(pipeline)?;
+        if is_consolidated {
+            pipeline = query.ensure_consolidated(pipeline)?;
         }
         query.run(&pipeline, sink)?;
         Ok(())
@@ -254,7 +259,7 @@ struct Query<'q> {
     env: &'q Env<'q>,
     runner: Runner<'q>,
     ledger: Ledger,
-    locals: HashMap<u64, Arc<Gathered>>,
+    locals: HashMap<u64, Arc<RowBuffer>>,
     /// Somebody wants any rows, but the same ones when they ask again: relations are read in their order.
     in_order: bool,
 }
@@ -282,7 +287,7 @@ impl<'q> Query<'q> {
                 let rows = rows.as_ref().map_err(Clone::clone)?;
                 Ok(Pipeline {
                     is_signed: rows.iter().any(|(_, diff)| *diff < 1),
-                    ..Pipeline::of_rows(Gathered::of(rows, &self.ledger)?)
+                    ..Pipeline::of_rows(RowBuffer::of(rows, &self.ledger)?)
                 })
             }
             Mir::Get { id, .. } => self.get(*id),
@@ -295,7 +300,7 @@ impl<'q> Query<'q> {
                 input, func, args, ..
             } => {
                 let input = self.build(input)?;
-                let mut input = self.settled(input)?;
+                let mut input = self.ensure_consolidated(input)?;
                 input.steps.push(Step::FlatMap {
                     func: func.clone(),
                     args: args.clone(),
@@ -322,7 +327,7 @@ impl<'q> Query<'q> {
                 }
                 let types = input.types();
                 let input = self.build(input)?;
-                let input = self.settled(input)?;
+                let input = self.ensure_consolidated(input)?;
                 self.top(
                     &input,
                     &types,
@@ -387,7 +392,7 @@ impl<'q> Query<'q> {
         let input = if mfp.expressions.is_empty() && mfp.predicates.is_empty() {
             input
         } else {
-            self.settled(input)?
+            self.ensure_consolidated(input)?
         };
         Ok(self.then(input, mfp))
     }
@@ -453,7 +458,7 @@ impl<'q> Query<'q> {
             return self.build(body);
         }
         let value = self.build(value)?;
-        let value = self.settled(value)?;
+        let value = self.ensure_consolidated(value)?;
         let rows = Arc::new(self.gather(&value)?);
         let shadowed = self.locals.insert(id, rows);
         let body = self.build(body);
@@ -480,7 +485,7 @@ impl<'q> Query<'q> {
     }
 
     /// The same rows, none of which comes and goes.
-    fn settled(&mut self, input: Pipeline<'q>) -> Result<Pipeline<'q>, SqlError> {
+    fn ensure_consolidated(&mut self, input: Pipeline<'q>) -> Result<Pipeline<'q>, SqlError> {
         if input.is_signed {
             Ok(Pipeline::of_rows(self.consolidated(&input)?))
         } else {

@@ -1,6 +1,6 @@
 //! Gathered rows, found by their first columns.
 
-use super::pipeline::Gathered;
+use super::pipeline::RowBuffer;
 use repr::{Diff, RowRef, SqlError};
 
 /// How many rows are put into buckets between two looks whether the query is to go on.
@@ -11,7 +11,7 @@ const END: u32 = u32::MAX;
 /// Rows that begin with a key. Those with a NULL in it are not there: they equal nothing.
 pub(super) struct Lookup {
     key: usize,
-    rows: Gathered,
+    rows: RowBuffer,
     /// The first row of each bucket; there are a power of two of them.
     first: Box<[u32]>,
     /// The next row of the same bucket, and the upper half of the hash of this one's key.
@@ -21,7 +21,7 @@ pub(super) struct Lookup {
 impl Lookup {
     /// By their first `key` columns.
     pub fn new(
-        mut rows: Gathered,
+        mut rows: RowBuffer,
         key: usize,
         check: &dyn Fn() -> Result<(), SqlError>,
     ) -> Result<Lookup, SqlError> {

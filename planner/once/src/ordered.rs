@@ -1,7 +1,7 @@
 //! The first rows of an order that an index has: the others are not read.
 
-use super::pipeline::{Gathered, Pipeline};
-use super::search::Known;
+use super::pipeline::{Pipeline, RowBuffer};
+use super::search::ColumnConstraints;
 use super::{Index, Next, Query};
 use plan::agg::{AggregateExpr, AggregateFunc};
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
@@ -78,7 +78,7 @@ impl<'q> Query<'q> {
                 None => return Ok(None),
             }
         }
-        let mut row = Gathered::new(&self.ledger);
+        let mut row = RowBuffer::new(&self.ledger);
         row.push(packer.as_row_ref(), 1)?;
         Ok((!aggregates.is_empty()).then(|| Pipeline::of_rows(row)))
     }
@@ -90,7 +90,7 @@ impl<'q> Query<'q> {
         order_key: &[ColumnOrder],
         wanted: u64,
         without_null: bool,
-    ) -> Result<Option<Gathered>, SqlError> {
+    ) -> Result<Option<RowBuffer>, SqlError> {
         let (block, base) = Mfp::extract_from(input);
         let Mir::Get {
             id: Id::Global(id), ..
@@ -104,7 +104,7 @@ impl<'q> Query<'q> {
             return Ok(None);
         }
         let block = self.at_this_time(block);
-        let known = Known::of(&block);
+        let known = ColumnConstraints::of(&block);
         let Some(Fit {
             index,
             equal,
@@ -118,7 +118,7 @@ impl<'q> Query<'q> {
         let by = relations.open(*id, &index)?;
         let plan = MfpPlan::with_ctx(block.clone(), self.env.ctx.clone());
         let (mut scratch, mut packer) = (MfpScratch::new(), RowPacker::new());
-        let mut first = Gathered::new(&self.ledger);
+        let mut first = RowBuffer::new(&self.ledger);
         let (mut count, mut read) = (0, 0);
         // The columns by which rows are told apart, of the last row that was wanted.
         let columns = &index.columns[equal..equal + ordered];
@@ -154,7 +154,7 @@ impl<'q> Query<'q> {
         &self,
         id: GlobalId,
         block: &Mfp,
-        known: &Known<'_>,
+        known: &ColumnConstraints<'_>,
         order_key: &[ColumnOrder],
     ) -> Option<Fit> {
         let stored = |term: &ColumnOrder| block.projection[term.column];

@@ -30,7 +30,7 @@ pub(super) struct Pipeline<'q> {
 pub(super) enum Source<'q> {
     Relation(GlobalId),
     /// The rows of a relation that have one of these keys,
-    Found {
+    IndexLookup {
         by: Box<dyn OpenIndex + 'q>,
         keys: Vec<Row>,
     },
@@ -39,7 +39,7 @@ pub(super) enum Source<'q> {
         by: Box<dyn OpenIndex + 'q>,
         keys: Between,
     },
-    Rows(Arc<Gathered>),
+    Rows(Arc<RowBuffer>),
     /// One after another.
     Several(Vec<Pipeline<'q>>),
     /// What is found in steps, each of which reads the rows of the one before.
@@ -67,12 +67,12 @@ pub(super) enum Step<'q> {
         then: MfpPlan,
     },
     /// Goes on with what follows the key if the lookup has no row for it.
-    Unmatched {
+    AntiJoin {
         key: usize,
         by: Lookup,
     },
     /// The same if the relation has none that `found` keeps.
-    Missing {
+    IndexAntiJoin {
         key: usize,
         from: Box<dyn OpenIndex + 'q>,
         found: MfpPlan,
@@ -80,7 +80,7 @@ pub(super) enum Step<'q> {
 }
 
 /// Rows that were gathered, with how often each occurs.
-pub(super) struct Gathered {
+pub(super) struct RowBuffer {
     pub rows: RowList,
     pub diffs: Diffs,
     held: Held,
@@ -107,17 +107,17 @@ impl Diffs {
     }
 }
 
-impl Gathered {
-    pub fn new(ledger: &Ledger) -> Gathered {
-        Gathered {
+impl RowBuffer {
+    pub fn new(ledger: &Ledger) -> RowBuffer {
+        RowBuffer {
             rows: RowList::new(),
             diffs: Diffs::default(),
             held: ledger.held(),
         }
     }
 
-    pub fn of(rows: &[(Row, Diff)], ledger: &Ledger) -> Result<Gathered, SqlError> {
-        let mut gathered = Gathered::new(ledger);
+    pub fn of(rows: &[(Row, Diff)], ledger: &Ledger) -> Result<RowBuffer, SqlError> {
+        let mut gathered = RowBuffer::new(ledger);
         for (row, diff) in rows {
             gathered.push(row.as_ref(), *diff)?;
         }
@@ -138,7 +138,7 @@ impl Gathered {
     }
 
     /// Adds what another thread has gathered.
-    pub fn append(&mut self, more: Gathered) -> Result<(), SqlError> {
+    pub fn append(&mut self, more: RowBuffer) -> Result<(), SqlError> {
         self.held.add(more.rows.heap_bytes())?;
         for at in 0..more.rows.len() {
             self.diffs.push(self.rows.len() + at, more.diffs.get(at));
@@ -179,12 +179,12 @@ impl<'q> Pipeline<'q> {
         }
     }
 
-    pub fn of_rows(rows: Gathered) -> Self {
+    pub fn of_rows(rows: RowBuffer) -> Self {
         Pipeline::new(Source::Rows(Arc::new(rows)))
     }
 
     /// Rows that may be read elsewhere, too. Those of a binding may be the part of a union that is subtracted.
-    pub fn of_shared(rows: Arc<Gathered>) -> Self {
+    pub fn of_shared(rows: Arc<RowBuffer>) -> Self {
         Pipeline {
             is_signed: rows.diffs.0.iter().any(|diff| *diff < 1),
             ..Pipeline::new(Source::Rows(rows))
@@ -200,18 +200,18 @@ pub(super) struct Runner<'q> {
 }
 
 /// The way of rows through steps, on one thread.
-struct Way<'r> {
+struct PipelineDriver<'r> {
     runner: Runner<'r>,
     steps: &'r [Step<'r>],
     scratch: Vec<Scratch>,
     until_check: Cell<u32>,
 }
 
-impl<'r> Way<'r> {
+impl<'r> PipelineDriver<'r> {
     fn new(runner: Runner<'r>, steps: &'r [Step<'r>]) -> Self {
         let mut scratch = Vec::new();
         scratch.resize_with(steps.len(), Scratch::default);
-        Way {
+        PipelineDriver {
             runner,
             steps,
             scratch,
@@ -231,7 +231,7 @@ impl<'r> Way<'r> {
 impl Query<'_> {
     /// Shows `sink` what comes out of a pipeline.
     pub fn run(&self, pipeline: &Pipeline<'_>, sink: RowSink<'_>) -> Result<Next, SqlError> {
-        let mut way = Way::new(self.runner, &pipeline.steps);
+        let mut way = PipelineDriver::new(self.runner, &pipeline.steps);
         let mut take = |row: RowRef<'_>, diff: Diff| way.take(row, diff, sink);
         match &pipeline.source {
             Source::Relation(id) => {
@@ -245,7 +245,7 @@ impl Query<'_> {
                     None => self.env.relations.scan(*id, &mut take),
                 }
             }
-            Source::Found { by, keys } => {
+            Source::IndexLookup { by, keys } => {
                 for key in keys {
                     if by.find(key.as_ref(), &mut take)? == Next::Enough {
                         return Ok(Next::Enough);
@@ -283,7 +283,7 @@ impl Query<'_> {
     ) -> Result<Vec<S>, SqlError> {
         let parts = match &pipeline.source {
             Source::Relation(id) => self.env.relations.parts(*id)?,
-            Source::Found { .. }
+            Source::IndexLookup { .. }
             | Source::Between { .. }
             | Source::Rows(_)
             | Source::Several(_)
@@ -297,7 +297,7 @@ impl Query<'_> {
         let (parts, runner, steps) = (&*parts, self.runner, &pipeline.steps[..]);
         let next = AtomicUsize::new(0);
         let read = || {
-            let (mut own, mut way) = (begin(), Way::new(runner, steps));
+            let (mut own, mut way) = (begin(), PipelineDriver::new(runner, steps));
             loop {
                 let first = next.fetch_add(SHARED_ROWS, Ordering::Relaxed);
                 if first >= parts.count() {
@@ -330,9 +330,9 @@ impl Query<'_> {
     }
 
     /// Gathers what comes out of a pipeline.
-    pub fn gather(&self, pipeline: &Pipeline<'_>) -> Result<Gathered, SqlError> {
+    pub fn gather(&self, pipeline: &Pipeline<'_>) -> Result<RowBuffer, SqlError> {
         let ledger = &self.ledger;
-        let begin = || Gathered::new(ledger);
+        let begin = || RowBuffer::new(ledger);
         if self.in_order {
             let mut all = begin();
             self.run(pipeline, &mut |row, diff| {
@@ -410,7 +410,7 @@ impl Runner<'_> {
                     own.row.extend_row(row);
                     own.row.extend_row(added.as_ref());
                     let row = own.row.as_row_ref();
-                    let diff = times_both(diff, times)?;
+                    let diff = multiply_diffs(diff, times)?;
                     if self.push(steps, row, diff, scratch, until_check, sink)? == Next::Enough {
                         return Ok(Next::Enough);
                     }
@@ -426,7 +426,7 @@ impl Runner<'_> {
                         continue;
                     }
                     let row = own.row.as_row_ref();
-                    let diff = times_both(diff, times)?;
+                    let diff = multiply_diffs(diff, times)?;
                     if self.push(steps, row, diff, scratch, until_check, sink)? == Next::Enough {
                         return Ok(Next::Enough);
                     }
@@ -457,18 +457,18 @@ impl Runner<'_> {
                     if !is_kept {
                         return Ok(Next::More);
                     }
-                    let diff = times_both(diff, times)?;
+                    let diff = multiply_diffs(diff, times)?;
                     self.push(steps, row.as_row_ref(), diff, scratch, until_check, sink)
                 })
             }
-            Step::Unmatched { key, by } => {
+            Step::AntiJoin { key, by } => {
                 let (key, rest) = split(row, *key);
                 match by.find(key).next() {
                     Some(_) => Ok(Next::More),
                     None => self.push(steps, rest, diff, scratch, until_check, sink),
                 }
             }
-            Step::Missing { key, from, found } => {
+            Step::IndexAntiJoin { key, from, found } => {
                 let (key, rest) = split(row, *key);
                 let mut is_missing = true;
                 // NULL equals nothing.
@@ -498,6 +498,6 @@ pub(super) fn split(row: RowRef<'_>, key: usize) -> (RowRef<'_>, RowRef<'_>) {
 }
 
 #[inline]
-fn times_both(left: Diff, right: Diff) -> Result<Diff, SqlError> {
+fn multiply_diffs(left: Diff, right: Diff) -> Result<Diff, SqlError> {
     left.checked_mul(right).ok_or_else(SqlError::too_many_rows)
 }

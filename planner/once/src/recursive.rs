@@ -1,7 +1,7 @@
 //! A plan that reads its own rows: they go on as they are found, so that whoever has enough of them ends the recursion.
 
-use super::keyed::Keyed;
-use super::pipeline::{Gathered, Pipeline, Source};
+use super::keyed::KeyTable;
+use super::pipeline::{Pipeline, RowBuffer, Source};
 use super::{Next, Query, RowSink};
 use hashbrown::HashMap;
 use plan::memory::Held;
@@ -15,20 +15,20 @@ pub(super) struct Recursion<'q> {
     base: Pipeline<'q>,
     step: Mir,
     /// What was bound around it.
-    locals: HashMap<u64, Arc<Gathered>>,
+    locals: HashMap<u64, Arc<RowBuffer>>,
     /// The types by which rows are equal to earlier ones and left out.
     distinct: Option<Vec<SqlType>>,
 }
 
 /// Rows that were found before, in the form that is identical for equal ones.
-struct Seen<'r> {
+struct DistinctRows<'r> {
     types: &'r [SqlType],
-    rows: Keyed,
+    rows: KeyTable,
     form: RowPacker,
     held: Held,
 }
 
-impl Seen<'_> {
+impl DistinctRows<'_> {
     fn is_new(&mut self, row: RowRef<'_>) -> Result<bool, SqlError> {
         let arena = RowArena::new();
         self.form.clear();
@@ -38,7 +38,7 @@ impl Seen<'_> {
         let form = self.form.as_row_ref();
         let (_, is_new) = self.rows.number(form);
         if is_new {
-            self.held.add(form.byte_len() + Keyed::ROW_BYTES)?;
+            self.held.add(form.byte_len() + KeyTable::ROW_BYTES)?;
         }
         Ok(is_new)
     }
@@ -53,7 +53,7 @@ impl<'q> Query<'q> {
         distinct: Option<&[ColumnType]>,
     ) -> Result<Pipeline<'q>, SqlError> {
         let base = self.build(base)?;
-        let base = self.settled(base)?;
+        let base = self.ensure_consolidated(base)?;
         let types = |types: &[ColumnType]| types.iter().map(|t| t.ty.without_typmod()).collect();
         Ok(Pipeline::new(Source::Recursive(Box::new(Recursion {
             id,
@@ -71,13 +71,13 @@ impl<'q> Query<'q> {
         sink: RowSink<'_>,
     ) -> Result<Next, SqlError> {
         let types = recursion.distinct.as_deref();
-        let mut seen = types.map(|types| Seen {
+        let mut seen = types.map(|types| DistinctRows {
             types,
-            rows: Keyed::default(),
+            rows: KeyTable::default(),
             form: RowPacker::new(),
             held: self.ledger.held(),
         });
-        let mut take = |row: RowRef<'_>, diff: Diff, last: &mut Gathered| {
+        let mut take = |row: RowRef<'_>, diff: Diff, last: &mut RowBuffer| {
             let diff = match &mut seen {
                 None => diff,
                 Some(seen) => {
@@ -91,7 +91,7 @@ impl<'q> Query<'q> {
             last.push(row, diff)?;
             sink(row, diff)
         };
-        let mut last = Gathered::new(&self.ledger);
+        let mut last = RowBuffer::new(&self.ledger);
         let base = &recursion.base;
         if self.run(base, &mut |row, diff| take(row, diff, &mut last))? == Next::Enough {
             return Ok(Next::Enough);
@@ -103,7 +103,7 @@ impl<'q> Query<'q> {
         while !last.rows.is_empty() {
             (self.runner.check)()?;
             let step = steps.next(Arc::new(last))?;
-            last = Gathered::new(&self.ledger);
+            last = RowBuffer::new(&self.ledger);
             let mut take = |row: RowRef<'_>, diff: Diff| take(row, diff, &mut last);
             if steps.query.run(&step, &mut take)? == Next::Enough {
                 return Ok(Next::Enough);
@@ -142,7 +142,7 @@ impl<'q> Query<'q> {
         );
         for (id, plan) in kept {
             let rows = query.build(&plan)?;
-            let rows = query.settled(rows)?;
+            let rows = query.ensure_consolidated(rows)?;
             let rows = query.gather(&rows)?;
             query.locals.insert(id, Arc::new(rows));
         }
@@ -173,7 +173,7 @@ struct Steps<'q> {
 
 impl<'q> Steps<'q> {
     /// The step that reads these rows.
-    fn next(&mut self, rows: Arc<Gathered>) -> Result<Pipeline<'q>, SqlError> {
+    fn next(&mut self, rows: Arc<RowBuffer>) -> Result<Pipeline<'q>, SqlError> {
         if let Some(built) = self.built.take() {
             return Ok(Pipeline {
                 source: Source::Rows(rows),
@@ -182,7 +182,7 @@ impl<'q> Steps<'q> {
         }
         self.query.locals.insert(self.id, rows);
         let step = self.query.build(&self.plan)?;
-        self.query.settled(step)
+        self.query.ensure_consolidated(step)
     }
 
     fn give_back(&mut self, step: Pipeline<'q>) {

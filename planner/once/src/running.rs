@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 /// What is known of the values so far, enough for the aggregate over all of them.
 #[derive(Clone, Debug)]
-pub(super) enum Running {
+pub(super) enum PartialAggregate {
     /// Counts and sums of a fixed size.
     Sums(Accumulator),
     /// Of numerics, and partial sums that would not fit with it.
@@ -20,13 +20,13 @@ pub(super) enum Running {
     Values(Vec<(Row, Diff)>),
 }
 
-impl Running {
+impl PartialAggregate {
     /// At the beginning.
-    pub fn new(aggregate: &AggregateExpr) -> Running {
+    pub fn new(aggregate: &AggregateExpr) -> PartialAggregate {
         match &aggregate.func {
             // It keeps NULLs, too.
-            AggregateFunc::ArrayAgg { .. } => Running::Values(vec![]),
-            _ if aggregate.distinct => Running::Distinct(HashSet::new()),
+            AggregateFunc::ArrayAgg { .. } => PartialAggregate::Values(vec![]),
+            _ if aggregate.distinct => PartialAggregate::Distinct(HashSet::new()),
             AggregateFunc::Count
             | AggregateFunc::SumInt
             | AggregateFunc::SumInt8
@@ -35,31 +35,31 @@ impl Running {
             | AggregateFunc::BoolOr
             | AggregateFunc::BitAnd(_)
             | AggregateFunc::BitOr(_)
-            | AggregateFunc::BitXor(_) => {
-                Accumulator::new(&aggregate.func).map_or(Running::Values(vec![]), Running::Sums)
-            }
+            | AggregateFunc::BitXor(_) => Accumulator::new(&aggregate.func)
+                .map_or(PartialAggregate::Values(vec![]), PartialAggregate::Sums),
             AggregateFunc::SumNumeric { .. } | AggregateFunc::SumDecimal { .. } => {
-                Running::Numeric(None, vec![])
+                PartialAggregate::Numeric(None, vec![])
             }
-            AggregateFunc::Min(_) | AggregateFunc::Max(_) => Running::Best(None),
+            AggregateFunc::Min(_) | AggregateFunc::Max(_) => PartialAggregate::Best(None),
             AggregateFunc::SumFloat32
             | AggregateFunc::SumFloat64
             | AggregateFunc::StringAgg
             | AggregateFunc::Spread { .. }
             | AggregateFunc::SpreadDecimal { .. }
-            | AggregateFunc::SpreadFloat(_) => Running::Values(vec![]),
+            | AggregateFunc::SpreadFloat(_) => PartialAggregate::Values(vec![]),
         }
     }
 
     /// What a new one takes.
     pub fn initial_bytes(&self) -> usize {
         let heap = match self {
-            Running::Sums(sums) => sums.heap_bytes(),
-            Running::Numeric(..) | Running::Best(_) | Running::Distinct(_) | Running::Values(_) => {
-                0
-            }
+            PartialAggregate::Sums(sums) => sums.heap_bytes(),
+            PartialAggregate::Numeric(..)
+            | PartialAggregate::Best(_)
+            | PartialAggregate::Distinct(_)
+            | PartialAggregate::Values(_) => 0,
         };
-        size_of::<Running>() + heap
+        size_of::<PartialAggregate>() + heap
     }
 
     /// Takes in a value that occurs so many times; returns how many bytes more are kept.
@@ -69,8 +69,8 @@ impl Running {
             return 0;
         }
         match self {
-            Running::Sums(sums) => sums.add(value, times),
-            Running::Numeric(sum, rest) => {
+            PartialAggregate::Sums(sums) => sums.add(value, times),
+            PartialAggregate::Numeric(sum, rest) => {
                 let before = sum.unwrap_or(Numeric::ZERO);
                 let next = value.compact_numeric().and_then(|value| match times {
                     1 => before.checked_add(value),
@@ -82,7 +82,7 @@ impl Running {
                 }
                 return keep(rest, value, times);
             }
-            Running::Best(best) => {
+            PartialAggregate::Best(best) => {
                 let wanted = match func {
                     AggregateFunc::Min(_) => Ordering::Less,
                     _ => Ordering::Greater,
@@ -96,23 +96,23 @@ impl Running {
                     return more;
                 }
             }
-            Running::Distinct(values) => {
+            PartialAggregate::Distinct(values) => {
                 let value = Row::pack_slice(&[value]);
                 let bytes = size_of::<Row>() + value.heap_bytes();
                 if values.insert(value) {
                     return 2 * bytes;
                 }
             }
-            Running::Values(values) => return keep(values, value, times),
+            PartialAggregate::Values(values) => return keep(values, value, times),
         }
         0
     }
 
     /// Takes in what is known of other values.
-    pub fn merge(&mut self, other: Running, func: &AggregateFunc) {
+    pub fn merge(&mut self, other: PartialAggregate, func: &AggregateFunc) {
         match (self, other) {
-            (Running::Sums(sums), Running::Sums(more)) => sums.merge(&more),
-            (this @ Running::Numeric(..), Running::Numeric(sum, rest)) => {
+            (PartialAggregate::Sums(sums), PartialAggregate::Sums(more)) => sums.merge(&more),
+            (this @ PartialAggregate::Numeric(..), PartialAggregate::Numeric(sum, rest)) => {
                 for (row, times) in rest {
                     this.add(func, row.column(0), times);
                 }
@@ -120,13 +120,17 @@ impl Running {
                     this.add(func, Datum::Numeric(sum), 1);
                 }
             }
-            (this @ Running::Best(_), Running::Best(best)) => {
+            (this @ PartialAggregate::Best(_), PartialAggregate::Best(best)) => {
                 if let Some(best) = best {
                     this.add(func, best.column(0), 1);
                 }
             }
-            (Running::Distinct(values), Running::Distinct(more)) => values.extend(more),
-            (Running::Values(values), Running::Values(more)) => values.extend(more),
+            (PartialAggregate::Distinct(values), PartialAggregate::Distinct(more)) => {
+                values.extend(more)
+            }
+            (PartialAggregate::Values(values), PartialAggregate::Values(more)) => {
+                values.extend(more)
+            }
             (this, other) => unreachable!("one aggregate has {this:?} and {other:?}"),
         }
     }
@@ -135,19 +139,19 @@ impl Running {
     pub fn finish(&self, aggregate: &AggregateExpr, out: &mut RowPacker) -> Result<(), SqlError> {
         let arena = repr::RowArena::new();
         let values: Vec<(Datum<'_>, Diff)> = match self {
-            Running::Sums(sums) => {
+            PartialAggregate::Sums(sums) => {
                 out.push(sums.value(&aggregate.func)?);
                 return Ok(());
             }
-            Running::Best(None) => vec![],
-            Running::Best(Some(best)) => vec![(best.column(0), 1)],
-            Running::Numeric(sum, rest) => {
+            PartialAggregate::Best(None) => vec![],
+            PartialAggregate::Best(Some(best)) => vec![(best.column(0), 1)],
+            PartialAggregate::Numeric(sum, rest) => {
                 let sum = sum.iter().map(|sum| (Datum::Numeric(*sum), 1));
                 sum.chain(rest.iter().map(|(row, times)| (row.column(0), *times)))
                     .collect()
             }
             // Equal values may differ in their bytes: then they have to be sorted.
-            Running::Distinct(values)
+            PartialAggregate::Distinct(values)
                 if matches!(&aggregate.func, AggregateFunc::Count)
                     && values
                         .iter()
@@ -157,8 +161,10 @@ impl Running {
                 out.push(Datum::Int64(values.len() as i64));
                 return Ok(());
             }
-            Running::Distinct(values) => values.iter().map(|row| (row.column(0), 1)).collect(),
-            Running::Values(values) => {
+            PartialAggregate::Distinct(values) => {
+                values.iter().map(|row| (row.column(0), 1)).collect()
+            }
+            PartialAggregate::Values(values) => {
                 let values = values.iter();
                 values.map(|(row, times)| (row.column(0), *times)).collect()
             }

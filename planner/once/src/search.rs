@@ -16,7 +16,7 @@ const COUNTED_KEYS: usize = 16;
 
 /// What the predicates of a block say of input columns.
 #[derive(Default)]
-pub(super) struct Known<'m> {
+pub(super) struct ColumnConstraints<'m> {
     /// The only value that a column may have.
     pub equal: BTreeMap<usize, Datum<'m>>,
     /// The only values, in order.
@@ -26,9 +26,9 @@ pub(super) struct Known<'m> {
     to: BTreeMap<usize, Bound<Datum<'m>>>,
 }
 
-impl<'m> Known<'m> {
-    pub fn of(block: &'m Mfp) -> Known<'m> {
-        let mut known = Known::default();
+impl<'m> ColumnConstraints<'m> {
+    pub fn of(block: &'m Mfp) -> ColumnConstraints<'m> {
+        let mut known = ColumnConstraints::default();
         for (_, predicate) in &block.predicates {
             if let Some((column, mut values)) = listed(predicate)
                 && column < block.input_arity
@@ -181,7 +181,7 @@ fn pair<'a>(column: &ScalarExpr, value: &'a ScalarExpr) -> Option<(usize, Datum<
 impl<'q> Query<'q> {
     /// Rows that contain those which the block keeps, if an index says where few of them are.
     pub fn search(&self, id: GlobalId, block: &Mfp) -> Result<Option<Pipeline<'q>>, SqlError> {
-        let known = Known::of(block);
+        let known = ColumnConstraints::of(block);
         let relations = self.env.relations;
         let mut best: Option<(u64, Source<'q>)> = None;
         for index in relations.indexes(id) {
@@ -190,7 +190,7 @@ impl<'q> Query<'q> {
                 let key = Row::pack(index.columns.iter().map(|c| known.equal[c]));
                 let by = relations.open(id, &index)?;
                 let keys = vec![key];
-                return Ok(Some(Pipeline::new(Source::Found { by, keys })));
+                return Ok(Some(Pipeline::new(Source::IndexLookup { by, keys })));
             }
             if let Some((rows, source)) = self.search_list(id, &index, &known)? {
                 if best.as_ref().is_none_or(|(least, _)| rows < *least) {
@@ -221,7 +221,7 @@ impl<'q> Query<'q> {
         &self,
         id: GlobalId,
         index: &Index,
-        known: &Known<'_>,
+        known: &ColumnConstraints<'_>,
     ) -> Result<Option<(u64, Source<'q>)>, SqlError> {
         let [column] = &index.columns[..] else {
             return Ok(None);
@@ -243,7 +243,7 @@ impl<'q> Query<'q> {
             }
             rows = (rows * found).checked_div(counted).unwrap_or(0);
         }
-        Ok(Some((rows, Source::Found { by, keys })))
+        Ok(Some((rows, Source::IndexLookup { by, keys })))
     }
 }
 

@@ -3,7 +3,7 @@
 use super::anti::unarranged;
 use super::join::Classes;
 use super::join_order::Side;
-use super::pipeline::{Gathered, Pipeline, Source};
+use super::pipeline::{Pipeline, RowBuffer, Source};
 use super::{Index, Next, Query};
 use hashbrown::HashMap;
 use plan::mfp::{Mfp, MfpPlan, MfpScratch};
@@ -32,7 +32,7 @@ pub(super) struct Input {
 pub(super) enum From {
     /// A relation with many rows, and the block that they go through.
     Relation(GlobalId, Mfp),
-    Rows(Arc<Gathered>),
+    Rows(Arc<RowBuffer>),
 }
 
 impl From {
@@ -124,7 +124,7 @@ impl Query<'_> {
             return Ok(From::Relation(*id, block));
         }
         let rows = self.build(plan)?;
-        let rows = self.settled(rows)?;
+        let rows = self.ensure_consolidated(rows)?;
         Ok(From::Rows(match rows {
             Pipeline {
                 source: Source::Rows(rows),

@@ -1,7 +1,7 @@
 //! The first rows of an order, of each group or of all.
 
-use super::keyed::Keyed;
-use super::pipeline::{Gathered, Pipeline};
+use super::keyed::KeyTable;
+use super::pipeline::{Pipeline, RowBuffer};
 use super::{Next, Query};
 use plan::finishing::sorted;
 use plan::memory::Held;
@@ -31,7 +31,7 @@ impl<'q> Query<'q> {
         limit: Option<&ScalarExpr>,
         offset: u64,
     ) -> Result<Pipeline<'q>, SqlError> {
-        let (mut keys, mut groups) = (Keyed::default(), Vec::<Group>::new());
+        let (mut keys, mut groups) = (KeyTable::default(), Vec::<Group>::new());
         let (mut held, mut packer) = (self.ledger.held(), RowPacker::new());
         self.run(input, &mut |row, diff| {
             if diff < 0 {
@@ -58,7 +58,7 @@ impl<'q> Query<'q> {
             groups[at].add(row, diff, order_key, &mut held)?;
             Ok(Next::More)
         })?;
-        let mut top = Gathered::new(&self.ledger);
+        let mut top = RowBuffer::new(&self.ledger);
         for Group {
             rows,
             wanted,

@@ -1,7 +1,7 @@
 //! Window functions: the rows are sorted once, then each partition is computed by itself.
 
 use super::Query;
-use super::pipeline::{Gathered, Pipeline};
+use super::pipeline::{Pipeline, RowBuffer};
 use plan::memory::Held;
 use plan::mir::{ColumnOrder, Mir};
 use plan::window::{
@@ -17,13 +17,13 @@ const PIECE_ROWS: usize = 1 << 14;
 const CHECK_STEPS: usize = 1 << 12;
 
 /// Rows in the order of a window.
-struct Sorted<'a> {
+struct SortedRows<'a> {
     rows: &'a RowList,
     /// Which row is at each position.
     order: &'a [u32],
 }
 
-impl Partition for Sorted<'_> {
+impl Partition for SortedRows<'_> {
     fn count(&self) -> usize {
         self.order.len()
     }
@@ -42,7 +42,7 @@ impl<'q> Query<'q> {
         functions: &[WindowExpr],
     ) -> Result<Pipeline<'q>, SqlError> {
         let input = self.build(input)?;
-        let input = self.settled(input)?;
+        let input = self.ensure_consolidated(input)?;
         let rows = self.gather(&input)?;
         drop(input);
         let mut held = self.ledger.held();
@@ -54,10 +54,10 @@ impl<'q> Query<'q> {
         let pieces = pieces(&ends);
         let (ledger, check) = (&self.ledger, self.env.limits.check);
         let computed = self.each(pieces.len(), &|piece| {
-            let (mut out, mut packer) = (Gathered::new(ledger), RowPacker::new());
+            let (mut out, mut packer) = (RowBuffer::new(ledger), RowPacker::new());
             for partition in pieces[piece].clone() {
                 let start = partition.checked_sub(1).map_or(0, |before| ends[before]);
-                let partition = Sorted {
+                let partition = SortedRows {
                     rows: &rows.rows,
                     order: &order[start..ends[partition]],
                 };
@@ -76,7 +76,7 @@ impl<'q> Query<'q> {
             Ok(out)
         })?;
         let mut computed = computed.into_iter();
-        let mut all = computed.next().unwrap_or_else(|| Gathered::new(ledger));
+        let mut all = computed.next().unwrap_or_else(|| RowBuffer::new(ledger));
         computed.try_for_each(|more| all.append(more))?;
         Ok(Pipeline::of_rows(all))
     }
@@ -84,7 +84,7 @@ impl<'q> Query<'q> {
     /// The rows in the order of their partitions and of the window, each as often as it occurs, and where each partition ends.
     fn partitions(
         &self,
-        rows: &Gathered,
+        rows: &RowBuffer,
         partition_key: &[usize],
         order_key: &[ColumnOrder],
         held: &mut Held,

@@ -83,7 +83,7 @@ fn negation(scalar: HirScalar) -> HirScalar {
 }
 
 /// A relation whose only correlation is that some of its expressions equal expressions of the outer row.
-struct Equated {
+struct EquiCorrelation {
     /// Reads no enclosing row.
     base: Hir,
     /// (expression over enclosing rows, of level 0 for the row tested; expression over the base).
@@ -108,7 +108,7 @@ impl Lower {
     fn semijoin_equated(
         &mut self,
         mut input: Lowered,
-        equated: Equated,
+        equated: EquiCorrelation,
         negated: bool,
         outer: &Outer,
     ) -> Result<Lowered, SqlError> {
@@ -198,7 +198,7 @@ impl Lower {
 
 /// Takes the relation apart, or gives it back.
 #[allow(clippy::result_large_err)]
-fn equated(relation: Hir) -> Result<Equated, Hir> {
+fn equated(relation: Hir) -> Result<EquiCorrelation, Hir> {
     let mut base = &relation;
     // What is selected, and how often, does not matter for existence.
     loop {
@@ -228,7 +228,7 @@ fn equated(relation: Hir) -> Result<Equated, Hir> {
             None => return Err(relation),
         }
     }
-    Ok(Equated {
+    Ok(EquiCorrelation {
         base: base.clone().filter(local),
         pairs,
     })

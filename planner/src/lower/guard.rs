@@ -42,7 +42,7 @@ impl SubqueryGuard {
 }
 
 /// What an operand of the function has to pass for the later ones to be evaluated; `None` if they always are.
-pub(super) fn test_to_go_on(func: Func) -> Option<&'static str> {
+pub(super) fn short_circuit_test(func: Func) -> Option<&'static str> {
     if expr::is_and(func) {
         Some("is_not_false")
     } else if expr::is_or(func) {

@@ -11,7 +11,7 @@ use plan::{Func, Mir, ScalarExpr};
 use repr::{Datum, SqlError, SqlState, SqlType};
 
 /// The rows of each group that are wanted.
-pub(super) struct Wanted {
+pub(super) struct TopKSpec {
     /// Columns of the relation.
     pub group_key: Vec<usize>,
     pub order_key: Vec<ColumnOrder>,
@@ -23,7 +23,7 @@ impl Lower {
     pub(super) fn top_k(
         &mut self,
         mut input: Lowered,
-        wanted: Wanted,
+        wanted: TopKSpec,
         outer: &Outer,
     ) -> Result<Lowered, SqlError> {
         let (arity, width) = (outer.arity(), input.types.len());

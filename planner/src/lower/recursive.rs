@@ -22,7 +22,7 @@ pub(super) struct Terms {
 }
 
 /// The rows found last, inside a step.
-pub(super) struct Working {
+pub(super) struct WorkingTable {
     local: u64,
     /// The keys, then the recursion's own columns.
     types: Vec<ColumnType>,
@@ -39,7 +39,7 @@ fn references(params: &[HirScalar]) -> impl Iterator<Item = ColumnRef> {
 }
 
 /// Equal rows are shown in one form where they count as one, as by DISTINCT. Of equal intervals, which move a date to different days, the first is shown.
-fn in_one_form(rows: Lowered, distinct: bool) -> Lowered {
+fn canonical_rows(rows: Lowered, distinct: bool) -> Lowered {
     let arity = rows.types.len();
     let (mut forms, mut outputs) = (vec![], vec![]);
     for (i, column) in rows.types.iter().enumerate() {
@@ -128,9 +128,9 @@ impl Lower {
         let mut types = outer.types.clone();
         types.extend(own);
         let base = self.relation(base, outer)?;
-        let base = in_one_form(base, distinct);
+        let base = canonical_rows(base, distinct);
         let local = self.fresh();
-        let working = Working {
+        let working = WorkingTable {
             local,
             types: types.clone(),
             keys: references(params).map(|c| outer.columns[&c]).collect(),
@@ -145,7 +145,7 @@ impl Lower {
         let mir = Mir::Recursive {
             id: local,
             base: Box::new(base.mir),
-            step: Box::new(in_one_form(step?, distinct).mir),
+            step: Box::new(canonical_rows(step?, distinct).mir),
             distinct,
             types: types.clone(),
         };
@@ -165,7 +165,7 @@ impl Lower {
                 "a recursive query is read outside of its step",
             ));
         };
-        let Working {
+        let WorkingTable {
             local,
             types,
             keys,

@@ -1,7 +1,7 @@
 //! Scalars: subqueries become columns joined to the input.
 
 use super::correlation::Correlation;
-use super::guard::{SubqueryGuard, is_quantified, test_to_go_on};
+use super::guard::{SubqueryGuard, is_quantified, short_circuit_test};
 use super::nulls::fold_nulls;
 use super::sequence::session_number;
 use super::{
@@ -53,7 +53,7 @@ impl Lower {
                 session_number(func, &args)
             }
             HirScalar::Call { func, args, ty } => {
-                let (around, test) = (guard.len(), test_to_go_on(func));
+                let (around, test) = (guard.len(), short_circuit_test(func));
                 let last = test.and_then(|_| args.iter().rposition(HirScalar::has_subquery));
                 let mut lowered = vec![];
                 for (i, arg) in args.into_iter().enumerate() {

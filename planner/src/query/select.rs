@@ -26,7 +26,7 @@ use crate::types::declared::written_name;
 use crate::types::equality::{check_equality, check_order};
 use crate::types::scale::fixed_scale;
 use group::Grouping;
-use grouping_sets::Grouped;
+use grouping_sets::GroupInput;
 use plan::mir::ColumnOrder;
 use project_set::LateOutputs;
 use repr::{ColumnOrigin, ColumnType, Datum, SqlError, SqlState, SqlType};
@@ -206,7 +206,7 @@ pub(super) fn select(
                 keys.for_each(|ty| ty.nullable = true);
                 new_columns.insert(0, SqlType::Int32.nullable(false));
                 new_scales.insert(0, None);
-                let grouped = Grouped {
+                let grouped = GroupInput {
                     input: hir,
                     types: columns,
                     keys: grouping.keys,

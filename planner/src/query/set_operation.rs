@@ -211,7 +211,7 @@ fn name_of(op: SetOperator) -> &'static str {
 }
 
 /// The rows of both sides by their SQL equality, and how often each occurs on the left and on the right.
-struct Counted {
+struct SideCounts {
     hir: Hir,
     /// Where the columns of the rows are, as the left side has them.
     outputs: Vec<usize>,
@@ -219,8 +219,8 @@ struct Counted {
     right: HirScalar,
 }
 
-impl Counted {
-    fn new(left: Hir, right: Hir, types: &[SqlType]) -> Counted {
+impl SideCounts {
+    fn new(left: Hir, right: Hir, types: &[SqlType]) -> SideCounts {
         let arity = types.len();
         let tagged = |hir: Hir, l: i32, r: i32| {
             let tag = |n| HirScalar::literal(Datum::Int32(n), SqlType::Int32);
@@ -260,7 +260,7 @@ impl Counted {
             aggregates,
             global: false,
         };
-        Counted {
+        SideCounts {
             hir,
             outputs,
             left: HirScalar::column(arity),
@@ -270,7 +270,7 @@ impl Counted {
 
     /// The rows of both sides, each as often as it occurs in both.
     fn intersect(self, all: bool) -> Hir {
-        let Counted { hir, outputs, .. } = self;
+        let SideCounts { hir, outputs, .. } = self;
         let both = hir.filter(vec![
             positive(self.left.clone()),
             positive(self.right.clone()),
@@ -339,10 +339,10 @@ fn combine(op: SetOperator, all: bool, left: Hir, right: Hir, types: &[SqlType])
             if all { union } else { union.distinct() }
         }
         (SetOperator::Except | SetOperator::Minus, true) if !exact => {
-            Counted::new(left, right, types).except_all()
+            SideCounts::new(left, right, types).except_all()
         }
         (SetOperator::Except | SetOperator::Minus, false) if !exact => {
-            Counted::new(left, right, types).except()
+            SideCounts::new(left, right, types).except()
         }
         (SetOperator::Except | SetOperator::Minus, true) => threshold(Hir::Union {
             inputs: vec![left, negated(right)],
@@ -357,7 +357,7 @@ fn combine(op: SetOperator, all: bool, left: Hir, right: Hir, types: &[SqlType])
             } else {
                 (left.distinct(), right.distinct())
             };
-            Counted::new(left, right, types).intersect(all)
+            SideCounts::new(left, right, types).intersect(all)
         }
     }
 }

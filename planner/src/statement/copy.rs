@@ -19,7 +19,7 @@ use crate::session::SessionView;
 use crate::statement::dml::{self, row_rules};
 use crate::statement::{self, query};
 use catalog::ItemKind;
-use options::{Copied, copy_options};
+use options::{CopySubject, copy_options};
 use plan::{Finishing, ScalarExpr};
 use repr::{RelationDesc, SqlError, SqlState};
 use syntax::ast::sql::Ident;
@@ -87,7 +87,7 @@ fn copy_from(
             "COPY ... WHERE with a column that gets its value from a sequence",
         ));
     }
-    let copied = Copied {
+    let copied = CopySubject {
         desc: &desc,
         relation: Some((&target.item.name, &target.desc)),
     };
@@ -175,7 +175,7 @@ fn copy_to(
     };
     let relation = relation.as_ref().map(|(name, desc)| (name.as_str(), desc));
     let desc = &desc;
-    let options = copy_options(&copy.options, Copied { desc, relation }, false)?;
+    let options = copy_options(&copy.options, CopySubject { desc, relation }, false)?;
     Ok(Plan::Query(QueryPlan::CopyTo(CopyToPlan {
         source,
         place: place::copy_place(scx.session, copy, options.format)?,

@@ -54,7 +54,7 @@ use syntax::ast::sql::{
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
-use writable::Shown;
+use writable::ViewMapping;
 
 /// A table to be written.
 pub(crate) struct Target<'a> {
@@ -66,7 +66,7 @@ pub(crate) struct Target<'a> {
     /// Columns without a default of their own that have one from their domain.
     inherited: Vec<(usize, &'a str)>,
     /// The view that the statement names.
-    pub shown: Option<Shown>,
+    pub shown: Option<ViewMapping>,
 }
 
 impl Target<'_> {

@@ -70,7 +70,7 @@ pub struct Coercer<'a> {
     pub params: &'a RefCell<ParamTypes>,
     pub eval: &'a EvalCtx,
     /// Collects the quoted constants that mean something else under other settings; nobody asks about those of a statement that only runs.
-    pub rewritten: Option<&'a RefCell<Vec<Rewritten>>>,
+    pub rewritten: Option<&'a RefCell<Vec<LiteralRewrite>>>,
     /// The text is that of a stored definition: see [`QueryContext::of_stored`].
     ///
     /// [`QueryContext::of_stored`]: crate::query::QueryPlanner::of_stored
@@ -81,7 +81,7 @@ pub struct Coercer<'a> {
 
 /// A quoted constant that means something else under the default settings, and the text that means there what it means here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Rewritten {
+pub struct LiteralRewrite {
     /// 0: not known, as of constants that have their type from another branch of a UNION.
     pub position: usize,
     pub text: String,
@@ -316,7 +316,9 @@ impl Coercer<'_> {
         };
         if plain.parse_literal(text, to, context).ok().as_ref() != Some(value) {
             let text = to_text(to, datum, &plain.eval.format);
-            rewritten.borrow_mut().push(Rewritten { position, text });
+            rewritten
+                .borrow_mut()
+                .push(LiteralRewrite { position, text });
         }
     }
 

@@ -37,7 +37,7 @@ pub(crate) fn take_locking(statement: &mut Statement, count: usize) -> Parse<Vec
 }
 
 fn take(statement: &mut Statement, which: HoistScope, count: usize) -> Parse<Vec<Cte>> {
-    let mut taken = Taken {
+    let mut taken = Hoister {
         which,
         first: count,
         queries: vec![],
@@ -90,7 +90,7 @@ pub fn apart(statement: &ast::Statement, which: HoistScope) -> Result<Option<Wit
         .iter_mut()
         .flat_map(|c| std::mem::take(&mut c.cte_tables))
     {
-        let mut taken = Taken {
+        let mut taken = Hoister {
             which,
             first: 1000 + ctes.len(),
             queries: vec![],
@@ -111,7 +111,7 @@ pub fn apart(statement: &ast::Statement, which: HoistScope) -> Result<Option<Wit
     let first = 1000 + ctes.len();
     let further = match &mut statement {
         ast::Statement::Query(query) => {
-            let mut taken = Taken {
+            let mut taken = Hoister {
                 which,
                 first,
                 queries: vec![],
@@ -120,7 +120,7 @@ pub fn apart(statement: &ast::Statement, which: HoistScope) -> Result<Option<Wit
             taken.queries
         }
         ast::Statement::Insert(insert) | ast::Statement::InsertOverriding { insert, .. } => {
-            let mut taken = Taken {
+            let mut taken = Hoister {
                 which,
                 first,
                 queries: vec![],
@@ -179,13 +179,13 @@ pub fn query_of(body: &SetExpr) -> Result<Query, SqlError> {
     Ok(*query)
 }
 
-struct Taken {
+struct Hoister {
     which: HoistScope,
     first: usize,
     queries: Vec<Cte>,
 }
 
-impl Taken {
+impl Hoister {
     fn condition(&mut self, expr: Option<&mut Expr>) -> Parse<()> {
         match expr {
             Some(

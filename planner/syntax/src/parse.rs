@@ -38,7 +38,7 @@ use lex::Source;
 use plan::guard::without_panic;
 use repr::error::Cause;
 use repr::{SqlError, SqlState};
-use rewrite::subscript::Where;
+use rewrite::subscript::AssignmentScope;
 use sqlparser::ast::{Ident, ObjectName};
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
@@ -459,7 +459,7 @@ fn dml(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         None
     };
     let conflicts = take_conflict_targets(parser)?;
-    let subscripts = take_subscripts(parser, Where::Outside)?;
+    let subscripts = take_subscripts(parser, AssignmentScope::Outside)?;
     let mut statement = parser.sql(|p| p.parse_statement())?;
     rewrite::subscript::put_back(&mut statement, &subscripts);
     let locked = crate::hoist::take_locking(&mut statement, 0)?;

@@ -10,7 +10,7 @@ use planner::builtin::{BuiltinRelation, by_id};
 use repr::{Datum, GlobalId, RoleId, SchemaId, SqlError, SqlState};
 
 /// One privilege of the text, and whether it must be one that can be passed on.
-type Wanted = (Privileges, bool);
+type PrivilegeRequest = (Privileges, bool);
 
 /// As [`CatalogFns::has_privilege`].
 pub(super) fn held(
@@ -127,7 +127,7 @@ fn unknown(privilege: &str) -> SqlError {
 }
 
 /// `SELECT, UPDATE WITH GRANT OPTION`
-fn parse(text: &str, all: Privileges) -> Result<Vec<Wanted>, SqlError> {
+fn parse(text: &str, all: Privileges) -> Result<Vec<PrivilegeRequest>, SqlError> {
     let parts = text.split(',').map(str::trim);
     parts
         .map(|part| {

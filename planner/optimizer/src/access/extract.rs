@@ -51,14 +51,14 @@ pub fn lookup_keys(
     Some((keys, rest))
 }
 
-type Found = (LookupKeys, BTreeSet<usize>);
+type KeyMatch = (LookupKeys, BTreeSet<usize>);
 
 /// Each key column by a predicate of its own.
 fn product(
     predicates: &[Option<ScalarExpr>],
     key: &[ScalarExpr],
     types: &[SqlType],
-) -> Option<Found> {
+) -> Option<KeyMatch> {
     let mut columns = vec![];
     let mut used = BTreeSet::new();
     for part in key {
@@ -91,7 +91,7 @@ fn tuples(
     predicates: &[Option<ScalarExpr>],
     key: &[ScalarExpr],
     types: &[SqlType],
-) -> Option<Found> {
+) -> Option<KeyMatch> {
     for (i, predicate) in predicates.iter().enumerate() {
         let mut arms = vec![];
         expr::disjuncts(predicate.clone()?, &mut arms);

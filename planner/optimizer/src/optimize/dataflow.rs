@@ -3,7 +3,7 @@
 use crate::access::catalog::{CreatedBefore, OptimizerCatalog};
 use crate::access::lookup::LookupKeys;
 use crate::lower_lir::{Imports, Time, canonical_as, canonical_key, lower};
-use crate::transform::inline_views::{Keep, inline_views};
+use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::join_implementation::join_implementation;
 use crate::transform::pipeline::optimize_while;
 use plan::guard::without_panic;
@@ -91,7 +91,7 @@ fn plan_dataflow(
         ExportSpec::Subscribe { .. } | ExportSpec::Transient { .. } => catalog,
     };
     let export = &export.at_level(catalog.level())?;
-    let (mir, inlined) = inline_views(mir, catalog, Keep::In { cluster })?;
+    let (mir, inlined) = inline_views(mir, catalog, KeepViews::In { cluster })?;
     let mir = optimize_while(mir, || catalog.check())?;
     if let Some(id) = mir
         .depends_on()

@@ -4,7 +4,7 @@ use crate::access::catalog::OptimizerCatalog;
 use crate::access::lookup::{KeyColumn, LookupKeys};
 use crate::optimize::dataflow::implemented;
 use crate::optimize::select::{SelectExec, SelectPath, TableAccess};
-use crate::transform::inline_views::{Keep, inline_views};
+use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::pipeline::optimize_while;
 use plan::explain::{Names, explain_dataflow, explain_mir, explain_node, explain_scalars};
 use plan::lir::Node;
@@ -23,7 +23,7 @@ pub fn explain_optimized(
     cluster: ClusterId,
     names: &dyn Names,
 ) -> Result<String, SqlError> {
-    let (mir, _) = inline_views(mir, catalog, Keep::Everything { cluster })?;
+    let (mir, _) = inline_views(mir, catalog, KeepViews::Everything { cluster })?;
     let mir = optimize_while(mir, || catalog.check())?;
     let mir = implemented(mir, catalog, cluster)?;
     let plan = explain_mir(&mir, names);

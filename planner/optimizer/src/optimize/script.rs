@@ -5,7 +5,7 @@ use crate::optimize::{
     CatalogOracle, Definitions, Execution, ExportSpec, SelectOptions, explain_optimized,
     explain_physical, optimize_dataflow, optimize_select,
 };
-use crate::transform::inline_views::{Keep, inline_views};
+use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::pipeline::{FINAL, LOGICAL};
 use catalog::replan::Replans;
 use catalog::{
@@ -414,8 +414,11 @@ impl Runner {
         let sql = args.next_pos().ok_or("no query")?;
         args.reject_next()?;
         let (mir, _) = plan_definition(&self.catalog, sql)?;
-        let (mut mir, _) =
-            inline_views(mir, &CatalogOracle::new(&self.catalog, &Sql), Keep::Nothing)?;
+        let (mut mir, _) = inline_views(
+            mir,
+            &CatalogOracle::new(&self.catalog, &Sql),
+            KeepViews::Nothing,
+        )?;
         for _ in 0..3 {
             for (name, rewrite) in LOGICAL.iter().chain(FINAL) {
                 let before = mir.clone();

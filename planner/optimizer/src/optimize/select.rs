@@ -6,7 +6,7 @@ use crate::access::lookup::LookupKeys;
 use crate::block::Block;
 use crate::lower_lir::to_mfp;
 use crate::optimize::dataflow::{ExportSpec, build};
-use crate::transform::inline_views::{Keep, expanded_size, inline_views};
+use crate::transform::inline_views::{KeepViews, expanded_size, inline_views};
 use crate::transform::pipeline::optimize_while;
 use plan::guard::without_panic;
 use plan::lir::{Dataflow, nests_within_limit};
@@ -37,11 +37,11 @@ pub struct SelectOptions {
 
 impl SelectOptions {
     /// What is read as it is, at first.
-    fn keep(&self) -> Keep {
+    fn keep(&self) -> KeepViews {
         if self.inline_materialized || self.execution == Execution::Interpreter {
-            Keep::Nothing
+            KeepViews::Nothing
         } else {
-            Keep::Everything {
+            KeepViews::Everything {
                 cluster: self.cluster,
             }
         }
@@ -168,7 +168,7 @@ fn choose(
         || reads_catalog(&logical)
         || logical.is_recursive()
     {
-        let mir = chooser.logical(mir, Keep::Nothing)?;
+        let mir = chooser.logical(mir, KeepViews::Nothing)?;
         return chooser.interpret(mir);
     }
     if options.execution == Execution::Auto && chooser.reads_tables(&logical) {
@@ -182,7 +182,7 @@ fn choose(
     let mir = if elsewhere {
         chooser.logical(
             mir,
-            Keep::In {
+            KeepViews::In {
                 cluster: options.cluster,
             },
         )?
@@ -264,7 +264,7 @@ struct Chooser<'a> {
 }
 
 impl Chooser<'_> {
-    fn logical(&mut self, mir: Mir, keep: Keep) -> Result<Mir, SqlError> {
+    fn logical(&mut self, mir: Mir, keep: KeepViews) -> Result<Mir, SqlError> {
         let (mir, inlined) = inline_views(mir, self.catalog, keep)?;
         self.made_from.extend(inlined);
         // The answer also depends on a table that is not read because its constraints tell the answer.
@@ -362,11 +362,11 @@ impl Chooser<'_> {
         types: &[ColumnType],
     ) -> (SelectPath, Option<GlobalId>) {
         for (space, key) in stored.keys.iter().enumerate() {
-            let is_said = |condition: &ScalarExpr| {
+            let is_in_filter = |condition: &ScalarExpr| {
                 let mut predicates = block.predicates.iter();
                 predicates.any(|p| block.inlined(p).as_ref() == Some(condition))
             };
-            if !key.conditions.iter().flatten().all(is_said) {
+            if !key.conditions.iter().flatten().all(is_in_filter) {
                 continue;
             }
             if let Some((mut keys, rest)) = lookup_keys(&block, &key.parts, types, KeyForm::Stored)

@@ -22,7 +22,7 @@ pub const JOINED_MAX: usize = 60;
 
 /// Which maintained relations are read as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Keep {
+pub enum KeepViews {
     /// All materialized views, wherever they are maintained, and the views with an index in this CLUSTER.
     Everything { cluster: ClusterId },
     /// Materialized views and indexed views of this CLUSTER; others are computed from their definition.
@@ -38,7 +38,7 @@ pub enum Keep {
 pub fn inline_views(
     mir: Mir,
     catalog: &dyn OptimizerCatalog,
-    keep: Keep,
+    keep: KeepViews,
 ) -> Result<(Mir, BTreeSet<GlobalId>), SqlError> {
     let mut inliner = Inliner::new(catalog, keep);
     let size = inliner.size(&mir)?;
@@ -55,7 +55,7 @@ pub fn inline_views(
 }
 
 /// The operators of a plan once its views are replaced; none if they cannot be: whoever replaces them finds out why.
-pub fn expanded_size(mir: &Mir, catalog: &dyn OptimizerCatalog, keep: Keep) -> usize {
+pub fn expanded_size(mir: &Mir, catalog: &dyn OptimizerCatalog, keep: KeepViews) -> usize {
     let size = Inliner::new(catalog, keep).size(mir);
     size.map_or(0, |size| size.nodes)
 }
@@ -79,7 +79,7 @@ impl Size {
 
 struct Inliner<'a> {
     catalog: &'a dyn OptimizerCatalog,
-    keep: Keep,
+    keep: KeepViews,
     next_local: u64,
     inlined: BTreeSet<GlobalId>,
     /// Of the views that are replaced.
@@ -87,7 +87,7 @@ struct Inliner<'a> {
 }
 
 impl<'a> Inliner<'a> {
-    fn new(catalog: &'a dyn OptimizerCatalog, keep: Keep) -> Self {
+    fn new(catalog: &'a dyn OptimizerCatalog, keep: KeepViews) -> Self {
         Inliner {
             catalog,
             keep,
@@ -184,9 +184,11 @@ impl<'a> Inliner<'a> {
                 .any(|a| a.cluster == cluster)
         };
         let kept = match (self.keep, self.catalog.maintained_by(id)) {
-            (Keep::Nothing, _) => false,
-            (Keep::Everything { .. }, Some(_)) => true,
-            (Keep::Everything { cluster } | Keep::In { cluster }, _) => indexed_in(cluster),
+            (KeepViews::Nothing, _) => false,
+            (KeepViews::Everything { .. }, Some(_)) => true,
+            (KeepViews::Everything { cluster } | KeepViews::In { cluster }, _) => {
+                indexed_in(cluster)
+            }
         };
         // Rows that are kept lack the sort keys.
         if kept && self.catalog.view_arity(id).is_none_or(|own| arity <= own) {

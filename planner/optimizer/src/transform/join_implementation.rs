@@ -45,7 +45,7 @@ pub fn join_implementation<E>(
 }
 
 /// An input that can be read through existing arrangements.
-struct Indexed {
+struct IndexedInput {
     id: GlobalId,
     types: Vec<ColumnType>,
     keys: Vec<Vec<usize>>,
@@ -54,8 +54,8 @@ struct Indexed {
     arrangements: Vec<Vec<ScalarExpr>>,
 }
 
-impl Indexed {
-    fn of(input: &Mir, arrangements: Arrangements<'_>) -> Option<Indexed> {
+impl IndexedInput {
+    fn of(input: &Mir, arrangements: Arrangements<'_>) -> Option<IndexedInput> {
         let (id, mut block) = facts::base_relation(input)?;
         let available = arrangements(id);
         if available.is_empty() || !can_move(&block) {
@@ -63,7 +63,7 @@ impl Indexed {
         }
         block.normalize();
         let (types, keys) = get_of(input)?;
-        Some(Indexed {
+        Some(IndexedInput {
             id,
             types,
             keys,
@@ -103,7 +103,7 @@ fn get_of(mir: &Mir) -> Option<(Vec<ColumnType>, Vec<Vec<usize>>)> {
 /// A join with the ways to read its inputs.
 struct Problem {
     graph: JoinGraph,
-    indexed: Vec<Option<Indexed>>,
+    indexed: Vec<Option<IndexedInput>>,
 }
 
 /// One step of a path: the input and the existing arrangement it is read through, if one is used.
@@ -176,7 +176,7 @@ impl Problem {
 
     /// Inputs of which an index gives a few rows.
     fn looked_up(&self) -> Vec<usize> {
-        let is_lookup = |indexed: &Indexed| {
+        let is_lookup = |indexed: &IndexedInput| {
             indexed.arrangements.iter().any(|key| {
                 lookup_keys(&indexed.block, key, &indexed.types, KeyForm::Arranged).is_some()
             })
@@ -257,7 +257,7 @@ fn implement(
     let graph = JoinGraph::new(&inputs, &equivalences);
     let indexed = inputs
         .iter()
-        .map(|input| Indexed::of(input, arrangements))
+        .map(|input| IndexedInput::of(input, arrangements))
         .collect();
     let problem = Problem { graph, indexed };
     let (lifted, implementation) = match problem.delta() {

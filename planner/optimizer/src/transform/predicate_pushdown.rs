@@ -318,7 +318,7 @@ fn push_join(
         {
             classes.push(vec![a.clone(), b.clone()]);
         } else {
-            weaken(&predicate, &inputs, &offsets, &mut down);
+            push_implied_filters(&predicate, &inputs, &offsets, &mut down);
             up.push(predicate);
         }
     }
@@ -387,7 +387,12 @@ fn copy_to_equals(
 
 /// From `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` follow `a.x = 1 OR a.x = 3` and the same for `b`: weaker filters that
 /// the inputs can apply by themselves.
-fn weaken(predicate: &ScalarExpr, inputs: &[Mir], offsets: &[usize], down: &mut [Vec<ScalarExpr>]) {
+fn push_implied_filters(
+    predicate: &ScalarExpr,
+    inputs: &[Mir],
+    offsets: &[usize],
+    down: &mut [Vec<ScalarExpr>],
+) {
     let mut arms = vec![];
     expr::disjuncts(predicate.clone(), &mut arms);
     if arms.len() < 2 || expr::can_error(predicate) {

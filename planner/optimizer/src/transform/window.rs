@@ -21,7 +21,7 @@ pub fn first_rows(window: Mir, mut predicates: Vec<ScalarExpr>) -> (Mir, Vec<Sca
         Mir::TopK { group_key, order_key: order, offset: 0, .. }
             if group_key == partition_key && order == order_key
     );
-    if is_cut || !functions.iter().all(looks_back) {
+    if is_cut || !functions.iter().all(ignores_later_rows) {
         return (window, predicates);
     }
     let arity = input.arity();
@@ -57,7 +57,7 @@ pub fn first_rows(window: Mir, mut predicates: Vec<ScalarExpr>) -> (Mir, Vec<Sca
 }
 
 /// Whether the function's value is the same if all later rows are gone.
-fn looks_back(function: &WindowExpr) -> bool {
+fn ignores_later_rows(function: &WindowExpr) -> bool {
     matches!(
         function.func,
         WindowFunc::RowNumber | WindowFunc::Rank | WindowFunc::DenseRank

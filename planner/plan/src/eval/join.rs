@@ -11,7 +11,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 /// The rows joined so far. Their columns are those of the inputs joined, in the order of joining.
-struct Joined {
+struct PartialJoin {
     rows: Vec<(Row, Diff)>,
     held: Held,
     /// Where each column of the join's output is in these rows, if it is there.
@@ -21,7 +21,7 @@ struct Joined {
     checked: Vec<Vec<bool>>,
 }
 
-impl Joined {
+impl PartialJoin {
     fn has(&self, e: &ScalarExpr) -> bool {
         e.support().iter().all(|c| self.position[*c].is_some())
     }
@@ -63,7 +63,7 @@ impl Interpreter<'_> {
             contents.push(rows);
         }
 
-        let mut joined = Joined {
+        let mut joined = PartialJoin {
             rows: vec![(Row::empty(), 1)],
             held: self.held(),
             position: vec![None; types.len()],
@@ -119,7 +119,7 @@ impl Interpreter<'_> {
     /// Joins the rows so far with one input.
     fn join_one(
         &mut self,
-        joined: &mut Joined,
+        joined: &mut PartialJoin,
         input: &[(Row, Diff)],
         range: &Range<usize>,
         ties: &[Tie],
@@ -198,7 +198,7 @@ impl Interpreter<'_> {
     /// Drops rows that violate a class whose members have all come to be known since the last check.
     fn check_equivalences(
         &mut self,
-        joined: &mut Joined,
+        joined: &mut PartialJoin,
         equivalences: &[Vec<ScalarExpr>],
         types: &[ColumnType],
         errors: &mut super::Output,
@@ -261,7 +261,7 @@ impl Interpreter<'_> {
 
 /// The classes that have a member over the rows joined so far and one over the input. `right` is over the input's own columns.
 fn ties(
-    joined: &Joined,
+    joined: &PartialJoin,
     range: &Range<usize>,
     equivalences: &[Vec<ScalarExpr>],
     types: &[ColumnType],

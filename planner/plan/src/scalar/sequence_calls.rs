@@ -96,10 +96,10 @@ impl LockFunction {
 
 /// The answers for one expression over one row.
 #[derive(Debug, Default)]
-pub struct SequenceAnswers(Mutex<Asked>);
+pub struct SequenceAnswers(Mutex<AnswerLog>);
 
 #[derive(Debug, Default)]
-struct Asked {
+struct AnswerLog {
     answers: Vec<Option<i64>>,
     /// How many of them this evaluation has used.
     used: usize,
@@ -108,14 +108,14 @@ struct Asked {
 }
 
 impl SequenceAnswers {
-    fn asked(&self) -> MutexGuard<'_, Asked> {
+    fn asked(&self) -> MutexGuard<'_, AnswerLog> {
         // Each change is complete: a panic in between leaves nothing wrong.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Begins with another expression or row.
     pub fn begin(&self) {
-        *self.asked() = Asked::default();
+        *self.asked() = AnswerLog::default();
     }
 
     /// Evaluates with the answers so far.
@@ -136,7 +136,7 @@ impl SequenceAnswers {
     /// The answer to a call, or an error that ends the evaluation. AND and OR pass over errors, so there may be further calls until it ends.
     pub(crate) fn ask(&self, call: SequenceCall) -> Result<Option<i64>, SqlError> {
         let mut asked = self.asked();
-        let Asked {
+        let AnswerLog {
             answers,
             used,
             open,

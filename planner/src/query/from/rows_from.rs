@@ -32,7 +32,7 @@ use syntax::error::unsupported_feature;
 use syntax::parse::fold;
 
 /// A call in FROM as it is written.
-pub(super) struct Written<'s> {
+pub(super) struct FromCall<'s> {
     name: String,
     at: usize,
     args: Args<'s>,
@@ -59,7 +59,7 @@ type Column = (Option<String>, SqlType);
 pub(super) fn written<'s>(
     name: &ObjectName,
     args: &'s [FunctionArg],
-) -> Result<Vec<Written<'s>>, SqlError> {
+) -> Result<Vec<FromCall<'s>>, SqlError> {
     if let [ObjectNamePart::Identifier(ident)] = name.0.as_slice()
         && is_rows_from(ident)
     {
@@ -68,7 +68,7 @@ pub(super) fn written<'s>(
     }
     let (name, at) = crate::query::function::function_name(name)?;
     if name == "unnest" && args.len() > 1 {
-        let each = |arg| Written {
+        let each = |arg| FromCall {
             name: name.clone(),
             at,
             args: Args::Call(std::slice::from_ref(arg)),
@@ -76,11 +76,11 @@ pub(super) fn written<'s>(
         return Ok(args.iter().map(each).collect());
     }
     let args = Args::Call(args);
-    Ok(vec![Written { name, at, args }])
+    Ok(vec![FromCall { name, at, args }])
 }
 
 /// A call inside ROWS FROM.
-fn inner_call(arg: &FunctionArg) -> Result<Vec<Written<'_>>, SqlError> {
+fn inner_call(arg: &FunctionArg) -> Result<Vec<FromCall<'_>>, SqlError> {
     let FunctionArg::Unnamed(FunctionArgExpr::Expr(Expr::Function(function))) = arg else {
         return Err(SqlError::syntax(Some(&arg.to_string())).at(position(arg.span())));
     };
@@ -94,12 +94,12 @@ fn inner_call(arg: &FunctionArg) -> Result<Vec<Written<'_>>, SqlError> {
 }
 
 /// `unnest(a, b)`, which the library has a node for.
-pub(super) fn unnest(arrays: &[Expr]) -> Vec<Written<'_>> {
+pub(super) fn unnest(arrays: &[Expr]) -> Vec<FromCall<'_>> {
     let each = |array: &'_ Expr| position(array.span()).saturating_sub("unnest(".len());
     let at = arrays.first().map_or(0, each);
     arrays
         .chunks(1)
-        .map(|array| Written {
+        .map(|array| FromCall {
             name: "unnest".to_owned(),
             at,
             args: Args::Exprs(array),
@@ -110,7 +110,7 @@ pub(super) fn unnest(arrays: &[Expr]) -> Vec<Written<'_>> {
 /// A FROM item of functions, which may refer to the items before it.
 pub(super) fn function_item(
     qcx: &QueryContext<'_>,
-    calls: Vec<Written<'_>>,
+    calls: Vec<FromCall<'_>>,
     with_ordinality: bool,
     alias: Option<&TableAlias>,
     left: Option<&Scope>,
@@ -430,7 +430,7 @@ fn nullable(columns: &[Column]) -> Vec<repr::ColumnType> {
 /// Several functions, or one whose rows are numbered.
 fn in_step(
     rows: Vec<Rows>,
-    calls: &[Written<'_>],
+    calls: &[FromCall<'_>],
     ordinality: bool,
 ) -> Result<(Hir, Vec<Column>), SqlError> {
     let (mut steps, mut args, mut columns) = (vec![], vec![], vec![]);

@@ -191,7 +191,7 @@ pub(super) fn mask(args: &[usize], sets: &Sets) -> Result<HirScalar, SqlError> {
 }
 
 /// What is grouped: rows with columns of these types.
-pub(super) struct Grouped {
+pub(super) struct GroupInput {
     pub input: Hir,
     pub types: Vec<ColumnType>,
     pub keys: Vec<HirScalar>,
@@ -199,10 +199,10 @@ pub(super) struct Grouped {
     pub aggregates: Vec<HirAggregate>,
 }
 
-impl Grouped {
+impl GroupInput {
     /// The groups of all sets: the number of the set from 1 on, the keys, the aggregates. The rows are bound as `binding` if that can be.
     pub fn by(self, sets: &Sets, binding: u64) -> Hir {
-        let Grouped {
+        let GroupInput {
             input,
             types,
             keys,

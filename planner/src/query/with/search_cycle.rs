@@ -122,7 +122,7 @@ fn write_out_stars(step: &mut Select, read: &str, columns: &[String]) -> Result<
 }
 
 /// A column that a clause adds: its value in the first rows, and in those of a step.
-struct Added {
+struct AddedColumn {
     name: String,
     begin: String,
     next: String,
@@ -141,7 +141,7 @@ fn row(first: &str, columns: &[String]) -> String {
     format!("ROW({})", fields.join(", "))
 }
 
-fn ordered(search: &Search) -> Added {
+fn ordered(search: &Search) -> AddedColumn {
     let Search {
         breadth_first,
         columns,
@@ -157,14 +157,14 @@ fn ordered(search: &Search) -> Added {
         let key = row("", columns);
         (format!("ARRAY[{key}]"), format!("{last} || {key}"))
     };
-    Added {
+    AddedColumn {
         name: set.clone(),
         begin,
         next,
     }
 }
 
-fn marked(cycle: &Cycle) -> [Added; 2] {
+fn marked(cycle: &Cycle) -> [AddedColumn; 2] {
     let Cycle {
         columns,
         mark,
@@ -177,12 +177,12 @@ fn marked(cycle: &Cycle) -> [Added; 2] {
         format!("{ROWS}.{}", quote(&carried(path))),
     );
     [
-        Added {
+        AddedColumn {
             name: mark.clone(),
             begin: default.clone(),
             next: format!("CASE WHEN {key} = ANY ({last}) THEN {value} ELSE {default} END"),
         },
-        Added {
+        AddedColumn {
             name: path.clone(),
             begin: format!("ARRAY[{key}]"),
             next: format!("{last} || {key}"),

@@ -8,7 +8,7 @@ use syntax::similar::did_you_mean;
 
 /// What is copied.
 #[derive(Clone, Copy)]
-pub(super) struct Copied<'a> {
+pub(super) struct CopySubject<'a> {
     pub desc: &'a RelationDesc,
     /// The name and all columns of the relation, if it is one.
     pub relation: Option<(&'a str, &'a RelationDesc)>,
@@ -28,7 +28,7 @@ fn malformed(message: impl Into<String>) -> SqlError {
 
 pub(super) fn copy_options(
     options: &[WithOption],
-    copied: Copied<'_>,
+    copied: CopySubject<'_>,
     from: bool,
 ) -> Result<CopyOptions, SqlError> {
     check_names(options)?;
@@ -307,7 +307,7 @@ fn check_list(option: &WithOption) -> Result<(), SqlError> {
 }
 
 /// Positions of the columns that an option lists; `*` means all.
-fn columns(option: Option<&WithOption>, copied: Copied<'_>) -> Result<Vec<usize>, SqlError> {
+fn columns(option: Option<&WithOption>, copied: CopySubject<'_>) -> Result<Vec<usize>, SqlError> {
     let Some((option, value)) = option.and_then(|o| Some((o, o.value.as_ref()?))) else {
         return Ok(vec![]);
     };
@@ -329,7 +329,7 @@ fn columns(option: Option<&WithOption>, copied: Copied<'_>) -> Result<Vec<usize>
     Ok(positions)
 }
 
-fn missing(option: &str, name: &str, copied: Copied<'_>) -> SqlError {
+fn missing(option: &str, name: &str, copied: CopySubject<'_>) -> SqlError {
     match copied.relation {
         None => SqlError::new(
             SqlState::UNDEFINED_COLUMN,

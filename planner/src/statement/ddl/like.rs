@@ -27,7 +27,7 @@ use syntax::name::Name;
 
 /// What LIKE copies beside names, types and NOT NULL.
 #[derive(Default)]
-struct Copied {
+struct LikeOptions {
     defaults: bool,
     identity: bool,
     generated: bool,
@@ -36,13 +36,13 @@ struct Copied {
     comments: bool,
 }
 
-impl Copied {
-    fn new(like: &Like) -> Result<Copied, SqlError> {
-        let mut copied = Copied::default();
+impl LikeOptions {
+    fn new(like: &Like) -> Result<LikeOptions, SqlError> {
+        let mut copied = LikeOptions::default();
         for (includes, what) in &like.options {
             match what.as_str() {
                 "all" => {
-                    copied = Copied {
+                    copied = LikeOptions {
                         defaults: *includes,
                         identity: *includes,
                         generated: *includes,
@@ -75,7 +75,7 @@ pub(crate) fn create_table_like(
     let mut sources = vec![];
     // From the last one on, so that the places of the others stay right.
     for like in like.likes.iter().rev() {
-        let copied = Copied::new(like)?;
+        let copied = LikeOptions::new(like)?;
         let name = Name::new(&like.relation)?;
         let relation = session.resolve(&name);
         let relation = relation.map_err(|error| match session.find_type(&name) {
@@ -121,7 +121,7 @@ pub(crate) fn create_table_like(
 fn copied_comments<'a>(
     session: &'a SessionView<'_>,
     table: &Item,
-    sources: &[(&'a Arc<Item>, Copied)],
+    sources: &[(&'a Arc<Item>, LikeOptions)],
 ) -> Vec<(Subject, String)> {
     let comments = &session.catalog.comments;
     let mut found = vec![];
@@ -149,7 +149,7 @@ fn copied_comments<'a>(
 fn copy_unique_indexes<'a>(
     session: &'a SessionView<'_>,
     create: &mut CreateItemPlan,
-    sources: &[(&'a Arc<Item>, Copied)],
+    sources: &[(&'a Arc<Item>, LikeOptions)],
 ) {
     let mut taken = names_with(session, create);
     let mut next_id = next_id(create);
@@ -215,7 +215,7 @@ fn names_with<'a>(session: &'a SessionView<'_>, create: &CreateItemPlan) -> Take
 fn copied_indexes<'a>(
     session: &'a SessionView<'_>,
     create: &mut CreateItemPlan,
-    sources: &[(&'a Arc<Item>, Copied)],
+    sources: &[(&'a Arc<Item>, LikeOptions)],
 ) -> Result<Vec<CreateIndexPlan>, SqlError> {
     let catalog = session.catalog;
     let table = &create.item;
@@ -302,7 +302,7 @@ fn copied_indexes<'a>(
 fn columns_of(
     session: &SessionView<'_>,
     relation: &Relation<'_>,
-    copied: &Copied,
+    copied: &LikeOptions,
 ) -> Result<(Vec<sql::ColumnDef>, Vec<TableConstraint>), SqlError> {
     let catalog = session.catalog;
     let desc = relation.stored_desc()?;

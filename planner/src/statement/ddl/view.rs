@@ -10,7 +10,7 @@ use crate::statement::StatementContext;
 use crate::statement::ddl::table::check_free;
 use crate::statement::ddl::temporary::{are_temporary, schema_of_new};
 use crate::statement::definition::stored::plan_query;
-use crate::types::coerce::Rewritten;
+use crate::types::coerce::LiteralRewrite;
 use catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View};
 use plan::scalar::Unmaterializable;
 use plan::scalar::func::{JsonRows, lists_labels, quote_literal};
@@ -312,7 +312,7 @@ pub(crate) fn independent_text(
     let rewritten = planner.take_rewritten();
     if !rewritten.is_empty() {
         let places = syntax::parse::token_places(text)?;
-        for Rewritten { position, text } in rewritten.into_iter().rev() {
+        for LiteralRewrite { position, text } in rewritten.into_iter().rev() {
             if position == 0 {
                 return Err(SqlError::new(
                     SqlState::FEATURE_NOT_SUPPORTED,

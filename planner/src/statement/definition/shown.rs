@@ -44,7 +44,7 @@ fn shown(catalog: &Catalog, scope: &Scope, sql: &str, of_domain: bool) -> Option
     let expr = syntax::parse::parse_expr(sql).ok()?;
     let text = stored_session(catalog, "", |session| {
         let planner = QueryContext::of_stored(session);
-        let shown = Shown {
+        let shown = DefinitionPrinter {
             catalog,
             planner: &planner,
             scope,
@@ -55,7 +55,7 @@ fn shown(catalog: &Catalog, scope: &Scope, sql: &str, of_domain: bool) -> Option
     text.ok()?
 }
 
-struct Shown<'p> {
+struct DefinitionPrinter<'p> {
     catalog: &'p Catalog,
     planner: &'p QueryContext<'p>,
     scope: &'p Scope,
@@ -123,7 +123,7 @@ fn operands(left: &SqlType, right: &SqlType) -> Option<(SqlType, SqlType)> {
     }
 }
 
-impl Shown<'_> {
+impl DefinitionPrinter<'_> {
     /// Types of users have their schema: readers take it off where the search path leads there.
     fn type_name(&self, ty: &SqlType) -> String {
         match ty {

@@ -107,45 +107,45 @@ fn wrong_type(error: CoerceError, field: &str, ty: &SqlType) -> SqlError {
 }
 
 /// The fields that an INSERT gives for a column: each with its value or with its own fields.
-enum Given {
+enum FieldValue {
     Value(Box<Expr>),
-    Fields(Vec<Option<Given>>),
+    Fields(Vec<Option<FieldValue>>),
 }
 
-impl Given {
+impl FieldValue {
     fn put(
-        slot: &mut Option<Given>,
+        slot: &mut Option<FieldValue>,
         ty: &SqlType,
         column: &str,
         fields: &[&Ident],
         value: &Expr,
     ) -> Result<(), SqlError> {
         let Some((field, inner)) = fields.split_first() else {
-            *slot = Some(Given::Value(Box::new(value.clone())));
+            *slot = Some(FieldValue::Value(Box::new(value.clone())));
             return Ok(());
         };
         let (composite, place) = field_of(ty, field, column)?;
-        if !matches!(slot, Some(Given::Fields(_))) {
+        if !matches!(slot, Some(FieldValue::Fields(_))) {
             let none = composite.types.iter().map(|_| None);
-            *slot = Some(Given::Fields(none.collect()));
+            *slot = Some(FieldValue::Fields(none.collect()));
         }
-        let Some(Given::Fields(all)) = slot else {
+        let Some(FieldValue::Fields(all)) = slot else {
             return Err(SqlError::too_complex());
         };
         let ty = &composite.types[place];
-        Given::put(&mut all[place], ty, &fold(field), inner, value)
+        FieldValue::put(&mut all[place], ty, &fold(field), inner, value)
     }
 
     /// The value as a row that is written out.
-    fn into_expr(given: Option<Given>) -> Expr {
+    fn into_expr(given: Option<FieldValue>) -> Expr {
         match given {
             None => Expr::Value(ValueWithSpan {
                 value: Value::Null,
                 span: syntax::ast::Span::empty(),
             }),
-            Some(Given::Value(value)) => *value,
-            Some(Given::Fields(all)) => {
-                Expr::Tuple(all.into_iter().map(Given::into_expr).collect())
+            Some(FieldValue::Value(value)) => *value,
+            Some(FieldValue::Fields(all)) => {
+                Expr::Tuple(all.into_iter().map(FieldValue::into_expr).collect())
             }
         }
     }
@@ -200,18 +200,18 @@ pub(super) fn with_whole_columns(
             let at = position(insert.columns[first].span());
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at));
         }
-        let mut slots: Vec<Option<Given>> = columns.iter().map(|_| None).collect();
+        let mut slots: Vec<Option<FieldValue>> = columns.iter().map(|_| None).collect();
         for ((value, field), place) in given.iter().zip(&named).zip(&places) {
             match field {
-                None => slots[*place] = Some(Given::Value(Box::new(value.clone()))),
+                None => slots[*place] = Some(FieldValue::Value(Box::new(value.clone()))),
                 Some((column, fields)) => {
                     no_default(value)?;
                     let (name, ty) = (&target.desc.names[*column], &target.desc.types[*column]);
-                    Given::put(&mut slots[*place], &ty.ty, name, fields, value)?;
+                    FieldValue::put(&mut slots[*place], &ty.ty, name, fields, value)?;
                 }
             }
         }
-        let content = slots.into_iter().map(Given::into_expr).collect();
+        let content = slots.into_iter().map(FieldValue::into_expr).collect();
         row.content = content;
     }
     whole.columns = columns.into_iter().map(|(name, _)| name).collect();

@@ -23,7 +23,7 @@ use syntax::name::Name;
 use syntax::parse::{fold, parse_query};
 
 /// What a view shows of a table.
-pub(crate) struct Shown {
+pub(crate) struct ViewMapping {
     pub name: String,
     schema: String,
     /// The names of its columns, and the columns of the table that they are, in their order.
@@ -36,7 +36,7 @@ pub(crate) struct Shown {
     pub views: Vec<GlobalId>,
 }
 
-impl Shown {
+impl ViewMapping {
     pub fn column(&self, name: &str) -> Option<usize> {
         let found = self.columns.iter().find(|(shown, _)| shown == name);
         found.map(|(_, column)| *column)
@@ -165,7 +165,7 @@ pub(super) fn shown_table<'a>(
         alias.as_ref().map(|alias| fold(&alias.name)),
     );
     let planner = QueryContext::of_stored(session);
-    let mut shown = Shown {
+    let mut shown = ViewMapping {
         name: item.name.clone(),
         schema: match session.catalog.schemas.get(&item.schema) {
             Some(schema) => schema.name.clone(),

@@ -6,7 +6,7 @@ use syntax::error::unsupported_feature;
 
 /// What an option of a connection may be.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Allowed {
+pub(super) enum OptionKind {
     /// Text, or a secret that has it.
     Text,
     /// Only a secret: everybody can read the definitions of connections.
@@ -21,56 +21,56 @@ pub(super) enum Allowed {
     OneOf(&'static [&'static str]),
 }
 
-type Options = &'static [(&'static str, Allowed)];
+type Options = &'static [(&'static str, OptionKind)];
 
 const SERVER: Options = &[
-    ("host", Allowed::Text),
-    ("port", Allowed::Port),
-    ("user", Allowed::Text),
-    ("password", Allowed::Secret),
+    ("host", OptionKind::Text),
+    ("port", OptionKind::Port),
+    ("user", OptionKind::Text),
+    ("password", OptionKind::Secret),
 ];
 const CERTIFICATES: Options = &[
-    ("ssl certificate authority", Allowed::Text),
-    ("ssl certificate", Allowed::Text),
-    ("ssl key", Allowed::Secret),
+    ("ssl certificate authority", OptionKind::Text),
+    ("ssl certificate", OptionKind::Text),
+    ("ssl key", OptionKind::Secret),
 ];
 const POSTGRES: Options = &[
-    ("database", Allowed::Text),
+    ("database", OptionKind::Text),
     (
         "ssl mode",
-        Allowed::OneOf(&["disable", "require", "verify-ca", "verify-full"]),
+        OptionKind::OneOf(&["disable", "require", "verify-ca", "verify-full"]),
     ),
 ];
 const MYSQL: Options = &[(
     "ssl mode",
-    Allowed::OneOf(&["disabled", "required", "verify_ca", "verify_identity"]),
+    OptionKind::OneOf(&["disabled", "required", "verify_ca", "verify_identity"]),
 )];
 const KAFKA: Options = &[
-    ("broker", Allowed::Addresses),
-    ("brokers", Allowed::Addresses),
+    ("broker", OptionKind::Addresses),
+    ("brokers", OptionKind::Addresses),
     (
         "security protocol",
-        Allowed::OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
+        OptionKind::OneOf(&["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"]),
     ),
     (
         "sasl mechanisms",
-        Allowed::OneOf(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]),
+        OptionKind::OneOf(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]),
     ),
-    ("sasl username", Allowed::Text),
-    ("sasl password", Allowed::Secret),
-    ("progress topic", Allowed::Plain),
+    ("sasl username", OptionKind::Text),
+    ("sasl password", OptionKind::Secret),
+    ("progress topic", OptionKind::Plain),
 ];
 const REGISTRY: Options = &[
-    ("url", Allowed::Url),
-    ("username", Allowed::Text),
-    ("password", Allowed::Secret),
+    ("url", OptionKind::Url),
+    ("username", OptionKind::Text),
+    ("password", OptionKind::Secret),
 ];
 const AWS: Options = &[
-    ("access key id", Allowed::Text),
-    ("secret access key", Allowed::Secret),
-    ("session token", Allowed::Secret),
-    ("region", Allowed::Plain),
-    ("endpoint", Allowed::Url),
+    ("access key id", OptionKind::Text),
+    ("secret access key", OptionKind::Secret),
+    ("session token", OptionKind::Secret),
+    ("region", OptionKind::Plain),
+    ("endpoint", OptionKind::Url),
 ];
 
 const SYSTEMS: [System; 5] = [
@@ -81,7 +81,7 @@ const SYSTEMS: [System; 5] = [
     System::Aws,
 ];
 
-fn options_of(system: System) -> impl Iterator<Item = &'static (&'static str, Allowed)> {
+fn options_of(system: System) -> impl Iterator<Item = &'static (&'static str, OptionKind)> {
     let lists: &[Options] = match system {
         System::Postgres => &[SERVER, POSTGRES, CERTIFICATES],
         System::MySql => &[SERVER, MYSQL, CERTIFICATES],
@@ -128,7 +128,7 @@ pub(super) fn system(name: &str) -> Result<System, SqlError> {
     })
 }
 
-pub(super) fn known_option(system: System, name: &str) -> Result<Allowed, SqlError> {
+pub(super) fn known_option(system: System, name: &str) -> Result<OptionKind, SqlError> {
     let known = options_of(system).find(|(known, _)| *known == name);
     let unknown = || {
         let names: Vec<String> = options_of(system)
@@ -146,7 +146,7 @@ pub(super) fn known_option(system: System, name: &str) -> Result<Allowed, SqlErr
 /// The value as it is stored.
 pub(super) fn checked_value(
     name: &str,
-    allowed: Allowed,
+    allowed: OptionKind,
     value: ConnectionValue,
 ) -> Result<ConnectionValue, SqlError> {
     let invalid = |hint: &str| {
@@ -154,29 +154,31 @@ pub(super) fn checked_value(
         Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message).with_hint(hint))
     };
     let ConnectionValue::Text(text) = &value else {
-        return if matches!(allowed, Allowed::Text | Allowed::Secret) {
+        return if matches!(allowed, OptionKind::Text | OptionKind::Secret) {
             Ok(value)
         } else {
             invalid("It cannot be a secret.")
         };
     };
     match allowed {
-        Allowed::Secret => invalid(&format!(
+        OptionKind::Secret => invalid(&format!(
             "CREATE SECRET s AS '...', and name it: {name} SECRET s."
         )),
-        Allowed::Port if !is_port(text) => invalid("A port is a number from 1 to 65535."),
-        Allowed::Addresses if !text.split(',').all(is_address) => invalid("Write 'host:port'."),
-        Allowed::Url if !is_url(text) => {
+        OptionKind::Port if !is_port(text) => invalid("A port is a number from 1 to 65535."),
+        OptionKind::Addresses if !text.split(',').all(is_address) => invalid("Write 'host:port'."),
+        OptionKind::Url if !is_url(text) => {
             invalid("Write 'https://host' or 'http://host:port', without a user or a password.")
         }
-        Allowed::OneOf(all) => match all.iter().find(|one| one.eq_ignore_ascii_case(text)) {
+        OptionKind::OneOf(all) => match all.iter().find(|one| one.eq_ignore_ascii_case(text)) {
             Some(one) => Ok(ConnectionValue::Text((*one).to_owned())),
             None => invalid(&format!("Available values: {}.", all.join(", "))),
         },
-        Allowed::Text | Allowed::Plain if text.is_empty() => invalid("It cannot be empty."),
-        Allowed::Text | Allowed::Plain | Allowed::Port | Allowed::Addresses | Allowed::Url => {
-            Ok(value)
-        }
+        OptionKind::Text | OptionKind::Plain if text.is_empty() => invalid("It cannot be empty."),
+        OptionKind::Text
+        | OptionKind::Plain
+        | OptionKind::Port
+        | OptionKind::Addresses
+        | OptionKind::Url => Ok(value),
     }
 }
 

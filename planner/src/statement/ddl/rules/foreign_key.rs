@@ -40,7 +40,7 @@ impl ForeignKeyDraft<'_> {
 }
 
 /// What a key of a table is called, with its columns.
-struct Referenced<'t> {
+struct ReferencedKey<'t> {
     id: GlobalId,
     name: &'t str,
     table: &'t Table,
@@ -136,7 +136,7 @@ fn referenced<'t>(
     session: &'t SessionView<'_>,
     name: &ObjectName,
     item: &'t Item,
-) -> Result<Referenced<'t>, SqlError> {
+) -> Result<ReferencedKey<'t>, SqlError> {
     let name = Name::new(name)?;
     let catalog = session.catalog;
     let schema = catalog.schemas.get(&item.schema);
@@ -174,7 +174,7 @@ fn referenced<'t>(
             .with_hint("Leave it out: the other system deletes rows without asking."));
     }
     match &found.kind {
-        ItemKind::Table(table) => Ok(Referenced {
+        ItemKind::Table(table) => Ok(ReferencedKey {
             id: found.id,
             name: &found.name,
             table,
@@ -229,10 +229,10 @@ fn columns_of(idents: &[Ident], names: &[String]) -> Result<Vec<usize>, SqlError
 
 /// The key that consists of these columns, in any order. Without columns it is the primary key.
 fn find_key(
-    referenced: &Referenced<'_>,
+    referenced: &ReferencedKey<'_>,
     columns: Vec<usize>,
 ) -> Result<(GlobalId, Vec<usize>), SqlError> {
-    let Referenced { name, table, .. } = referenced;
+    let ReferencedKey { name, table, .. } = referenced;
     if columns.is_empty() {
         let mut keys = table.keys.iter();
         let primary = keys.find(|key| key.kind.is_primary());

@@ -141,7 +141,7 @@ impl DraftColumn {
 }
 
 /// By column: its value, over the columns of the same relation.
-type Called = BTreeMap<usize, HirScalar>;
+type ColumnCalls = BTreeMap<usize, HirScalar>;
 
 /// Takes the calls out of the columns of a relation, which may get further columns. `planned` is what was planned for it; without a call that has to be evaluated for each
 /// row nothing changes.
@@ -318,7 +318,7 @@ fn calls_in(scalar: &HirScalar) -> usize {
     usize::from(own) + below
 }
 
-fn take(hir: Hir) -> Result<(Hir, Called), SqlError> {
+fn take(hir: Hir) -> Result<(Hir, ColumnCalls), SqlError> {
     match hir {
         Hir::Let { id, value, body } => {
             let (body, called) = take(*body)?;
@@ -334,12 +334,12 @@ fn take(hir: Hir) -> Result<(Hir, Called), SqlError> {
             let (input, inner) = take(*input)?;
             map(input, arity, inner, scalars)
         }
-        other => Ok((other, Called::new())),
+        other => Ok((other, ColumnCalls::new())),
     }
 }
 
-fn project(input: Hir, inner: &Called, mut outputs: Vec<usize>) -> (Hir, Called) {
-    let mut called = Called::new();
+fn project(input: Hir, inner: &ColumnCalls, mut outputs: Vec<usize>) -> (Hir, ColumnCalls) {
+    let mut called = ColumnCalls::new();
     for place in 0..outputs.len() {
         let Some(value) = inner.get(&outputs[place]) else {
             continue;
@@ -362,9 +362,9 @@ fn project(input: Hir, inner: &Called, mut outputs: Vec<usize>) -> (Hir, Called)
 fn map(
     input: Hir,
     arity: usize,
-    inner: Called,
+    inner: ColumnCalls,
     scalars: Vec<HirScalar>,
-) -> Result<(Hir, Called), SqlError> {
+) -> Result<(Hir, ColumnCalls), SqlError> {
     let (width, count) = (input.arity(), scalars.len());
     let (mut kept, mut subqueries) = (vec![], vec![]);
     let mut called = inner.clone();
@@ -408,7 +408,7 @@ fn map(
 }
 
 /// Puts the values of called columns in their place.
-fn substitute(scalar: &mut HirScalar, inner: &Called) {
+fn substitute(scalar: &mut HirScalar, inner: &ColumnCalls) {
     if let HirScalar::Column(ColumnRef { level: 0, index }) = scalar
         && let Some(value) = inner.get(index)
     {
@@ -463,7 +463,7 @@ fn rows(inputs: Vec<Hir>) -> Result<(Hir, Vec<DraftColumn>), SqlError> {
         if !input.is_unit() {
             return Err(refused());
         }
-        let (row, called) = map(*input, 0, Called::new(), scalars)?;
+        let (row, called) = map(*input, 0, ColumnCalls::new(), scalars)?;
         if row.arity() > arity {
             let message = "a subquery beside nextval() in a list of VALUES";
             return Err(unsupported_feature(message)
@@ -475,7 +475,7 @@ fn rows(inputs: Vec<Hir>) -> Result<(Hir, Vec<DraftColumn>), SqlError> {
     let mut columns = vec![];
     let mut further: Vec<Vec<HirScalar>> = vec![vec![]; taken.len()];
     for column in 0..arity {
-        let of_row = |(_, called): &(Hir, Called)| called.get(&column).cloned();
+        let of_row = |(_, called): &(Hir, ColumnCalls)| called.get(&column).cloned();
         let given: Vec<Option<HirScalar>> = taken.iter().map(of_row).collect();
         let calls = given.iter().flatten().map(calls_in).sum();
         if calls == 0 {

@@ -6,14 +6,14 @@ use repr::{SqlError, SqlState};
 
 /// A string that was read.
 #[derive(Debug, PartialEq)]
-pub(super) struct Escaped {
+pub(super) struct StringLiteral {
     pub value: String,
     /// Length in the text, with prefix and quotes.
     pub bytes: usize,
 }
 
 /// Reads the string that `text` begins with; `None` if it is no string of this kind, or has no end. `at` is its position, from 1.
-pub(super) fn escaped_string(text: &str, at: usize) -> Result<Option<Escaped>, SqlError> {
+pub(super) fn escaped_string(text: &str, at: usize) -> Result<Option<StringLiteral>, SqlError> {
     if !text.starts_with("E'") && !text.starts_with("e'") {
         return Ok(None);
     }
@@ -75,7 +75,7 @@ pub(super) fn escaped_string(text: &str, at: usize) -> Result<Option<Escaped>, S
     // The bytes are text only once all are there.
     let value = text_of(&value)
         .map_err(|e| SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, e.to_string()))?;
-    Ok(Some(Escaped {
+    Ok(Some(StringLiteral {
         value: value.to_owned(),
         bytes: read + 1,
     }))

@@ -2,13 +2,13 @@
 
 use crate::ast::{Merge, MergeAction, MergeClause, Statement};
 use crate::parse::ddl::create;
-use crate::parse::rewrite::subscript::{self, Where, take_subscripts};
+use crate::parse::rewrite::subscript::{self, AssignmentScope, take_subscripts};
 use crate::parse::{Parse, StatementParser};
 use sqlparser::parser::Parser;
 use sqlparser::tokenizer::Token;
 
 pub(crate) fn merge(parser: &mut StatementParser<'_>) -> Parse<Statement> {
-    let subscripts = take_subscripts(parser, Where::Outside)?;
+    let subscripts = take_subscripts(parser, AssignmentScope::Outside)?;
     parser.expect("MERGE")?;
     parser.expect("INTO")?;
     parser.accept(&["ONLY"]);

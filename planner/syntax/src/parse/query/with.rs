@@ -2,8 +2,8 @@
 
 use crate::ast::{Statement, With, sql};
 use crate::parse::ddl::create_as::select_into;
-use crate::parse::rewrite::conflict::{self, Inferred, take_conflict_targets};
-use crate::parse::rewrite::subscript::{self, Where, take_subscripts};
+use crate::parse::rewrite::conflict::{self, ConflictInference, take_conflict_targets};
+use crate::parse::rewrite::subscript::{self, AssignmentScope, take_subscripts};
 use crate::parse::{Parse, StatementParser, query};
 use crate::{hoist, parse};
 use sqlparser::ast::SetExpr;
@@ -40,8 +40,11 @@ pub(crate) fn with(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }
 }
 
-fn with_clause(parser: &mut StatementParser<'_>, conflicts: &[Inferred]) -> Parse<sql::With> {
-    let subscripts = take_subscripts(parser, Where::Inside)?;
+fn with_clause(
+    parser: &mut StatementParser<'_>,
+    conflicts: &[ConflictInference],
+) -> Parse<sql::With> {
+    let subscripts = take_subscripts(parser, AssignmentScope::Inside)?;
     let clause = parser.sql(|p| {
         p.expect_keyword_is(Keyword::WITH)?;
         let with_token = p.get_current_token().clone().into();

@@ -14,7 +14,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 
 /// The place of a target, and what it says.
-pub(crate) type Inferred = (usize, Inference);
+pub(crate) type ConflictInference = (usize, Inference);
 
 /// What the index has to have that an INSERT names by its definition.
 #[derive(Clone, Debug, PartialEq)]
@@ -48,7 +48,9 @@ pub fn inference(name: &ObjectName) -> Option<Inference> {
 }
 
 /// Takes the targets that the library does not read out of the tokens that come next.
-pub(crate) fn take_conflict_targets(parser: &mut StatementParser<'_>) -> Parse<Vec<Inferred>> {
+pub(crate) fn take_conflict_targets(
+    parser: &mut StatementParser<'_>,
+) -> Parse<Vec<ConflictInference>> {
     let start = parser.sqlparser.index();
     let mut taken = vec![];
     let mut rest = parser.tokens[start..].iter();
@@ -107,7 +109,7 @@ pub(crate) fn take_conflict_targets(parser: &mut StatementParser<'_>) -> Parse<V
 }
 
 /// Puts what was taken out in the places of the constraints that stand for it.
-pub(crate) fn put_back(insert: &mut Insert, taken: &[Inferred]) {
+pub(crate) fn put_back(insert: &mut Insert, taken: &[ConflictInference]) {
     let Some(OnInsert::OnConflict(conflict)) = &mut insert.on else {
         return;
     };

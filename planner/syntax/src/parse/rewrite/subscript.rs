@@ -11,7 +11,7 @@ use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// The place of a column's name, and the whole target as an expression.
-pub(super) type Subscripted = (usize, Expr);
+pub(super) type SubscriptTarget = (usize, Expr);
 
 /// What stands for the subscripts in a target: a part of its name that no name has.
 const SUBSCRIPTS: &str = "[]";
@@ -32,8 +32,8 @@ pub fn subscripts(part: &ObjectNamePart) -> Option<&Expr> {
 /// Takes the subscripts of all targets out of the tokens that come next.
 pub(crate) fn take_subscripts(
     parser: &mut StatementParser<'_>,
-    place: Where,
-) -> Parse<Vec<Subscripted>> {
+    place: AssignmentScope,
+) -> Parse<Vec<SubscriptTarget>> {
     let start = parser.sqlparser.index();
     let targets = targets(&parser.tokens[start..], place);
     if targets.is_empty() {
@@ -56,7 +56,7 @@ pub(crate) fn take_subscripts(
 
 /// Which assignments are looked at.
 #[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Where {
+pub(crate) enum AssignmentScope {
     /// Those of the statement itself.
     Outside,
     /// Those of statements in parentheses.
@@ -64,7 +64,7 @@ pub(crate) enum Where {
 }
 
 /// The tokens of each target with subscripts: that of its name, and the one after the last bracket.
-fn targets(tokens: &[TokenWithSpan], place: Where) -> Vec<(usize, usize)> {
+fn targets(tokens: &[TokenWithSpan], place: AssignmentScope) -> Vec<(usize, usize)> {
     let significant: Vec<usize> = (0..tokens.len())
         .filter(|i| !matches!(tokens[*i].token, Token::Whitespace(_)))
         .collect();
@@ -89,7 +89,7 @@ fn targets(tokens: &[TokenWithSpan], place: Where) -> Vec<(usize, usize)> {
                 set == Some(depth)
             }
             Token::Word(_) => match keyword(this) {
-                Some(Keyword::UPDATE) if (depth == 0) == (place == Where::Outside) => {
+                Some(Keyword::UPDATE) if (depth == 0) == (place == AssignmentScope::Outside) => {
                     update = Some(depth);
                     false
                 }
@@ -136,7 +136,7 @@ fn targets(tokens: &[TokenWithSpan], place: Where) -> Vec<(usize, usize)> {
 }
 
 /// Puts subscripts behind the names that they were taken from.
-pub(crate) fn put_back(statement: &mut Statement, taken: &[Subscripted]) {
+pub(crate) fn put_back(statement: &mut Statement, taken: &[SubscriptTarget]) {
     match statement {
         Statement::Update(update) => put_into(&mut update.assignments, taken),
         Statement::Insert(insert) => {
@@ -151,7 +151,7 @@ pub(crate) fn put_back(statement: &mut Statement, taken: &[Subscripted]) {
 }
 
 /// The same for the assignments of a SET.
-pub(crate) fn put_into(assignments: &mut [Assignment], taken: &[Subscripted]) {
+pub(crate) fn put_into(assignments: &mut [Assignment], taken: &[SubscriptTarget]) {
     for (at, target) in taken {
         for Assignment { target: name, .. } in assignments.iter_mut() {
             if let AssignmentTarget::ColumnName(name) = name
