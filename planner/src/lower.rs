@@ -1,12 +1,35 @@
-//! From the HIR to [`Mir`]: subqueries and lateral references become joins.
+//! Decorrelation: lowers the HIR to [`Mir`], in which subqueries and lateral references are joins.
 //!
-//! The general method: a relation that reads columns of enclosing rows is computed for *all* of those rows at once. Its lowering takes
-//! the collection of distinct outer keys (`Outer`) and returns, for each key, the key's columns followed by the relation's own. The
-//! enclosing operator then joins that back by key. NULL is a key like any other, so nullable keys are joined as records. Where equal values can differ, the key is the
-//! value's identity: what a subquery says of 1.0 need not be what it says of 1.00.
+//! A dataflow cannot run a subquery once per row. So a relation that reads columns of enclosing rows is computed for all of them at once. Its lowering takes the distinct values of those columns, the *outer keys* (`Outer`). It returns, for each key, the key's columns followed by the relation's own. The enclosing operator joins that back by key.
 //!
-//! Two short cuts keep common plans small: a relation that reads no enclosing row is computed once, and `EXISTS`/`IN` whose only
-//! correlation is a list of equalities becomes a plain semijoin.
+//! ```text
+//! SELECT c.id, (SELECT count(*) FROM o WHERE o.customer = c.id) FROM c
+//!
+//! Let keys   = Distinct (Project id (c))
+//! Let counts = Reduce by keys.id: count(*)
+//!                Filter o.customer = keys.id (Join (keys, o))
+//! Join dependent on id
+//!   c
+//!   Union
+//!     counts
+//!     Map 0 (keys minus the keys of counts)
+//! ```
+//!
+//! # Why it is right
+//!
+//! Every operator keeps one invariant: the rows that begin with a key are the relation's result for that key. A leaf is crossed with the keys. Reduce, Distinct, TopK and Window add the keys to their groups. A join of two correlated sides equates their keys. The keys are distinct, so joining back does not multiply the enclosing rows.
+//!
+//! Three cases need care:
+//!
+//! * An aggregate without GROUP BY has a row even for empty input. Keys without a group get a row of defaults: 0 for count, otherwise NULL.
+//! * NULL is a key like any other, but joins never match it. Nullable keys are wrapped in records.
+//! * A subquery can distinguish equal values, such as 1.0 and 1.00. For such types the key is the value's bytes, its *identity*.
+//!
+//! # Limits
+//!
+//! A join is computed before the expression that reads it. A subquery that can fail must therefore not be computed for rows that a CASE would skip; see the module `guard`.
+//!
+//! Two shortcuts keep common plans small. A relation that reads no enclosing row is computed once. An `EXISTS` or `IN` in a filter whose only correlation is a list of equalities becomes a plain semijoin.
 
 mod correlation;
 mod exists;

@@ -1,4 +1,4 @@
-//! Rows of which some take others away.
+//! Consolidation: sums the multiplicities of identical rows, so that negative ones cancel.
 
 use super::keyed::KeyTable;
 use super::pipeline::{Pipeline, RowBuffer};

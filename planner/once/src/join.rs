@@ -1,4 +1,16 @@
-//! Joins: the rows of one input go by, and those of the others are found for each.
+//! Joins: one input is streamed, and each of its rows is looked up in the others in turn.
+//!
+//! `join_order` picks the order and each input's access method: a stored index (index nested-loop join), or a hash table built for this query (hash join). Each input after the first adds one step to the pipeline.
+//!
+//! ```text
+//! Join on o.customer = c.id, c.region = r.name
+//!
+//! scan o  ->  look up c in its index on id  ->  probe a hash table of r by name
+//! ```
+//!
+//! Each member of an equivalence class is either part of a lookup key or compared as soon as its columns are available, so every order gives the same rows. Multiplicities are multiplied. Keys are compared in canonical form, and NULL matches nothing. A stage keeps only the columns that are read later.
+//!
+//! These are inner joins only. The unmatched rows of outer joins and NOT EXISTS are in `anti`.
 
 use super::Query;
 use super::anti::unarranged;

@@ -1,6 +1,11 @@
-//! Which input of a join is read first, and how the others are found: by an index, or by a table of hashes that is made for the query.
+//! Join ordering at run time: which input is streamed, and whether each other one is read by an index or by a hash table built for the query.
 //!
-//! Sizes are known, or guessed from a few rows. The cost of an order is roughly the number of rows that are touched.
+//! Each input is tried as the first. The others follow greedily, with cross products last, and the cheapest of these orders wins. Sizes are known or estimated from a sample. The cost is roughly the number of rows touched; the result does not depend on the order.
+//!
+//! ```text
+//! few rows of o, c has an index on the key     ->     scan o, look up c in its index
+//! no index on the key                          ->     scan one input, hash the other
+//! ```
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Different rows, numbered in the order in which they come.
+//! A hash table of distinct rows, numbered in order of insertion.
 
 use hashbrown::HashTable;
 use repr::{RowList, RowRef};

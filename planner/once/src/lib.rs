@@ -1,11 +1,12 @@
-//! Queries that run once: what [`crate::eval`] says that a plan means, computed fast.
+//! The executor of queries that run once. It computes what [`plan::eval`] defines, but fast.
 //!
-//! What this is: a plan becomes *pipelines*. Rows go one by one from a source through steps to whoever gathers them; only what has to be is gathered: groups, the inputs
-//! that a join looks up, ordered rows. How the inputs of a join are found and in which order is decided when the query runs, when the parameters and the sizes of the tables are known.
+//! What this is: a push-based executor of relational plans. Rows flow one by one through *pipelines*. Only what must be is buffered: groups, the build sides of joins, rows to be sorted. Join order and access methods are chosen at run time, when parameters and table sizes are known.
 //!
-//! What this is not: nothing here can be maintained. That is what [`crate::lir`] is for.
+//! What this is not: nothing here is maintained incrementally (that is [`plan::lir`] and crate `compute`), and nothing is stored. The caller provides rows and indexes through [`Relations`], and threads through [`Threads`].
 //!
-//! An error of evaluation ends the query. Which one does is not defined, as in SQL, if several rows have one.
+//! The life of one query: [`run`] builds a pipeline from the plan, and fills the buffers that it needs on the way. It then pushes the source's rows through the steps until they end or enough have been collected.
+//!
+//! An evaluation error ends the query. If several rows have one, it is undefined which is reported, as in SQL.
 
 #![forbid(unsafe_code)]
 
@@ -232,7 +233,7 @@ pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, D
     })
 }
 
-/// Shows the rows of a plan one after another, without collecting them; rows may repeat. Unless they are to be `ensure_consolidated`, a row may also be shown with a negative
+/// Shows the rows of a plan one after another, without collecting them; rows may repeat. Unless `is_consolidated` is set, a row may also be shown with a negative
 /// number of copies, which takes away earlier or later ones: only the sum counts.
 ///
 /// # Errors
@@ -484,7 +485,7 @@ impl<'q> Query<'q> {
         })
     }
 
-    /// The same rows, none of which comes and goes.
+    /// The same rows, consolidated if the pipeline is signed.
     fn ensure_consolidated(&mut self, input: Pipeline<'q>) -> Result<Pipeline<'q>, SqlError> {
         if input.is_signed {
             Ok(Pipeline::of_rows(self.consolidated(&input)?))

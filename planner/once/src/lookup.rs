@@ -1,4 +1,4 @@
-//! Gathered rows, found by their first columns.
+//! The build side of a hash join: buffered rows, found by their first columns.
 
 use super::pipeline::RowBuffer;
 use repr::{Diff, RowRef, SqlError};

@@ -1,4 +1,17 @@
-//! Pipelines: rows on their way from a source through steps.
+//! Pipelines: a source of rows, and the steps that each row is pushed through to a sink.
+//!
+//! ```text
+//! Filter a.v + b.v > 0 (Join on a.x = b.x (a, b))
+//!
+//! source   scan a
+//! step     Block: put the key x first
+//! step     Join: probe the hash table of b, filter a.v + b.v > 0
+//! sink     the caller, or a buffer
+//! ```
+//!
+//! A step handles one row at a time and keeps no state between rows. So nothing is buffered between steps, a sink can stop the scan early (`Next::Enough`), and threads can run the same steps on different parts of a relation. An operator that needs all its input, such as grouping, is the sink of one pipeline and the source of the next.
+//!
+//! Each row has a multiplicity, which Negate makes negative. A pipeline that may have such rows is *signed*. It must be consolidated before an operator that cannot take a row back, such as grouping or a limit. Parallel scans deliver rows in no fixed order.
 
 use super::lookup::Lookup;
 use super::recursive::Recursion;
@@ -23,7 +36,7 @@ const CHECK_ROWS: u32 = 1024;
 pub(super) struct Pipeline<'q> {
     pub source: Source<'q>,
     pub steps: Vec<Step<'q>>,
-    /// Whether rows may come that others take away again.
+    /// Whether rows may have negative multiplicities.
     pub is_signed: bool,
 }
 
@@ -199,7 +212,7 @@ pub(super) struct Runner<'q> {
     pub check: &'q (dyn Fn() -> Result<(), SqlError> + Sync),
 }
 
-/// The way of rows through steps, on one thread.
+/// Pushes rows through the steps, on one thread.
 struct PipelineDriver<'r> {
     runner: Runner<'r>,
     steps: &'r [Step<'r>],

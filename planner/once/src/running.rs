@@ -1,4 +1,4 @@
-//! Partial results of aggregates over rows that come one by one and never go: a query that runs once needs no more of a group.
+//! Partial aggregates over rows that are only added, never retracted.
 
 use hashbrown::HashSet;
 use plan::agg::{Accumulator, AggregateExpr, AggregateFunc};

@@ -1,4 +1,4 @@
-//! Rows of a relation that a block keeps for the values of indexed columns: they are found, not looked for.
+//! Index selection: turns a block's predicates on indexed columns into key lookups or a range scan.
 
 use super::pipeline::{Pipeline, Source};
 use super::{Between, Index, Query};

@@ -3,6 +3,17 @@
 //! Chains of Map, Filter and Project become one block, attached to the operator below: to the import of a source, to the stages of a
 //! join, to the output of a reduction. Keys are made canonical where equal values can have different bytes, so that operators compare
 //! bytes only. What is imported is collected on the way.
+//!
+//! ```text
+//! Project k, n                          Reduce by k: count(*), then filter n > 1
+//!   Filter n > 1                 ->       Get t, imported with filter a > 0, column k
+//!     Reduce by k: n = count(*)
+//!       Filter a > 0 (t)
+//! ```
+//!
+//! A block is a function of one row, so it gives the same result inside an operator as after it, without a collection in between.
+//!
+//! Every join must have its implementation already (`join_implementation`). A plan with a recursion cannot become a dataflow.
 
 mod join;
 #[cfg(test)]

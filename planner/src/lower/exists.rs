@@ -1,4 +1,19 @@
-//! EXISTS as a condition: a semijoin, or its complement.
+//! EXISTS and NOT EXISTS as conjuncts of a filter: semijoins and antijoins.
+//!
+//! ```text
+//! SELECT * FROM c WHERE EXISTS (SELECT FROM o WHERE o.customer = c.id)
+//!
+//! Project the columns of c
+//!   Join on c.id = customer
+//!     c
+//!     Distinct (Project customer (o))
+//! ```
+//!
+//! The second input is distinct, so a row of the first matches at most once and keeps its multiplicity. NOT EXISTS is the input minus this semijoin.
+//!
+//! The plan above needs no outer keys. It applies only if every correlated predicate equates an expression over the subquery's row with one over enclosing rows. Any other subquery is computed for its outer keys.
+//!
+//! IN and NOT IN are split into existence tests, which is right only where NULL and FALSE both drop the row. An EXISTS whose value is needed is lowered as a scalar.
 
 use super::{
     Lower, Lowered, Outer, bind, canonical, dependent_join, get_local, join, negate, project, union,

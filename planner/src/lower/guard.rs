@@ -6,6 +6,11 @@
 //!
 //! CASE, COALESCE, AND and OR guard their later operands. A subquery that cannot fail is computed without its guard: that plan is smaller, and
 //! changes of the guard cost nothing.
+//!
+//! ```text
+//! keys without a guard:  Distinct (j)
+//! keys with a guard:     Filter g (Distinct (j, g))      g = (jsonb_typeof(j) = 'array') IS TRUE
+//! ```
 
 use crate::hir::{Hir, HirScalar};
 use crate::mir::expr;

@@ -1,4 +1,23 @@
-//! Joins of two relations, outer joins and lateral references included.
+//! Lowers inner, outer and lateral joins to inner joins.
+//!
+//! An outer join is the inner join plus the unmatched rows of each preserved side, padded with NULLs:
+//!
+//! ```text
+//! a LEFT JOIN b ON a.x = b.x
+//!
+//! Union
+//!   Join on a.x = b.x (a, b)
+//!   Map NULL for each column of b
+//!     Union
+//!       a
+//!       Negate (Project the columns of a (Join on x (a, Distinct (Project x (b)))))
+//! ```
+//!
+//! The subtracted join has a distinct second input, so it removes each matched row exactly as often as it occurs. If the condition is more than equalities between the sides, the matched rows are taken from the inner join's result instead.
+//!
+//! An ON predicate over the NULL-padded side alone filters that side first. One over a preserved side must not: rows that fail it still appear, unmatched.
+//!
+//! The right side of a lateral join is a subquery whose outer keys come from the left side. Such a join must be INNER or LEFT.
 
 use super::nulls::fold_nulls;
 use super::scalar::column;
@@ -37,6 +56,7 @@ impl Lower {
         kind: JoinKind,
         outer: &Outer,
     ) -> Result<Lowered, SqlError> {
+        // Unmatched right rows appear once per outer key, so RIGHT and FULL joins need the keys even on an uncorrelated right side.
         let shared = if right.is_correlated() || matches!(kind, JoinKind::Right | JoinKind::Full) {
             // The right side is computed for each key too.
             outer.arity()

@@ -1,7 +1,12 @@
-//! LIMIT and OFFSET of relations inside a query.
+//! LIMIT and OFFSET inside a query: a TopK with one group per outer key, so that each enclosing row has its own limit.
 //!
-//! Both may depend on enclosing rows, which are the first columns of each group's key, and on subqueries, which become further columns of it. The plan language has an expression
-//! for the limit only: an OFFSET that is not a constant is the difference between the rows up to the last one wanted and those before the first.
+//! Both counts may depend on enclosing rows and on subqueries, whose values become further columns of the group key. A TopK takes an expression for its limit, but only a constant offset. Any other OFFSET is a difference:
+//!
+//! ```text
+//! LIMIT n OFFSET m     ->     Union (TopK limit n + m, Negate (TopK limit m))
+//! ```
+//!
+//! Both use the same order and break ties by the whole row, so the subtracted rows are a prefix of the others.
 
 use super::{Lower, Lowered, Outer, bind, by_equality, get_local, negate, union};
 use crate::hir::HirScalar;

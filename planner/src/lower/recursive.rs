@@ -1,6 +1,13 @@
 //! Recursive WITH queries.
 //!
-//! One that reads enclosing rows is computed for all of them at once, like any relation: the rows of each step carry the keys of the row that they belong to.
+//! One that reads enclosing rows is computed for all of them at once, like any relation. Each row carries its outer key through every step, and the step joins the working table by that key, so the recursions of different keys never mix.
+//!
+//! ```text
+//! base (n), step (n) -> (n + 1) while n < t.max
+//! base (max, n), step (max, n) -> (max, n + 1) while n < max      for each distinct t.max
+//! ```
+//!
+//! Only the keys that the recursion reads are carried. One that reads none is computed once.
 
 use super::{
     Lower, Lowered, Outer, bind, canonical, for_each_key, get_local, has_interval, join, project,

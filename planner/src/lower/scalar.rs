@@ -1,4 +1,19 @@
-//! Scalars: subqueries become columns joined to the input.
+//! Lowers scalars: each subquery becomes a column that is joined to the input.
+//!
+//! ```text
+//! Map (SELECT v FROM s WHERE s.k > t.k) (t)
+//!
+//! Join dependent on k
+//!   t
+//!   Union
+//!     (k, v, false)        keys with one row
+//!     (k, NULL, true)      keys with several rows
+//!     (k, NULL, false)     keys without a row
+//! ```
+//!
+//! The second input has exactly one row per key, so the join neither drops nor repeats input rows. EXISTS works the same way, with TRUE or FALSE as its value.
+//!
+//! The error for more than one row must not be raised by the join. The expression that reads the value checks the flag, so rows that never read it do not fail. There is no flag if the subquery is known to have at most one row.
 
 use super::correlation::Correlation;
 use super::guard::{SubqueryGuard, is_quantified, short_circuit_test};

@@ -1,4 +1,10 @@
-//! Window functions: the rows that belong to one outer row are partitions of their own.
+//! Window functions: the outer keys are prepended to the partition key, so that rows of different enclosing rows never share a partition.
+//!
+//! ```text
+//! PARTITION BY a     ->     PARTITION BY outer keys, a
+//! ```
+//!
+//! If equal values of a partition column can differ (1.0 and 1.00), its canonical form is used.
 
 use super::{Lowered, by_equality};
 use plan::mir::ColumnOrder;

@@ -1,4 +1,25 @@
-//! Lowers joins: the order is given, here it is decided what each stage checks, computes and keeps.
+//! Lowers linear and delta joins to stages. The order is given; this decides what each stage looks up, checks and keeps.
+//!
+//! A *path* starts with the rows of one input, the *stream*. Each stage looks the stream up in an arrangement of one more input. A linear join is one path. A delta join has a path for each input, driven by that input's changes:
+//!
+//! ```text
+//! Join on a.x = b.x, b.y = c.y
+//!
+//! changes of a  ->  b by x  ->  c by y
+//! changes of b  ->  a by x  ->  c by y
+//! changes of c  ->  b by y  ->  a by x
+//! ```
+//!
+//! A join is linear in each input, so its change is the sum of these paths, provided that simultaneous changes of two inputs meet in only one path. Crate `compute` ensures that when it renders the stages.
+//!
+//! Along a path:
+//!
+//! * The first available member of an equivalence class represents it. Every later member is either part of a lookup key or compared with the representative, so each path enforces every equality.
+//! * A predicate is checked at the first stage that has its columns. Predicates on `mz_now()` wait for the end.
+//! * A stage keeps only the columns that are read later. A key column is read from the stream's equal column, but not if equal values of its type can differ (1.0 and 1.00). Such keys are looked up in canonical form.
+//! * The last stage computes the join's output, so all paths produce the same columns.
+//!
+//! A join without an implementation is an error here: it had too many inputs to be ordered.
 
 use crate::block::Block;
 use crate::lower_lir::{Lowering, Time, canonical, canonical_as, finished, to_mfp};
@@ -252,6 +273,7 @@ impl Shape {
                     )),
                     None => {
                         progress.representatives[c] = Some(member.clone());
+                        // A class of one member still requires it not to be NULL.
                         if class.len() == 1 {
                             arrival.predicates.push(expr::is_not_null(member.clone()));
                         }

@@ -1,4 +1,13 @@
-//! Makes an arrangement that occurs more than once only once.
+//! Binds an arrangement that occurs more than once, so that it is built and stored once.
+//!
+//! ```text
+//! Union                                      Let l = ArrangeBy x (t)
+//!   Join (a, ArrangeBy x (t))         ->       Union
+//!   Join (b, ArrangeBy x (t))                    Join (a, l)
+//!                                                Join (b, l)
+//! ```
+//!
+//! Structurally equal nodes have equal rows and keys. An arrangement must not move above a binding that it reads.
 
 use crate::lower_lir::sources::{children, children_mut};
 use plan::lir::Node;

@@ -1,4 +1,22 @@
-//! How a one-shot query is executed.
+//! Chooses the execution path of a one-shot query.
+//!
+//! All paths give the same rows, but they differ widely in cost. After the logical rewrites, the first case that applies is taken:
+//!
+//! 1. The plan is a constant: that is the answer. If it reads no relation but is not folded, it is interpreted.
+//! 2. It only maps, filters and projects one table: a lookup by a stored key, else a peek by the key of an index, else a scan. A scan that an ordered index might shorten goes on to the cases below.
+//! 3. It does the same to a relation with an arrangement: a peek, by key if possible.
+//! 4. It reads system relations or the catalog, is recursive, or [`Execution::Interpreter`] is set: it is interpreted with all views inlined.
+//! 5. With [`Execution::Auto`], it reads only tables and no index on an expression finds its rows: it is interpreted.
+//! 6. Otherwise a temporary dataflow runs in the session's CLUSTER. It cannot import from another CLUSTER, so views maintained there are inlined.
+//!
+//! ```text
+//! SELECT * FROM t WHERE id = $1            Table, lookup by primary key
+//! SELECT * FROM mv WHERE k = 1             Peek
+//! SELECT k, count(*) FROM t GROUP BY k     Interpret
+//! SELECT k, count(*) FROM mv GROUP BY k    Dataflow
+//! ```
+//!
+//! An interpreted plan is run by crate `once` on the session's node. Arrangements lack a transaction's uncommitted writes, so a query that must see them sets [`SelectOptions::inline_materialized`].
 
 use crate::access::catalog::{Arrangement, OptimizerCatalog, StoredRelation};
 use crate::access::extract::{KeyForm, lookup_keys};
@@ -83,7 +101,7 @@ pub enum SelectPath {
     Constant {
         rows: Result<Vec<(Row, Diff)>, SqlError>,
     },
-    /// Optimized plan over system relations and tables, or over nothing but parameters, for `plan::eval`.
+    /// Optimized plan over system relations and tables, or over nothing but parameters, for crate `once`.
     Interpret { mir: Arc<Mir> },
     /// One table, read from the gateway's own storage.
     Table {

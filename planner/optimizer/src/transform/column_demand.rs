@@ -1,4 +1,20 @@
-//! Drops columns that nobody reads, as close to the inputs as possible.
+//! Projection pushdown: drops unused columns as close to the inputs as possible.
+//!
+//! Each operator is asked for a set of its columns. It asks its inputs for those and for the ones that its own expressions read. Unused Map expressions, aggregates, window functions, bindings and scalar subqueries are removed.
+//!
+//! ```text
+//! Project k, sum(a)                        Reduce by k: sum(a)
+//!   Reduce by k: sum(a), max(b)     ->       Project k, a
+//!     t                                        t
+//! ```
+//!
+//! A projection keeps multiplicities, so dropping a column that nothing reads changes no result. Some operators read columns without naming them, and those must stay:
+//!
+//! * Threshold compares whole rows, and a recursion feeds whole rows to its next step. Both keep all columns, as does ArrangeBy.
+//! * TopK and Window break ties by the whole row. They keep all columns unless their keys include a unique key of the input or, for a Window, no function depends on ties.
+//! * Reduce keeps its whole group key, which decides how many rows there are.
+//!
+//! Columns are renumbered, so a join loses its linear or delta implementation.
 
 use crate::transform::equivalences::offsets;
 use plan::mir::{ColumnOrder, Id, JoinImplementation};
@@ -54,6 +70,7 @@ fn narrow(mir: Mir, demand: &Demand, uses: &mut Uses) -> Mir {
             }
         }
         Mir::Let { id, value, body } => {
+            // The body comes first: it determines which columns of the value are read.
             let body = narrow(*body, demand, uses);
             let Some(used) = uses.remove(&id) else {
                 return body;

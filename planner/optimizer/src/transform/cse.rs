@@ -1,4 +1,15 @@
-//! Computes a subplan that occurs more than once only once, and sorts out local bindings.
+//! Common subplan elimination: binds a repeated subplan to a local name, so that it is computed once.
+//!
+//! ```text
+//! Union                                 Let l = Join (a, b)
+//!   Filter p (Join (a, b))       ->       Union
+//!   Filter q (Join (a, b))                  Filter p (l)
+//!                                           Filter q (l)
+//! ```
+//!
+//! Subplans are compared structurally, and the largest repeated one is bound first. Binding ids are unique, so equal subplans have equal rows, and bindings can move to the top of the plan.
+//!
+//! Reads of a relation with only maps, filters and projections are too cheap to share. A negated subplan is shared below its Negate. Nothing is moved out of a recursive step, whose rows differ from one iteration to the next.
 
 use plan::Mir;
 use plan::mir::Id;
@@ -23,6 +34,7 @@ pub fn common_subplans(mir: Mir) -> Mir {
             }
         });
     }
+    // The body is searched like a last binding. `rebuild` ignores its id.
     bindings.push((u64::MAX, body));
     if bindings
         .iter()

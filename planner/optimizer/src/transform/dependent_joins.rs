@@ -12,6 +12,8 @@
 //! of `t`, with the errors that it raises for them. This one runs first, while lowering's [`JoinImplementation::Dependent`] still tells better:
 //! [`predicate_pushdown`] moves conditions into the binding, and [`column_demand`] removes a subquery whose value is not read. Then the joins become
 //! ordinary ones.
+//!
+//! This is right because the subquery's result for one key does not depend on the other keys, and because a scalar subquery has exactly one row per key. A semijoin drops rows, so it is never removed.
 
 use crate::transform::column_demand::column_demand;
 use crate::transform::fuse::fuse;

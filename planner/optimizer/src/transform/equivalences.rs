@@ -1,5 +1,14 @@
-//! Equivalence classes of joins: classes that share a member are one class; a constant that one member is known to have is
-//! pushed to the inputs of the others; constants themselves become filters.
+//! Normalizes the equivalence classes of joins, and propagates constants through them.
+//!
+//! Equality is transitive. So classes that share a member are merged, and a constant that one member is known to equal becomes a filter on the inputs of the others.
+//!
+//! ```text
+//! Join on a.x = b.x                 Join on a.x = b.x
+//!   Filter x = 5 (a)         ->       Filter x = 5 (a)
+//!   b                                 Filter x = 5 (b)
+//! ```
+//!
+//! Literals and parameters count as constants. A constant that is itself a member leaves its class once filters check every other member. It must stay if a member reads several inputs, because no input can check that one.
 
 use crate::transform::facts;
 use plan::{Mir, ScalarExpr};

@@ -1,4 +1,15 @@
-//! Replaces a local binding by its value where it is used once or where sharing it would gain nothing.
+//! Replaces a local binding by its value if it is read at most once or is cheap to compute again.
+//!
+//! ```text
+//! Let l = Filter p (t)                Union
+//!   Union                      ->       Filter q (Filter p (t))
+//!     Filter q (l)                      Filter p (t)
+//!     l
+//! ```
+//!
+//! Other rewrites can then optimize each use in its own context. Substitution is right because a plan has no side effects and no two bindings have the same id ([`unique_locals`]).
+//!
+//! An expensive value with several readers stays bound. A read inside a recursive step counts as several, because the step runs repeatedly.
 
 use plan::Mir;
 use plan::mir::Id;

@@ -1,7 +1,12 @@
-//! Replaces views by their definitions.
+//! Replaces views by their definitions, so that the query and its views are optimized together.
 //!
-//! A view that reads another one twice doubles the plan, so a dozen of small definitions can stand for millions of operators: how large the plan will be is reckoned
-//! from the definitions before anything is replaced.
+//! ```text
+//! Filter id = 1 (v)     ->     Filter id = 1 (Join (a, b))      where v is Join (a, b)
+//! ```
+//!
+//! A view has the rows of its definition, so either can be read. [`KeepViews`] says which materialized and indexed views are read from their arrangements instead. Such a view is still inlined if the query needs its sort keys, which arrangements lack.
+//!
+//! A view that reads another one twice doubles the plan, so a few dozen small definitions can expand to millions of operators. The size is therefore computed and checked before anything is replaced.
 
 use crate::access::catalog::OptimizerCatalog;
 use crate::block::Block;

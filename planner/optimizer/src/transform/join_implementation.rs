@@ -1,10 +1,20 @@
-//! Chooses how each join is computed.
+//! Chooses how a dataflow computes each join, and which arrangements it reads.
 //!
-//! * Delta, where every arrangement that the paths of all inputs need exists already: nothing new is kept in memory.
-//! * Linear otherwise: each input and each intermediate result is arranged once, after all filters and projections.
+//! * A *delta join* has one path per input, which looks that input's changes up in arrangements of the others. It keeps no intermediate results. It is chosen if every arrangement that the paths need exists already.
+//! * A *linear join* is chosen otherwise. It joins one input after another, and arranges each intermediate result and each input that has no usable arrangement. `join_order` picks the order.
 //!
-//! An existing arrangement is used in place of a new one where its key is part of the join's; what stood between the join and the
-//! arranged relation then moves above the join.
+//! An existing arrangement is usable if the inputs joined so far provide its whole key. It holds the unfiltered relation, so the filters, maps and projections of that input move above the join. That is right for an inner join, and lowering applies each filter at the first stage that has its columns. With indexes on `a(x)` and `b(x)`:
+//!
+//! ```text
+//! Join on a.x = b.x               Filter p
+//!   Filter p (a)           ->       Join on a.x = b.x, delta: a -> b by x; b -> a by x
+//!   b                                 ArrangeBy x (a)
+//!                                     ArrangeBy x (b)
+//! ```
+//!
+//! An input is not read this way if it filters on `mz_now()` or its expressions are too large to substitute. A delta join is not chosen if a filter selects rows of an input by an index key: a linear join that starts there reads less.
+//!
+//! This runs after the logical rewrites, which would discard the choice.
 
 use crate::access::extract::{KeyForm, lookup_keys};
 use crate::block::Block;

@@ -1,8 +1,17 @@
-//! In which order the inputs of a join meet.
+//! Join ordering for dataflows: finds the left-deep order with the smallest estimated state.
 //!
-//! There are no statistics: a plan depends on nothing but the catalog. Sizes are guessed from the keys. An input that is joined to
-//! another one's unique key refers to it, so it is taken to be ten times as large; a filter divides. The order with the least guessed
-//! total of intermediate results wins: those are what a linear join keeps in memory.
+//! Inner joins commute and associate, so the order affects only the cost. That is the sum of the intermediate results and of the inputs that need a new arrangement, which a linear join keeps in memory, plus a large penalty for each cross product. Small joins are searched by dynamic programming over sets of inputs, larger ones greedily.
+//!
+//! There are no statistics: a plan depends only on the catalog. Sizes are estimated from unique keys. An input that is joined to another one's unique key is taken to reference it and to be ten times as large. Each filter has a fixed selectivity.
+//!
+//! ```text
+//! lineitem.order = orders.id, orders.customer = customer.id
+//!
+//! estimated rows:  customer 10, orders 100, lineitem 1000
+//! order:           customer, orders, lineitem
+//! ```
+//!
+//! Sets of inputs are bits of a `u64`, so callers must limit the number of inputs. Joins that run without a dataflow are ordered by crate `once`, which knows the real sizes.
 
 use crate::transform::equivalences::{offsets, single_input};
 use plan::{Mir, ScalarExpr};
@@ -219,6 +228,7 @@ impl JoinGraph {
 
     fn step_cost(&self, set: u64, rows: f64, i: usize, last: bool) -> (f64, f64) {
         let joined = self.joined_size(set, rows, i);
+        // The last result is the join's output, which the join does not arrange.
         let kept = if last { 0.0 } else { joined };
         let cross = if self.connecting(i, set).is_empty() {
             CROSS_PENALTY * joined.max(1.0)

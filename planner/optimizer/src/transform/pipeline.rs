@@ -1,4 +1,8 @@
 //! The order in which the rewrites run.
+//!
+//! Bindings get unique ids, and dependent joins are simplified. Then the rewrites of [`LOGICAL`] repeat until the plan stops changing, because one often enables another. Each preserves the result, so it is safe to stop after [`ROUNDS_MAX`] rounds. Those of [`FINAL`] run once: a subplan that is shared too early can no longer be optimized for each reader.
+//!
+//! A plan that reads no relation is only fused and folded.
 
 use crate::transform::column_demand::column_demand;
 use crate::transform::cse::common_subplans;

@@ -1,4 +1,13 @@
-//! Computes equal aggregates once. Counting values that are never NULL is counting rows.
+//! Computes equal aggregates of one Reduce once; a projection repeats the column.
+//!
+//! Counting values that are never NULL is counting rows, so such counts become `count(*)` first. With `id` NOT NULL:
+//!
+//! ```text
+//! Reduce by k: count(id), count(*)     ->     Project k, n, n
+//!   t                                           Reduce by k: n = count(*) (t)
+//! ```
+//!
+//! A count keeps its argument if it is DISTINCT or the argument can fail.
 
 use plan::agg::AggregateFunc;
 use plan::{AggregateExpr, Mir, ScalarExpr};

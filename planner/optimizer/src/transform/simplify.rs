@@ -1,4 +1,15 @@
-//! Simplifies scalar expressions: constants are evaluated, logic is reduced to a canonical form.
+//! Simplifies scalar expressions bottom-up: evaluates constants and brings boolean logic into a canonical form.
+//!
+//! ```text
+//! 1 + 2 < x                      ->     x > 3
+//! NOT (a OR NOT b)               ->     NOT a AND b
+//! (a AND b) OR (a AND c)         ->     a AND (b OR c)
+//! x::int8 = 5::int8              ->     x = 5              where x is int4
+//! ```
+//!
+//! Other rewrites then find more conjuncts to move, and more comparisons of a plain column with a constant. The rules of [`simplify()`] hold in three-valued logic. [`simplify_predicates`] also treats NULL as FALSE, so it is only for filters.
+//!
+//! Calls that depend on the session are not evaluated. A constant that fails becomes an error literal, which raises its error only if it is evaluated.
 
 use plan::ScalarExpr;
 use plan::scalar::{EvalCtx, Func};

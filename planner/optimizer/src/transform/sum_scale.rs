@@ -1,4 +1,12 @@
-//! Finds sums of numerics all of whose inputs have the same display scale: those can be kept as one integer per group.
+//! Finds sums of numerics whose inputs all have the same display scale. Those can be kept as one integer per group.
+//!
+//! Scales start at declared types and literals, and follow the rules of numeric arithmetic: addition takes the larger scale, multiplication the sum. With two columns of type `numeric(10, 2)`:
+//!
+//! ```text
+//! sum(price * discount), scale unknown     ->     sum(price * discount), scale 4
+//! ```
+//!
+//! Variances and standard deviations are annotated in the same way. The scale stays unknown wherever it can differ between rows: for an unconstrained numeric column, a parameter, a quotient, or branches with different scales.
 
 use plan::agg::AggregateFunc;
 use plan::mir::Id;

@@ -1,4 +1,13 @@
-//! `row_number() over (partition by a order by b) <= n`: nobody needs more than the first `n` rows of a partition.
+//! Turns a bound on `row_number()` into a TopK below the Window. Predicate pushdown calls this.
+//!
+//! ```text
+//! Filter n <= 3                                 Window by a, order by b: n = row_number()
+//!   Window by a, order by b:            ->        TopK by a, order by b, limit 3
+//!       n = row_number()                            t
+//!     t
+//! ```
+//!
+//! The first rows of a partition have the same numbers and ranks without the later ones. So it applies only if every function of the Window is `row_number`, `rank` or `dense_rank`; others may read later rows. The bound must not depend on the row. A predicate `n = 3` is still applied above the Window.
 
 use plan::scalar::{EvalCtx, Func};
 use plan::{Mir, ScalarExpr, WindowExpr, WindowFunc};
@@ -16,6 +25,7 @@ pub fn first_rows(window: Mir, mut predicates: Vec<ScalarExpr>) -> (Mir, Vec<Sca
     else {
         return (window, predicates);
     };
+    // Pushdown runs in every round: do not add a second TopK.
     let is_cut = matches!(
         &**input,
         Mir::TopK { group_key, order_key: order, offset: 0, .. }
