@@ -1,4 +1,4 @@
-//! What the stages share that work on relational plans (MIR): expressions, feature levels, visitors.
+//! Helpers over [`plan::Mir`] that decorrelation and the optimizer share: expressions, feature levels, visitors.
 
 pub mod expr;
 pub mod level;

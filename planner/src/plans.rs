@@ -1,6 +1,8 @@
 //! Statements as planned: names resolved, types checked, ready for the session to carry out.
 //!
 //! A plan holds everything that the catalog decides; what depends on stored rows, on the transaction or on the connection is left to the caller.
+//!
+//! [`Plan`] is nested by kind: queries, writes, DDL, session and transaction control, and administration.
 
 mod admin;
 mod control;

@@ -54,7 +54,7 @@ pub struct QueryContext<'a> {
     naturals: RefCell<Vec<NaturalUse>>,
     /// The text is that of a stored definition.
     stored: bool,
-    /// The query may be read at any time: see [`any_time`].
+    /// The query may be read at any time: see `from::any_time`.
     any_time: Cell<bool>,
     /// What is named, if somebody wants to know.
     mentions: Option<RefCell<Mentions>>,
@@ -63,7 +63,7 @@ pub struct QueryContext<'a> {
     /// The WITH queries of the whole statement, and which of them were read.
     statement: Option<&'a StatementCtes>,
     read_ctes: RefCell<BTreeSet<usize>>,
-    /// The order of the rows of the FROM items that are being planned is observed: see [`input_order`].
+    /// The order of the rows of the FROM items that are being planned is observed: see `order::input`.
     keeps_order: Cell<bool>,
     /// The statement takes the first rows of its query, or writes them in their order.
     root_keeps_order: Cell<bool>,

@@ -1,4 +1,6 @@
-//! Plans statements. [`plan_statement`] is the only entry; the plans are in [`crate::plans`].
+//! Plans statements. [`plan_statement`] and [`plan_with_needs`] are the entry points; the plans are in [`crate::plans`].
+//!
+//! Each kind of statement is planned by a function over a `StatementContext`, in the module of its kind.
 
 pub(crate) mod access;
 pub mod connector;

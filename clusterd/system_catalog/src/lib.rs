@@ -1,6 +1,8 @@
 //! The rows of `pg_catalog`, `information_schema` and the `mz_` schemas, and the functions that look into the catalog.
 //!
-//! The columns of these relations are in `planner::builtin`. [`rows`] makes their rows from the catalog when they are read. Those that only a session or a node can fill (`pg_settings`, `mz_frontiers`, most of `mz_internal`) are filled by their reader, with [`table::Table`].
+//! What this is not: the columns of these relations are defined in `planner::builtin`, and their rows are not stored anywhere.
+//!
+//! The life of one read: the planner resolves a name to a built-in relation. When the query runs, [`rows`] computes that relation's rows from the catalog. Relations that only a session or a node can fill (`pg_settings`, `mz_frontiers`, most of `mz_internal`) are filled by their reader, with [`table::Table`].
 
 #![forbid(unsafe_code)]
 

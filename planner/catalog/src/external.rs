@@ -1,7 +1,7 @@
 //! Externals: what the environment needs to reach other systems, secrets and connections.
 //!
 //! They are not items, because they are no relations. The values of secrets are encrypted with one
-//! of the environment's keys, which are not in the state: see [`crate::keys`].
+//! of the environment's keys, which are not in the state: see `state::keys`.
 
 use repr::{GlobalId, RoleId, SchemaId};
 use serde::{Deserialize, Serialize};

@@ -307,7 +307,7 @@ impl Item {
         self.cluster().filter(|_| is_connector)
     }
 
-    /// Whether its rows are a [`crate::progress::Progress`].
+    /// Whether its rows are a `state::progress::Progress`.
     pub fn has_progress(&self) -> bool {
         self.sink().is_some() || self.origin().is_some_and(Origin::has_tables)
     }

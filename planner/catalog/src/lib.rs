@@ -1,7 +1,10 @@
 //! The catalog: databases, schemas, roles, CLUSTERs and items, at one version.
 //!
-//! Built-in objects (pg_catalog, information_schema, the system relations) are code of the planner,
-//! not entries here. The version of the catalog is the index of the log entry that last changed it.
+//! What this is: the data types of the catalog, and lookups in them. Its version is the index of the log entry that last changed it.
+//!
+//! What this is not: no rows of tables, no SQL parsing and no I/O. Built-in objects (pg_catalog, information_schema, the system relations) are not entries here; they are defined in `planner::builtin`.
+//!
+//! The life of one change: crate `planner` plans a DDL statement against one [`Catalog`]. The change is committed to the log, and crate `state` applies it on every node. Later statements are planned against the new version.
 
 #![forbid(unsafe_code)]
 
@@ -116,7 +119,7 @@ pub struct Catalog {
     pub retentions: OrdMap<GlobalId, Retention>,
 }
 
-/// How much history an item keeps: see [`crate::State::retained_from`].
+/// How much history an item keeps: see `state::State::retained_from`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Retention {
     pub for_us: u64,

@@ -1,7 +1,7 @@
 //! Sequences: their definitions, and how their numbers follow each other.
 //!
 //! A definition is an item of the catalog. The value that it has reached is not, because it changes
-//! with the rows: see [`crate::State::sequence`].
+//! with the rows: see `state::State::sequence`.
 
 use super::{Catalog, Column, Item, ItemKind};
 use repr::{GlobalId, SqlType};

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sink {
-    /// Its own rows are a [`crate::progress::Progress`]. The position is a timestamp: all changes
+    /// Its own rows are a `state::progress::Progress`. The position is a timestamp: all changes
     /// before it are in the topic.
     pub shard: ShardId,
     pub cluster: ClusterId,

@@ -38,7 +38,7 @@ pub enum Origin {
 }
 
 impl Origin {
-    /// Whether it writes tables, and its own rows are a [`crate::progress::Progress`].
+    /// Whether it writes tables, and its own rows are a `state::progress::Progress`.
     pub fn has_tables(&self) -> bool {
         match self {
             Origin::Counter { .. } | Origin::Webhook(_) => false,

@@ -1,6 +1,6 @@
 //! The interpreter: what a plan means, computed operator by operator over whole collections.
 //!
-//! It evaluates constants, and tests compare dataflows and [`crate::once`] with it. It is written to be obviously right.
+//! It evaluates constants, and tests compare dataflows and crate `once` with it. It is written to be obviously right.
 //!
 //! Errors are data, as in a dataflow: a row whose evaluation fails leaves an error behind and the other rows go on. If any
 //! operator met errors, the result is the least of them. Map, Filter and Project one above the other are one block: see

@@ -3,7 +3,7 @@
 //! Rows with equal partition keys are a *partition*. Its rows are in the order of the window; *peers* are rows that this order does not tell apart. Peers come in the order of
 //! their bytes, so that the order is total, and the same wherever a plan runs. A row that occurs several times has as many positions, one after another.
 //!
-//! [`crate::eval`] says what the functions mean. [`Evaluation`] computes the same without looking at every row for every row; [`crate::once`] and dataflows use it.
+//! [`crate::eval`] says what the functions mean. [`Evaluation`] computes the same without looking at every row for every row; crate `once` and dataflows use it.
 
 mod accumulate;
 mod exact;

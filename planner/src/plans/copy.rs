@@ -74,7 +74,7 @@ pub struct CopyFromPlan {
     pub row: Vec<ScalarExpr>,
     /// What the session fills in when all rows are there.
     pub sequences: Option<SequenceCalls>,
-    /// As in [`InsertPlan`].
+    /// As in [`InsertPlan`](crate::plans::InsertPlan).
     pub rules: RowRules,
     /// `WHERE`, over the table's row.
     pub selection: Option<ScalarExpr>,

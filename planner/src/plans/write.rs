@@ -41,7 +41,7 @@ pub struct InsertPlan {
     pub rows: Mir,
     /// The order in which the rows are written, where that can be seen. Its columns follow those of the table.
     pub order_by: Vec<plan::mir::ColumnOrder>,
-    /// What [`with_drawn`] fills in.
+    /// What [`with_drawn`](crate::statement::with_drawn) fills in.
     pub drawn: Vec<DrawnDefault>,
     /// What the session fills in after that.
     pub sequences: Option<SequenceCalls>,
@@ -63,7 +63,7 @@ pub struct ConflictPlan {
 /// DO UPDATE.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConflictUpdate {
-    /// Reads [`PAIRS`]. Returns the new version of the stored row and the number of the pair; nothing for pairs that WHERE refuses.
+    /// Reads [`PAIRS`](crate::statement::PAIRS). Returns the new version of the stored row and the number of the pair; nothing for pairs that WHERE refuses.
     pub rows: Mir,
 }
 
@@ -141,7 +141,7 @@ pub struct WithPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct WrittenPlan {
     pub name: String,
-    /// The relation as which the other queries read what it returns; see [`is_given`].
+    /// The relation as which the other queries read what it returns; see [`is_given`](crate::statement::is_given).
     pub returned: GlobalId,
     pub plan: Plan,
     pub recursion: Option<RecursionPlan>,

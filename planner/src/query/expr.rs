@@ -233,7 +233,7 @@ pub(super) fn fields_of(
         .collect())
 }
 
-/// As [`Self::find_columns`], for the item's row as a whole.
+/// As [`find_columns`], for the item's row as a whole.
 fn columns_of<'c>(
     qcx: &QueryContext<'_>,
     ctx: &'c Ctx<'c>,

@@ -434,7 +434,7 @@ fn values_rows(
     Ok(hir)
 }
 
-/// Whether what an INSERT gives for the column is not used: see [`StatementContext::ignores_value`].
+/// Whether what an INSERT gives for the column is not used: see `ddl::sequence::column::ignores_value`.
 pub(super) fn ignores(
     scx: &StatementContext<'_>,
     target: &Target<'_>,

@@ -73,7 +73,7 @@ pub struct Coercer<'a> {
     pub rewritten: Option<&'a RefCell<Vec<LiteralRewrite>>>,
     /// The text is that of a stored definition: see [`QueryContext::of_stored`].
     ///
-    /// [`QueryContext::of_stored`]: crate::query::QueryPlanner::of_stored
+    /// [`QueryContext::of_stored`]: crate::query::QueryContext::of_stored
     pub stored: bool,
     /// Collects the constants of enum types, if somebody wants to know.
     pub(crate) mentions: Option<&'a RefCell<Mentions>>,

@@ -1,6 +1,6 @@
 //! From SQL text to [`Statement`]s.
 //!
-//! The front parser looks at the first words of a statement. Queries, expressions, DML and CREATE TABLE are handed to sqlparser; all
+//! A statement's first words select the function that parses it; these functions share a `StatementParser`. Queries, expressions, DML and CREATE TABLE are handed to sqlparser; all
 //! other statements are parsed here with that parser's building blocks.
 //!
 //! Caveats: where sqlparser accepts more than PostgreSQL does, so do we, until planning refuses it. Its errors name another token than

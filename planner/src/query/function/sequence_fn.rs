@@ -1,6 +1,6 @@
 //! `nextval`, `currval`, `lastval`, `setval`, `pg_sequence_last_value`.
 //!
-//! Each call is counted: [`crate::statement`] takes them out of the plan, and has to find them all. `currval` and `lastval` of a known sequence may stay where nothing else
+//! Each call is counted: `statement::ddl::sequence::calls` takes them out of the plan, and has to find them all. `currval` and `lastval` of a known sequence may stay where nothing else
 //! in the statement changes their value.
 
 use crate::builtin;

@@ -1,7 +1,7 @@
 //! The order of rows where no ORDER BY of their own query says it.
 //!
 //! PostgreSQL passes rows on in the order in which they come, and programs rely on it: `select .. from (select .. order by y) x limit 1`,
-//! `json_agg(e) from unnest(a) e`. Nothing here comes in an order by itself, so the columns that tell it are kept, hidden, in [`Scope::order`]. LIMIT,
+//! `json_agg(e) from unnest(a) e`. Nothing here comes in an order by itself, so the columns that tell it are kept, hidden, in `Scope::order`. LIMIT,
 //! DISTINCT ON, window functions, collecting aggregates, INSERT and the answer to the client sort by them; the optimizer drops those that nobody reads.
 //!
 //! The order of a sorted subquery, WITH query or view is always passed on. Rows of functions and of VALUES have to be numbered for it, and are only

@@ -1,6 +1,6 @@
 //! ALTER of relations, schemas and databases.
 //!
-//! ALTER TABLE makes several changes at once: each is a function over a [`Draft`], in a file of
+//! ALTER TABLE makes several changes at once: each is a function over a `Draft`, in a file of
 //! this folder. They run in PostgreSQL's order, not in that of the text, so that a constraint can
 //! name a column that the same statement adds. What existing rows have to satisfy is noted in the
 //! plan, and whoever runs it looks at them.

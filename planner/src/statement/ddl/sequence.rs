@@ -1,6 +1,6 @@
 //! CREATE SEQUENCE and ALTER SEQUENCE.
 //!
-//! [`column`] makes the sequences of serial and identity columns, [`calls`] takes calls of `nextval` out of plans, and [`text`] has the texts in which defaults and
+//! `column` makes the sequences of serial and identity columns, `calls` takes calls of `nextval` out of plans, and [`text`] has the texts in which defaults and
 //! sequences are stored and shown.
 
 pub(crate) mod calls;

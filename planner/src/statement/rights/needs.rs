@@ -152,7 +152,7 @@ impl Needs {
         self.add(by, table, privilege, AccessKind::Write);
     }
 
-    /// Adds what a plan reads, writes and locks. [`Guard::check_plan`](super::Guard) has what it
+    /// Adds what a plan reads, writes and locks. `Authorizer::check_plan` has what it
     /// needs on other objects than relations.
     pub(super) fn add_plan(&mut self, plan: &Plan, catalog: &Catalog) {
         match plan {

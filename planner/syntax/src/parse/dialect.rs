@@ -211,7 +211,7 @@ impl Dialect for Postgres {
         LIBRARY.is_table_alias(keyword, parser)
     }
 
-    /// WITH queries may end with FROM and a name: so they are told about SEARCH and CYCLE, see [`super::walk`].
+    /// WITH queries may end with FROM and a name: so they are told about SEARCH and CYCLE, see `rewrite::search_cycle`.
     fn supports_from_first_insert(&self) -> bool {
         true
     }

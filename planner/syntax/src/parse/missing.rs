@@ -76,7 +76,7 @@ fn word(token: &Token) -> String {
     }
 }
 
-/// See [`super::records`].
+/// See `rewrite::records`.
 fn has_mark(statement: &[TokenWithSpan], is_mark: fn(&Ident) -> bool) -> bool {
     let is_it =
         |t: &TokenWithSpan| matches!(&t.token, Token::Word(w) if is_mark(&w.to_ident(t.span)));
