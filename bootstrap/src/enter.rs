@@ -5,7 +5,7 @@ use crate::hex;
 use crate::join::{Invitation, JoinFailed, SAY_EVERY, Say, label, settle};
 use crate::keys::{KeyFiles, Promise, Record};
 use crate::token::Secret;
-use crate::wire::{self, Admitted, Ask, Authenticated, Candidate, Reply};
+use crate::wire::{self, Admitted, Authenticated, BootstrapRequest, Candidate, Reply};
 use bytes::Bytes;
 use host::{BoxFuture, Host, Instant};
 use mesh::ca::{self, NodeKey};
@@ -46,7 +46,7 @@ pub(crate) async fn enter(
     files.keep_record(host, &record)?;
     let listener = JoinListener::start(socket, &key, host, Arc::new(RefuseAll))?;
     let listener = listener.held_at(invitation.held_at);
-    let newcomer = Newcomer {
+    let newcomer = JoiningNode {
         host,
         listener: &listener,
         authority,
@@ -75,7 +75,7 @@ impl JoinHandler for RefuseAll {
     }
 }
 
-struct Newcomer<'a> {
+struct JoiningNode<'a> {
     host: &'a Host,
     listener: &'a JoinListener,
     authority: [u8; 32],
@@ -95,7 +95,7 @@ enum Denied {
     Never(String),
 }
 
-impl Newcomer<'_> {
+impl JoiningNode<'_> {
     async fn request_admission(
         &self,
         dir: &mut ClaimedDir,
@@ -162,7 +162,7 @@ impl Newcomer<'_> {
             wall_us: self.host.clock.wall_us(),
         };
         let said = Authenticated::new(&candidate, binding, &self.secret.hash(), Role::Asking);
-        match exchange(&connection, &Ask::Join(said)).await? {
+        match exchange(&connection, &BootstrapRequest::Join(said)).await? {
             Reply::Admitted(admitted) if admitted.has_authority(&authority) => Ok(admitted),
             Reply::Refused(reason) => Err(Denied::Never(reason)),
             Reply::Busy(reason) => Err(Denied::Later(reason)),
@@ -172,7 +172,7 @@ impl Newcomer<'_> {
 
     /// The authority's certificate, if the other side is a node of the token's environment.
     async fn verify_member(&self, connection: &JoinConnection) -> Result<Vec<u8>, Denied> {
-        let authority = match exchange(connection, &Ask::Authority).await? {
+        let authority = match exchange(connection, &BootstrapRequest::Authority).await? {
             Reply::Authority(authority) => authority,
             Reply::Busy(reason) => return Err(Denied::Later(reason)),
             Reply::Refused(reason) => return Err(Denied::NotAMember(reason)),
@@ -196,7 +196,7 @@ impl Newcomer<'_> {
     }
 }
 
-async fn exchange(connection: &JoinConnection, ask: &Ask) -> Result<Reply, Denied> {
+async fn exchange(connection: &JoinConnection, ask: &BootstrapRequest) -> Result<Reply, Denied> {
     let answer = connection.ask(&wire::encode(ask)).await;
     let answer = answer.map_err(|error| Denied::Later(error.to_string()))?;
     wire::decode(&answer)

@@ -8,7 +8,9 @@ use crate::join::{Invitation, JoinFailed, SAY_EVERY, Say, label, settle};
 use crate::keys::{KeyFiles, Promise, PromisedFounder, Record};
 use crate::member;
 use crate::token::Secret;
-use crate::wire::{self, Admitted, Ask, Authenticated, Founder, MeetReply, Meeting, Reply};
+use crate::wire::{
+    self, Admitted, Authenticated, BootstrapRequest, Founder, MeetReply, Meeting, Reply,
+};
 use bytes::Bytes;
 use host::{BoxFuture, Host, Instant, TaskHandle};
 use mesh::ca::NodeKey;
@@ -45,7 +47,7 @@ pub(crate) async fn form(
         address: invitation.advertise.clone(),
     };
     let formation = Formation::new(me, host.rng.next_u64(), expect, agreed);
-    let founder = Arc::new(Talk {
+    let founder = Arc::new(FormationContext {
         host: host.clone(),
         hash: secret.hash(),
         state: Mutex::new(State {
@@ -121,7 +123,7 @@ fn record(hash: &[u8], members: &[Founder]) -> Record {
 }
 
 async fn run(
-    talk: &Arc<Talk>,
+    context: &Arc<FormationContext>,
     dir: &mut ClaimedDir,
     (files, key): (&KeyFiles, &NodeKey),
     listener: &Arc<JoinListener>,
@@ -129,13 +131,13 @@ async fn run(
     asking: &mut Asking,
     say: Say,
 ) -> Result<(), JoinFailed> {
-    let host = &talk.host;
+    let host = &context.host;
     let mut said: Option<Instant> = None;
     loop {
-        asking.begin(talk, listener, &invitation.addresses);
+        asking.begin(context, listener, &invitation.addresses);
         let now = host.clock.now();
         let (outcome, step) = {
-            let mut state = talk.state();
+            let mut state = context.state();
             (state.outcome.take(), state.formation.step(now))
         };
         match outcome {
@@ -150,8 +152,8 @@ async fn run(
         match step {
             Step::Wait => {}
             Step::Agree(members) => {
-                files.keep_record(host, &record(&talk.hash, &members))?;
-                talk.state().formation.agree(members);
+                files.keep_record(host, &record(&context.hash, &members))?;
+                context.state().formation.agree(members);
                 continue;
             }
             Step::Found(members) => return Ok(member::found(host, dir, key, &members)?),
@@ -159,18 +161,18 @@ async fn run(
         }
         if said.is_none_or(|said| now.since(said) >= SAY_EVERY) {
             said = Some(now);
-            say(&talk.state().status(now));
+            say(&context.state().status(now));
         }
         tokio::select! {
             biased;
-            () = talk.changed.notified() => {}
+            () = context.changed.notified() => {}
             () = host.clock.sleep(ASK_EVERY) => {}
         }
     }
 }
 
 /// Shared by the listener, the tasks that send requests, and the decision.
-struct Talk {
+struct FormationContext {
     host: Host,
     hash: [u8; 32],
     state: Mutex<State>,
@@ -202,15 +204,17 @@ impl State {
     }
 }
 
-impl Talk {
+impl FormationContext {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn heard(&self, meeting: Meeting) {
+    fn record_meeting(&self, meeting: Meeting) {
         let clock = &self.host.clock;
         let ahead = too_far_ahead(meeting.wall_us, clock.wall_us());
-        self.state().formation.heard(clock.now(), meeting, ahead);
+        self.state()
+            .formation
+            .record_meeting(clock.now(), meeting, ahead);
         self.changed.notify_one();
     }
 
@@ -223,20 +227,22 @@ impl Talk {
         let JoinRequest { binding, body, .. } = request;
         let ask = wire::decode(&body).map_err(|error| error.to_string())?;
         match ask {
-            Ask::Meet(said) => {
+            BootstrapRequest::Meet(said) => {
                 if !said.is_proven(binding, &self.hash, Role::Asking) {
                     return Err("its token is not the one of this node".to_owned());
                 }
                 let meeting = said.decode().map_err(|error| error.to_string())?;
-                self.heard(meeting);
+                self.record_meeting(meeting);
                 let reply = MeetReply::Meeting(self.meeting());
                 let said = Authenticated::new(&reply, binding, &self.hash, Role::Answering);
                 Ok(wire::encode(&Reply::Met(said)).into())
             }
-            Ask::Authority | Ask::Join(_) => Ok(wire::encode(&Reply::Busy(
-                "this node is in no environment yet, it waits for other founders".to_owned(),
-            ))
-            .into()),
+            BootstrapRequest::Authority | BootstrapRequest::Join(_) => {
+                Ok(wire::encode(&Reply::Busy(
+                    "this node is in no environment yet, it waits for other founders".to_owned(),
+                ))
+                .into())
+            }
         }
     }
 
@@ -259,7 +265,9 @@ impl Talk {
         let connection = connection.map_err(|error| error.to_string())?;
         let binding = connection.binding();
         let said = Authenticated::new(&self.meeting(), binding, &self.hash, Role::Asking);
-        let answer = connection.ask(&wire::encode(&Ask::Meet(said))).await;
+        let answer = connection
+            .ask(&wire::encode(&BootstrapRequest::Meet(said)))
+            .await;
         let answer = answer.map_err(|error| error.to_string())?;
         let unreadable = |error| format!("its answer cannot be read: {error}");
         let said = match wire::decode(&answer).map_err(unreadable)? {
@@ -275,7 +283,7 @@ impl Talk {
         }
         let outcome = match said.decode().map_err(unreadable)? {
             MeetReply::Meeting(meeting) => {
-                self.heard(meeting);
+                self.record_meeting(meeting);
                 return Ok(());
             }
             MeetReply::Admitted(admitted) => Outcome::Admitted(admitted, address.to_owned()),
@@ -295,7 +303,7 @@ fn note(troubles: &mut BTreeMap<String, String>, of: &str, outcome: Result<(), S
 }
 
 /// Answers other founders.
-struct Answers(Arc<Talk>);
+struct Answers(Arc<FormationContext>);
 
 impl JoinHandler for Answers {
     fn answer(&self, request: JoinRequest) -> BoxFuture<'static, Result<Bytes, String>> {
@@ -308,14 +316,19 @@ impl JoinHandler for Answers {
 struct Asking(BTreeMap<String, TaskHandle>);
 
 impl Asking {
-    fn begin(&mut self, talk: &Arc<Talk>, listener: &Arc<JoinListener>, addresses: &[String]) {
-        let named = talk.state().formation.addresses();
+    fn begin(
+        &mut self,
+        context: &Arc<FormationContext>,
+        listener: &Arc<JoinListener>,
+        addresses: &[String],
+    ) {
+        let named = context.state().formation.addresses();
         for address in addresses.iter().chain(&named) {
             if self.0.contains_key(address) || self.0.len() >= ADDRESSES_MAX {
                 continue;
             }
-            let task = keep_looking(talk.clone(), listener.clone(), address.clone());
-            let task = talk.host.spawn.spawn("join-look-up", Box::pin(task));
+            let task = keep_looking(context.clone(), listener.clone(), address.clone());
+            let task = context.host.spawn.spawn("join-look-up", Box::pin(task));
             self.0.insert(address.clone(), task);
         }
     }
@@ -329,7 +342,7 @@ impl Drop for Asking {
 
 /// A task for each node that a name stands for. Dropping this ends them.
 struct Resolved {
-    talk: Arc<Talk>,
+    context: Arc<FormationContext>,
     name: String,
     nodes: BTreeMap<SocketAddr, TaskHandle>,
 }
@@ -344,12 +357,12 @@ impl Resolved {
         for at in found {
             if !self.nodes.contains_key(at) {
                 let task = keep_asking(
-                    self.talk.clone(),
+                    self.context.clone(),
                     listener.clone(),
                     *at,
                     label(&self.name, *at),
                 );
-                let spawn = &self.talk.host.spawn;
+                let spawn = &self.context.host.spawn;
                 let task = spawn.spawn("join-ask", Box::pin(task));
                 self.nodes.insert(*at, task);
             }
@@ -359,7 +372,7 @@ impl Resolved {
     fn end(&mut self, at: SocketAddr) {
         if let Some(task) = self.nodes.remove(&at) {
             task.abort();
-            self.talk.note(&label(&self.name, at), Ok(()));
+            self.context.note(&label(&self.name, at), Ok(()));
         }
     }
 }
@@ -372,9 +385,9 @@ impl Drop for Resolved {
 
 /// Sends requests to all nodes that a name stands for: it may be one name for all founders, and more of them may
 /// appear.
-async fn keep_looking(talk: Arc<Talk>, listener: Arc<JoinListener>, name: String) {
+async fn keep_looking(context: Arc<FormationContext>, listener: Arc<JoinListener>, name: String) {
     let mut resolved = Resolved {
-        talk: talk.clone(),
+        context: context.clone(),
         name: name.clone(),
         nodes: BTreeMap::new(),
     };
@@ -384,20 +397,20 @@ async fn keep_looking(talk: Arc<Talk>, listener: Arc<JoinListener>, name: String
         if let Ok(found) = &found {
             resolved.follow(found, &listener);
         }
-        talk.note_look_up(&name, found.map(drop).map_err(|error| error.to_string()));
-        talk.host.clock.sleep(LOOK_UP_EVERY).await;
+        context.note_look_up(&name, found.map(drop).map_err(|error| error.to_string()));
+        context.host.clock.sleep(LOOK_UP_EVERY).await;
     }
 }
 
 async fn keep_asking(
-    talk: Arc<Talk>,
+    context: Arc<FormationContext>,
     listener: Arc<JoinListener>,
     at: SocketAddr,
     address: String,
 ) {
     loop {
-        let asked = talk.ask(&listener, at, &address).await;
-        talk.note(&address, asked);
-        talk.host.clock.sleep(ASK_EVERY).await;
+        let asked = context.ask(&listener, at, &address).await;
+        context.note(&address, asked);
+        context.host.clock.sleep(ASK_EVERY).await;
     }
 }

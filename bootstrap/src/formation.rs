@@ -29,7 +29,7 @@ pub(crate) struct Formation {
 }
 
 struct Other {
-    heard: Instant,
+    last_contact: Instant,
     said: Meeting,
     /// How far its clock is ahead of this node's, if that is too far.
     ahead: Option<Ahead>,
@@ -108,7 +108,7 @@ impl Formation {
 
     /// Takes in what a founder with the token has sent. `ahead`: how far its clock is ahead of this node's, if that is
     /// too far.
-    pub(crate) fn heard(&mut self, now: Instant, said: Meeting, ahead: Option<Ahead>) {
+    pub(crate) fn record_meeting(&mut self, now: Instant, said: Meeting, ahead: Option<Ahead>) {
         let address = &said.me.address;
         // A node whose disk was emptied comes back with another key.
         self.others
@@ -117,14 +117,17 @@ impl Formation {
             return;
         }
         if self.others.len() >= MET_MAX
-            && let Some((oldest, _)) = self.others.iter().min_by_key(|(_, other)| other.heard)
+            && let Some((oldest, _)) = self
+                .others
+                .iter()
+                .min_by_key(|(_, other)| other.last_contact)
         {
             let oldest = oldest.clone();
             self.others.remove(&oldest);
         }
         let key = said.me.public_key.clone();
         let other = Other {
-            heard: now,
+            last_contact: now,
             said,
             ahead,
         };
@@ -294,7 +297,7 @@ impl Formation {
     }
 
     fn live(&self, now: Instant) -> impl Iterator<Item = (&Key, &Other)> {
-        let live = move |other: &Other| now.since(other.heard) <= SILENCE_MAX;
+        let live = move |other: &Other| now.since(other.last_contact) <= SILENCE_MAX;
         self.others.iter().filter(move |(_, other)| live(other))
     }
 
@@ -321,7 +324,8 @@ impl Formation {
         };
         let missing = agreed.iter().filter(|member| {
             let other = self.others.get(&member.public_key);
-            let here = other.is_some_and(|o| now.since(o.heard) <= SILENCE_MAX && o.said.agreed);
+            let here =
+                other.is_some_and(|o| now.since(o.last_contact) <= SILENCE_MAX && o.said.agreed);
             member.public_key != self.me.public_key && !here
         });
         let missing: Vec<_> = missing.cloned().collect();

@@ -6,7 +6,9 @@ use crate::error::OpenError;
 use crate::hex;
 use crate::keys::{KeyFiles, Peers, Promise};
 use crate::pace::Pace;
-use crate::wire::{self, Admitted, Ask, Authenticated, Candidate, MeetReply, Meeting, Reply};
+use crate::wire::{
+    self, Admitted, Authenticated, BootstrapRequest, Candidate, MeetReply, Meeting, Reply,
+};
 use bytes::Bytes;
 use host::{BoxFuture, Clock, Host};
 use mesh::ca;
@@ -80,7 +82,7 @@ pub struct MemberJoinHandler {
     admissions: Arc<Semaphore>,
     admission_pace: Pace,
     meeting_pace: Pace,
-    told: Arc<LogLimit>,
+    log_limit: Arc<LogLimit>,
 }
 
 impl MemberJoinHandler {
@@ -114,7 +116,7 @@ impl MemberJoinHandler {
             admissions: Arc::new(Semaphore::new(ADMISSIONS_MAX)),
             admission_pace: Pace::new(ADMISSION_BURST, ADMISSION_EVERY),
             meeting_pace: Pace::new(MEETING_BURST, MEETING_EVERY),
-            told: Arc::default(),
+            log_limit: Arc::default(),
         }))
     }
 
@@ -152,7 +154,7 @@ impl MemberJoinHandler {
         let reply = match self.founder(&meeting.me.public_key) {
             Some(admitted) => MeetReply::Admitted(admitted),
             None => {
-                if self.may_tell(from, &meeting.me.address) {
+                if self.may_log(from, &meeting.me.address) {
                     tracing::warn!(address = %meeting.me.address, "a node with the token of the founders, but none of their keys, was refused");
                 }
                 MeetReply::Void(format!(
@@ -168,8 +170,8 @@ impl MemberJoinHandler {
     }
 
     /// Whether to log why a node at this address is refused.
-    fn may_tell(&self, from: IpAddr, reason: &str) -> bool {
-        self.told.allows(from, reason, self.clock.now())
+    fn may_log(&self, from: IpAddr, reason: &str) -> bool {
+        self.log_limit.allows(from, reason, self.clock.now())
     }
 
     /// What the founder with this key was admitted with. The answer is always the same.
@@ -226,7 +228,7 @@ impl MemberJoinHandler {
         }
         // Before the token is used up: only a node with a valid key can use it.
         if let Err(error) = ca::check_public_key(&public_key) {
-            if self.may_tell(from, "key") {
+            if self.may_log(from, "key") {
                 tracing::warn!(%from, %error, "a node that wants to join was refused");
             }
             return at_once(Reply::Refused(error.to_string()));
@@ -236,7 +238,7 @@ impl MemberJoinHandler {
             return at_once(Reply::Busy(reason.to_owned()));
         };
         if let Some(ahead) = too_far_ahead(wall_us, admission.wall_us()) {
-            if self.may_tell(from, "clock") {
+            if self.may_log(from, "clock") {
                 tracing::warn!(%from, %address, "a node that wants to join was refused: its clock is {ahead} the environment's");
             }
             return at_once(Reply::Refused(format!(
@@ -255,7 +257,7 @@ impl MemberJoinHandler {
             said,
             binding,
         });
-        let (told, clock) = (Arc::clone(&self.told), Arc::clone(&self.clock));
+        let (log_limit, clock) = (Arc::clone(&self.log_limit), Arc::clone(&self.clock));
         Box::pin(async move {
             let reply = match admit.await {
                 Ok(admitted) => {
@@ -263,7 +265,7 @@ impl MemberJoinHandler {
                     Reply::Admitted(admitted)
                 }
                 Err(Refused::Never(reason)) => {
-                    if told.allows(from, &reason, clock.now()) {
+                    if log_limit.allows(from, &reason, clock.now()) {
                         tracing::warn!(%from, %address, %reason, "refused a node");
                     }
                     Reply::Refused(reason)
@@ -291,9 +293,9 @@ impl JoinHandler for MemberJoinHandler {
         let from = from.ip();
         let answer = match wire::decode(&body) {
             Err(error) => Err(error.to_string()),
-            Ok(Ask::Meet(said)) => self.meet(from, &said, binding),
-            Ok(Ask::Authority) => Ok(Reply::Authority(self.shown())),
-            Ok(Ask::Join(said)) => return self.join(from, said, binding),
+            Ok(BootstrapRequest::Meet(said)) => self.meet(from, &said, binding),
+            Ok(BootstrapRequest::Authority) => Ok(Reply::Authority(self.shown())),
+            Ok(BootstrapRequest::Join(said)) => return self.join(from, said, binding),
         };
         let answer = answer.map(|reply| Bytes::from(wire::encode(&reply)));
         Box::pin(std::future::ready(answer))

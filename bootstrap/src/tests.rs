@@ -1,6 +1,6 @@
 //! Several nodes in one process, which meet over loopback.
 
-use crate::wire::{self, Ask, Authenticated, Candidate, Reply};
+use crate::wire::{self, Authenticated, BootstrapRequest, Candidate, Reply};
 use crate::*;
 use bytes::Bytes;
 use host::{BoxFuture, Clock, Host, Instant, RealClock, Rng};
@@ -646,7 +646,7 @@ fn admission(
         wall_us: Host::real().clock.wall_us(),
     };
     let said = Authenticated::new(&candidate, connection.binding(), hash, Role::Asking);
-    wire::encode(&Ask::Join(said))
+    wire::encode(&BootstrapRequest::Join(said))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -762,7 +762,7 @@ struct Liar {
 impl JoinHandler for Liar {
     fn answer(&self, request: JoinRequest) -> BoxFuture<'static, Result<Bytes, String>> {
         let reply = match wire::decode(&request.body) {
-            Ok(Ask::Authority) => Reply::Authority(self.authority.clone()),
+            Ok(BootstrapRequest::Authority) => Reply::Authority(self.authority.clone()),
             _ => panic!("the secret's proof must not be sent to a stranger"),
         };
         Box::pin(std::future::ready(Ok(wire::encode(&reply).into())))

@@ -1,7 +1,7 @@
 //! The messages of the join endpoint (`mesh::join`).
 //!
-//! Founders send each other `Ask::Meet`: which others each has met, and whether it has agreed already. A node with a
-//! one-time token sends `Ask::Authority` and then `Ask::Join`. A [`Authenticated`] proves that its sender knows the token. Enums
+//! Founders send each other `BootstrapRequest::Meet`: which others each has met, and whether it has agreed already. A node with a
+//! one-time token sends `BootstrapRequest::Authority` and then `BootstrapRequest::Join`. A [`Authenticated`] proves that its sender knows the token. Enums
 //! are append-only.
 
 use crate::keys::{Peer, Peers};
@@ -18,7 +18,7 @@ const VERSION: u8 = 3;
 const ADDRESS_BYTES_MAX: usize = 253 + 6;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Ask {
+pub(crate) enum BootstrapRequest {
     /// A [`Meeting`], from a founder with the bootstrap token. The answer is [`Reply::Met`].
     Meet(Authenticated),
     /// Which authority certifies nodes here? The answer is [`Reply::Authority`].
@@ -207,9 +207,15 @@ mod tests {
             proof: [3; 32],
         };
         let proof = "03".repeat(32);
-        golden(&Ask::Meet(said.clone()), &format!("0300020102{proof}"));
-        golden(&Ask::Authority, "0301");
-        golden(&Ask::Join(said.clone()), &format!("0302020102{proof}"));
+        golden(
+            &BootstrapRequest::Meet(said.clone()),
+            &format!("0300020102{proof}"),
+        );
+        golden(&BootstrapRequest::Authority, "0301");
+        golden(
+            &BootstrapRequest::Join(said.clone()),
+            &format!("0302020102{proof}"),
+        );
         golden(&Reply::Met(said), &format!("0300020102{proof}"));
         golden(&Reply::Authority(vec![7]), "03010107");
         golden(&Reply::Refused("no".to_owned()), "0303026e6f");

@@ -5,7 +5,7 @@
 //! a moment for everything above: Raft, reads, subscriptions. The relay names the original sender; every node of the
 //! environment is trusted with that, as it is with the log.
 //!
-//! The life of a detour: after a call without an answer, this node probes the peer ([`Ways::probe`]): it pings it
+//! The life of a detour: after a call without an answer, this node probes the peer ([`Router::probe`]): it pings it
 //! directly on each lane, and where that fails, through all other nodes at once. The first node through which an answer
 //! comes relays what is sent on that lane, until the peer answers directly again. A node that receives a relayed
 //! message probes its sender, too.
@@ -42,12 +42,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const OPEN_WITHIN: Duration = Duration::from_secs(2);
 
 /// See the module.
-pub struct DetourTransport(Arc<Ways>);
+pub struct DetourTransport(Arc<Router>);
 
 /// The relay for messages to a peer, for each lane; `None`: they are sent directly.
 type Vias = [Option<NodeId>; Lane::ALL.len()];
 
-struct Ways {
+struct Router {
     inner: Arc<dyn Transport>,
     host: Host,
     /// How long a peer may take to answer a ping before other nodes are tried as relays.
@@ -71,7 +71,7 @@ struct Watched {
 
 /// How a peer is reached on a lane.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
+enum Route {
     Direct,
     Via(NodeId),
     Nowhere,
@@ -80,7 +80,7 @@ enum Way {
 impl DetourTransport {
     /// If a peer does not answer a ping within `patience`, other nodes are tried as relays.
     pub fn new(inner: Arc<dyn Transport>, host: Host, patience: Duration) -> DetourTransport {
-        let ways = Arc::new(Ways {
+        let ways = Arc::new(Router {
             inner,
             host,
             patience,
@@ -112,7 +112,7 @@ impl DetourTransport {
     }
 }
 
-impl Ways {
+impl Router {
     fn peers(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -163,8 +163,8 @@ impl Ways {
             self.change_watched(|watched| watched.entry(peer).or_default().again = false);
             let ways = join_all(Lane::ALL.map(|lane| self.way(peer, lane))).await;
             let vias = std::array::from_fn(|lane| match ways[lane] {
-                Way::Via(node) => Some(node),
-                Way::Direct | Way::Nowhere => None,
+                Route::Via(node) => Some(node),
+                Route::Direct | Route::Nowhere => None,
             });
             let before = self.change_watched(|watched| {
                 std::mem::replace(&mut watched.entry(peer).or_default().vias, vias)
@@ -178,14 +178,14 @@ impl Ways {
                     None => tracing::info!(node = %peer, "no longer relaying"),
                 }
             }
-            pause = if ways.contains(&Way::Nowhere) {
+            pause = if ways.contains(&Route::Nowhere) {
                 (2 * pause).min(PAUSE_MAX)
             } else {
                 self.patience
             };
             // Pauses after a successful probe, too: callers that give up early must not cause one ping after the other.
             self.host.clock.sleep(pause).await;
-            let is_whole = ways.iter().all(|way| *way == Way::Direct);
+            let is_whole = ways.iter().all(|way| *way == Route::Direct);
             if is_whole && self.stop_probing(peer) {
                 return;
             }
@@ -204,7 +204,7 @@ impl Ways {
         })
     }
 
-    async fn way(&self, peer: NodeId, lane: Lane) -> Way {
+    async fn way(&self, peer: NodeId, lane: Lane) -> Route {
         let clock = &*self.host.clock;
         let is_heard = async {
             let answered = ping(&*self.inner, clock, peer, lane, 2 * self.patience).await;
@@ -217,13 +217,13 @@ impl Ways {
             () = clock.sleep(self.patience) => None,
         };
         match heard {
-            Some(true) => Way::Direct,
+            Some(true) => Route::Direct,
             Some(false) => round.await,
             // The peer may only be slow, and then it is slow through a relay as well.
             None => tokio::select! {
                             biased;
                             heard = is_heard => if heard {
-            Way::Direct
+            Route::Direct
             } else {
             round.await
             },
@@ -233,11 +233,11 @@ impl Ways {
     }
 
     /// Finds a relay to a peer.
-    async fn find_relay(&self, peer: NodeId, lane: Lane) -> Way {
+    async fn find_relay(&self, peer: NodeId, lane: Lane) -> Route {
         if let Some(via) = self.via(peer, lane)
             && self.is_reached(via, peer, lane).await
         {
-            return Way::Via(via);
+            return Route::Via(via);
         }
         let others: Vec<NodeId> = self.peers().iter().copied().collect();
         let mut asked: FuturesUnordered<_> = others
@@ -247,10 +247,10 @@ impl Ways {
             .collect();
         while let Some(answer) = asked.next().await {
             if let Some(via) = answer {
-                return Way::Via(via);
+                return Route::Via(via);
             }
         }
-        Way::Nowhere
+        Route::Nowhere
     }
 
     /// Whether a ping through `via` is answered.
@@ -418,15 +418,15 @@ fn direct_error(error: CallError, to: NodeId) -> CallError {
 }
 
 /// A call in flight. Its caller may drop it before the deadline.
-struct Awaited {
-    ways: Arc<Ways>,
+struct PendingCall {
+    ways: Arc<Router>,
     to: NodeId,
     since: Instant,
     /// Whether the peer has answered; `None` while the call is in flight.
     heard: Option<bool>,
 }
 
-impl Drop for Awaited {
+impl Drop for PendingCall {
     fn drop(&mut self) {
         let waited = || self.ways.host.clock.now().since(self.since);
         let silent = match self.heard {
@@ -457,7 +457,7 @@ impl Transport for DetourTransport {
         };
         let since = ways.host.clock.now();
         Box::pin(async move {
-            let mut awaited = Awaited {
+            let mut awaited = PendingCall {
                 ways,
                 to,
                 since,

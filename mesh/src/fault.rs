@@ -26,7 +26,7 @@ use crate::{
     Transport,
 };
 
-use rules::Fate;
+use rules::FaultEffect;
 pub use rules::{Direction, Fault, FaultCommandError, Faults, Scope};
 
 /// After a cut of this length, everything that needs a connection fails, as with QUIC's idle timeout.
@@ -73,9 +73,9 @@ impl FaultTransport {
 }
 
 impl Seam {
-    fn fate(&self, direction: Direction, peer: NodeId, lane: Lane) -> Fate {
+    fn fate(&self, direction: Direction, peer: NodeId, lane: Lane) -> FaultEffect {
         if peer == self.me {
-            Fate::default()
+            FaultEffect::default()
         } else {
             self.faults.fate(direction, peer, lane, &*self.host.rng)
         }
@@ -94,7 +94,7 @@ impl Seam {
     }
 
     /// Waits until a message gets through that is retransmitted when it is dropped. Returns its other faults.
-    async fn arrive(&self, direction: Direction, peer: NodeId, lane: Lane) -> Fate {
+    async fn arrive(&self, direction: Direction, peer: NodeId, lane: Lane) -> FaultEffect {
         loop {
             let fate = self.fate(direction, peer, lane);
             if !fate.lost {

@@ -45,7 +45,7 @@ use crate::registry::Registry;
 use crate::strangers::PreAuthLimiter;
 use crate::{CallError, CallHandler, Caller, LinkStats, Message, Stream, StreamHandler, Transport};
 
-pub(crate) use config::strange;
+pub(crate) use config::limit_pre_auth;
 pub use config::{Limits, QuicConfig, Timing};
 use hello::Rejection;
 pub(crate) use hello::{CLOSED_MALFORMED, CLOSED_REJECTED, CLOSED_STOPPING};

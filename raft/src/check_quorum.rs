@@ -17,13 +17,13 @@ use host::Instant;
 /// When the peers last answered this node as a leader, and when this node last heard from its own leader.
 #[derive(Debug, Default)]
 pub(crate) struct CheckQuorum {
-    heard: Mutex<Heard>,
+    heard: Mutex<QuorumContact>,
     /// When this node last accepted a leader's append, in nanoseconds of the host's clock; 0: never.
     leader_nanos: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Heard {
+struct QuorumContact {
     voters: BTreeSet<u64>,
     /// The term in which this node leads, and when it sent the first append of that term.
     begun: Option<(u64, Instant)>,
@@ -33,7 +33,7 @@ struct Heard {
 
 impl CheckQuorum {
     /// Notes that this node has accepted a leader's append.
-    pub fn heard_leader(&self, now: Instant) {
+    pub fn note_leader_contact(&self, now: Instant) {
         self.leader_nanos.store(now.as_nanos(), Ordering::Relaxed);
     }
 
@@ -81,13 +81,13 @@ impl CheckQuorum {
         turn.is_multiple_of(2)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Heard> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, QuorumContact> {
         // A poisoned lock does no harm: the times are only hints.
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Heard {
+impl QuorumContact {
     /// When a quorum, including this node, had last answered: now, if this node is one by itself. `None` if none has in this term.
     fn quorum_answered(&self, own: u64, now: Instant) -> Option<Instant> {
         let others = self.voters.iter().filter(|voter| **voter != own);

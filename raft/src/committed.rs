@@ -29,7 +29,7 @@ use crate::{GroupClass, GroupId};
 const QUIET: Duration = Duration::from_millis(250);
 
 /// Keeps ENV's committed position on disk, for the next start. A CLUSTER's group does not need it: it can be replaced.
-pub(crate) async fn write_down(shared: Arc<Shared>, wal: Arc<Wal>) {
+pub(crate) async fn persist_committed(shared: Arc<Shared>, wal: Arc<Wal>) {
     let group = shared.config.group;
     let mut applied = shared.applied.subscribe();
     while shared.config.class == GroupClass::Env && applied.changed().await.is_ok() {
@@ -48,7 +48,7 @@ pub(crate) async fn write_down(shared: Arc<Shared>, wal: Arc<Wal>) {
 }
 
 /// This node's part of a group's log, at one moment.
-pub(crate) struct Kept<'a> {
+pub(crate) struct LocalLog<'a> {
     wal: &'a Wal,
     shared: &'a Shared,
     group: GroupId,
@@ -56,15 +56,15 @@ pub(crate) struct Kept<'a> {
     committed: Option<LogPos>,
 }
 
-impl<'a> Kept<'a> {
-    pub fn new(wal: &'a Wal, shared: &'a Shared) -> Kept<'a> {
+impl<'a> LocalLog<'a> {
+    pub fn new(wal: &'a Wal, shared: &'a Shared) -> LocalLog<'a> {
         let group = shared.config.group;
         // After a restart the snapshot may be newer than the log's committed position. `applied` is read before the
         // log's state, so that the state includes every entry that counts as applied.
         let applied = *shared.applied.borrow();
         let state = wal.state(group);
         let committed = [state.committed, state.purged, applied];
-        Kept {
+        LocalLog {
             wal,
             shared,
             group,

@@ -626,7 +626,7 @@ impl Inner {
         );
         let readmit = until_stopped(stop.clone(), readmit);
         shared.host.spawn.spawn("raft-readmit", Box::pin(readmit));
-        let committed = committed::write_down(shared.clone(), inner.wal.clone());
+        let committed = committed::persist_committed(shared.clone(), inner.wal.clone());
         let committed = until_stopped(stop.clone(), committed);
         shared
             .host

@@ -367,7 +367,7 @@ impl Machine {
             ));
         }
         // Readers may see the new state before this function returns.
-        self.shared.read_index.tells(log_pos(&last));
+        self.shared.read_index.note_committed(log_pos(&last));
         let responses = if commands.is_empty() {
             Vec::new()
         } else {

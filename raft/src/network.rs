@@ -21,7 +21,7 @@ use openraft::raft::{
 };
 
 use crate::commit_delay;
-use crate::committed::Kept;
+use crate::committed::LocalLog;
 use crate::disk_check;
 use crate::disks::{Conflict, Held};
 use crate::error::SnapshotError;
@@ -280,7 +280,7 @@ impl RaftNetworkV2<Types> for Client {
         if self.is_known(&rpc) {
             return Ok(AppendEntriesResponse::Success);
         }
-        read_index::telling(&self.shared, rpc.leader_commit.as_ref());
+        read_index::note_commit_sent(&self.shared, rpc.leader_commit.as_ref());
         let leader = rpc.vote;
         let previous = rpc.prev_log_id.as_ref().map(log_pos);
         let last = rpc.entries.last().map(|entry| log_pos(&entry.log_id));
@@ -427,9 +427,9 @@ impl Server {
                 let leader = stored_vote(&request.vote);
                 if leader.term >= self.shared.read_index.term() {
                     let now = self.shared.host.clock.now();
-                    self.shared.check_quorum.heard_leader(now);
+                    self.shared.check_quorum.note_leader_contact(now);
                 }
-                let kept = Kept::new(&self.wal, &self.shared);
+                let kept = LocalLog::new(&self.wal, &self.shared);
                 if let Some(index) = kept.replaced_by(&request) {
                     return Err(refused(self.shared.keep_committed(leader.node, index)));
                 }
@@ -506,7 +506,7 @@ impl Server {
     }
 
     async fn piece(&self, piece: SnapshotPiece) -> Result<Vote, PeerError> {
-        let kept = Kept::new(&self.wal, &self.shared);
+        let kept = LocalLog::new(&self.wal, &self.shared);
         if let Some(index) = kept.replaced_by_snapshot(&piece.vote, &piece.meta) {
             let leader = stored_vote(&piece.vote).node;
             return Err(refused(self.shared.keep_committed(leader, index)));
@@ -578,7 +578,7 @@ impl Server {
         };
         let checked = blocking(&self.shared.host, "raft-received", check).await;
         let snapshot = checked.map_err(refused)?;
-        let kept = Kept::new(&self.wal, &self.shared);
+        let kept = LocalLog::new(&self.wal, &self.shared);
         if let Some(index) = kept.replaced_by_history(&vote, &meta, &snapshot.terms) {
             let leader = stored_vote(&vote).node;
             return Err(refused(self.shared.keep_committed(leader, index)));

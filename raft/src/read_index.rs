@@ -8,7 +8,7 @@
 //!   asked. Whatever a later leader commits comes after the reader's question.
 //! - **Which entries others may know to be committed.** A leader first commits an entry of its own term, and with it
 //!   all earlier ones. From then on others learn that an entry is committed only when this node tells a follower or
-//!   applies the entry. [`ReadIndex::tells`] notes the position before either happens.
+//!   applies the entry. [`ReadIndex::note_committed`] notes the position before either happens.
 //!
 //! This is ReadIndex (Ongaro, Consensus: Bridging Theory and Practice, section 6.4) with a request that asks only for
 //! the term. openraft sends heartbeats instead, which at each node pass through the core task that also drives the log.
@@ -69,7 +69,7 @@ impl ReadIndex {
 
     /// Notes that an entry is committed. To be called before anybody can learn of it, also from this node's state
     /// machine.
-    pub fn tells(&self, pos: LogPos) {
+    pub fn note_committed(&self, pos: LogPos) {
         let mut committed = self.lock();
         if committed.is_none_or(|known| known.index < pos.index) {
             *committed = Some(pos);
@@ -252,9 +252,9 @@ impl Confirmer {
 }
 
 /// Notes the committed position that is about to be sent to a follower.
-pub(crate) fn telling(shared: &Shared, committed: Option<&crate::types::LogId>) {
+pub(crate) fn note_commit_sent(shared: &Shared, committed: Option<&crate::types::LogId>) {
     if let Some(id) = committed {
-        shared.read_index.tells(log_pos(id));
+        shared.read_index.note_committed(log_pos(id));
     }
 }
 
@@ -279,8 +279,8 @@ mod tests {
     fn committed_position_and_voted_term_never_go_back() {
         let readers = ReadIndex::default();
         let pos = |term, index| LogPos { term, index };
-        readers.tells(pos(1, 5));
-        readers.tells(pos(1, 4));
+        readers.note_committed(pos(1, 5));
+        readers.note_committed(pos(1, 4));
         assert_eq!(*readers.lock(), Some(pos(1, 5)));
         readers.votes(7);
         readers.votes(6);

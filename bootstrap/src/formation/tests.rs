@@ -23,9 +23,9 @@ fn meet_all(nodes: &mut [Formation], now: Instant) {
     for asking in 0..nodes.len() {
         for answering in 0..nodes.len() {
             let question = nodes[asking].meeting(now, 0);
-            nodes[answering].heard(now, question, None);
+            nodes[answering].record_meeting(now, question, None);
             let answer = nodes[answering].meeting(now, 0);
-            nodes[asking].heard(now, answer, None);
+            nodes[asking].record_meeting(now, answer, None);
         }
     }
 }
@@ -117,7 +117,7 @@ fn different_expectations_are_named() {
 fn a_disk_that_was_emptied_is_another_node() {
     // Before anything is agreed, the node with the new key replaces the one with the old key.
     let mut nodes = [node(1, 2), node(2, 2)];
-    nodes[0].heard(start(), nodes[1].meeting(start(), 0), None);
+    nodes[0].record_meeting(start(), nodes[1].meeting(start(), 0), None);
     let mut emptied = founder(9);
     emptied.address = "n2:1".to_owned();
     nodes[1] = Formation::new(emptied, 9, 2, None);
@@ -138,7 +138,7 @@ fn a_disk_that_was_emptied_is_another_node() {
 fn a_copied_directory_is_noticed() {
     let mut one = node(1, 2);
     let copy = Formation::new(founder(1), 77, 2, None);
-    one.heard(start(), copy.meeting(start(), 0), None);
+    one.record_meeting(start(), copy.meeting(start(), 0), None);
     assert!(matches!(
         one.step(start()),
         Step::Fail(Failure::Copy { .. })
@@ -190,11 +190,11 @@ fn split_starts_never_make_two_environments_of_one_node() {
                 meet_all(&mut world, now);
             } else if !cut.contains(&(a, b)) {
                 let question = world[a as usize].meeting(now, 0);
-                world[b as usize].heard(now, question, None);
+                world[b as usize].record_meeting(now, question, None);
                 // The answer may be lost.
                 if !cut.contains(&(b, a)) {
                     let answer = world[b as usize].meeting(now, 0);
-                    world[a as usize].heard(now, answer, None);
+                    world[a as usize].record_meeting(now, answer, None);
                 }
             }
             for node in &mut world {
@@ -226,7 +226,7 @@ fn a_founder_whose_clock_is_an_hour_ahead_has_to_set_it_right() {
             if nodes.len() > asking.max(answering) {
                 let said = nodes[asking].meeting(start(), clocks[asking]);
                 let ahead = crate::apart::too_far_ahead(clocks[asking], clocks[answering]);
-                nodes[answering].heard(start(), said, ahead);
+                nodes[answering].record_meeting(start(), said, ahead);
             }
         }
     };

@@ -148,17 +148,17 @@ impl Extent {
 
 /// The column allocations that a new batch still needs. A large allocation takes the system
 /// milliseconds, so columns are allocated one at a time.
-struct Wanted {
+struct PendingColumns {
     extent: Extent,
     /// The next column to allocate.
     next: usize,
 }
 
-impl Wanted {
+impl PendingColumns {
     /// Small batches get all their memory at once.
-    fn new(extent: Extent, parts: &mut Parts) -> Wanted {
+    fn new(extent: Extent, parts: &mut Parts) -> PendingColumns {
         const AT_ONCE: usize = 1 << 20;
-        let mut wanted = Wanted { extent, next: 0 };
+        let mut wanted = PendingColumns { extent, next: 0 };
         let bytes = extent.key_bytes + extent.val_bytes + UPDATE_BYTES * extent.updates;
         while bytes < AT_ONCE && wanted.get(parts) {}
         wanted
@@ -362,7 +362,7 @@ pub struct SortedMerger {
     within: Option<Within>,
     parts: Parts,
     /// Allocations for `parts` that are still to be made.
-    wanted: Wanted,
+    wanted: PendingColumns,
     description: Description<T>,
     /// Earlier times are advanced to this one.
     since: T,
@@ -436,7 +436,7 @@ impl SortedMerger {
         SortedMerger {
             at: [0, 0],
             within: None,
-            wanted: Wanted::new(extent, &mut parts),
+            wanted: PendingColumns::new(extent, &mut parts),
             parts,
             description: Description::new(first.lower().clone(), second.upper().clone(), since),
             since: since_time,
@@ -647,7 +647,7 @@ pub struct SortedBuilder {
 impl SortedBuilder {
     fn with_room(extent: Extent) -> SortedBuilder {
         let mut parts = Parts::default();
-        let mut wanted = Wanted { extent, next: 0 };
+        let mut wanted = PendingColumns { extent, next: 0 };
         while wanted.get(&mut parts) {}
         SortedBuilder {
             parts,

@@ -137,7 +137,7 @@ impl Runs {
             self.merger = Some(RunMerger::new(std::mem::take(&mut self.runs)));
         }
         while self.merger.is_some() {
-            if !slice.goes_on() {
+            if !slice.may_continue() {
                 return true;
             }
             self.merge();
@@ -234,7 +234,7 @@ impl Batcher {
     }
 
     /// Continues the batch under construction; returns it when complete.
-    pub fn go_on(&mut self, slice: &mut Slice<'_>) -> Option<RowBatch> {
+    pub fn resume_work(&mut self, slice: &mut Slice<'_>) -> Option<RowBatch> {
         let sealing = self.sealing.as_mut()?;
         if self.dropped.get() {
             pace::discard([std::mem::take(&mut self.waiting)]);
@@ -247,7 +247,7 @@ impl Batcher {
             pace::discard([std::mem::replace(sealing, rest)]);
         }
         let batch = loop {
-            if !slice.goes_on() {
+            if !slice.may_continue() {
                 return None;
             }
             if let Some(batch) = sealing.step(self.lower, &mut self.waiting) {
@@ -266,7 +266,7 @@ impl Batcher {
 
     /// Reports the memory in use, including `coming` updates that are still in the operator's
     /// inbox.
-    pub fn tell(&self, coming: usize) {
+    pub fn report_memory(&self, coming: usize) {
         let waiting = self.waiting.runs.heap_bytes() + self.waiting.others.heap_bytes();
         let sealing = self.sealing.as_ref().map_or(0, |sealing| {
             let merging = sealing.merger.as_ref().map_or(0, RunMerger::heap_bytes);
@@ -410,7 +410,7 @@ mod tests {
         assert!(batcher.tidy(&mut Slice::of_pieces(3)), "a merge has begun");
         footprint.dropped().set(true);
         assert!(!batcher.tidy(&mut Slice::of_pieces(3)), "it is given up");
-        batcher.tell(0);
+        batcher.report_memory(0);
         assert_eq!(footprint.bytes(), 0);
     }
 
@@ -459,7 +459,7 @@ mod tests {
                         all.push(update.clone());
                         batcher.push(vec![update]);
                     }
-                    if let Some(batch) = batcher.go_on(&mut Slice::of_pieces(1 + next(3))) {
+                    if let Some(batch) = batcher.resume_work(&mut Slice::of_pieces(1 + next(3))) {
                         break batch;
                     }
                 };

@@ -24,14 +24,14 @@ thread_local! {
 struct Inner {
     traces: Vec<Weak<RefCell<TraceBox<RowSpine>>>>,
     gauges: Vec<Weak<Cell<usize>>>,
-    doubts: Doubts,
+    negative_counter: NegativeCounter,
 }
 
-/// Counts groups found with a negative number of rows: see [`Footprint::take_doubts`].
+/// Counts groups found with a negative number of rows: see [`Footprint::take_negative_count`].
 #[derive(Clone, Default)]
-pub struct Doubts(Rc<Cell<u64>>);
+pub struct NegativeCounter(Rc<Cell<u64>>);
 
-impl Doubts {
+impl NegativeCounter {
     pub fn note(&self) {
         self.0.set(self.0.get() + 1);
     }
@@ -84,14 +84,14 @@ impl Footprint {
     }
 
     /// Where operators count groups whose input is inconsistent.
-    pub fn doubts(&self) -> Doubts {
-        self.inner.borrow().doubts.clone()
+    pub fn negative_counter(&self) -> NegativeCounter {
+        self.inner.borrow().negative_counter.clone()
     }
 
     /// The number counted since the last call. Ignore it for a dropped dataflow: one that is shut
     /// down while it still receives input may see deletions of rows whose insertions it never got.
-    pub fn take_doubts(&self) -> u64 {
-        self.inner.borrow().doubts.0.take()
+    pub fn take_negative_count(&self) -> u64 {
+        self.inner.borrow().negative_counter.0.take()
     }
 
     /// Approximate bytes in use.

@@ -45,7 +45,7 @@ pub struct RoutedCommand {
     /// The dataflow that it creates is built after all others.
     pub is_last: bool,
     /// For the dataflow that the command creates, if any.
-    pub wanted: Wanted,
+    pub wanted: DataflowLiveness,
 }
 
 /// Counts the workers on which a dataflow has not been dropped, and records its memory on each.
@@ -53,16 +53,16 @@ pub struct RoutedCommand {
 /// Workers process the drop at different moments. Until the last one has, it may still answer reads
 /// based on the frontier alone, so every worker continues its part.
 #[derive(Clone)]
-pub struct Wanted(Arc<OnWorkers>);
+pub struct DataflowLiveness(Arc<OnWorkers>);
 
 struct OnWorkers {
     left: AtomicUsize,
     bytes: Box<[AtomicU64]>,
 }
 
-impl Wanted {
-    pub fn by(workers: usize) -> Wanted {
-        Wanted(Arc::new(OnWorkers {
+impl DataflowLiveness {
+    pub fn by(workers: usize) -> DataflowLiveness {
+        DataflowLiveness(Arc::new(OnWorkers {
             left: AtomicUsize::new(workers),
             bytes: (0..workers).map(|_| AtomicU64::new(0)).collect(),
         }))

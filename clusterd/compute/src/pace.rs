@@ -2,7 +2,7 @@
 //!
 //! A worker does everything on one thread: it maintains all views, builds new ones, runs queries
 //! and answers reads. One operator may have minutes of work, so each works in small pieces and asks
-//! [`Slice::goes_on`] before the next one.
+//! [`Slice::may_continue`] before the next one.
 //!
 //! Small work is done at once: in each step of timely every operator may do one piece, and more
 //! until the step has taken `STEP`. An operator with more to do has a *backlog* and gets turns: one
@@ -188,8 +188,8 @@ impl Pace {
     }
 
     /// The turns of a dataflow's inputs.
-    pub fn of_inputs(&self, dataflow: usize) -> Turns {
-        Turns {
+    pub fn of_inputs(&self, dataflow: usize) -> SchedulerHandle {
+        SchedulerHandle {
             pace: Some(self.clone()),
             place: Place {
                 dataflow,
@@ -202,7 +202,7 @@ impl Pace {
     }
 
     /// A slice for small work of the worker itself.
-    pub fn small_turn(&self) -> Slice<'_> {
+    pub fn small_work_slice(&self) -> Slice<'_> {
         let now = self.0.clock.now();
         Slice {
             pace: Some(&self.0),
@@ -215,8 +215,8 @@ impl Pace {
     /// Frees some of the discarded values.
     pub fn clean(&self) {
         let least = self.0.clock.now() + TURN_MIN;
-        let mut slice = self.0.turn_from(least, Piece::Allowed);
-        while slice.goes_on() {
+        let mut slice = self.0.turn_slice(least, Piece::Allowed);
+        while slice.may_continue() {
             // Dropping a value may discard others, so nothing may be borrowed meanwhile.
             let Some(mut garbage) = self.0.garbage.borrow_mut().pop_front() else {
                 return;
@@ -233,7 +233,7 @@ impl Pace {
 const FREED_AT_ONCE: usize = 256;
 
 impl Inner {
-    fn turn_from(&self, least: Instant, next: Piece) -> Slice<'_> {
+    fn turn_slice(&self, least: Instant, next: Piece) -> Slice<'_> {
         Slice {
             pace: Some(self),
             least,
@@ -264,7 +264,7 @@ where
 const BACKGROUND: usize = 1 << (usize::BITS - 2);
 
 /// The turns of one operator.
-pub struct Turns {
+pub struct SchedulerHandle {
     /// None: work is not limited in time.
     pace: Option<Pace>,
     place: Place,
@@ -274,9 +274,9 @@ pub struct Turns {
     began_in: Cell<u64>,
 }
 
-impl Turns {
+impl SchedulerHandle {
     /// For an operator that is being built; `address` is the operator's own address in timely.
-    pub fn new(address: &[usize], activator: Activator) -> Turns {
+    pub fn new(address: &[usize], activator: Activator) -> SchedulerHandle {
         let place = match address {
             [dataflow, operator, ..] => Place {
                 dataflow: *dataflow,
@@ -284,7 +284,7 @@ impl Turns {
             },
             [] | [_] => Place::default(),
         };
-        Turns {
+        SchedulerHandle {
             pace: CURRENT.with_borrow(Clone::clone),
             place,
             activator: Some(activator),
@@ -295,8 +295,8 @@ impl Turns {
 
     /// Turns for background work of the operator. It rotates with all dataflows and does not delay
     /// the other operators of its own dataflow.
-    pub fn background(&self) -> Turns {
-        Turns {
+    pub fn background(&self) -> SchedulerHandle {
+        SchedulerHandle {
             pace: self.pace.clone(),
             place: Place {
                 dataflow: self.place.dataflow | BACKGROUND,
@@ -329,7 +329,7 @@ impl Turns {
             let least = pace.turn_least.get();
             let least = least.unwrap_or_else(|| pace.clock.now() + TURN_MIN);
             pace.turn_least.set(Some(least));
-            return pace.turn_from(least, next);
+            return pace.turn_slice(least, next);
         }
         Slice {
             pace: Some(pace),
@@ -348,7 +348,7 @@ impl Turns {
     pub fn end(&self, has_more: bool) {
         let Some(pace) = &self.pace else {
             if has_more {
-                self.come_again();
+                self.reactivate();
             }
             return;
         };
@@ -368,14 +368,14 @@ impl Turns {
     }
 
     /// Has the operator activated in the next step, for work that can wait until there is time.
-    pub fn come_again(&self) {
+    pub fn reactivate(&self) {
         if let Some(activator) = &self.activator {
             activator.activate();
         }
     }
 }
 
-impl Drop for Turns {
+impl Drop for SchedulerHandle {
     fn drop(&mut self) {
         if self.pace.is_some() {
             self.end(false);
@@ -418,7 +418,7 @@ impl Slice<'_> {
 
     /// Whether another piece of work may begin. A piece should take less than a tenth of a
     /// millisecond.
-    pub fn goes_on(&mut self) -> bool {
+    pub fn may_continue(&mut self) -> bool {
         match self.next {
             Piece::Never => false,
             #[cfg(test)]
@@ -471,16 +471,16 @@ mod tests {
         }
     }
 
-    fn operator(dataflow: usize, operator: usize) -> Turns {
+    fn operator(dataflow: usize, operator: usize) -> SchedulerHandle {
         let address = [dataflow, operator];
         let activations = Rc::new(RefCell::new(Activations::new(None)));
-        Turns::new(&address, Activator::new(address.into(), activations))
+        SchedulerHandle::new(&address, Activator::new(address.into(), activations))
     }
 
     /// Counts the pieces done by an operator with unlimited work.
-    fn pieces(turns: &Turns) -> usize {
+    fn pieces(turns: &SchedulerHandle) -> usize {
         let mut slice = turns.begin();
-        let done = std::iter::from_fn(|| slice.goes_on().then_some(())).count();
+        let done = std::iter::from_fn(|| slice.may_continue().then_some(())).count();
         turns.end(true);
         done
     }

@@ -39,10 +39,10 @@ enum ReplyTo {
 struct Gather {
     limit: Option<u64>,
     bytes_max: u64,
-    state: Mutex<Gathered>,
+    state: Mutex<PartialResult>,
 }
 
-struct Gathered {
+struct PartialResult {
     left: usize,
     rows: Vec<(Row, Diff)>,
     bytes: u64,
@@ -96,7 +96,7 @@ impl PeekTask {
         let gather = Arc::new(Gather {
             limit: peek.limit,
             bytes_max: peek.bytes_max,
-            state: Mutex::new(Gathered {
+            state: Mutex::new(PartialResult {
                 left: shares.len(),
                 rows: vec![],
                 bytes: 0,
@@ -427,7 +427,7 @@ impl Scan {
     }
 
     /// Reads a piece; returns false if there is nothing left.
-    pub fn go_on(&mut self, cache: &mut MfpCache) -> bool {
+    pub fn resume_work(&mut self, cache: &mut MfpCache) -> bool {
         let Scan {
             task,
             split,

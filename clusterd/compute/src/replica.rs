@@ -3,7 +3,9 @@
 use crate::account::DataflowUse;
 use crate::exert::{Exertion, worker_config};
 use crate::feed::{FeedError, TableChanges, TableFeed};
-use crate::mailbox::{Mailboxes, Order, RoutedCommand, Shortage, Snapshots, Wanted, lock};
+use crate::mailbox::{
+    DataflowLiveness, Mailboxes, Order, RoutedCommand, Shortage, Snapshots, lock,
+};
 use crate::peek::{PeekTask, PendingPeeks, Reply};
 use crate::render::arrange::key_hash;
 use crate::worker::{ComputeWorker, WorkerShared};
@@ -200,7 +202,7 @@ impl ReplicaHandle {
             snapshots,
             number: COMMANDS.fetch_add(1, Ordering::Relaxed),
             is_last,
-            wanted: Wanted::by(self.inner.mailboxes.len()),
+            wanted: DataflowLiveness::by(self.inner.mailboxes.len()),
         })));
     }
 

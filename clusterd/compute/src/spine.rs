@@ -229,7 +229,7 @@ impl RowSpine {
         }
     }
 
-    fn ask_for_turn(&self) {
+    fn activate_if_needed(&self) {
         if self.urgency() > Urgency::Never
             && let Some(activator) = &self.activator
         {
@@ -279,7 +279,7 @@ impl TraceReader for RowSpine {
         if self.physical.borrow() != frontier {
             self.physical = frontier.to_owned();
             self.join_empty();
-            self.ask_for_turn();
+            self.activate_if_needed();
         }
     }
 
@@ -322,7 +322,7 @@ impl Trace for RowSpine {
         self.upper.clone_from(batch.upper());
         self.layers.push(Layer::Whole(batch));
         self.join_empty();
-        self.ask_for_turn();
+        self.activate_if_needed();
     }
 
     fn close(&mut self) {

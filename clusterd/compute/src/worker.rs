@@ -8,8 +8,8 @@ mod tables;
 
 use crate::account::DataflowUse;
 use crate::footprint::Footprint;
-use crate::mailbox::{Mailbox, Mailboxes, Order, Wanted};
-use crate::pace::{Pace, StepOwner, Turns};
+use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order};
+use crate::pace::{Pace, SchedulerHandle, StepOwner};
 use crate::render::DataflowToken;
 use crate::render::import::Gate;
 use crate::render::subscribe::SubscribeSink;
@@ -82,7 +82,7 @@ struct Running {
     id: GlobalId,
     /// The dataflow's number in timely.
     dataflow: usize,
-    inputs: Turns,
+    inputs: SchedulerHandle,
     /// Whether it has caught up with the tables at least once since it was built.
     keeps_up: bool,
     hash: u64,
@@ -98,7 +98,7 @@ struct Running {
     subscribes: Vec<SubscribeSink>,
     token: Rc<DataflowToken>,
     footprint: Footprint,
-    wanted: Wanted,
+    wanted: DataflowLiveness,
 }
 
 impl ComputeWorker {
@@ -152,7 +152,7 @@ impl ComputeWorker {
         self.timely.step();
         self.log_negative_groups();
         self.upkeep(self.upper != before);
-        self.tell_unfed();
+        self.report_feed_lag();
         self.peeks.collect(&self.mailbox);
         self.answer_peeks();
         self.send_subscribed();
@@ -184,9 +184,9 @@ impl ComputeWorker {
     /// Processes waiting orders; returns whether there were any.
     fn take_orders(&mut self) -> bool {
         let pace = self.pace.clone();
-        let mut slice = pace.small_turn();
+        let mut slice = pace.small_work_slice();
         let mut orders = 0;
-        while orders < ORDERS_PER_ROUND && slice.goes_on() {
+        while orders < ORDERS_PER_ROUND && slice.may_continue() {
             match self.mailbox.next_order() {
                 None => break,
                 Some(Order::Command(command)) => self.command(&command),
@@ -210,7 +210,7 @@ impl ComputeWorker {
     /// Logs groups with a negative number of rows.
     fn log_negative_groups(&self) {
         for running in self.dataflows.values() {
-            let groups = running.footprint.take_doubts();
+            let groups = running.footprint.take_negative_count();
             if groups > 0 {
                 let name = &running.plan.name;
                 tracing::error!(%name, groups, "groups with a negative number of rows");
@@ -255,7 +255,7 @@ impl ComputeWorker {
         }
     }
 
-    fn see_out(&mut self) -> Next {
+    fn finish_shutdown(&mut self) -> Next {
         self.end_retired();
         if self.timely.has_dataflows() {
             Next::Wait(Some(PARK_MAX))
@@ -273,7 +273,7 @@ impl Routine for ComputeWorker {
         self.mailbox.unparked();
         self.pace.begin_round();
         if self.stopping {
-            self.see_out()
+            self.finish_shutdown()
         } else {
             self.work()
         }

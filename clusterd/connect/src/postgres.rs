@@ -36,14 +36,14 @@ use wire::{Connection, Purpose};
 
 /// What the parts of a run share.
 #[derive(Clone, Copy)]
-pub(crate) struct Surroundings<'a> {
+pub(crate) struct RunContext<'a> {
     pub source: &'a Source,
     pub target: &'a dyn Target,
     pub status: &'a StatusSender,
     pub clock: &'a Arc<dyn Clock>,
 }
 
-impl Surroundings<'_> {
+impl RunContext<'_> {
     /// Shows a stage of a copy, during which the tables fall behind.
     fn enter(self, state: State) {
         self.status.send_modify(|status| {
@@ -59,7 +59,7 @@ impl Connector for Source {
         run: Run<'a>,
         claim: &'a mut Claim,
     ) -> BoxFuture<'a, Result<Followed, Failure>> {
-        let surroundings = Surroundings {
+        let surroundings = RunContext {
             source: self,
             target: run.target,
             status: run.status,
@@ -101,11 +101,11 @@ fn failure(source: &Source, claim: &Claim, error: Error) -> Failure {
 
 /// Copies the tables that need it. If there are none, keeps the tables up to date for as long as the connection holds. `position` moves with every commit.
 async fn follow(
-    surroundings: Surroundings<'_>,
+    surroundings: RunContext<'_>,
     claim: &mut Claim,
     position: &mut Option<Position>,
 ) -> Result<Followed, Error> {
-    let Surroundings {
+    let RunContext {
         source,
         target,
         status,
@@ -140,7 +140,7 @@ async fn follow(
     old.check(&found.tables)?;
     new.check(&found.tables)?;
     old.assume_revisions(&found);
-    let of = |source| Surroundings {
+    let of = |source| RunContext {
         source,
         ..surroundings
     };
@@ -169,11 +169,11 @@ async fn follow(
 
 /// Creates the slot and copies the tables as they were at its position.
 async fn first_copy(
-    surroundings: Surroundings<'_>,
+    surroundings: RunContext<'_>,
     connection: &mut Connection,
     found: &Found,
 ) -> Result<Position, Error> {
-    let Surroundings { source, clock, .. } = surroundings;
+    let RunContext { source, clock, .. } = surroundings;
     size::check(connection, source, found).await?;
     surroundings.enter(State::CreatingSlot);
     let (lsn, snapshot) = slot::create(connection, &source.slot).await?;
@@ -202,13 +202,13 @@ async fn first_copy(
 
 /// Adds the tables of `new` to those of `old`: takes a snapshot, brings the old tables to its position, and copies the new ones.
 async fn later_copy(
-    old: Surroundings<'_>,
-    new: Surroundings<'_>,
+    old: RunContext<'_>,
+    new: RunContext<'_>,
     mut connection: Connection,
     found: &Found,
     position: &mut Position,
 ) -> Result<(), Error> {
-    let Surroundings { source, clock, .. } = new;
+    let RunContext { source, clock, .. } = new;
     let of_new_tables = |error: Error| match error {
         // It concerns one of them.
         Error::Value { .. } => error,
@@ -240,7 +240,7 @@ async fn later_copy(
 }
 
 async fn commit_copy(
-    surroundings: Surroundings<'_>,
+    surroundings: RunContext<'_>,
     readers: Readers<'_>,
     position: Position,
 ) -> Result<(), Error> {

@@ -37,7 +37,7 @@ pub struct Asking {
 /// How much a refusal says about the collection. Those with 1 or less only say that this replica
 /// could not be asked. `HoldLost` comes first: a replica compacts a time only when all replicas
 /// may.
-fn says(refusal: Refusal) -> u8 {
+fn refusal_rank(refusal: Refusal) -> u8 {
     match refusal {
         Refusal::HoldLost => 4,
         Refusal::Busy => 3,
@@ -76,7 +76,7 @@ impl Asking {
     pub fn answered(&mut self, by: ReplicaId, answer: PeekResponse) -> Next {
         self.unanswered = self.unanswered.saturating_sub(1);
         if let PeekResponse::Refused(refusal) = &answer
-            && says(*refusal) <= 1
+            && refusal_rank(*refusal) <= 1
         {
             // This replica may be asked again soon.
             self.asked.retain(|replica| *replica != by);
@@ -85,7 +85,7 @@ impl Asking {
             PeekResponse::Rows(_) | PeekResponse::Error(_) => Next::Answer(answer),
             PeekResponse::Refused(_) if planted::is("h35") => Next::Answer(answer),
             PeekResponse::Refused(refusal) => {
-                if says(refusal) > says(self.refusal) {
+                if refusal_rank(refusal) > refusal_rank(self.refusal) {
                     self.refusal = refusal;
                 }
                 self.ask(self.routes.len())

@@ -94,7 +94,7 @@ impl Controller {
             // Each export advances as far as it can; the dataflow's frontier is the least of them.
             let frontier = desired
                 .exports()
-                .filter_map(|export| self.holds.give_up(export, wish))
+                .filter_map(|export| self.holds.advance_frontier(export, wish))
                 .min();
             let Some(frontier) = frontier else { continue };
             desired

@@ -155,7 +155,7 @@ impl HoldTable {
 
     /// Raises the frontier of an export to `wish`, but at most to the least hold. Returns the
     /// resulting frontier.
-    pub(crate) fn give_up(&self, id: GlobalId, wish: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn advance_frontier(&self, id: GlobalId, wish: Timestamp) -> Option<Timestamp> {
         let mut stripe = self.stripe(id);
         let export = stripe.get_mut(&id)?;
         let least = export

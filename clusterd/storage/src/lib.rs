@@ -42,7 +42,7 @@ pub use maintain::{MergeRun, merge_once};
 
 /// Receives the entries that have signals for sessions; `None` after a [`Jump`], which may have
 /// skipped some.
-type Hearer = Box<dyn Fn(Option<&Changes>) + Send + Sync>;
+type SignalHandler = Box<dyn Fn(Option<&Changes>) + Send + Sync>;
 
 /// The newest applied state and its listeners. Clones share it.
 #[derive(Clone)]
@@ -56,7 +56,7 @@ struct Shared {
     /// Locked while a state is published, so that no listener can be created between a view and its
     /// changes.
     listeners: Listeners,
-    hearer: OnceLock<Hearer>,
+    signal_handler: OnceLock<SignalHandler>,
 }
 
 impl Storage {
@@ -68,7 +68,7 @@ impl Storage {
                 view: ArcSwap::new(state),
                 applied,
                 listeners,
-                hearer: OnceLock::new(),
+                signal_handler: OnceLock::new(),
             }),
         }
     }
@@ -83,7 +83,7 @@ impl Storage {
             .listeners
             .publish(&changes, || self.shared.view.store(view.clone()), &view);
         let signalling = changes.iter().filter(|c| !c.signals.is_empty());
-        signalling.for_each(|changes| self.tell(Some(changes)));
+        signalling.for_each(|changes| self.deliver_signals(Some(changes)));
         self.shared
             .applied
             .send_if_modified(|now| std::mem::replace(now, applied) != applied);
@@ -96,7 +96,7 @@ impl Storage {
         self.shared
             .listeners
             .jump(|| self.shared.view.store(view.clone()), &view);
-        self.tell(None);
+        self.deliver_signals(None);
         self.shared
             .applied
             .send_if_modified(|now| std::mem::replace(now, applied) != applied);
@@ -104,14 +104,14 @@ impl Storage {
 
     /// Sets the only receiver of signals. It is called by the thread that publishes, when the state is
     /// visible and before anybody is told that the entry is applied. It must not block.
-    pub fn hear(&self, hearer: impl Fn(Option<&Changes>) + Send + Sync + 'static) {
+    pub fn hear(&self, signal_handler: impl Fn(Option<&Changes>) + Send + Sync + 'static) {
         // There is one adapter per process.
-        let _ = self.shared.hearer.set(Box::new(hearer));
+        let _ = self.shared.signal_handler.set(Box::new(signal_handler));
     }
 
-    fn tell(&self, changes: Option<&Changes>) {
-        if let Some(hearer) = self.shared.hearer.get() {
-            hearer(changes);
+    fn deliver_signals(&self, changes: Option<&Changes>) {
+        if let Some(signal_handler) = self.shared.signal_handler.get() {
+            signal_handler(changes);
         }
     }
 

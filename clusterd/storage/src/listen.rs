@@ -155,10 +155,10 @@ impl Listeners {
         self.each(store, |queue| queue.jump(newest));
     }
 
-    fn each(&self, store: impl FnOnce(), tell: impl Fn(&Arc<Queue>)) {
+    fn each(&self, store: impl FnOnce(), notify: impl Fn(&Arc<Queue>)) {
         let mut queues = lock(&self.queues);
         store();
-        queues.retain(|queue| queue.upgrade().map(|queue| tell(&queue)).is_some());
+        queues.retain(|queue| queue.upgrade().map(|queue| notify(&queue)).is_some());
     }
 
     /// Number of events queued for the slowest listener.

@@ -72,7 +72,7 @@ impl Fault {
 
 /// What happens to one message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Fate {
+pub(super) struct FaultEffect {
     pub lost: bool,
     pub twice: bool,
     pub delay: Duration,
@@ -212,9 +212,9 @@ impl Faults {
         peer: NodeId,
         lane: Lane,
         rng: &dyn Rng,
-    ) -> Fate {
+    ) -> FaultEffect {
         let happens = |ppm: u32| ppm > 0 && rng.below(ALWAYS_PPM.into()) < ppm.into();
-        let mut fate = Fate::default();
+        let mut fate = FaultEffect::default();
         for (scope, fault) in self.lock().iter() {
             if !scope.covers(direction, peer, lane) {
                 continue;
@@ -395,7 +395,7 @@ mod tests {
         let (two, three) = (NodeId(2), NodeId(3));
         let lost = |direction, peer| {
             let fates = (0..1000).map(|_| faults.fate(direction, peer, Lane::Peek, &rng));
-            let fates: Vec<Fate> = fates.collect();
+            let fates: Vec<FaultEffect> = fates.collect();
             let between = Duration::from_millis(10)..=Duration::from_millis(20);
             let late = fates.iter().filter(|f| between.contains(&f.delay)).count();
             (fates.iter().filter(|f| f.lost).count(), late)

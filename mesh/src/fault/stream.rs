@@ -11,7 +11,7 @@ use crate::{Stream, StreamError, StreamReceiver, StreamSender};
 /// Wraps a stream, so that the faults of `seam` apply to it.
 pub(super) fn faulty(stream: Stream, seam: Seam, peer: NodeId, lane: Lane) -> Stream {
     let (user, own) = Stream::pair();
-    let way = |direction| Way {
+    let way = |direction| StreamDirection {
         seam: seam.clone(),
         direction,
         peer,
@@ -26,14 +26,14 @@ pub(super) fn faulty(stream: Stream, seam: Seam, peer: NodeId, lane: Lane) -> St
 }
 
 /// One direction of a stream.
-struct Way {
+struct StreamDirection {
     seam: Seam,
     direction: Direction,
     peer: NodeId,
     lane: Lane,
 }
 
-impl Way {
+impl StreamDirection {
     async fn carry(self, mut from: StreamReceiver, mut to: StreamSender) {
         loop {
             let item = tokio::select! {

@@ -63,7 +63,7 @@ impl JoinEndpoint {
         match ended {
             Ok(()) => {}
             Err(End::Refused(reason)) => {
-                self.tell_refusal(host, from, &reason);
+                self.log_refusal(host, from, &reason);
                 connection.close(CLOSED_REJECTED, reason.as_bytes());
             }
             Err(End::Malformed(error)) => {
@@ -80,7 +80,7 @@ impl JoinEndpoint {
         self.log_limit.allows(from.ip(), words, host.clock.now())
     }
 
-    fn tell_refusal(&self, host: &Host, from: SocketAddr, reason: &str) {
+    fn log_refusal(&self, host: &Host, from: SocketAddr, reason: &str) {
         if self.allows(host, from, reason) {
             tracing::info!(%from, %reason, "a node that wants to join was refused");
         }
@@ -105,7 +105,7 @@ impl JoinEndpoint {
             let (send, version, body) = match request {
                 Ok(request) => request,
                 Err(error) => {
-                    self.tell_end(host, from, &error);
+                    self.log_client_refusal(host, from, &error);
                     return Ok(());
                 }
             };
@@ -158,7 +158,7 @@ impl JoinEndpoint {
         let (status, body) = match handler.answer(request).await {
             Ok(body) => (Status::Answer, body),
             Err(reason) => {
-                self.tell_refusal(host, from, &reason);
+                self.log_refusal(host, from, &reason);
                 (Status::Refusal, Bytes::from(reason))
             }
         };
@@ -168,7 +168,7 @@ impl JoinEndpoint {
     }
 
     /// Logs why a client refused this node.
-    fn tell_end(&self, host: &Host, from: SocketAddr, error: &ConnectionError) {
+    fn log_client_refusal(&self, host: &Host, from: SocketAddr, error: &ConnectionError) {
         if let ConnectionError::ApplicationClosed(close) = error
             && close.error_code == CLOSED_REJECTED
         {

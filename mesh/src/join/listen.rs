@@ -16,7 +16,7 @@ use super::{
     IDLE_TIMEOUT, JoinConnection, JoinEndpoint, JoinError, JoinHandler, UNAUTHENTICATED_MAX, dial,
 };
 use crate::ca::{self, NodeKey};
-use crate::quic::{CLOSED_STOPPING, strange, tls};
+use crate::quic::{CLOSED_STOPPING, limit_pre_auth, tls};
 use crate::reach::Families;
 use crate::strangers::PreAuthLimiter;
 use crate::{StartError, Versions};
@@ -64,7 +64,7 @@ impl JoinListener {
         let certificate = ca::self_signed(key)?;
         let mut server = ServerConfig::with_crypto(Arc::new(tls::join_server_config(certificate)?));
         let mut transport = TransportConfig::default();
-        strange(&mut transport)
+        limit_pre_auth(&mut transport)
             .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
             .datagram_receive_buffer_size(None);
         server

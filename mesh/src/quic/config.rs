@@ -24,7 +24,7 @@ const STRANGER_WINDOW_BYTES: u32 = 2 * JOIN_BYTES_MAX as u32;
 const LARGE_AT_A_TIME: u32 = 16;
 
 /// Limits what a connection can make this node store before its other side has proven anything.
-pub(crate) fn strange(config: &mut TransportConfig) -> &mut TransportConfig {
+pub(crate) fn limit_pre_auth(config: &mut TransportConfig) -> &mut TransportConfig {
     config
         .max_concurrent_bidi_streams(u32::try_from(REQUESTS_MAX).unwrap_or(1).into())
         .max_concurrent_uni_streams(VarInt::from_u32(0))
@@ -169,7 +169,7 @@ impl QuicConfig {
         if dialing {
             config.keep_alive_interval(Some(self.timing.keep_alive))
         } else {
-            strange(&mut config)
+            limit_pre_auth(&mut config)
         };
         config
     }

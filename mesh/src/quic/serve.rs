@@ -42,8 +42,10 @@ pub(super) async fn serve(shared: Arc<Shared>, incoming: Incoming, place: PreAut
     };
     drop(place);
     match met {
-        Ok(Met::Peer(session, send, recv)) => session.run(send, recv).await,
-        Ok(Met::Joiner(connection)) => shared.join_endpoint.receive(&shared.host, connection).await,
+        Ok(AcceptedClient::Peer(session, send, recv)) => session.run(send, recv).await,
+        Ok(AcceptedClient::Joiner(connection)) => {
+            shared.join_endpoint.receive(&shared.host, connection).await
+        }
         Err(Reason::Rejected(reason)) => {
             let now = shared.host.clock.now();
             if shared.peers.log_limit.allows(from.ip(), &reason, now) {
@@ -60,21 +62,21 @@ pub(super) async fn serve(shared: Arc<Shared>, incoming: Incoming, place: PreAut
 }
 
 /// The client of an accepted connection.
-enum Met {
+enum AcceptedClient {
     Peer(Arc<Session>, SendStream, RecvStream),
     /// A node without a certificate, which wants to join.
     Joiner(Connection),
 }
 
-async fn meet(shared: &Arc<Shared>, incoming: Incoming) -> Result<Met, Reason> {
+async fn meet(shared: &Arc<Shared>, incoming: Incoming) -> Result<AcceptedClient, Reason> {
     let connection = incoming.accept()?.await?;
     if tls::wants_to_join(&connection) {
-        return Ok(Met::Joiner(connection));
+        return Ok(AcceptedClient::Joiner(connection));
     }
     match greet(shared, &connection).await {
         Ok((theirs, send, recv)) => {
             let session = Session::new(shared, connection, &theirs);
-            Ok(Met::Peer(session, send, recv))
+            Ok(AcceptedClient::Peer(session, send, recv))
         }
         Err(ReadHelloError::Rejected(rejection)) => {
             connection.close(rejection.code(), rejection.to_string().as_bytes());
@@ -291,8 +293,8 @@ impl Session {
             return self.answer(work, Err(Refusal::Busy));
         };
         match begin(&self.shared.registry, request) {
-            Begun::Done(answer) => self.answer(work, answer),
-            Begun::Waits(handled) => self.run_handler(work, timeout, handled, slot),
+            FirstPoll::Done(answer) => self.answer(work, answer),
+            FirstPoll::Waits(handled) => self.run_handler(work, timeout, handled, slot),
         }
     }
 
@@ -306,7 +308,7 @@ impl Session {
         if !self.enlist(work) {
             return self.answer(work, Err(Refusal::Abandoned));
         }
-        let owed = Owed {
+        let owed = ReplyGuard {
             session: self.clone(),
             work,
             _slot: slot,
@@ -463,13 +465,13 @@ async fn read_open(
 
 /// The duty of a task to answer. If it is dropped without an answer, because the handler panicked or was stopped, the
 /// request is refused as abandoned.
-struct Owed {
+struct ReplyGuard {
     session: Arc<Session>,
     work: Work,
     _slot: OwnedSemaphorePermit,
 }
 
-impl Owed {
+impl ReplyGuard {
     fn pay(self, answer: Result<Bytes, Refusal>) {
         self.session.running().remove(&self.work);
         self.session.answer(self.work, answer);
@@ -481,7 +483,7 @@ impl Owed {
     }
 }
 
-impl Drop for Owed {
+impl Drop for ReplyGuard {
     fn drop(&mut self) {
         let unpaid = self.session.running().remove(&self.work).is_some();
         if unpaid {
@@ -491,22 +493,22 @@ impl Drop for Owed {
 }
 
 /// A handler after its first step.
-enum Begun {
+enum FirstPoll {
     Done(Result<Bytes, Refusal>),
     Waits(BoxFuture<'static, Result<Bytes, Refusal>>),
 }
 
 /// Runs the first step of a handler. Handlers that need not wait finish here, in the task that reads requests. A panic
 /// affects only the request.
-fn begin(registry: &Registry, request: Request) -> Begun {
+fn begin(registry: &Registry, request: Request) -> FirstPoll {
     let first_step = || {
         let mut handled = registry.call(request);
         let mut context = Context::from_waker(Waker::noop());
         match handled.as_mut().poll(&mut context) {
-            Poll::Ready(answer) => Begun::Done(answer),
-            Poll::Pending => Begun::Waits(handled),
+            Poll::Ready(answer) => FirstPoll::Done(answer),
+            Poll::Pending => FirstPoll::Waits(handled),
         }
     };
     let begun = catch_unwind(AssertUnwindSafe(first_step));
-    begun.unwrap_or(Begun::Done(Err(Refusal::Abandoned)))
+    begun.unwrap_or(FirstPoll::Done(Err(Refusal::Abandoned)))
 }

@@ -97,7 +97,7 @@ fn is_on(of: impl FnOnce(&InlinePoller) -> bool) -> bool {
 /// there is none.
 pub fn wake_later(task: &Waker) {
     if is_on(InlinePoller::is_on) {
-        POLLER.with(|turn| turn.later.borrow_mut().push(task.clone()))
+        POLLER.with(|poller| poller.later.borrow_mut().push(task.clone()))
     } else {
         task.wake_by_ref()
     }
@@ -108,7 +108,7 @@ pub fn wake_later(task: &Waker) {
 pub fn at_last(job: &Arc<impl Job + 'static>) -> bool {
     let on = is_on(InlinePoller::is_on);
     if on {
-        POLLER.with(|turn| turn.last.borrow_mut().push_back(job.clone()));
+        POLLER.with(|poller| poller.last.borrow_mut().push_back(job.clone()));
     }
     on
 }
@@ -122,7 +122,7 @@ pub(crate) fn leave_deferred() {
 /// it would take longer than much of its work.
 pub async fn alone<T>(mut request: impl Future<Output = T> + Unpin) -> T {
     let mut requester = None;
-    poll_fn(|cx| take_turn(&mut request, &mut requester, cx)).await
+    poll_fn(|cx| poll_inline(&mut request, &mut requester, cx)).await
 }
 
 /// The task that waits for a lone request.
@@ -138,7 +138,7 @@ impl Wake for Requester {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if is_on(|turn| ptr::eq(turn.of.get(), Arc::as_ptr(self))) {
+        if is_on(|poller| ptr::eq(poller.of.get(), Arc::as_ptr(self))) {
             self.woken.store(true, SeqCst)
         } else {
             self.task.wake_by_ref()
@@ -151,16 +151,16 @@ struct EndPolling;
 
 impl Drop for EndPolling {
     fn drop(&mut self) {
-        POLLER.with(|turn| {
-            turn.of.set(ptr::null());
-            if !turn.settled.get() {
-                turn.leave();
+        POLLER.with(|poller| {
+            poller.of.set(ptr::null());
+            if !poller.settled.get() {
+                poller.leave();
             }
         });
     }
 }
 
-fn take_turn<F: Future + Unpin>(
+fn poll_inline<F: Future + Unpin>(
     request: &mut F,
     requester: &mut Option<Arc<Requester>>,
     cx: &mut Context<'_>,
@@ -178,7 +178,7 @@ fn take_turn<F: Future + Unpin>(
         })
     }));
     let waker = Waker::from(requester.clone());
-    POLLER.with(|turn| turn.of.set(Arc::as_ptr(requester)));
+    POLLER.with(|poller| poller.of.set(Arc::as_ptr(requester)));
     let _end = EndPolling;
     loop {
         let polled = Pin::new(&mut *request).poll(&mut Context::from_waker(&waker));
@@ -186,7 +186,7 @@ fn take_turn<F: Future + Unpin>(
             return polled;
         }
         while !requester.woken.swap(false, SeqCst) {
-            match POLLER.with(|turn| turn.next().or_else(|| turn.next_last())) {
+            match POLLER.with(|poller| poller.next().or_else(|| poller.next_last())) {
                 Some(job) => job.run(),
                 None => return Poll::Pending,
             }
@@ -207,12 +207,12 @@ struct Settle;
 
 impl Drop for Settle {
     fn drop(&mut self) {
-        POLLER.with(|turn| {
-            turn.settled.set(false);
+        POLLER.with(|poller| {
+            poller.settled.set(false);
             if thread::panicking() {
-                turn.leave()
+                poller.leave()
             } else {
-                turn.settle()
+                poller.settle()
             }
         });
     }
@@ -222,7 +222,7 @@ impl<F: Future + Unpin> Future for Settling<F> {
     type Output = F::Output;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        POLLER.with(|turn| turn.settled.set(true));
+        POLLER.with(|poller| poller.settled.set(true));
         let _settle = Settle;
         Pin::new(&mut self.0).poll(cx)
     }
@@ -348,7 +348,7 @@ where
             return;
         }
         if is_on(InlinePoller::is_on) {
-            POLLER.with(|turn| turn.due.borrow_mut().push_back(self))
+            POLLER.with(|poller| poller.due.borrow_mut().push_back(self))
         } else {
             self.leave()
         }

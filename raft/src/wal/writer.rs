@@ -115,7 +115,7 @@ fn write_all(writer: &Mutex<Writer>, shared: &Shared) -> bool {
     let mut writer = lock(writer);
     let work = shared.take_work(writer.segment.number, true);
     let closing = work.closing;
-    let result = writer.turn(work);
+    let result = writer.process_work(work);
     drop(writer);
     match result {
         Ok(()) => !closing,
@@ -166,7 +166,7 @@ pub(super) fn write_now(writer: &Mutex<Writer>, shared: &Shared) {
         return shared.work.notify_one();
     }
     let work = shared.take_work(writer.segment.number, false);
-    let result = writer.turn(work);
+    let result = writer.process_work(work);
     let active = writer.segment.number;
     drop(writer);
     match result {
@@ -286,7 +286,7 @@ impl Writer {
     }
 
     /// Writes and syncs `work`, and calls its callbacks. After an error every further turn fails, too.
-    fn turn(&mut self, work: Work) -> Result<(), WalError> {
+    fn process_work(&mut self, work: Work) -> Result<(), WalError> {
         let result = if std::mem::replace(&mut self.broken, true) {
             Err(self.refuse(work))
         } else {

@@ -26,7 +26,7 @@ pub use keys::KeySpace;
 pub use layout::Layout;
 pub(crate) use merge::BATCH_BYTES_MAX;
 pub use merge::{MergeDone, MergeJob};
-pub use order::{GoOn, Ordered, Range};
+pub use order::{KeepRunning, Ordered, Range};
 pub use parts::Parts;
 pub use rekey::Uniqueness;
 

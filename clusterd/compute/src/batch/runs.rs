@@ -1,6 +1,6 @@
 //! Merges many sorted batches into one in a single pass, a piece at a time.
 
-use super::{Extent, Parts, SortedBatch, Wanted};
+use super::{Extent, Parts, PendingColumns, SortedBatch};
 use crate::pace;
 use crate::types::{RowBatch, T, WideDiff};
 use differential_dataflow::trace::implementations::BatchContainer;
@@ -25,7 +25,7 @@ pub struct RunMerger {
     heads: Vec<Head>,
     parts: Parts,
     /// Allocations for `parts` that are still to be made.
-    wanted: Wanted,
+    wanted: PendingColumns,
     /// The value whose times and differences are being collected.
     current: Option<Head>,
     /// Number of values in the output before the current key.
@@ -100,7 +100,7 @@ impl RunMerger {
         let extent = extents.fold(Extent::default(), Extent::and);
         let mut parts = Parts::default();
         let mut merger = RunMerger {
-            wanted: Wanted::new(extent, &mut parts),
+            wanted: PendingColumns::new(extent, &mut parts),
             parts,
             heads: vec![],
             current: None,
@@ -152,7 +152,7 @@ impl RunMerger {
                 self.current = None;
                 return true;
             };
-            self.turn_to(head);
+            self.advance_to_head(head);
             let batch = &self.runs[head.run];
             let (start, end) = batch.updates.bounds(head.val);
             let times = batch.updates.times[start..end].iter().copied();
@@ -168,7 +168,7 @@ impl RunMerger {
     }
 
     /// Finishes the previous value and key if `head` has a different one.
-    fn turn_to(&mut self, head: Head) {
+    fn advance_to_head(&mut self, head: Head) {
         if let Some(current) = self.current {
             let same_key = current.key(&self.runs) == head.key(&self.runs);
             if same_key && current.val(&self.runs) == head.val(&self.runs) {

@@ -79,7 +79,7 @@ pub struct AccumPlan {
     outputs: Vec<Output>,
     slots: usize,
     /// Number of sums that may have limbs beyond `slots`; those limbs are interleaved round-robin.
-    turns: usize,
+    scheduler: usize,
 }
 
 /// The counters that an argument changes.
@@ -125,7 +125,7 @@ struct Sums {
     sum: [usize; 2],
     squares: [usize; 4],
     /// Round-robin positions of the sum's and of the squares' further limbs.
-    turns: [usize; 2],
+    scheduler: [usize; 2],
     /// Number of NaNs and infinities.
     infinite: usize,
 }
@@ -162,7 +162,7 @@ impl AccumPlan {
             inputs: vec![],
             outputs: vec![],
             slots: 1,
-            turns: 0,
+            scheduler: 0,
         };
         let args: Vec<usize> = aggregates.iter().map(|a| plan.arg(&a.expr)).collect();
         // Counters that every row changes come first.
@@ -206,8 +206,8 @@ impl AccumPlan {
     }
 
     fn turn(&mut self) -> usize {
-        self.turns += 1;
-        self.turns - 1
+        self.scheduler += 1;
+        self.scheduler - 1
     }
 
     fn value(&mut self, func: &AggregateFunc, arg: usize, first: usize) -> Value {
@@ -265,7 +265,7 @@ impl AccumPlan {
                 let sums = Sums {
                     sum: [first, self.slot()],
                     squares: std::array::from_fn(|_| self.slot()),
-                    turns: [self.turn(), self.turn()],
+                    scheduler: [self.turn(), self.turn()],
                     infinite: self.slot(),
                 };
                 let scale = *scale;
@@ -361,7 +361,7 @@ impl AccumPlan {
             for (place, limb) in limbs.into_iter().enumerate() {
                 let slot = match own.get(place) {
                     Some(slot) => *slot,
-                    None => self.slots + (place - own.len()) * self.turns + turn,
+                    None => self.slots + (place - own.len()) * self.scheduler + turn,
                 };
                 if slot >= slots.len() {
                     slots.resize(slot + 1, 0);
@@ -380,8 +380,8 @@ impl AccumPlan {
                 Input::Spread { arg, scale, sums } => {
                     if let Datum::Decimal(value) = args(*arg) {
                         let value = value.unpack();
-                        add_limbs(&sums.sum, sums.turns[0], value.limbs(*scale, false));
-                        add_limbs(&sums.squares, sums.turns[1], value.limbs(*scale, true));
+                        add_limbs(&sums.sum, sums.scheduler[0], value.limbs(*scale, false));
+                        add_limbs(&sums.squares, sums.scheduler[1], value.limbs(*scale, true));
                     }
                 }
                 Input::Int { .. } | Input::Bool { .. } => {}
@@ -393,7 +393,7 @@ impl AccumPlan {
     /// All limbs of a sum, lowest first.
     fn limbs(&self, own: &[usize], turn: usize, accum: &Accum) -> Vec<i128> {
         let own = own.iter().copied();
-        let beyond = (self.slots + turn..accum.0.len()).step_by(self.turns.max(1));
+        let beyond = (self.slots + turn..accum.0.len()).step_by(self.scheduler.max(1));
         own.chain(beyond).map(|slot| accum.slot(slot)).collect()
     }
 
@@ -456,8 +456,8 @@ impl AccumPlan {
                 let infinite = accum.slot(sums.infinite);
                 let moments = Moments::from_limbs(
                     count,
-                    &self.limbs(&sums.sum, sums.turns[0], accum),
-                    &self.limbs(&sums.squares, sums.turns[1], accum),
+                    &self.limbs(&sums.sum, sums.scheduler[0], accum),
+                    &self.limbs(&sums.squares, sums.scheduler[1], accum),
                     *scale,
                 );
                 measure.of(&moments, count, infinite, *precision, arena)

@@ -4,7 +4,7 @@ use crate::batcher::Batcher;
 use crate::exert::{EXERTION, Exertion, Urgency};
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
-use crate::pace::{Slice, Turns};
+use crate::pace::{SchedulerHandle, Slice};
 use crate::render::ok_err::{Changes, row_by_row};
 use crate::render::pieces::{BYTES_PER_ROW, ROWS_PER_PIECE, in_pieces};
 use crate::render::row_mfp::RowMfp;
@@ -221,8 +221,8 @@ fn arrange_at<'s>(
         |capability, info| {
             drop(capability);
             let activator = || scope.activator_for(Rc::clone(&info.address));
-            let turns = Turns::new(&info.address, activator());
-            let merges = turns.background();
+            let scheduler = SchedulerHandle::new(&info.address, activator());
+            let merges = scheduler.background();
             let exertion = scope.worker().config().get::<Exertion>(EXERTION).copied();
             let spine = RowSpine::with_exertion(exertion.unwrap_or_default(), Some(activator()));
             let (reader, writer) = TraceAgent::new(spine, info, None);
@@ -238,18 +238,18 @@ fn arrange_at<'s>(
             move |(input, frontier), output| {
                 arranging.inbox.receive(input);
                 let frontier = frontier.frontier().first().copied();
-                let mut slice = turns.begin();
-                let is_behind = arranging.go_on(frontier, &mut slice, |capability, batch| {
+                let mut slice = scheduler.begin();
+                let is_behind = arranging.resume_work(frontier, &mut slice, |capability, batch| {
                     output.session(capability).give(batch);
                 });
-                turns.end(is_behind);
+                scheduler.end(is_behind);
                 let mut slice = merges.begin();
                 let is_merging = arranging.merge(&mut slice);
                 merges.end(is_merging);
                 if !is_behind && !is_merging && arranging.merge_a_little(&slice) {
-                    turns.come_again();
+                    scheduler.reactivate();
                 }
-                arranging.batcher.tell(arranging.inbox.len());
+                arranging.batcher.report_memory(arranging.inbox.len());
             }
         },
     );
@@ -273,13 +273,13 @@ struct Arranging {
 impl Arranging {
     /// Does the work that downstream operators wait for, within the slice; returns whether there is
     /// more.
-    fn go_on(
+    fn resume_work(
         &mut self,
         frontier: Option<T>,
         slice: &mut Slice<'_>,
         mut send: impl FnMut(&Capability<T>, RowBatch),
     ) -> bool {
-        while !self.inbox.is_empty() && slice.goes_on() {
+        while !self.inbox.is_empty() && slice.may_continue() {
             if let Some((capability, updates)) = self.inbox.next() {
                 if self
                     .held
@@ -302,7 +302,7 @@ impl Arranging {
                 }
                 self.batcher.seal(frontier);
             }
-            let Some(batch) = self.batcher.go_on(slice) else {
+            let Some(batch) = self.batcher.resume_work(slice) else {
                 return true;
             };
             let capability = self.held.as_mut().expect("held while updates wait");
@@ -325,7 +325,7 @@ impl Arranging {
     /// Does the urgent merges; returns whether there are more.
     fn merge(&mut self, slice: &mut Slice<'_>) -> bool {
         while self.merging() == Urgency::Now {
-            if !slice.goes_on() {
+            if !slice.may_continue() {
                 return true;
             }
             self.writer.exert();
@@ -404,7 +404,7 @@ pub fn flatten<'s>(
     let dropped = Footprint::building().dropped();
     let stream = arrangement.arranged.stream.clone();
     in_pieces(stream, name, dropped, Reading::new, move |reading, out| {
-        reading.go_on(&mut flattening, out)
+        reading.resume_work(&mut flattening, out)
     })
 }
 
@@ -436,7 +436,7 @@ impl Reading {
     }
 
     /// Reads a piece; returns the cost in rows, or None if nothing was left.
-    fn go_on(&mut self, flattening: &mut Flattening, out: &mut Changes) -> Option<usize> {
+    fn resume_work(&mut self, flattening: &mut Flattening, out: &mut Changes) -> Option<usize> {
         if self.current.is_none() {
             (self.is_wanted, self.looked_up) = (flattening.lookup.is_none(), 0);
             self.current = self.batches.next().map(|batch| {

@@ -4,7 +4,7 @@
 //! at every step, so they wait here, ordered by time.
 
 use crate::inbox::Inbox;
-use crate::pace::{self, Turns};
+use crate::pace::{self, SchedulerHandle};
 use crate::render::ok_err::CONTAINER_LEN;
 use crate::types::{Rows, T, Update, WideDiff};
 use repr::Row;
@@ -66,7 +66,8 @@ pub fn delay<'s>(rows: Rows<'s>, dropped: Rc<Cell<bool>>) -> Rows<'s> {
         "TemporalDelay",
         move |capability, info| {
             drop(capability);
-            let turns = Turns::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
+            let scheduler =
+                SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
             let mut inbox = Inbox::default();
             let mut waiting = Waiting::default();
             let mut held: Option<Capability<T>> = None;
@@ -76,9 +77,9 @@ pub fn delay<'s>(rows: Rows<'s>, dropped: Rc<Cell<bool>>) -> Rows<'s> {
                     inbox.clear();
                     waiting = Waiting::default();
                 }
-                let mut slice = turns.begin();
+                let mut slice = scheduler.begin();
                 let is_behind = loop {
-                    if !slice.goes_on() {
+                    if !slice.may_continue() {
                         break true;
                     }
                     if let Some((capability, mut updates)) = inbox.next() {
@@ -108,7 +109,7 @@ pub fn delay<'s>(rows: Rows<'s>, dropped: Rc<Cell<bool>>) -> Rows<'s> {
                         .session_with_builder(capability)
                         .give_container(&mut due);
                 };
-                turns.end(is_behind);
+                scheduler.end(is_behind);
                 match waiting.earliest() {
                     Some(time) => {
                         let capability = held.as_mut().expect("held while updates wait");

@@ -31,7 +31,7 @@ pub fn flat_map<'s>(
         call: None,
     };
     in_pieces(rows, name, dropped, begin, move |work, out| {
-        calls.go_on(work, out)
+        calls.resume_work(work, out)
     })
 }
 
@@ -69,11 +69,11 @@ impl Calls {
     }
 
     /// Produces some rows; returns their cost in rows, or None if nothing was left.
-    fn go_on(&mut self, work: &mut Work, out: &mut Changes) -> Option<usize> {
+    fn resume_work(&mut self, work: &mut Work, out: &mut Changes) -> Option<usize> {
         let mut left = ROWS_PER_PIECE;
         while left > 0 && !out.is_full() {
             if let Some(call) = &mut work.call {
-                if !self.go_on_with(call, &mut left, out) {
+                if !self.resume_call(call, &mut left, out) {
                     work.call = None;
                 }
                 continue;
@@ -97,7 +97,7 @@ impl Calls {
     }
 
     /// Produces rows of one call; returns false at the end.
-    fn go_on_with(&mut self, call: &mut Call, left: &mut usize, out: &mut Changes) -> bool {
+    fn resume_call(&mut self, call: &mut Call, left: &mut usize, out: &mut Changes) -> bool {
         let (row, time, diff) = &call.update;
         while *left > 0 && !out.is_full() {
             let Some((added, times)) = call.added.next() else {
@@ -148,7 +148,7 @@ mod tests {
         const ROWS: i64 = 4_000;
         const WIDTH: usize = 16 << 10;
         let int = |n| ScalarExpr::literal(Datum::Int64(n), SqlType::Int64);
-        let turns = timely::execute_directly(move |worker| {
+        let scheduler = timely::execute_directly(move |worker| {
             let made = Rc::new(Cell::new(0));
             let count = Rc::clone(&made);
             let mut input = worker.dataflow::<T, _, _>(|scope| {
@@ -163,15 +163,15 @@ mod tests {
             let text = "x".repeat(WIDTH);
             input.send((Row::pack_slice(&[Datum::String(&text)]), 0, WideDiff::ONE));
             input.close();
-            let mut turns = vec![];
+            let mut scheduler = vec![];
             while worker.step() {
-                turns.push(made.take());
+                scheduler.push(made.take());
             }
-            turns
+            scheduler
         });
-        let all: usize = turns.iter().sum();
+        let all: usize = scheduler.iter().sum();
         assert!(all > ROWS as usize * WIDTH, "{all} bytes");
-        let most = turns.into_iter().max().unwrap_or_default();
+        let most = scheduler.into_iter().max().unwrap_or_default();
         assert!(
             most < 2 * ROWS_PER_ACTIVATION * BYTES_PER_ROW,
             "{most} bytes in one turn"

@@ -9,7 +9,7 @@
 use crate::chunked_vec::{ChunkedVec, Items};
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
-use crate::pace::{self, Turns};
+use crate::pace::{self, SchedulerHandle};
 use crate::render::arrange::key_hash;
 use crate::render::ok_err::{Changes, demux};
 use crate::types::*;
@@ -56,7 +56,7 @@ pub trait GroupLogic: 'static {
 
     /// Whether an emitted state equals that of a group that does not exist, so that it can be
     /// removed.
-    fn is_gone(state: &Self::State) -> bool;
+    fn is_removable(state: &Self::State) -> bool;
 }
 
 /// Overhead of a row in an ordered map: its multiplicity and its share of the map.
@@ -257,7 +257,7 @@ impl<L: GroupLogic> Groups<L> {
             return false;
         }
         group.touched = false;
-        if L::is_gone(&group.state) {
+        if L::is_removable(&group.state) {
             self.groups.remove(hash, key);
         }
         true
@@ -358,7 +358,8 @@ pub fn maintain<'s, L: GroupLogic>(
         name,
         move |capability, info| {
             drop(capability);
-            let turns = Turns::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
+            let scheduler =
+                SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
             let mut groups = Groups {
                 logic,
                 groups: Table::new(),
@@ -385,9 +386,9 @@ pub fn maintain<'s, L: GroupLogic>(
                     }
                 };
                 let mut out = Changes::default();
-                let mut slice = turns.begin();
+                let mut slice = scheduler.begin();
                 let is_behind = loop {
-                    if !slice.goes_on() {
+                    if !slice.may_continue() {
                         break true;
                     }
                     if let (Some(closing), Some(time)) = (&mut schedule.closing, schedule.open) {
@@ -441,7 +442,7 @@ pub fn maintain<'s, L: GroupLogic>(
                     }
                 };
                 ship(&mut out, &held);
-                turns.end(is_behind);
+                scheduler.end(is_behind);
                 let waiting = schedule.waiting() + inbox.len();
                 gauge.set(groups.bytes() + waiting * size_of::<L::Update>());
                 let next = current
@@ -491,7 +492,7 @@ mod tests {
             self.0.borrow_mut().push((time, *state));
         }
 
-        fn is_gone(state: &i64) -> bool {
+        fn is_removable(state: &i64) -> bool {
             *state == 0
         }
     }
@@ -525,9 +526,9 @@ mod tests {
 
     #[test]
     fn updates_at_the_frontier_are_not_emitted_at_an_earlier_time() {
-        let said = timely::execute_directly(|worker| {
-            let said = Rc::new(RefCell::new(vec![]));
-            let logic = Sum(Rc::clone(&said));
+        let emitted = timely::execute_directly(|worker| {
+            let emitted = Rc::new(RefCell::new(vec![]));
+            let logic = Sum(Rc::clone(&emitted));
             let (mut input, probe) = worker.dataflow::<T, _, _>(|scope| {
                 let (input, stream) = scope.new_input::<Vec<(Row, T, i64)>>();
                 let (rows, _) = maintain(stream, logic, &Footprint::default(), "sums");
@@ -543,16 +544,16 @@ mod tests {
             worker.step();
             input.advance_to(7);
             worker.step_while(|| probe.less_than(&7));
-            said.take()
+            emitted.take()
         });
-        assert_eq!(said, [(5, 1), (6, 2)]);
+        assert_eq!(emitted, [(5, 1), (6, 2)]);
     }
 
     #[test]
     fn each_time_is_emitted_once_with_all_its_updates() {
-        let said = timely::execute_directly(|worker| {
-            let said = Rc::new(RefCell::new(vec![]));
-            let logic = Sum(Rc::clone(&said));
+        let emitted = timely::execute_directly(|worker| {
+            let emitted = Rc::new(RefCell::new(vec![]));
+            let logic = Sum(Rc::clone(&emitted));
             let (mut input, probe) = worker.dataflow::<T, _, _>(|scope| {
                 let (input, stream) = scope.new_input::<Vec<(Row, T, i64)>>();
                 let (rows, _) = maintain(stream, logic, &Footprint::default(), "sums");
@@ -569,8 +570,8 @@ mod tests {
             input.send((Row::default(), 6, 1));
             input.advance_to(7);
             worker.step_while(|| probe.less_than(&7));
-            said.take()
+            emitted.take()
         });
-        assert_eq!(said, [(5, 0), (6, 1)]);
+        assert_eq!(emitted, [(5, 0), (6, 1)]);
     }
 }

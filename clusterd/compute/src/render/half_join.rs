@@ -2,7 +2,7 @@
 //! change's own time.
 
 use crate::inbox::Inbox;
-use crate::pace::{self, Turns};
+use crate::pace::{self, SchedulerHandle};
 use crate::render::arrange::{Arrangement, key_hash};
 use crate::render::ok_err::{Changes, demux};
 use crate::render::row_mfp::RowMfp;
@@ -200,7 +200,8 @@ pub fn half_join<'s>(
         name,
         move |capability, info| {
             drop(capability);
-            let turns = Turns::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
+            let scheduler =
+                SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
             let mut inbox = Inbox::default();
             let mut waiting = Waiting::default();
             let mut ready = Ready::default();
@@ -214,7 +215,7 @@ pub fn half_join<'s>(
                 }
                 let Some(trace_ref) = trace.as_mut() else {
                     inbox.clear();
-                    turns.end(false);
+                    scheduler.end(false);
                     return;
                 };
                 let complete_to = trace_frontier.frontier().first().copied();
@@ -228,9 +229,9 @@ pub fn half_join<'s>(
                 let mut out = Changes::default();
                 let mut cursor = None;
                 let mut matches = 0;
-                let mut slice = turns.begin();
+                let mut slice = scheduler.begin();
                 let is_behind = loop {
-                    if matches >= MATCHES_PER_ACTIVATION || !slice.goes_on() {
+                    if matches >= MATCHES_PER_ACTIVATION || !slice.may_continue() {
                         break true;
                     }
                     if let Some((capability, updates)) = inbox.next() {
@@ -251,13 +252,13 @@ pub fn half_join<'s>(
                         cursor = None;
                     }
                     let (cursor, storage) = cursor.get_or_insert_with(|| trace_ref.cursor());
-                    matches += matching.go_on(&mut ready, cursor, storage, &mut out);
+                    matches += matching.resume_work(&mut ready, cursor, storage, &mut out);
                     if out.is_full() {
                         ship(&mut out, &held);
                     }
                 };
                 ship(&mut out, &held);
-                turns.end(is_behind);
+                scheduler.end(is_behind);
                 if is_behind {
                     return;
                 }
@@ -298,7 +299,7 @@ struct Matching {
 
 impl Matching {
     /// Produces some matches; returns their approximate number.
-    fn go_on<C>(
+    fn resume_work<C>(
         &mut self,
         ready: &mut Ready,
         cursor: &mut C,

@@ -2,7 +2,7 @@
 
 mod pieces;
 
-use crate::pace::Turns;
+use crate::pace::SchedulerHandle;
 use crate::render::arrange::{Arrangement, arrange_keyed, flatten, split_rows};
 use crate::render::half_join::{Ties, half_join};
 use crate::render::ok_err::{demux, union};
@@ -10,7 +10,7 @@ use crate::render::row_mfp::RowMfp;
 use crate::render::{Bundle, Context, RenderError};
 use crate::types::*;
 use differential_dataflow::operators::join::join_with_tactic;
-use pieces::{JoinTurns, Matching, Pieces};
+use pieces::{JoinSchedulerHandle, Matching, Pieces};
 use plan::Mfp;
 use plan::lir::{DeltaPath, JoinPlan, JoinStage, KeyValPermutation, Node};
 use repr::RowRef;
@@ -156,17 +156,17 @@ fn join_stage<'s>(
         // A stream that was split for this join has no NULL keys, but a shared arrangement may.
         skip_null_keys: shared,
     };
-    let turns = Rc::new(JoinTurns::default());
+    let scheduler = Rc::new(JoinSchedulerHandle::default());
     let changes = join_with_tactic(
         stream.arranged.clone(),
         lookup.arranged.clone(),
-        Pieces::new(matching, dropped, Rc::clone(&turns)),
+        Pieces::new(matching, dropped, Rc::clone(&scheduler)),
     );
     let scope = changes.scope();
     let mut address = scope.addr().to_vec();
     address.push(changes.name().node);
     let activator = scope.activator_for(address.as_slice().into());
-    turns.set(Turns::new(&address, activator));
+    scheduler.set(SchedulerHandle::new(&address, activator));
     demux(changes, name)
 }
 

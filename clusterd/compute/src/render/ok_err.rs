@@ -3,7 +3,7 @@
 use crate::error_row;
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
-use crate::pace::Turns;
+use crate::pace::SchedulerHandle;
 use crate::types::{Rows, ScopeT, T, Update, WideDiff};
 use repr::SqlError;
 use std::rc::Rc;
@@ -115,7 +115,7 @@ where
     let dropped = Footprint::building().dropped();
     let mut builder = OperatorBuilder::new(name.to_owned(), scope);
     let address = builder.operator_info().address;
-    let turns = Turns::new(&address, scope.activator_for(Rc::clone(&address)));
+    let scheduler = SchedulerHandle::new(&address, scope.activator_for(Rc::clone(&address)));
     let mut input = builder.new_input(rows, Pipeline);
     builder.set_notify_for(0, FrontierInterest::Never);
     let (oks, ok_stream) = builder.new_output();
@@ -134,14 +134,14 @@ where
             }
             let mut oks = oks.activate();
             let mut errs = errs.activate();
-            let mut slice = turns.begin();
+            let mut slice = scheduler.begin();
             let mut made = 0;
             let is_behind = loop {
                 current = current.take().or_else(|| inbox.next_updates());
                 let Some((capability, updates)) = &mut current else {
                     break false;
                 };
-                let has_time = made < BYTES_PER_ACTIVATION && slice.goes_on();
+                let has_time = made < BYTES_PER_ACTIVATION && slice.may_continue();
                 if has_time {
                     let mut made_now = 0;
                     for update in updates.by_ref().take(ROWS_PER_PIECE) {
@@ -172,7 +172,7 @@ where
                     break true;
                 }
             };
-            turns.end(is_behind);
+            scheduler.end(is_behind);
         }
     });
     (ok_stream, err_stream)

@@ -2,7 +2,7 @@
 //! operators get their turns and downstream operators consume the output.
 
 use crate::inbox::Inbox;
-use crate::pace::Turns;
+use crate::pace::SchedulerHandle;
 use crate::render::ok_err::{Changes, demux};
 use crate::types::{Rows, T};
 use std::cell::Cell;
@@ -21,14 +21,14 @@ pub const ROWS_PER_ACTIVATION: usize = 1 << 16;
 /// Bytes of output that count as one row.
 pub const BYTES_PER_ROW: usize = 256;
 
-/// `begin` turns a message into work. `go_on` does a piece of it and returns its cost in rows, or
+/// `begin` turns a message into work. `resume_work` does a piece of it and returns its cost in rows, or
 /// None if nothing was left. When `dropped` is set, all work is discarded.
 pub fn in_pieces<'s, C, W, G>(
     stream: Stream<'s, T, C>,
     name: &str,
     dropped: Rc<Cell<bool>>,
     begin: impl Fn(C) -> W + 'static,
-    mut go_on: G,
+    mut resume_work: G,
 ) -> (Rows<'s>, Rows<'s>)
 where
     C: Container,
@@ -37,7 +37,8 @@ where
 {
     let scope = stream.scope();
     let changes = stream.unary::<NoopBuilder<Changes>, _, _, _>(Pipeline, name, move |_, info| {
-        let turns = Turns::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
+        let scheduler =
+            SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
         let mut inbox = Inbox::default();
         let mut current: Option<(InputCapability<T>, W)> = None;
         move |input, output| {
@@ -46,7 +47,7 @@ where
                 inbox.clear();
                 current = None;
             }
-            let mut slice = turns.begin();
+            let mut slice = scheduler.begin();
             let mut out = Changes::default();
             let mut rows = 0;
             let is_behind = loop {
@@ -55,9 +56,9 @@ where
                 let Some((capability, work)) = &mut current else {
                     break false;
                 };
-                let has_time = rows < ROWS_PER_ACTIVATION && slice.goes_on();
+                let has_time = rows < ROWS_PER_ACTIVATION && slice.may_continue();
                 let made = if has_time {
-                    go_on(work, &mut out)
+                    resume_work(work, &mut out)
                 } else {
                     Some(0)
                 };
@@ -75,7 +76,7 @@ where
                     break true;
                 }
             };
-            turns.end(is_behind);
+            scheduler.end(is_behind);
         }
     });
     demux(changes, name)

@@ -6,9 +6,9 @@
 
 mod sets;
 
-use crate::footprint::{Doubts, Footprint};
+use crate::footprint::{Footprint, NegativeCounter};
 use crate::inbox::Inbox;
-use crate::pace::Turns;
+use crate::pace::SchedulerHandle;
 use crate::render::accum::{Accum, AccumPlan, TOTAL};
 use crate::render::arrange::PassHasher;
 use crate::render::groups::{GroupLogic, maintain};
@@ -77,7 +77,7 @@ pub fn total<'s>(
             plan: AccumPlan::new(&plan.aggregates),
             large_bytes: 0,
             output: GroupOutput::new(plan),
-            doubts: footprint.doubts(),
+            negative_counter: footprint.negative_counter(),
         },
         footprint,
         name,
@@ -121,15 +121,16 @@ fn sum_locally<'s>(
     let scope = rows.scope();
     let changes =
         rows.unary::<NoopBuilder<OkErr<AccumUpdate>>, _, _, _>(Pipeline, &name, move |_, info| {
-            let turns = Turns::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
+            let scheduler =
+                SchedulerHandle::new(&info.address, scope.activator_for(Rc::clone(&info.address)));
             let mut inbox = Inbox::default();
             move |input, output| {
                 inbox.receive(input);
-                let mut slice = turns.begin();
+                let mut slice = scheduler.begin();
                 let mut out = OkErr::default();
                 let mut held: Option<Capability<T>> = None;
                 while !inbox.is_empty()
-                    && slice.goes_on()
+                    && slice.may_continue()
                     && let Some((capability, data)) = inbox.next()
                 {
                     if held.as_ref().is_none_or(|h| capability.time() < h.time()) {
@@ -154,7 +155,7 @@ fn sum_locally<'s>(
                         output.session_with_builder(&held).give_container(&mut out);
                     }
                 }
-                turns.end(!inbox.is_empty());
+                scheduler.end(!inbox.is_empty());
             }
         });
     demux(changes, &name)
@@ -344,20 +345,27 @@ impl GroupOutput {
     fn change(
         &mut self,
         key: &Row,
-        said: &mut LastOutput,
+        last_output: &mut LastOutput,
         now: LastOutput,
         time: T,
         out: &mut Changes,
     ) {
-        if *said == now {
+        if *last_output == now {
             return;
         }
-        self.say(key, said, time, -WideDiff::ONE, out);
-        self.say(key, &now, time, WideDiff::ONE, out);
-        *said = now;
+        self.emit_output(key, last_output, time, -WideDiff::ONE, out);
+        self.emit_output(key, &now, time, WideDiff::ONE, out);
+        *last_output = now;
     }
 
-    fn say(&mut self, key: &Row, what: &LastOutput, time: T, diff: WideDiff, out: &mut Changes) {
+    fn emit_output(
+        &mut self,
+        key: &Row,
+        what: &LastOutput,
+        time: T,
+        diff: WideDiff,
+        out: &mut Changes,
+    ) {
         match what {
             LastOutput::Nothing => {}
             LastOutput::Row(values) => {
@@ -372,8 +380,8 @@ impl GroupOutput {
 /// The error for a group with a negative number of rows: a bug of the plan or the engine, reported
 /// as an error instead of a wrong row. If the dataflow has been dropped, its input may just be
 /// incomplete; the worker decides whether to log it.
-fn negative_group(doubts: &Doubts) -> SqlError {
-    doubts.note();
+fn negative_group(negative_counter: &NegativeCounter) -> SqlError {
+    negative_counter.note();
     SqlError::new(
         SqlState::INTERNAL_ERROR,
         "a group has a negative number of rows",
@@ -385,13 +393,13 @@ struct Sums {
     /// Bytes used by numerics of more than 38 digits in the counters of all groups.
     large_bytes: usize,
     output: GroupOutput,
-    doubts: Doubts,
+    negative_counter: NegativeCounter,
 }
 
 #[derive(Default)]
 struct SumState {
     accum: Accum,
-    said: LastOutput,
+    last_output: LastOutput,
 }
 
 impl GroupLogic for Sums {
@@ -420,17 +428,18 @@ impl GroupLogic for Sums {
                 .plan
                 .finish_row(&state.accum, &mut self.output.packer)
                 .into(),
-            Ok(..0) => LastOutput::Error(Box::new(negative_group(&self.doubts))),
+            Ok(..0) => LastOutput::Error(Box::new(negative_group(&self.negative_counter))),
             Err(_) => LastOutput::Error(Box::new(SqlError::too_many_rows())),
         };
-        self.output.change(key, &mut state.said, now, time, out);
+        self.output
+            .change(key, &mut state.last_output, now, time, out);
     }
 
     fn kept_bytes(&self) -> usize {
         self.large_bytes
     }
 
-    fn is_gone(state: &SumState) -> bool {
+    fn is_removable(state: &SumState) -> bool {
         state.accum.is_zero()
     }
 }

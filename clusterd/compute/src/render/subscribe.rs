@@ -4,7 +4,7 @@ use crate::batcher::Batcher;
 use crate::error_row;
 use crate::footprint::Footprint;
 use crate::inbox::Inbox;
-use crate::pace::{Slice, Turns};
+use crate::pace::{SchedulerHandle, Slice};
 use crate::types::*;
 use differential_dataflow::consolidation::consolidate_updates;
 use differential_dataflow::trace::{BatchReader, Cursor, Navigable};
@@ -66,7 +66,7 @@ impl Building {
     }
 
     /// Does a piece of the work; returns false if nothing was left.
-    fn go_on(&mut self) -> bool {
+    fn resume_work(&mut self) -> bool {
         let Building {
             batch,
             cursor,
@@ -115,7 +115,7 @@ impl Collector {
 
     /// Builds and sends the batch up to a frontier (`None`: to the end) if the frontier is new, as
     /// long as there is time. Returns whether there is more to do.
-    fn go_on(
+    fn resume_work(
         &mut self,
         frontier: Option<T>,
         slice: &mut Slice<'_>,
@@ -123,16 +123,16 @@ impl Collector {
     ) -> bool {
         loop {
             if let Some(building) = &mut self.building {
-                if !slice.goes_on() {
+                if !slice.may_continue() {
                     return true;
                 }
-                if !building.go_on()
+                if !building.resume_work()
                     && let Some(building) = self.building.take()
                 {
                     send(self.end_batch(building));
                 }
             } else if self.batcher.is_sealing() {
-                let Some(batch) = self.batcher.go_on(slice) else {
+                let Some(batch) = self.batcher.resume_work(slice) else {
                     return true;
                 };
                 self.building = Some(Building::new(batch));
@@ -216,7 +216,7 @@ pub fn sink<'s>(
     let dropped = footprint.dropped();
     let mut builder = OperatorBuilder::new(name.to_owned(), scope);
     let address = builder.operator_info().address;
-    let turns = Turns::new(&address, scope.activator_for(Rc::clone(&address)));
+    let scheduler = SchedulerHandle::new(&address, scope.activator_for(Rc::clone(&address)));
     let mut rows = builder.new_input(rows, Exchange::new(move |_: &Update| owner));
     let mut errs = builder.new_input(errs, Exchange::new(move |_: &Update| owner));
     builder.build_reschedule(move |_| {
@@ -236,11 +236,11 @@ pub fn sink<'s>(
             errs.for_each(|_, data| collector.errs.append(data));
             if dropped.get() || collector.done {
                 inbox.clear();
-                turns.end(false);
+                scheduler.end(false);
                 return false;
             }
-            let mut slice = turns.begin();
-            while !inbox.is_empty() && slice.goes_on() {
+            let mut slice = scheduler.begin();
+            while !inbox.is_empty() && slice.may_continue() {
                 if let Some((_, updates)) = inbox.next() {
                     collector.take(updates);
                 }
@@ -249,12 +249,12 @@ pub fn sink<'s>(
                 .iter()
                 .filter_map(|f| f.frontier().first().copied())
                 .min();
-            let is_behind = collector.go_on(frontier, &mut slice, |batch| {
+            let is_behind = collector.resume_work(frontier, &mut slice, |batch| {
                 batches.borrow_mut().push_back(batch);
             });
             let is_behind = is_behind || !inbox.is_empty();
-            collector.batcher.tell(inbox.len());
-            turns.end(is_behind);
+            collector.batcher.report_memory(inbox.len());
+            scheduler.end(is_behind);
             // Without further input, the operator must stay alive until the last batch is sent.
             is_behind
         }

@@ -52,7 +52,7 @@ impl GroupLogic for Threshold {
         }
     }
 
-    fn is_gone(state: &Multiplicity) -> bool {
+    fn is_removable(state: &Multiplicity) -> bool {
         state.input == WideDiff::ZERO
     }
 }

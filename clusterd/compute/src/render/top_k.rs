@@ -253,7 +253,7 @@ impl GroupLogic for TopK {
         self.kept
     }
 
-    fn is_gone(state: &Group) -> bool {
+    fn is_removable(state: &Group) -> bool {
         state.rows.is_empty()
     }
 }

@@ -4,7 +4,7 @@
 //! A partition may have millions of rows. So it is computed in parts: its rows are listed, then
 //! each gets its values, which are compared with those that were emitted before.
 
-use crate::footprint::{Doubts, Footprint};
+use crate::footprint::{Footprint, NegativeCounter};
 use crate::pace;
 use crate::render::arrange::split_rows;
 use crate::render::groups::{GroupLogic, kept_row_bytes, maintain};
@@ -38,7 +38,7 @@ pub fn window<'s>(
     let logic = Windows {
         order: plan.order_key.clone().into(),
         plan: Rc::new(plan.clone()),
-        doubts: footprint.doubts(),
+        negative_counter: footprint.negative_counter(),
         packer: RowPacker::new(),
         kept: 0,
     };
@@ -49,7 +49,7 @@ pub fn window<'s>(
 struct Windows {
     plan: Rc<WindowPlan>,
     order: Rc<[ColumnOrder]>,
-    doubts: Doubts,
+    negative_counter: NegativeCounter,
     packer: RowPacker,
     /// Bytes of the rows kept in all partitions, and of the values emitted for them.
     kept: usize,
@@ -57,18 +57,18 @@ struct Windows {
 
 #[derive(Default)]
 struct Partition {
-    rows: Kept,
+    rows: PartitionRows,
     error: Option<SqlError>,
     /// Set while the partition is being computed.
     work: Option<Box<Work>>,
 }
 
-type Kept = BTreeMap<Rc<Ordered>, Entry>;
+type PartitionRows = BTreeMap<Rc<Ordered>, Entry>;
 
 #[derive(Default)]
 struct Entry {
     count: WideDiff,
-    said: LastValues,
+    emitted: LastValues,
 }
 
 /// The values last emitted for a row, those of each copy.
@@ -157,13 +157,18 @@ impl Work {
 
 impl Windows {
     /// Lists the rows; false if the steps end before.
-    fn list(&self, rows: &Kept, work: &mut Work, steps: &mut usize) -> Result<bool, SqlError> {
+    fn list(
+        &self,
+        rows: &PartitionRows,
+        work: &mut Work,
+        steps: &mut usize,
+    ) -> Result<bool, SqlError> {
         for (row, entry) in rows.range(work.rest()) {
             if *steps == 0 {
                 return Ok(false);
             }
             let copies = usize::try_from(entry.count.count()?).map_err(|_| {
-                self.doubts.note();
+                self.negative_counter.note();
                 SqlError::new(
                     SqlState::INTERNAL_ERROR,
                     "a row of a window has a negative multiplicity",
@@ -183,7 +188,7 @@ impl Windows {
     /// Computes the values of each row and emits what has changed; false if the steps end before.
     fn compute(
         &mut self,
-        rows: &mut Kept,
+        rows: &mut PartitionRows,
         work: &mut Work,
         time: T,
         out: &mut Changes,
@@ -229,7 +234,7 @@ impl Windows {
                 gone.push(Rc::clone(row));
             }
             let now = LastValues::new(std::mem::take(&mut work.values));
-            self.say(row, &mut entry.said, now, time, out);
+            self.emit_difference(row, &mut entry.emitted, now, time, out);
             work.last = Some(Rc::clone(row));
         }
         self.forget(rows, gone);
@@ -239,7 +244,7 @@ impl Windows {
     /// Retracts the values of all rows; false if the steps end before.
     fn retract(
         &mut self,
-        rows: &mut Kept,
+        rows: &mut PartitionRows,
         work: &mut Work,
         time: T,
         out: &mut Changes,
@@ -252,7 +257,7 @@ impl Windows {
                 break;
             }
             *steps -= 1;
-            self.say(row, &mut entry.said, LastValues::Nothing, time, out);
+            self.emit_difference(row, &mut entry.emitted, LastValues::Nothing, time, out);
             if entry.count == WideDiff::ZERO {
                 gone.push(Rc::clone(row));
             }
@@ -263,7 +268,7 @@ impl Windows {
     }
 
     /// Removes rows that have been deleted.
-    fn forget(&mut self, rows: &mut Kept, gone: Vec<Rc<Ordered>>) {
+    fn forget(&mut self, rows: &mut PartitionRows, gone: Vec<Rc<Ordered>>) {
         for row in gone {
             rows.remove(&row);
             self.kept -= kept_row_bytes(&row.row) + size_of::<Entry>();
@@ -271,23 +276,23 @@ impl Windows {
     }
 
     /// Emits the difference between the values that a row had and those that it has.
-    fn say(
+    fn emit_difference(
         &mut self,
         row: &Ordered,
-        said: &mut LastValues,
+        emitted: &mut LastValues,
         now: LastValues,
         time: T,
         out: &mut Changes,
     ) {
-        if *said == now {
+        if *emitted == now {
             return;
         }
         self.kept += now.bytes();
-        self.kept -= said.bytes();
-        let before = std::mem::replace(said, now);
+        self.kept -= emitted.bytes();
+        let before = std::mem::replace(emitted, now);
         let mut changes: Vec<(Row, Diff)> = vec![];
-        for (said, sign) in [(&before, -1), (&*said, 1)] {
-            match said {
+        for (emitted, sign) in [(&before, -1), (&*emitted, 1)] {
+            match emitted {
                 LastValues::Nothing => {}
                 LastValues::Once(values) => changes.push((values.clone(), sign)),
                 LastValues::Several(values) => {
@@ -394,7 +399,7 @@ impl GroupLogic for Windows {
         self.kept
     }
 
-    fn is_gone(state: &Partition) -> bool {
+    fn is_removable(state: &Partition) -> bool {
         state.rows.is_empty()
     }
 }

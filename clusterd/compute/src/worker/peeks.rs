@@ -205,13 +205,13 @@ impl ComputeWorker {
 
     /// Continues reads of whole arrangements in turns, so that long ones do not delay short ones.
     pub(super) fn scan(&mut self) {
-        let mut slice = self.pace.small_turn();
+        let mut slice = self.pace.small_work_slice();
         while let Some(mut scan) = self.peeks.scans.pop_front() {
             for _ in 0..SCAN_PIECES {
-                if !slice.goes_on() {
+                if !slice.may_continue() {
                     return self.peeks.scans.push_back(scan);
                 }
-                if !scan.go_on(&mut self.peeks.cache) {
+                if !scan.resume_work(&mut self.peeks.cache) {
                     break;
                 }
             }

@@ -169,7 +169,7 @@ impl Running {
         if is_behind {
             let mut slice = self.inputs.begin();
             let mut made = 0;
-            while is_behind && made < BYTES_PER_TURN && slice.goes_on() {
+            while is_behind && made < BYTES_PER_TURN && slice.may_continue() {
                 let behind = self.sources.iter_mut().filter(|source| source.is_behind());
                 made += behind.map(Source::feed).sum::<usize>();
                 is_behind = self.sources.iter().any(Source::is_behind);
@@ -222,7 +222,7 @@ impl ComputeWorker {
 
     /// Reports how many commits the slowest dataflow is behind, so that commits can wait for it.
     /// Dataflows that have not caught up once since they were built do not count.
-    pub(super) fn tell_unfed(&mut self) {
+    pub(super) fn report_feed_lag(&mut self) {
         let mut most = 0;
         for running in self.dataflows.values_mut() {
             if running.keeps_up {

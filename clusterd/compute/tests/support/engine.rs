@@ -157,7 +157,7 @@ impl TableUpdates for Packed {
 
 /// Everything that the replica has reported.
 #[derive(Default)]
-pub struct Heard {
+pub struct ReplicaReports {
     pub uppers: BTreeMap<GlobalId, Option<Timestamp>>,
     pub sinces: BTreeMap<GlobalId, Timestamp>,
     pub failed: Vec<(GlobalId, SqlError)>,
@@ -169,7 +169,7 @@ pub struct Heard {
 pub struct Engine {
     pub replica: ReplicaHandle,
     pub tables: Arc<MemTables>,
-    pub heard: Arc<(Mutex<Heard>, Condvar)>,
+    pub heard: Arc<(Mutex<ReplicaReports>, Condvar)>,
     pub epoch: Epoch,
     pub seq: u64,
     pub keep_history: bool,
@@ -198,7 +198,7 @@ impl Engine {
             upper: Mutex::new(1),
             pace: Mutex::default(),
         });
-        let heard: Arc<(Mutex<Heard>, Condvar)> = Arc::default();
+        let heard: Arc<(Mutex<ReplicaReports>, Condvar)> = Arc::default();
         let sink_heard = Arc::clone(&heard);
         let sink: ResponseSink = Arc::new(move |response| {
             let (heard, news) = &*sink_heard;
@@ -343,7 +343,7 @@ impl Engine {
         });
     }
 
-    pub fn wait(&self, condition: impl Fn(&Heard) -> bool) {
+    pub fn wait(&self, condition: impl Fn(&ReplicaReports) -> bool) {
         let (heard, news) = &*self.heard;
         let mut heard = heard.lock().unwrap();
         let deadline = std::time::Instant::now() + ANSWERS_WITHIN;

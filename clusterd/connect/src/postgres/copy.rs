@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use futures::future::try_join_all;
 use host::Clock;
 
-use super::Surroundings;
+use super::RunContext;
 use super::inspect::{Found, FoundTable};
 use super::rows::{Field, RowReader};
 use super::size::files;
@@ -79,8 +79,8 @@ impl<'a> Readers<'a> {
     }
 
     /// Stages all rows of the snapshot, in place of those that the tables have.
-    pub(super) async fn copy(mut self, surroundings: Surroundings<'_>) -> Result<(), Error> {
-        let Surroundings {
+    pub(super) async fn copy(mut self, surroundings: RunContext<'_>) -> Result<(), Error> {
+        let RunContext {
             source,
             target,
             status,

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use host::{BoxFuture, Instant};
 
-use super::Surroundings;
+use super::RunContext;
 use super::received::{Ready, Received};
 use super::wire::Connection;
 use crate::error::quote_name;
@@ -28,13 +28,13 @@ const SERVER_EPOCH_US: u64 = 946_684_800_000_000;
 
 /// Follows the changes after `position`, and moves it with each commit, until it is `end`. An error may also come from `watch`; what was received before is committed first.
 pub(super) async fn stream(
-    surroundings: Surroundings<'_>,
+    surroundings: RunContext<'_>,
     mut connection: Connection,
     position: &mut Position,
     end: Option<Lsn>,
     mut watch: BoxFuture<'_, Error>,
 ) -> Result<(), Error> {
-    let Surroundings { source, clock, .. } = surroundings;
+    let RunContext { source, clock, .. } = surroundings;
     let publication = quote_name(&source.publication).replace('\'', "''");
     let command = format!(
         "START_REPLICATION SLOT {} LOGICAL {} (proto_version '1', publication_names '{publication}')",
@@ -73,7 +73,7 @@ pub(super) async fn stream(
                 stream.committing = None;
                 stream.committed(committed?);
                 *position = stream.position;
-                stream.tell(false).await
+                stream.send_status_update(false).await
             }
             () = &mut tick => {
                 tick = clock.sleep(FEEDBACK_INTERVAL);
@@ -90,7 +90,7 @@ pub(super) async fn stream(
 }
 
 struct Stream<'a> {
-    surroundings: Surroundings<'a>,
+    surroundings: RunContext<'a>,
     connection: Connection,
     received: Received,
     /// The last committed position.
@@ -136,7 +136,7 @@ impl Stream<'_> {
 
     /// Begins to commit what there is.
     fn commit_next(&mut self) {
-        let Surroundings { clock, target, .. } = self.surroundings;
+        let RunContext { clock, target, .. } = self.surroundings;
         let is_idle = clock.now().since(self.committed_at) >= IDLE_COMMIT_INTERVAL;
         let has_moved = self.received.complete() > self.position.lsn;
         if self.received.ready_bytes() > 0 || (has_moved && (is_idle || self.received.is_at_end()))
@@ -171,7 +171,7 @@ impl Stream<'_> {
             is_asked |= self.take_in(&data)?;
         }
         if is_asked {
-            self.tell(false).await
+            self.send_status_update(false).await
         } else {
             Ok(())
         }
@@ -210,11 +210,11 @@ impl Stream<'_> {
                 seconds: SILENCE_MAX.as_secs(),
             });
         }
-        self.tell(silence >= ASK_AFTER).await
+        self.send_status_update(silence >= ASK_AFTER).await
     }
 
     /// Tells the server what was received and committed, and asks it to answer at once or not.
-    async fn tell(&mut self, ask: bool) -> Result<(), Error> {
+    async fn send_status_update(&mut self, ask: bool) -> Result<(), Error> {
         let committed = self.position.lsn.0.to_be_bytes();
         let received = self.received.complete().0.to_be_bytes();
         let wall = self.surroundings.clock.wall_us();

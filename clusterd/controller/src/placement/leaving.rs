@@ -20,7 +20,7 @@ use repr::{ClusterId, NodeId, ReplicaId};
 use state::{Command, Leaving, Placement, State};
 
 use super::Liveness;
-use super::nodes::{Nodes, Standing};
+use super::nodes::{Availability, Nodes};
 use super::size::update;
 
 /// How long leaving replicas continue to serve while the replicas that stay are not level.
@@ -104,7 +104,7 @@ pub(super) fn replace(state: &State, cluster: &Cluster, nodes: &Nodes) -> Option
     let goes = |replica: &ReplicaId| {
         let node = placement.replicas.get(replica);
         node.is_some_and(|node| {
-            let drains = nodes.standing(*node) == Standing::Draining;
+            let drains = nodes.availability(*node) == Availability::Draining;
             drains && is_free || !nodes.allows(cluster.id, *node)
         })
     };
@@ -133,7 +133,9 @@ pub(super) fn dismiss(
     let is_over = |(replica, leaving): &(ReplicaId, Leaving)| {
         let waited = liveness.waited.get(replica).copied().unwrap_or_default();
         let served = !there.is_empty() && (all_level || waited >= PATIENCE);
-        served || cluster.replicas.is_empty() || nodes.standing(leaving.node) == Standing::Gone
+        served
+            || cluster.replicas.is_empty()
+            || nodes.availability(leaving.node) == Availability::Gone
     };
     let over = state.leaving(cluster.id).filter(is_over);
     let replicas: Vec<ReplicaId> = over.map(|(replica, _)| replica).collect();
@@ -146,9 +148,9 @@ pub(super) fn dismiss(
 /// The replicas that take over. Those on lost nodes are not waited for.
 fn successors(placement: &Placement, nodes: &Nodes) -> Vec<ReplicaId> {
     let there = placement.replicas.iter();
-    let there = there.filter(|(_, node)| match nodes.standing(**node) {
-        Standing::Ready | Standing::Silent | Standing::Draining => true,
-        Standing::Lost | Standing::Gone => false,
+    let there = there.filter(|(_, node)| match nodes.availability(**node) {
+        Availability::Ready | Availability::Silent | Availability::Draining => true,
+        Availability::Lost | Availability::Gone => false,
     });
     there.map(|(replica, _)| *replica).collect()
 }

@@ -11,7 +11,7 @@ use super::{GRACE, Liveness};
 
 /// What a node may be used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum Availability {
     /// Available for new work.
     Ready,
     /// Keeps its work but gets no more: unreachable for less than the grace time, or never started
@@ -27,27 +27,27 @@ pub(super) enum Standing {
 
 pub(super) struct Nodes {
     catalog: Arc<Catalog>,
-    standing: BTreeMap<NodeId, Standing>,
+    availability: BTreeMap<NodeId, Availability>,
     replicas: BTreeMap<NodeId, usize>,
     votes: BTreeMap<NodeId, usize>,
 }
 
 impl Nodes {
     pub(super) fn new(state: &State, liveness: &Liveness) -> Nodes {
-        let standing = state.nodes().values().map(|node| {
-            let standing = match (node.status, liveness.unreachable.get(&node.id)) {
-                (NodeStatus::Removed, _) => Standing::Gone,
-                (_, Some(silent)) if *silent >= GRACE => Standing::Lost,
-                (NodeStatus::Draining, _) => Standing::Draining,
-                (NodeStatus::Active, Some(_)) => Standing::Silent,
-                (NodeStatus::Active, None) if node.incarnation == 0 => Standing::Silent,
-                (NodeStatus::Active, None) => Standing::Ready,
+        let availability = state.nodes().values().map(|node| {
+            let availability = match (node.status, liveness.unreachable.get(&node.id)) {
+                (NodeStatus::Removed, _) => Availability::Gone,
+                (_, Some(silent)) if *silent >= GRACE => Availability::Lost,
+                (NodeStatus::Draining, _) => Availability::Draining,
+                (NodeStatus::Active, Some(_)) => Availability::Silent,
+                (NodeStatus::Active, None) if node.incarnation == 0 => Availability::Silent,
+                (NodeStatus::Active, None) => Availability::Ready,
             };
-            (node.id, standing)
+            (node.id, availability)
         });
         let mut nodes = Nodes {
             catalog: Arc::clone(state.catalog()),
-            standing: standing.collect(),
+            availability: availability.collect(),
             replicas: BTreeMap::new(),
             votes: BTreeMap::new(),
         };
@@ -64,16 +64,19 @@ impl Nodes {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.standing.is_empty()
+        self.availability.is_empty()
     }
 
-    pub(super) fn standing(&self, node: NodeId) -> Standing {
-        self.standing.get(&node).copied().unwrap_or(Standing::Gone)
+    pub(super) fn availability(&self, node: NodeId) -> Availability {
+        self.availability
+            .get(&node)
+            .copied()
+            .unwrap_or(Availability::Gone)
     }
 
     pub(super) fn ready(&self) -> impl Iterator<Item = NodeId> + '_ {
-        let standing = self.standing.iter();
-        let ready = standing.filter(|(_, standing)| **standing == Standing::Ready);
+        let availability = self.availability.iter();
+        let ready = availability.filter(|(_, availability)| **availability == Availability::Ready);
         ready.map(|(node, _)| *node)
     }
 

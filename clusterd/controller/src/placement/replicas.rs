@@ -5,7 +5,7 @@ use catalog::Cluster;
 use repr::{ClusterId, ReplicaId};
 use state::Placement;
 
-use super::nodes::{Nodes, Standing};
+use super::nodes::{Availability, Nodes};
 
 /// Assigns nodes to replicas without one, as far as there are enough nodes; the others wait.
 pub(super) fn place_waiting(placement: &mut Placement, cluster: &Cluster, nodes: &mut Nodes) {
@@ -24,17 +24,17 @@ pub(super) fn place_waiting(placement: &mut Placement, cluster: &Cluster, nodes:
 /// Moves one replica from a removed or lost node to another node. If no node is free, a replica of
 /// a removed node is left without one, and waits.
 pub(super) fn move_one(placement: &mut Placement, cluster: ClusterId, nodes: &mut Nodes) -> bool {
-    let need = |standing| match standing {
+    let need = |availability| match availability {
         // Replicas on a draining node serve until their successor has been built.
-        Standing::Ready | Standing::Silent | Standing::Draining => None,
-        Standing::Lost => Some(1),
-        Standing::Gone => Some(0),
+        Availability::Ready | Availability::Silent | Availability::Draining => None,
+        Availability::Lost => Some(1),
+        Availability::Gone => Some(0),
     };
     let needy = placement.replicas.iter().filter_map(|(replica, node)| {
-        let standing = nodes.standing(*node);
-        Some((need(standing)?, *replica, *node, standing))
+        let availability = nodes.availability(*node);
+        Some((need(availability)?, *replica, *node, availability))
     });
-    let Some((_, replica, from, standing)) =
+    let Some((_, replica, from, availability)) =
         needy.min_by_key(|(need, replica, ..)| (*need, *replica))
     else {
         return false;
@@ -46,7 +46,7 @@ pub(super) fn move_one(placement: &mut Placement, cluster: ClusterId, nodes: &mu
             placement.replicas.insert(replica, to);
             true
         }
-        None => standing == Standing::Gone && forget(placement, replica),
+        None => availability == Availability::Gone && forget(placement, replica),
     }
 }
 

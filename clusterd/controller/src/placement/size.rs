@@ -8,7 +8,7 @@ use state::command::{CatalogOp, Check, Token, Txn};
 use state::state::SYSTEM_NODE;
 use state::{Batch, Command, NodeStatus, State};
 
-use super::nodes::{Nodes, Standing};
+use super::nodes::{Availability, Nodes};
 
 const REPLICAS_MAX: usize = 3;
 
@@ -52,11 +52,11 @@ fn how_dispensable(state: &State, cluster: &Cluster, nodes: &Nodes, replica: Rep
     match placement.and_then(|placement| placement.replicas.get(&replica)) {
         None => 4,
         Some(node) if !nodes.allows(cluster.id, *node) => 2,
-        Some(node) => match nodes.standing(*node) {
-            Standing::Ready => 0,
-            Standing::Silent => 1,
-            Standing::Draining => 2,
-            Standing::Lost | Standing::Gone => 3,
+        Some(node) => match nodes.availability(*node) {
+            Availability::Ready => 0,
+            Availability::Silent => 1,
+            Availability::Draining => 2,
+            Availability::Lost | Availability::Gone => 3,
         },
     }
 }

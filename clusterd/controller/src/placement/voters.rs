@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use repr::NodeId;
 use state::Placement;
 
-use super::nodes::{Nodes, Standing};
+use super::nodes::{Availability, Nodes};
 
 const VOTERS_MAX: usize = 5;
 
@@ -35,9 +35,9 @@ pub(super) fn of_new_group(
     let there = placement
         .voters
         .iter()
-        .filter(|node| match nodes.standing(**node) {
-            Standing::Ready | Standing::Silent | Standing::Draining => true,
-            Standing::Lost | Standing::Gone => false,
+        .filter(|node| match nodes.availability(**node) {
+            Availability::Ready | Availability::Silent | Availability::Draining => true,
+            Availability::Lost | Availability::Gone => false,
         });
     if !headless && there.count() * 2 > placement.voters.len() {
         return None;
@@ -49,12 +49,13 @@ pub(super) fn of_new_group(
 /// Changes the voters by one step towards available nodes in the right number, if necessary.
 pub(super) fn change(placement: &mut Placement, nodes: &Nodes) {
     let fresh = nodes.for_votes(placement);
-    let of_standing = |wanted: &[Standing]| {
+    let with_availability = |wanted: &[Availability]| {
         let mut voters = placement.voters.iter().copied();
-        voters.find(|node| wanted.contains(&nodes.standing(*node)))
+        voters.find(|node| wanted.contains(&nodes.availability(*node)))
     };
-    let leaving = of_standing(&[Standing::Gone]).or_else(|| of_standing(&[Standing::Draining]));
-    let lost = of_standing(&[Standing::Lost]);
+    let leaving = with_availability(&[Availability::Gone])
+        .or_else(|| with_availability(&[Availability::Draining]));
+    let lost = with_availability(&[Availability::Lost]);
     match (leaving.or(lost), fresh.first()) {
         (Some(out), Some(in_its_place)) => {
             placement.voters.remove(&out);
@@ -71,13 +72,17 @@ pub(super) fn change(placement: &mut Placement, nodes: &Nodes) {
 /// number.
 fn shrink(placement: &mut Placement, nodes: &Nodes) {
     let mut staying: Vec<NodeId> = placement.voters.iter().copied().collect();
-    staying.retain(|node| match nodes.standing(*node) {
-        Standing::Ready | Standing::Silent | Standing::Lost => true,
-        Standing::Draining | Standing::Gone => false,
+    staying.retain(|node| match nodes.availability(*node) {
+        Availability::Ready | Availability::Silent | Availability::Lost => true,
+        Availability::Draining | Availability::Gone => false,
     });
     staying.sort_by_key(|node| {
         let elsewhere = !placement.replicas.values().any(|host| host == node);
-        (nodes.standing(*node) != Standing::Ready, elsewhere, *node)
+        (
+            nodes.availability(*node) != Availability::Ready,
+            elsewhere,
+            *node,
+        )
     });
     if !staying.is_empty() {
         staying.truncate(odd(staying.len()));

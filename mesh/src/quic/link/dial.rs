@@ -211,7 +211,10 @@ impl Link {
 
     /// Takes the connection if the expected peer is at its other end. If another node is, its address is noted for its
     /// own link.
-    async fn meet(&self, greeted: Greeted) -> Result<(Connection, SendStream, RecvStream), Reason> {
+    async fn meet(
+        &self,
+        greeted: EstablishedConnection,
+    ) -> Result<(Connection, SendStream, RecvStream), Reason> {
         let met = greeted.meet(&self.shared).await?;
         let (expected, found) = (self.to, met.them.name.node);
         if found != expected {
@@ -225,7 +228,7 @@ impl Link {
 }
 
 /// A connection on which both sides have exchanged hellos.
-pub(in crate::quic) struct Greeted {
+pub(in crate::quic) struct EstablishedConnection {
     pub connection: Connection,
     /// The identity of the other side, as its hello and its certificate state it.
     pub them: Identity,
@@ -233,9 +236,12 @@ pub(in crate::quic) struct Greeted {
     recv: RecvStream,
 }
 
-impl Greeted {
+impl EstablishedConnection {
     /// Notes the other side as connected, unless this is an older start of its node.
-    pub(in crate::quic) async fn meet(self, shared: &Shared) -> Result<Greeted, Reason> {
+    pub(in crate::quic) async fn meet(
+        self,
+        shared: &Shared,
+    ) -> Result<EstablishedConnection, Reason> {
         let clock = &*shared.host.clock;
         let met = shared.peers.meet(clock, &self.them, &self.connection).await;
         match met {
@@ -250,7 +256,7 @@ pub(in crate::quic) async fn greet(
     shared: &Shared,
     at: SocketAddr,
     lane: Lane,
-) -> Result<Greeted, Reason> {
+) -> Result<EstablishedConnection, Reason> {
     let client = shared.client();
     let connecting = shared.endpoint.connect_with(client, at, SERVER_NAME);
     let connecting = connecting.map_err(|error| error.to_string())?.await;
@@ -258,8 +264,8 @@ pub(in crate::quic) async fn greet(
         ConnectionError::TimedOut => Reason::Ended(SILENT.to_owned()),
         error => error.into(),
     })?;
-    match say_hello(shared, &connection, lane).await {
-        Ok((them, send, recv)) => Ok(Greeted {
+    match exchange_hellos(shared, &connection, lane).await {
+        Ok((them, send, recv)) => Ok(EstablishedConnection {
             connection,
             them,
             send,
@@ -281,7 +287,7 @@ async fn refused(connection: &Connection, error: ReadHelloError) -> Reason {
 }
 
 /// Exchanges hellos.
-async fn say_hello(
+async fn exchange_hellos(
     shared: &Shared,
     connection: &Connection,
     lane: Lane,

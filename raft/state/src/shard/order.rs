@@ -21,11 +21,11 @@ use super::{Shard, sum_by_row};
 const SORTED_AT_ONCE: usize = 1 << 17;
 /// Number of these parts.
 const SORTED_PARTS: usize = 256;
-/// Number of rows processed between two calls of a [`GoOn`].
+/// Number of rows processed between two calls of a [`KeepRunning`].
 const CHECK_ROWS: usize = 1 << 14;
 
 /// Returns whether the query still waits for the result.
-pub type GoOn<'a> = &'a dyn Fn() -> bool;
+pub type KeepRunning<'a> = &'a dyn Fn() -> bool;
 
 /// The orders of a batch that queries have requested.
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ impl Orders {
 
 impl Lazy {
     /// Sorts the rows unless that was already done. Returns false if the query no longer waits.
-    fn make(&self, batch: &Batch, layout: &Layout, go_on: GoOn<'_>) -> bool {
+    fn make(&self, batch: &Batch, layout: &Layout, go_on: KeepRunning<'_>) -> bool {
         if self.order.get().is_some() {
             return true;
         }
@@ -97,7 +97,12 @@ impl Lazy {
 }
 
 impl Order {
-    fn new(batch: &Batch, layout: &Layout, columns: &[usize], go_on: GoOn<'_>) -> Option<Order> {
+    fn new(
+        batch: &Batch,
+        layout: &Layout,
+        columns: &[usize],
+        go_on: KeepRunning<'_>,
+    ) -> Option<Order> {
         let first = |row: u32| layout.column(batch.row(row as usize), columns[0]);
         let mut sorted: Vec<(u64, u32)> = Vec::with_capacity(batch.rows());
         for row in 0..batch.rows() {
@@ -278,7 +283,12 @@ pub struct Ordered {
 impl Shard {
     /// The rows at `ts`, sorted by these columns, of which there must be at least one. The first
     /// use sorts the rows. Returns `None` if the query no longer waits.
-    pub fn ordered(&self, columns: &[usize], ts: Timestamp, go_on: GoOn<'_>) -> Option<Ordered> {
+    pub fn ordered(
+        &self,
+        columns: &[usize],
+        ts: Timestamp,
+        go_on: KeepRunning<'_>,
+    ) -> Option<Ordered> {
         assert!(!columns.is_empty(), "an order has columns");
         let visible = |batch: &&Arc<Batch>| batch.time_min() <= ts && !batch.has_ended(ts);
         let runs = self.batches().iter().filter(visible).map(|batch| {
@@ -343,7 +353,7 @@ impl Ordered {
         &self,
         range: &Range<'_>,
         backwards: bool,
-        go_on: GoOn<'_>,
+        go_on: KeepRunning<'_>,
         mut see: impl FnMut(RowRef<'_>, Diff) -> bool,
     ) {
         let places = self.runs.iter().map(|run| (run, run.between(range)));

@@ -10,10 +10,10 @@ use std::sync::Arc;
 use repr::{Diff, Row, Timestamp};
 
 use super::batch::{Batch, hash_row_key};
-use super::order::GoOn;
+use super::order::KeepRunning;
 use super::{KeySpace, Layout, Shard};
 
-/// Number of rows processed between two calls of a [`GoOn`].
+/// Number of rows processed between two calls of a [`KeepRunning`].
 const CHECK_ROWS: usize = 1 << 12;
 
 /// The rows have distinct keys, or a key that more than one row has.
@@ -25,7 +25,12 @@ impl Shard {
     ///
     /// It is for a state that a session has to itself: in the one of the environment, rows always
     /// have distinct keys.
-    pub fn check_unique(&self, space: usize, ts: Timestamp, go_on: GoOn<'_>) -> Option<Uniqueness> {
+    pub fn check_unique(
+        &self,
+        space: usize,
+        ts: Timestamp,
+        go_on: KeepRunning<'_>,
+    ) -> Option<Uniqueness> {
         let checked = self.look_for_duplicate(space, ts, go_on);
         if !matches!(checked, Some(Ok(()))) {
             for batch in &self.batches {
@@ -39,7 +44,7 @@ impl Shard {
         &self,
         number: usize,
         ts: Timestamp,
-        go_on: GoOn<'_>,
+        go_on: KeepRunning<'_>,
     ) -> Option<Uniqueness> {
         let space = &self.spaces[number];
         let visible = |batch: &&Arc<Batch>| batch.time_min() <= ts && !batch.has_ended(ts);

@@ -655,7 +655,9 @@ impl State {
         if !added.is_empty() {
             let indexes = self.catalog.indexes_on(item.id).map(|(index, _)| index.id);
             let indexes: Vec<GlobalId> = indexes.collect();
-            indexes.iter().for_each(|index| self.give_up_next(*index));
+            indexes
+                .iter()
+                .for_each(|index| self.drop_next_dataflow(*index));
             self.catalog_mut().narrow_indexes.extend(indexes);
         }
         self.replace_item(old, item, ts)
@@ -675,7 +677,7 @@ impl State {
                 keep_as_of(item, before.as_of)
             }
             (_, _) => {
-                self.give_up_next(item.id);
+                self.drop_next_dataflow(item.id);
                 self.catalog_mut().narrow_indexes.remove(&item.id);
                 self.start_plan(item.clone(), ts)?
             }

@@ -102,7 +102,7 @@ impl State {
 
     /// Drops the dataflow that is being built for an object, because the object's definition has
     /// changed. The object still needs a new plan.
-    pub(super) fn give_up_next(&mut self, id: GlobalId) {
+    pub(super) fn drop_next_dataflow(&mut self, id: GlobalId) {
         if self.catalog.replans.next.contains_key(&id) {
             self.replans_mut().next.remove(&id);
         }

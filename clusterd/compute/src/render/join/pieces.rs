@@ -8,7 +8,7 @@
 //! This relies on the total order of time: a match is produced when the later of its two changes is
 //! reached.
 
-use crate::pace::Turns;
+use crate::pace::SchedulerHandle;
 use crate::render::ok_err::Changes;
 use crate::render::row_mfp::RowMfp;
 use crate::rows::RowContainer;
@@ -69,31 +69,31 @@ fn piece_is_done(out: &Changes) -> bool {
 pub struct Pieces {
     matching: Rc<RefCell<Matching>>,
     dropped: Rc<Cell<bool>>,
-    turns: Rc<JoinTurns>,
+    scheduler: Rc<JoinSchedulerHandle>,
 }
 
 /// The turns of the join operator, shared by all its walks.
 #[derive(Default)]
-pub struct JoinTurns {
+pub struct JoinSchedulerHandle {
     /// Set when the operator has been built.
-    turns: OnceCell<Turns>,
+    scheduler: OnceCell<SchedulerHandle>,
     /// Number of unfinished walks.
     walks: Cell<usize>,
 }
 
-impl JoinTurns {
-    pub fn set(&self, turns: Turns) {
-        self.turns.get_or_init(|| turns);
+impl JoinSchedulerHandle {
+    pub fn set(&self, scheduler: SchedulerHandle) {
+        self.scheduler.get_or_init(|| scheduler);
     }
 
     /// Whether there is time for another piece.
-    fn go_on(&self) -> bool {
-        let Some(turns) = self.turns.get() else {
+    fn may_continue(&self) -> bool {
+        let Some(scheduler) = self.scheduler.get() else {
             return true;
         };
-        let has_time = turns.begin().goes_on();
+        let has_time = scheduler.begin().may_continue();
         if !has_time {
-            turns.end(true);
+            scheduler.end(true);
         }
         has_time
     }
@@ -105,20 +105,24 @@ impl JoinTurns {
     fn end_walk(&self) {
         self.walks.update(|walks| walks - 1);
         if self.walks.get() == 0
-            && let Some(turns) = self.turns.get()
+            && let Some(scheduler) = self.scheduler.get()
         {
-            turns.end(false);
+            scheduler.end(false);
         }
     }
 }
 
 impl Pieces {
     /// When `dropped` is set, the remaining matches are not produced.
-    pub fn new(matching: Matching, dropped: Rc<Cell<bool>>, turns: Rc<JoinTurns>) -> Self {
+    pub fn new(
+        matching: Matching,
+        dropped: Rc<Cell<bool>>,
+        scheduler: Rc<JoinSchedulerHandle>,
+    ) -> Self {
         Pieces {
             matching: Rc::new(RefCell::new(matching)),
             dropped,
-            turns,
+            scheduler,
         }
     }
 }
@@ -131,7 +135,7 @@ impl JoinTactic<RowBatch, RowBatch, Changes> for Pieces {
         fresh: Fresh,
         meet: T,
     ) -> Box<dyn Iterator<Item = Changes>> {
-        self.turns.begin_walk();
+        self.scheduler.begin_walk();
         let advance = self.matching.borrow().advance;
         // The old side may be advanced to `meet`, because all updates of the fresh side are at that
         // time or later.
@@ -144,7 +148,7 @@ impl JoinTactic<RowBatch, RowBatch, Changes> for Pieces {
             right: Side::new(right, meet_right),
             matching: Rc::clone(&self.matching),
             dropped: Rc::clone(&self.dropped),
-            turns: Rc::clone(&self.turns),
+            scheduler: Rc::clone(&self.scheduler),
             ready: VecDeque::new(),
             crossing: None,
         })
@@ -222,11 +226,11 @@ struct Walk {
     right: Side,
     matching: Rc<RefCell<Matching>>,
     dropped: Rc<Cell<bool>>,
-    turns: Rc<JoinTurns>,
+    scheduler: Rc<JoinSchedulerHandle>,
     /// Finished pieces.
     ready: VecDeque<Changes>,
     /// The current key, if it has many matches.
-    crossing: Option<Crossing>,
+    crossing: Option<CrossProduct>,
 }
 
 impl Iterator for Walk {
@@ -236,7 +240,7 @@ impl Iterator for Walk {
         if self.dropped.get() {
             return None;
         }
-        if !self.turns.go_on() {
+        if !self.scheduler.may_continue() {
             // An empty result with enough effort to end this turn.
             return Some(Changes {
                 effort: EFFORT_PER_TURN,
@@ -249,7 +253,7 @@ impl Iterator for Walk {
 
 impl Drop for Walk {
     fn drop(&mut self) {
-        self.turns.end_walk();
+        self.scheduler.end_walk();
     }
 }
 
@@ -280,7 +284,7 @@ impl Walk {
                     }
                     continue;
                 }
-                if !crossing.go_on(matching, &mut out) {
+                if !crossing.resume_work(matching, &mut out) {
                     return Some(out);
                 }
                 self.crossing = None;
@@ -306,7 +310,8 @@ impl Walk {
                         let right_ends =
                             Side::load(&mut right.cursor, &right.batches, right.meet, &mut rights);
                         if !(left_ends && right_ends) {
-                            let mut crossing = Crossing::new(key, &left.batches, &right.batches);
+                            let mut crossing =
+                                CrossProduct::new(key, &left.batches, &right.batches);
                             crossing.load(&lefts, &rights);
                             self.crossing = Some(crossing);
                             continue;
@@ -323,7 +328,7 @@ impl Walk {
                                 }
                             }
                         } else {
-                            let mut crossing = Crossing::new(key, &[], &[]);
+                            let mut crossing = CrossProduct::new(key, &[], &[]);
                             crossing.load(&lefts, &rights);
                             crossing.begin();
                             self.crossing = Some(crossing);
@@ -343,7 +348,7 @@ fn is_small(lefts: usize, rights: usize) -> bool {
 
 /// The cross product of a key with many matches: changes of both sides are processed in order of
 /// time, and each is matched with the other side's content at that time.
-struct Crossing {
+struct CrossProduct {
     key: Row,
     /// Whether all changes have been loaded.
     is_loaded: bool,
@@ -429,10 +434,10 @@ impl Edits {
     }
 }
 
-impl Crossing {
+impl CrossProduct {
     /// For a key of these batches.
     fn new(key: RowRef<'_>, left: &[RowBatch], right: &[RowBatch]) -> Self {
-        Crossing {
+        CrossProduct {
             key: key.to_row(),
             is_loaded: false,
             left: Edits::with_room(key, left),
@@ -453,7 +458,7 @@ impl Crossing {
     }
 
     /// Produces matches until the piece is full; returns whether all are produced.
-    fn go_on(&mut self, matching: &mut Matching, out: &mut Changes) -> bool {
+    fn resume_work(&mut self, matching: &mut Matching, out: &mut Changes) -> bool {
         let key = self.key.as_ref();
         loop {
             let of_left = match (self.left.next_time(), self.right.next_time()) {

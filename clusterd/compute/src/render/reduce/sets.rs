@@ -2,7 +2,7 @@
 //! for lists all of them.
 
 use super::{GroupOutput, LastOutput, compose, negative_group};
-use crate::footprint::{Doubts, Footprint};
+use crate::footprint::{Footprint, NegativeCounter};
 use crate::render::accum::{Accum, AccumPlan};
 use crate::render::groups::{ENTRY_BYTES, GroupLogic, kept_row_bytes, maintain};
 use crate::render::ok_err::{Changes, row_by_row};
@@ -53,7 +53,7 @@ pub fn reduce<'s>(
         parts,
         args: args.len(),
         output: GroupOutput::new(plan),
-        doubts: footprint.doubts(),
+        negative_counter: footprint.negative_counter(),
         kept: 0,
         list_bytes_max: if footprint.is_of_query() {
             QUERY_LIST_BYTES_MAX
@@ -131,7 +131,7 @@ struct Sets {
     parts: Vec<Part>,
     args: usize,
     output: GroupOutput,
-    doubts: Doubts,
+    negative_counter: NegativeCounter,
     /// Bytes of the values kept in all groups.
     kept: usize,
     /// Size in bytes beyond which a list cannot become a value any more.
@@ -145,11 +145,11 @@ const QUERY_LIST_BYTES_MAX: usize = 2 * plan::agg::COLLECTED_BYTES_MAX;
 #[derive(Default)]
 struct State {
     rows: WideDiff,
-    parts: Vec<Kept>,
-    said: LastOutput,
+    parts: Vec<AggregateState>,
+    last_output: LastOutput,
 }
 
-enum Kept {
+enum AggregateState {
     Sum(Accum),
     Values(BTreeMap<Value, WideDiff>),
     /// With the bytes used by the values.
@@ -191,9 +191,14 @@ impl Eq for Value {}
 
 impl Sets {
     /// Returns the change in bytes used by the kept values.
-    fn apply_part(part: &Part, kept: &mut Kept, args: &[Datum<'_>], diff: WideDiff) -> isize {
+    fn apply_part(
+        part: &Part,
+        kept: &mut AggregateState,
+        args: &[Datum<'_>],
+        diff: WideDiff,
+    ) -> isize {
         match (part, kept) {
-            (Part::Sum { plan, first }, Kept::Sum(accum)) => {
+            (Part::Sum { plan, first }, AggregateState::Sum(accum)) => {
                 let mut slots: SmallVec<[i128; 8]> = SmallVec::from_elem(0, plan.slots());
                 let args = |i: usize| args[*first + i];
                 let complete = plan.accumulate(args, diff, &mut slots);
@@ -205,7 +210,7 @@ impl Sets {
             }
             (
                 Part::Least { arg } | Part::Greatest { arg } | Part::DistinctSum { arg, .. },
-                Kept::Values(values),
+                AggregateState::Values(values),
             ) => {
                 if args[*arg].is_null() {
                     0
@@ -213,13 +218,19 @@ impl Sets {
                     keep(values, args[*arg], diff)
                 }
             }
-            (Part::List { arg, .. }, Kept::List(values, bytes)) => {
+            (Part::List { arg, .. }, AggregateState::List(values, bytes)) => {
                 let more = keep(values, args[*arg], diff);
                 *bytes = bytes.saturating_add_signed(more);
                 more
             }
-            (Part::List { .. }, Kept::TooMuch) => 0,
-            (_, Kept::Sum(_) | Kept::Values(_) | Kept::List(..) | Kept::TooMuch) => {
+            (Part::List { .. }, AggregateState::TooMuch) => 0,
+            (
+                _,
+                AggregateState::Sum(_)
+                | AggregateState::Values(_)
+                | AggregateState::List(..)
+                | AggregateState::TooMuch,
+            ) => {
                 unreachable!("parts and what they keep are made together")
             }
         }
@@ -239,10 +250,14 @@ impl Sets {
         least.map_or_else(|| Ok(packer.finish_row()), Err)
     }
 
-    fn finish_part(part: &Part, kept: &Kept, packer: &mut RowPacker) -> Result<(), SqlError> {
+    fn finish_part(
+        part: &Part,
+        kept: &AggregateState,
+        packer: &mut RowPacker,
+    ) -> Result<(), SqlError> {
         match (part, kept) {
-            (Part::Sum { plan, .. }, Kept::Sum(accum)) => plan.finish(accum, packer)?,
-            (Part::DistinctSum { plan, .. }, Kept::Values(values)) => {
+            (Part::Sum { plan, .. }, AggregateState::Sum(accum)) => plan.finish(accum, packer)?,
+            (Part::DistinctSum { plan, .. }, AggregateState::Values(values)) => {
                 let mut slots = vec![0; plan.slots()];
                 let mut large = Accum::default();
                 let mut last = None;
@@ -258,13 +273,13 @@ impl Sets {
                 large.add(&Accum::from_slots(&slots));
                 plan.finish(&large, packer)?;
             }
-            (Part::Least { .. }, Kept::Values(values)) => {
+            (Part::Least { .. }, AggregateState::Values(values)) => {
                 push_value(packer, present(values).next())
             }
-            (Part::Greatest { .. }, Kept::Values(values)) => {
+            (Part::Greatest { .. }, AggregateState::Values(values)) => {
                 push_value(packer, present(values).next_back())
             }
-            (Part::List { aggregate, .. }, Kept::List(values, _)) => {
+            (Part::List { aggregate, .. }, AggregateState::List(values, _)) => {
                 let arena = RowArena::new();
                 let values = values.iter();
                 let values: Vec<(Datum<'_>, repr::Diff)> = values
@@ -272,8 +287,14 @@ impl Sets {
                     .collect::<Result<_, SqlError>>()?;
                 packer.push(guarded(|| aggregate.eval(values, &arena))?);
             }
-            (Part::List { .. }, Kept::TooMuch) => return Err(plan::agg::too_large()),
-            (_, Kept::Sum(_) | Kept::Values(_) | Kept::List(..) | Kept::TooMuch) => {
+            (Part::List { .. }, AggregateState::TooMuch) => return Err(plan::agg::too_large()),
+            (
+                _,
+                AggregateState::Sum(_)
+                | AggregateState::Values(_)
+                | AggregateState::List(..)
+                | AggregateState::TooMuch,
+            ) => {
                 unreachable!("parts and what they keep are made together")
             }
         }
@@ -329,11 +350,11 @@ impl GroupLogic for Sets {
         state.rows += diff;
         if state.parts.is_empty() {
             state.parts.extend(self.parts.iter().map(|part| match part {
-                Part::Sum { .. } => Kept::Sum(Accum::default()),
+                Part::Sum { .. } => AggregateState::Sum(Accum::default()),
                 Part::DistinctSum { .. } | Part::Least { .. } | Part::Greatest { .. } => {
-                    Kept::Values(BTreeMap::new())
+                    AggregateState::Values(BTreeMap::new())
                 }
-                Part::List { .. } => Kept::List(BTreeMap::new(), 0),
+                Part::List { .. } => AggregateState::List(BTreeMap::new(), 0),
             }));
         }
         let args: SmallVec<[Datum<'_>; 8]> = args.iter().collect();
@@ -343,12 +364,13 @@ impl GroupLogic for Sets {
                 .kept
                 .saturating_add_signed(Self::apply_part(part, kept, &args, diff));
             // The limit applies to the value that is built from the list.
-            if let (Part::List { aggregate, .. }, Kept::List(values, bytes)) = (part, &*kept)
+            if let (Part::List { aggregate, .. }, AggregateState::List(values, bytes)) =
+                (part, &*kept)
                 && bytes.saturating_sub(values.len() * ENTRY_BYTES) > self.list_bytes_max
                 && aggregate.func.collects()
             {
                 self.kept = self.kept.saturating_sub(*bytes);
-                *kept = Kept::TooMuch;
+                *kept = AggregateState::TooMuch;
             }
         }
     }
@@ -357,22 +379,25 @@ impl GroupLogic for Sets {
         let now = match state.rows.count() {
             Ok(0) => LastOutput::Nothing,
             Ok(1..) => self.finish(state).into(),
-            Ok(..0) => LastOutput::Error(Box::new(negative_group(&self.doubts))),
+            Ok(..0) => LastOutput::Error(Box::new(negative_group(&self.negative_counter))),
             Err(too_many) => LastOutput::Error(Box::new(too_many)),
         };
-        self.output.change(key, &mut state.said, now, time, out);
+        self.output
+            .change(key, &mut state.last_output, now, time, out);
     }
 
     fn kept_bytes(&self) -> usize {
         self.kept
     }
 
-    fn is_gone(state: &State) -> bool {
+    fn is_removable(state: &State) -> bool {
         state.rows == WideDiff::ZERO
             && state.parts.iter().all(|kept| match kept {
-                Kept::Sum(accum) => accum.is_zero(),
-                Kept::Values(values) | Kept::List(values, _) => values.is_empty(),
-                Kept::TooMuch => false,
+                AggregateState::Sum(accum) => accum.is_zero(),
+                AggregateState::Values(values) | AggregateState::List(values, _) => {
+                    values.is_empty()
+                }
+                AggregateState::TooMuch => false,
             })
     }
 }

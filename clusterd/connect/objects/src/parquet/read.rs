@@ -42,12 +42,12 @@ pub enum Cell {
 pub struct Reader {
     meta: ParquetMetaData,
     size: u64,
-    wanted: Vec<Wanted>,
+    wanted: Vec<SelectedColumn>,
     /// The file's leaf columns, in the order of the positions in `wanted`.
     leaves: Vec<usize>,
 }
 
-struct Wanted {
+struct SelectedColumn {
     name: String,
     ty: SqlType,
     shape: Shape,
@@ -84,7 +84,7 @@ impl Reader {
             let (mut wanted, mut leaves) = (vec![], vec![]);
             for (name, column) in desc.names.iter().zip(&desc.types) {
                 let root = find(name, fields, desc)?;
-                wanted.push(Wanted {
+                wanted.push(SelectedColumn {
                     name: name.clone(),
                     ty: column.ty.clone(),
                     shape: Shape::of(&fields[root], Levels::default(), &mut leaves.len())?,
@@ -94,7 +94,7 @@ impl Reader {
             }
             let counts = arrow::counts(meta.file_metadata());
             let counts: Vec<_> = leaves.iter().map(|leaf| counts[*leaf]).collect();
-            for Wanted { ty, shape, .. } in &mut wanted {
+            for SelectedColumn { ty, shape, .. } in &mut wanted {
                 shape.count_for(ty, &counts);
             }
             let mut groups = meta.row_groups().iter();
@@ -203,7 +203,7 @@ fn find(name: &str, fields: &[TypePtr], desc: &RelationDesc) -> Result<usize, Er
 
 /// The rows of one row group.
 pub struct Rows<'a> {
-    wanted: &'a [Wanted],
+    wanted: &'a [SelectedColumn],
     columns: Vec<Column>,
     batch_rows: usize,
     /// Rows that have not been decoded, and decoded ones that have not been returned.
@@ -242,7 +242,7 @@ impl Rows<'_> {
     }
 }
 
-impl Wanted {
+impl SelectedColumn {
     fn cell(&self, columns: &mut [Column]) -> Result<Cell, Error> {
         let Some(shape) = self.shape.unless_null(columns)? else {
             return Ok(Cell::Null);

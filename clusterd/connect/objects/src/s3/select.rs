@@ -75,7 +75,7 @@ impl Bucket {
         let e_tag = meta.e_tag.filter(|tag| !tag.is_empty());
         let is_usable = |tag: &str| is_word(tag) && tag.len() <= KEY_BYTES_MAX;
         if meta.location.as_ref().len() > KEY_BYTES_MAX || !e_tag.as_deref().is_none_or(is_usable) {
-            return Err(self.strange_answer());
+            return Err(self.unexpected_answer());
         }
         Ok(Object {
             url: self.url(&meta.location),
@@ -85,7 +85,7 @@ impl Bucket {
         })
     }
 
-    fn strange_answer(&self) -> Error {
+    fn unexpected_answer(&self) -> Error {
         Error::Request {
             url: self.prefix_url(),
             cause: "the answer has an invalid key, ETag or token".to_owned(),
@@ -122,7 +122,7 @@ impl Bucket {
             page_token = page.page_token.filter(|token| !token.is_empty());
             match &page_token {
                 None => return Ok(objects),
-                Some(token) if !is_word(token) => return Err(self.strange_answer()),
+                Some(token) if !is_word(token) => return Err(self.unexpected_answer()),
                 Some(_) => {}
             }
         }
