@@ -494,7 +494,7 @@ impl Wal {
     }
 
     /// Like [`Wal::append_now`], for a caller that has to pass the entries on first. Its thread writes them once it has
-    /// nothing else to do for the single request that it works for, see [`host::turn`].
+    /// nothing else to do for the single request that it works for, see [`host::inline_polling`].
     pub(crate) fn append_at_last(
         &self,
         group: GroupId,

@@ -1,15 +1,23 @@
 //! Cooperative scheduling of one worker's operators, so that none blocks the others.
 //!
-//! A worker does everything on one thread: it maintains all views, builds new ones, runs queries
-//! and answers reads. One operator may have minutes of work, so each works in small pieces and asks
-//! [`Slice::may_continue`] before the next one.
+//! A worker does everything on one thread: it maintains all views, builds new ones, runs queries and answers reads. One operator may have minutes of work, so each works in small pieces and asks [`Slice::may_continue`] before the next one.
 //!
-//! Small work is done at once: in each step of timely every operator may do one piece, and more
-//! until the step has taken `STEP`. An operator with more to do has a *backlog* and gets turns: one
-//! operator per step, rotating between dataflows. Within a dataflow the operator furthest from the
-//! inputs goes first, so that its input is consumed before more is produced; the inputs go last. A
-//! turn ends early when a read arrives, because reads have priority, and turns are short while one
-//! waits for its view to catch up with the tables, which takes several steps.
+//! Small work is done at once: in each step of timely, an operator without a backlog may do one piece, and more until the step has taken `STEP`. An operator that has work left then has a *backlog*, and continues only in its *turn*, a time slice that lasts until the end of the worker's round. There is one turn per step, and it goes round-robin to the dataflows that have a backlog. Within a dataflow the operator furthest from the inputs goes first, so that its input is consumed before more is produced; the inputs go last. Freeing discarded memory gets a turn after the last dataflow.
+//!
+//! ```text
+//! backlogs: operators 1 and 2 of dataflow 1, operator 1 of dataflow 2
+//!
+//! step  turn
+//! 1     dataflow 1, operator 2
+//! 2     dataflow 2, operator 1
+//! 3     dataflow 1, operator 2, which finishes
+//! 4     dataflow 2, operator 1
+//! 5     dataflow 1, operator 1
+//! ```
+//!
+//! Reads have priority. A turn ends early when a read arrives, and turns are short while a read waits for its view to catch up with the tables, which takes several steps. A turn may always last `TURN_MIN`, so no dataflow starves.
+//!
+//! Scheduling changes when work is done, not its result: an operator holds a capability for the work that it has left, so its output frontier does not pass that work. Nothing is preempted. An operator must not block or do unbounded work in one piece, and must report with [`SchedulerHandle::end`] whether it has work left; otherwise it gets no turn for it.
 
 use crate::mailbox::Mailbox;
 use host::{Clock, Instant};
@@ -32,7 +40,7 @@ const TURN_MIN: Duration = Duration::from_micros(300);
 /// How long a waiting read shortens turns: a view that takes longer has work of its own to do.
 const READ_PRIORITY: Duration = Duration::from_millis(10);
 
-/// The turns of one worker.
+/// The scheduler of one worker.
 #[derive(Clone)]
 pub struct Pace(Rc<Inner>);
 
@@ -187,7 +195,7 @@ impl Pace {
         !self.0.garbage.borrow().is_empty()
     }
 
-    /// The turns of a dataflow's inputs.
+    /// The handle for a dataflow's inputs.
     pub fn of_inputs(&self, dataflow: usize) -> SchedulerHandle {
         SchedulerHandle {
             pace: Some(self.clone()),
@@ -263,7 +271,7 @@ where
 /// high a number.
 const BACKGROUND: usize = 1 << (usize::BITS - 2);
 
-/// The turns of one operator.
+/// An operator's handle to the scheduler.
 pub struct SchedulerHandle {
     /// None: work is not limited in time.
     pace: Option<Pace>,
@@ -293,7 +301,7 @@ impl SchedulerHandle {
         }
     }
 
-    /// Turns for background work of the operator. It rotates with all dataflows and does not delay
+    /// A handle for background work of the operator. It rotates with all dataflows and does not delay
     /// the other operators of its own dataflow.
     pub fn background(&self) -> SchedulerHandle {
         SchedulerHandle {

@@ -59,7 +59,7 @@ pub fn name_imports(dataflow: &mut Dataflow, dataflow_of: impl Fn(GlobalId) -> G
 /// decode. Plans that are already in `before` are not decoded again.
 ///
 /// Plans refer to objects, but replicas run dataflows; an object that was planned again may have
-/// several, see [`state::catalog::replan`].
+/// several, see [`catalog::replan`].
 pub fn from_catalog(
     catalog: &Catalog,
     cluster: ClusterId,

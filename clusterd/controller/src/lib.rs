@@ -1,7 +1,7 @@
 //! The controller of one CLUSTER: the decisions of its Raft group's leader.
 //!
 //! What this is: a pure state machine. [`Controller::step`] takes an [`Event`] and appends
-//! [`Action`]s; a driver (`clusterd`) carries those out. What this is not: it has no sockets, no
+//! [`Action`]s; a driver (in crate `node`) carries those out. What this is not: it has no sockets, no
 //! clock and no log. The group's replicated state is [`log::LogState`]; the driver applies it and
 //! reports committed entries to the controller. Peeks do not go through `step`: they need only a
 //! [`holds::Hold`] and [`routes::Route`]s, and [`asking::Asking`] decides which replicas to ask and

@@ -10,10 +10,10 @@
 //! * [`Env`]: the read floor and leases in `raft/state/src/state/holds.rs`, and in snapshots by
 //!   `snapshot.rs` beside it;
 //! * [`Leader`]: grants and the hold table in `clusterd/controller/src/{grants,holds,log}.rs`;
-//!   `clusterd/src/lead/driver.rs` passes it the leases;
+//!   `clusterd/node/src/lead/driver.rs` passes it the leases;
 //! * [`Replica`]: epoch and since in `clusterd/compute/src/worker/{commands,peeks}.rs` and
-//!   `traces.rs`. Gateways also read from a replica without asking the leader: `peek_here` in
-//!   `clusterd/src/lead/site.rs`.
+//!   `traces.rs`. Gateways also read from a replica without asking the leader: see
+//!   `clusterd/node/src/lead/site.rs`.
 //!
 //! Not modelled: Raft (an entry is committed or not, and a leader's proposals end with its term),
 //! rows and uppers, peeks that wait at a replica, and holds on the dataflow's inputs. The network

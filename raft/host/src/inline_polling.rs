@@ -1,13 +1,22 @@
-//! Runs the tasks that serve a lone request on the request's own thread.
+//! Inline polling: runs the tasks that serve a lone request on the request's own thread.
 //!
-//! The tokio runtime wakes another thread as soon as two tasks of one thread are ready. With many
-//! concurrent requests that is right. But a single request passes through several tasks, each of
-//! which waits for the previous one; waking a thread that then finds nothing to do takes longer
-//! than most of these steps. So the thread of a lone request takes a *turn* ([`alone`]): tasks
-//! created by [`hand_over`] that are woken during the turn are polled inline on that thread, until
-//! the request is answered or waits for an external event. Their remaining work is done after the
-//! answer has been sent, at the end of the poll ([`settling`]). At all other times these tasks run
-//! like any others.
+//! The tokio runtime wakes another thread as soon as two tasks of one thread are ready. With many concurrent requests that is right. But a single request passes through several tasks, each of which waits for the previous one; waking a thread that then finds nothing to do takes longer than most of these steps.
+//!
+//! So while a request that is wrapped in [`alone`] is polled, tasks created by [`hand_over`] that are woken on its thread are queued there, and polled inline until the request is answered or waits for an external event. Their remaining work is done after the answer has been sent, at the end of the poll ([`settling`]), or else is left to the runtime. At all other times these tasks run like any others.
+//!
+//! ```text
+//! a write, all on one thread:
+//!
+//! request     proposes, which wakes the Raft core
+//! Raft core   commits, which wakes the apply task
+//! apply task  applies, which wakes the request and the Raft core
+//! request     sends its answer
+//! Raft core   does its remaining work
+//! ```
+//!
+//! No wake-up is lost: every queued task is either polled here or woken in the runtime, also after a panic. No task is polled by two threads at once: a thread must claim it by an atomic change of its phase, and a task that is woken while it is polled is polled again. A panic of a task is delivered to that task's handle, not to the request.
+//!
+//! Do not use [`alone`] when many requests are in progress: it serializes work that other threads could do in parallel. A task given to [`hand_over`] must not depend on the runtime task that polls it, as task-local values set outside of it do.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -39,7 +48,7 @@ pub(crate) struct InlinePoller {
     of: Cell<*const Requester>,
     /// Whether [`Settling`] will do the remaining work at the end.
     settled: Cell<bool>,
-    /// Jobs woken during the turn.
+    /// Jobs woken during inline polling.
     due: RefCell<VecDeque<Arc<dyn Job>>>,
     /// Jobs to run when nothing else is due: see [`at_last`].
     last: RefCell<VecDeque<Arc<dyn Job>>>,
@@ -88,7 +97,7 @@ impl InlinePoller {
     }
 }
 
-/// Queries this thread's turn; false while the thread is exiting.
+/// Queries this thread's poller; false while the thread is exiting.
 fn is_on(of: impl FnOnce(&InlinePoller) -> bool) -> bool {
     POLLER.try_with(of).unwrap_or(false)
 }
@@ -128,7 +137,7 @@ pub async fn alone<T>(mut request: impl Future<Output = T> + Unpin) -> T {
 /// The task that waits for a lone request.
 struct Requester {
     pub(crate) task: Waker,
-    /// Whether it was woken during its own turn.
+    /// Whether it was woken while its own thread was polling inline for it.
     woken: AtomicBool,
 }
 
@@ -146,7 +155,7 @@ impl Wake for Requester {
     }
 }
 
-/// Ends a turn, even if a job panics.
+/// Ends inline polling, even if a job panics.
 struct EndPolling;
 
 impl Drop for EndPolling {
@@ -166,7 +175,7 @@ fn poll_inline<F: Future + Unpin>(
     cx: &mut Context<'_>,
 ) -> Poll<F::Output> {
     if is_on(InlinePoller::is_on) {
-        // A nested request belongs to the turn of the outer one.
+        // A nested request is polled as a part of the outer one.
         return Pin::new(request).poll(cx);
     }
     let known = requester.take();

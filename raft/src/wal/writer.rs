@@ -46,7 +46,7 @@ struct ToCopy {
     pinned: Pinned,
 }
 
-/// What one turn of the loop works on.
+/// What one iteration of the loop works on.
 struct Work {
     requests: Vec<Request>,
     copies: Vec<ToCopy>,
@@ -80,7 +80,7 @@ pub(super) struct Writer {
     busy: BusyMeter,
     /// Moving average of the time that a sync takes.
     sync_time: Duration,
-    /// A turn has failed or panicked, or is under way: it is not known what is on disk, and nothing may be written
+    /// An iteration has failed or panicked, or is under way: it is not known what is on disk, and nothing may be written
     /// after it.
     pub(super) broken: bool,
 }
@@ -126,7 +126,7 @@ fn write_all(writer: &Mutex<Writer>, shared: &Shared) -> bool {
     }
 }
 
-/// After a panic the lock is poisoned and the writer is [`Writer::broken`], which every turn checks.
+/// After a panic the lock is poisoned and the writer is [`Writer::broken`], which every iteration checks.
 fn lock(writer: &Mutex<Writer>) -> MutexGuard<'_, Writer> {
     writer.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -285,7 +285,7 @@ impl Writer {
         placed
     }
 
-    /// Writes and syncs `work`, and calls its callbacks. After an error every further turn fails, too.
+    /// Writes and syncs `work`, and calls its callbacks. After an error every further call fails, too.
     fn process_work(&mut self, work: Work) -> Result<(), WalError> {
         let result = if std::mem::replace(&mut self.broken, true) {
             Err(self.refuse(work))

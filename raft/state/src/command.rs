@@ -237,7 +237,7 @@ pub enum Check {
     /// ([`crate::state::Locks::since`]).
     LocksHeld { session: Session, since: u64 },
     /// What roles may do was last changed in this version of the catalog
-    /// ([`crate::catalog::grants::Grants::changed_at`]).
+    /// ([`catalog::grants::Grants::changed_at`]).
     RightsUnchanged { version: u64 },
 }
 
@@ -354,7 +354,7 @@ pub enum CatalogOp {
     /// level 1 on.
     CreateType(Arc<UserType>),
     /// Replaces the type with the same id, also in the columns that have it: see
-    /// [`crate::Catalog::change_type`]. If labels are renamed, or a domain gets conditions, the
+    /// [`catalog::Catalog::change_type`]. If labels are renamed, or a domain gets conditions, the
     /// gateway has changed or checked the rows, and makes the transaction depend on them.
     ChangeType(Arc<UserType>),
     /// Nothing may have the types.

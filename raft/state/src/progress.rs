@@ -37,7 +37,7 @@ pub struct SourceProgress {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TableProgress {
-    /// The `copy` of its [`crate::catalog::source::UpstreamTable`] that this is about.
+    /// The `copy` of its [`catalog::source::UpstreamTable`] that this is about.
     pub copy: u64,
     /// Why it was given up. Without an error it has the rows of the source's position.
     pub error: Option<String>,

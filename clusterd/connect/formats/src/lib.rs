@@ -1,6 +1,6 @@
 //! Formats of messages: how those of a Kafka topic become rows, and how changes of rows become messages.
 //!
-//! What this is: pure functions of bytes, schemas and rows, as [`state::catalog::topic`] describes them. What this is not: it talks to neither brokers nor schema registries, and
+//! What this is: pure functions of bytes, schemas and rows, as [`catalog::topic`] describes them. What this is not: it talks to neither brokers nor schema registries, and
 //! it remembers no rows.
 //!
 //! # The life of one message

@@ -1,4 +1,4 @@
-//! Catalog operations on secrets and connections; see [`crate::catalog::external`].
+//! Catalog operations on secrets and connections; see [`catalog::external`].
 
 use super::State;
 use super::ddl::Ids;

@@ -1,4 +1,4 @@
-//! Catalog operations on authentication rules and access tokens; see [`crate::catalog::logins`].
+//! Catalog operations on authentication rules and access tokens; see [`catalog::logins`].
 
 use super::State;
 use crate::command::Outcome;

@@ -1,4 +1,4 @@
-//! Catalog operations that replace the dataflow of an object; see [`crate::catalog::replan`].
+//! Catalog operations that replace the dataflow of an object; see [`catalog::replan`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

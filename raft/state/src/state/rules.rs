@@ -1,4 +1,4 @@
-//! Catalog operations that change the rules of tables; see [`crate::catalog::rules`].
+//! Catalog operations that change the rules of tables; see [`catalog::rules`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Catalog operations on the types of users; see [`crate::catalog::types`].
+//! Catalog operations on the types of users; see [`catalog::types`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

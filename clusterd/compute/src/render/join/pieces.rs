@@ -72,7 +72,7 @@ pub struct Pieces {
     scheduler: Rc<JoinSchedulerHandle>,
 }
 
-/// The turns of the join operator, shared by all its walks.
+/// The scheduler handle of the join operator, shared by all its walks.
 #[derive(Default)]
 pub struct JoinSchedulerHandle {
     /// Set when the operator has been built.
