@@ -25,6 +25,10 @@ impl Terms {
             self.begins.drain(..TERMS_MAX / 2);
         }
         self.begins.push(pos);
+        assert!(
+            self.begins.len() <= TERMS_MAX,
+            "no more terms are kept than can be read back"
+        );
     }
 
     /// The term of an applied entry; `None` if it is no longer remembered.

@@ -43,6 +43,14 @@ impl Controller {
         }
         actions.extend((!grants.is_empty()).then_some(Action::ProposeGrants(grants)));
         let frontiers = self.raised_holds(window);
+        debug_assert!(
+            self.desired.iter().all(|(id, desired)| {
+                let grant = self.readable_from(*id, desired);
+                shards(&desired.dataflow)
+                    .all(|shard| frontiers.get(&shard).is_none_or(|hold| *hold <= grant))
+            }),
+            "hold <= grant for every input of every dataflow"
+        );
         let propose = Action::ProposeHolds {
             incarnation: epoch.incarnation,
             frontiers,
@@ -97,6 +105,13 @@ impl Controller {
                 .filter_map(|export| self.holds.advance_frontier(export, wish))
                 .min();
             let Some(frontier) = frontier else { continue };
+            debug_assert!(
+                desired
+                    .exports()
+                    .filter_map(|export| self.holds.since(export))
+                    .all(|since| frontier <= since),
+                "a proposed grant does not pass the frontier of any export"
+            );
             desired
                 .dataflow
                 .indexes

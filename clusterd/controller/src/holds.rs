@@ -75,6 +75,10 @@ impl Drop for Hold {
         else {
             return;
         };
+        debug_assert!(
+            export.holds.contains_key(&self.ts),
+            "a hold is registered until it is dropped"
+        );
         if let Some(count) = export.holds.get_mut(&self.ts) {
             *count -= 1;
             if *count == 0 {
@@ -164,7 +168,12 @@ impl HoldTable {
             .next()
             .copied()
             .unwrap_or(Timestamp::MAX);
+        let before = export.frontier;
         export.frontier = export.frontier.max(wish.min(least));
+        assert!(
+            export.frontier == before || (before..=least).contains(&export.frontier),
+            "a frontier only advances, and not past a hold"
+        );
         Some(export.frontier)
     }
 

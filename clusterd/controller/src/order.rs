@@ -23,6 +23,11 @@ pub(crate) fn creation_order<'a>(
         done: vec![],
     };
     dataflows.keys().for_each(|id| order.visit(*id));
+    assert_eq!(
+        order.done.len(),
+        dataflows.len(),
+        "each dataflow is created once"
+    );
     order.done
 }
 

@@ -56,7 +56,12 @@ impl Resume {
             updates.retain(|(time, _, _)| *time >= delivered);
         }
         batch.lower = batch.lower.max(delivered);
+        let needed_from = self.needed_from();
         self.delivered = batch.upper;
+        assert!(
+            self.needed_from() >= needed_from,
+            "a subscription never needs history that it has released"
+        );
         Some(batch)
     }
 }

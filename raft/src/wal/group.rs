@@ -179,6 +179,7 @@ impl GroupLog {
             let slot = self.slots.pop_back().expect("end is above first");
             freed += self.forget(slot);
         }
+        debug_assert!(self.live_counts_match(), "truncated entries are not live");
         freed
     }
 
@@ -195,8 +196,20 @@ impl GroupLog {
             freed += self.forget(slot);
             self.first += 1;
         }
+        assert!(
+            self.slots.is_empty() || self.first > upto.index,
+            "a purge does not renumber the remaining entries"
+        );
         self.first = self.first.max(upto.index + 1);
+        debug_assert!(self.live_counts_match(), "purged entries are not live");
         freed
+    }
+
+    /// Whether as many entries are counted as live as are on disk.
+    fn live_counts_match(&self) -> bool {
+        let counted: u64 = self.live.values().map(|live| live.entries).sum();
+        let on_disk = self.slots.iter().filter(|slot| slot.place.is_some());
+        counted == on_disk.count() as u64
     }
 
     fn forget(&mut self, slot: Slot) -> u64 {
@@ -254,6 +267,10 @@ impl GroupLog {
             term: slot.term,
             index,
         };
+        assert!(
+            slot.cached.is_some() || slot.place.is_some(),
+            "an entry is in memory until it is on disk"
+        );
         let found = match (&slot.cached, slot.place) {
             (Some(entry), _) => Found::Cached(entry.clone()),
             (None, Some(place)) => Found::At(pos, place),
@@ -300,6 +317,10 @@ impl GroupLog {
             live.entries += 1;
             live.bytes += bytes;
         } else {
+            assert!(
+                live.entries > 0 && live.bytes >= bytes,
+                "an entry on disk is counted as live in its segment"
+            );
             live.entries -= 1;
             live.bytes -= bytes;
         }

@@ -481,6 +481,10 @@ impl Writer {
     /// Builds the batch at stream offset `start` from the body, with the segment's header if it is the first. Returns
     /// the file offset to write `framed` at.
     fn seal(&mut self, start: usize) -> usize {
+        assert!(
+            start >= self.at,
+            "a batch does not overwrite an earlier one"
+        );
         self.stream.clear();
         let first = start == HEADER_BYTES;
         if first {
@@ -507,6 +511,10 @@ impl Writer {
         };
         let header = format::end_batch(&mut self.stream, batch_at, header, self.wal_id);
         self.at = start + header.batch_bytes();
+        assert!(
+            self.at <= self.segment.capacity(),
+            "a batch ends within its segment"
+        );
         self.next_batch += 1;
         self.chain = header.body_crc;
         format::frame(

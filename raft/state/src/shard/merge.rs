@@ -163,6 +163,7 @@ impl Shard {
             .or_else(|| self.crowded())
             .or_else(|| self.worn(since))
             .or_else(|| self.cancelled(since))?;
+        assert!(!range.is_empty(), "a merge has at least one input");
         Some(MergeJob {
             staged_by: None,
             shard: self.id,

@@ -37,6 +37,7 @@ impl State {
         let mut effects = Effects::default();
         let members = self.members.clone();
         let catalog = self.catalog.version;
+        let (last_ts, read_floor) = (self.last_ts, self.read_floor);
         let outcomes = if self.initialized() || matches!(command, Command::Init { .. }) {
             self.dispatch(command, &mut effects)
         } else {
@@ -44,6 +45,22 @@ impl State {
         };
         self.grant_locks(&mut effects.signals);
         self.raise_floor();
+        assert_eq!(
+            self.applied, index,
+            "a command does not change the applied index"
+        );
+        assert!(
+            self.read_floor >= read_floor,
+            "the read floor never decreases"
+        );
+        // Not checked in releases: a snapshot can hold a timestamp that overflows.
+        debug_assert!(self.last_ts >= last_ts, "timestamps never decrease");
+        debug_assert!(
+            effects
+                .ts
+                .is_none_or(|ts| last_ts < ts && ts <= self.last_ts),
+            "an entry writes at or after the old upper, and before the new one"
+        );
         self.chain(command, &outcomes, &effects.touched);
         let changes = Changes {
             index,
@@ -188,6 +205,11 @@ impl State {
         {
             outcomes.fill(first);
         }
+        assert_eq!(
+            outcomes.len(),
+            batch.txns.len(),
+            "each transaction has one outcome"
+        );
         outcomes
     }
 
