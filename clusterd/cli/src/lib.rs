@@ -99,7 +99,7 @@ fn start(args: StartArgs) -> Result<()> {
 }
 
 async fn serve(config: config::Config) -> Result<()> {
-    let mut ends = Ends::listen()?;
+    let mut ends = StopSignals::listen()?;
     let (server, banner) = tokio::select! {
         biased;
         () = ends.asked() => {
@@ -125,7 +125,7 @@ async fn serve(config: config::Config) -> Result<()> {
 
 /// Waits for `--drain-seconds`, so that load balancers notice that this node stops, or for a second
 /// signal. Returns an error if the node was removed from its environment meanwhile.
-async fn drained(server: &Server, ends: &mut Ends) -> Option<anyhow::Error> {
+async fn drained(server: &Server, ends: &mut StopSignals) -> Option<anyhow::Error> {
     tokio::select! {
         biased;
         () = ends.asked() => None,
@@ -135,7 +135,7 @@ async fn drained(server: &Server, ends: &mut Ends) -> Option<anyhow::Error> {
 }
 
 /// Signals that stop the process.
-struct Ends {
+struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
     /// SIGHUP is received, so that closing the terminal does not stop the process. The server then
@@ -143,9 +143,9 @@ struct Ends {
     _hang_up: Signal,
 }
 
-impl Ends {
-    pub fn listen() -> Result<Ends> {
-        Ok(Ends {
+impl StopSignals {
+    pub fn listen() -> Result<StopSignals> {
+        Ok(StopSignals {
             terminate: signal(SignalKind::terminate()).context("waiting for SIGTERM")?,
             interrupt: signal(SignalKind::interrupt()).context("waiting for SIGINT")?,
             _hang_up: signal(SignalKind::hangup()).context("waiting for SIGHUP")?,

@@ -7,8 +7,8 @@ mod checks;
 mod rewrite;
 
 use super::readers::{importing, is_planned_otherwise, update_ops, with_old_dataflow};
-use super::replace::{followed, update_with_dependents};
-use super::{Maker, alter_sequence_ops, check_level, drop_ops};
+use super::replace::{update_with_dependents, updated_item};
+use super::{PlanOptions, alter_sequence_ops, check_level, drop_ops};
 use crate::alter_sequence;
 use catalog::replan::{BY_STATEMENT, Replans};
 use catalog::rules::{ForeignKey, Rule};
@@ -234,7 +234,7 @@ fn alter_ops(
         None => vec![],
     };
     let dropped = plan.drop.iter().flat_map(|drop| drop.ids.iter().copied());
-    let maker = Maker {
+    let maker = PlanOptions {
         hidden: dropped.collect(),
         again: true,
         cancel: Some(&session.cancel),
@@ -265,7 +265,7 @@ fn alter_ops(
         ops.push(table_op(catalog, &item, (&old, new), columns)?);
         if guarantees_less(&old, new) || !plan.retyped.is_empty() {
             let readers = update_with_dependents(&before, item, |after, reader| {
-                let followed = followed(&before, after, reader, &maker)?;
+                let followed = updated_item(&before, after, reader, &maker)?;
                 with_old_dataflow(&before, reader, followed, &maker)
             })?;
             ops.extend(restart_replans(&before, &readers));

@@ -1,7 +1,7 @@
 //! CREATE CLUSTER and ALTER CLUSTER. ENV's leader decides which node runs a replica
 //! (`controller::placement`), not this module.
 
-use crate::admin::nodes::present;
+use crate::admin::nodes::find_node;
 use catalog::{Catalog, Cluster, DEFAULT_ROLE, Item, Subject};
 use planner::plans::{AlterClusterPlan, CreateClusterPlan};
 use repr::error::Result;
@@ -133,7 +133,7 @@ fn note_waiting_replicas(
 
 fn check_nodes(state: &State, placement: &BTreeSet<NodeId>) -> Result<()> {
     let mut nodes = placement.iter();
-    nodes.try_for_each(|node| present(state, *node).map(drop))
+    nodes.try_for_each(|node| find_node(state, *node).map(drop))
 }
 
 /// Whether a CLUSTER with this PLACEMENT may have replicas on the node. Without a PLACEMENT, all

@@ -40,7 +40,7 @@ pub(crate) async fn create_table_as(
         let Compiled::Select(select) = compile_part(session, select, point)? else {
             return Err(SqlError::internal("a query was not compiled").into());
         };
-        rows = Some(query::rows(session, &select.exec, params, point, None).await?);
+        rows = Some(query::read_rows(session, &select.exec, params, point, None).await?);
     }
     let created = change_catalog(session, plan, point).await?;
     let Some(rows) = rows else {

@@ -46,7 +46,7 @@ pub(crate) async fn try_connection(
         session.adapter.outside(session.txn.view(point).0),
         connection,
     )?;
-    ask(
+    await_upstream(
         &session.cancel,
         options.try_login(&session.adapter.host.clock),
     )
@@ -72,7 +72,7 @@ pub(crate) async fn ingest(
     );
     match plan.source.origin() {
         Some(Origin::Postgres(_)) => {
-            ask(
+            await_upstream(
                 &session.cancel,
                 postgres::add_tables(&mut draft, outside, clock),
             )
@@ -81,7 +81,7 @@ pub(crate) async fn ingest(
         Some(Origin::Generator(generator)) => add_generated(&mut draft, generator)?,
         #[cfg(feature = "mysql")]
         Some(Origin::MySql { connection }) => {
-            ask(
+            await_upstream(
                 &session.cancel,
                 mysql::add_tables(&mut draft, outside, *connection, clock),
             )
@@ -91,7 +91,7 @@ pub(crate) async fn ingest(
         Some(Origin::MySql { .. }) => return Err(upstream::not_built("MySQL")),
         #[cfg(feature = "kafka")]
         Some(Origin::Kafka(origin)) => {
-            ask(
+            await_upstream(
                 &session.cancel,
                 kafka::add_tables(&mut draft, outside, origin),
             )
@@ -106,7 +106,7 @@ pub(crate) async fn ingest(
             return Err(SqlError::conflict());
         }
     }
-    commit_asked(session, draft.ops, point, plan.tag)
+    add_upstream_ops(session, draft.ops, point, plan.tag)
 }
 
 pub(crate) async fn create_sink(
@@ -115,7 +115,7 @@ pub(crate) async fn create_sink(
     point: &ReadPoint,
 ) -> Result<Output> {
     #[cfg(feature = "kafka")]
-    let checked = ask(
+    let checked = await_upstream(
         &session.cancel,
         kafka::check_sink(session.adapter.outside(&point.state), item),
     )
@@ -123,7 +123,7 @@ pub(crate) async fn create_sink(
     #[cfg(not(feature = "kafka"))]
     let checked: Result<()> = Err(upstream::not_built("Kafka"));
     checked?;
-    commit_asked(
+    add_upstream_ops(
         session,
         vec![CatalogOp::CreateItem(Arc::new(item.clone()))],
         point,
@@ -132,7 +132,7 @@ pub(crate) async fn create_sink(
 }
 
 /// Adds operations that depend on the answers of another system to the transaction.
-fn commit_asked(
+fn add_upstream_ops(
     session: &mut Session,
     ops: Vec<CatalogOp>,
     point: &ReadPoint,
@@ -147,7 +147,7 @@ fn commit_asked(
 }
 
 /// Waits for another system, until the statement is cancelled.
-async fn ask<T>(
+async fn await_upstream<T>(
     cancel: &Arc<CancelHandle>,
     question: impl Future<Output = Result<T>>,
 ) -> Result<T> {

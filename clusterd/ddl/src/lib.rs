@@ -223,7 +223,7 @@ fn catalog_ops(
             session.messages.planner_notices(&create.notices);
             match create.replaces {
                 Some(_) => {
-                    replace::replace_view(catalog, &create.item, &Maker::new(&session.cancel))
+                    replace::replace_view(catalog, &create.item, &PlanOptions::new(&session.cancel))
                 }
                 None => Ok(create_ops(&session.context, create)),
             }
@@ -237,7 +237,7 @@ fn catalog_ops(
                 create.item.clone(),
                 create.mir.clone(),
                 types,
-                &Maker::new(&session.cancel),
+                &PlanOptions::new(&session.cancel),
             )?;
             Ok(vec![CatalogOp::CreateItem(Arc::new(item))])
         }
@@ -248,7 +248,7 @@ fn catalog_ops(
                 create.item.clone(),
                 create.on,
                 &create.keys,
-                &Maker::new(&session.cancel),
+                &PlanOptions::new(&session.cancel),
             )?;
             let mut ops = vec![CatalogOp::CreateItem(Arc::new(item))];
             ops.extend(create.rules.iter().map(|rules| CatalogOp::SetRules {
@@ -350,7 +350,7 @@ fn catalog_ops(
             after.items.put(Arc::new(table.item.clone()));
             let mut ops = create_ops(&session.context, table);
             for create in indexes {
-                let maker = Maker::new(&session.cancel);
+                let maker = PlanOptions::new(&session.cancel);
                 let item = create.item.clone();
                 let index = plan_index(&after, item, create.on, &create.keys, &maker)?;
                 ops.push(CatalogOp::CreateItem(Arc::new(index)));
@@ -432,7 +432,7 @@ async fn alter_sequence(
     }
     // Numbers that are reserved but unused would be skipped.
     if txn.sequences.position(id).is_none() {
-        adapter.sequences.give_back(id).await;
+        adapter.sequences.release(id).await;
     }
     let position = sequence_position(adapter, txn, id);
     let position = position.ok_or_else(SqlError::conflict)?;
@@ -480,7 +480,7 @@ fn truncate(
 }
 
 /// Options for making a stored plan.
-struct Maker<'a> {
+struct PlanOptions<'a> {
     /// Arrangements that the plan must not use, because they are about to be dropped.
     hidden: BTreeSet<GlobalId>,
     /// Whether this replaces an existing plan. Then it may use indexes that were built by an older
@@ -490,9 +490,9 @@ struct Maker<'a> {
     cancel: Option<&'a CancelHandle>,
 }
 
-impl<'a> Maker<'a> {
+impl<'a> PlanOptions<'a> {
     fn new(cancel: &'a CancelHandle) -> Self {
-        Maker {
+        PlanOptions {
             hidden: BTreeSet::new(),
             again: false,
             cancel: Some(cancel),
@@ -506,7 +506,7 @@ fn plan_materialized_view(
     mut item: Item,
     mir: Mir,
     types: Vec<ColumnType>,
-    maker: &Maker<'_>,
+    maker: &PlanOptions<'_>,
 ) -> Result<Item> {
     let ItemKind::MaterializedView(view) = &mut item.kind else {
         return Err(SqlError::internal("not a materialized view"));
@@ -528,7 +528,7 @@ fn plan_index(
     mut item: Item,
     on: GlobalId,
     keys: &[ScalarExpr],
-    maker: &Maker<'_>,
+    maker: &PlanOptions<'_>,
 ) -> Result<Item> {
     let ItemKind::Index(index) = &mut item.kind else {
         return Err(SqlError::internal("not an index"));
@@ -567,7 +567,7 @@ fn optimize(
     mir: Mir,
     spec: &ExportSpec,
     cluster: ClusterId,
-    maker: &Maker<'_>,
+    maker: &PlanOptions<'_>,
 ) -> Result<DataflowExec> {
     let definitions = ViewDefinitions::default();
     let mut oracle = CatalogOracle::new(catalog, &definitions);
@@ -598,7 +598,7 @@ fn stored_plan(exec: &DataflowExec) -> Result<StoredPlan> {
 
 /// Drops the items. Other items that use a dropped index get a new plan in the same transaction.
 fn drop_ops(catalog: &Catalog, drop: &DropPlan, cancel: &CancelHandle) -> Result<Vec<CatalogOp>> {
-    let maker = Maker {
+    let maker = PlanOptions {
         hidden: drop.ids.iter().copied().collect(),
         again: true,
         cancel: Some(cancel),
@@ -665,7 +665,7 @@ fn want_replan(catalog: &Catalog, id: GlobalId, kind: ObjectKind) -> Result<Vec<
 
 /// The item with the plan that it would get if it were created now.
 pub fn planned_now(catalog: &Catalog, item: &Item) -> Result<Item> {
-    let maker = Maker {
+    let maker = PlanOptions {
         hidden: BTreeSet::new(),
         again: true,
         cancel: None,
@@ -675,7 +675,7 @@ pub fn planned_now(catalog: &Catalog, item: &Item) -> Result<Item> {
 
 /// Plans the item again, without the hidden arrangements. The name in the plan is kept, because a
 /// rename alone must not change the plan: that would rebuild the dataflow.
-fn plan_again(catalog: &Catalog, item: &Item, maker: &Maker<'_>) -> Result<Item> {
+fn plan_again(catalog: &Catalog, item: &Item, maker: &PlanOptions<'_>) -> Result<Item> {
     let mut named = item.clone();
     if let Some(Ok(stored)) = item.plan().map(|plan| Dataflow::from_bytes(&plan.bytes)) {
         named.name = stored.name;
@@ -686,7 +686,7 @@ fn plan_again(catalog: &Catalog, item: &Item, maker: &Maker<'_>) -> Result<Item>
     })
 }
 
-fn with_new_plan(catalog: &Catalog, item: Item, maker: &Maker<'_>) -> Result<Item> {
+fn with_new_plan(catalog: &Catalog, item: Item, maker: &PlanOptions<'_>) -> Result<Item> {
     let definitions = ViewDefinitions::default();
     let mut oracle = CatalogOracle::new(catalog, &definitions);
     oracle.with_outdated = true;

@@ -4,7 +4,7 @@
 //! them, also if its own plan stays the same. Otherwise it would follow their old definitions until
 //! its replica starts again.
 
-use super::{Maker, plan_again};
+use super::{PlanOptions, plan_again};
 use catalog::{Catalog, Item, ItemKind, Plan};
 use plan::Dataflow;
 use plan::lir::ExportKind;
@@ -21,7 +21,7 @@ pub(super) fn update_ops(
     before: &Catalog,
     updates: Vec<Arc<Item>>,
     dropped: &BTreeSet<GlobalId>,
-    maker: &Maker<'_>,
+    maker: &PlanOptions<'_>,
 ) -> Result<Vec<CatalogOp>> {
     let mut order: Vec<GlobalId> = updates.iter().map(|item| item.id).collect();
     let given: BTreeSet<GlobalId> = order.iter().copied().collect();
@@ -76,7 +76,7 @@ pub(super) fn with_old_dataflow(
     before: &Catalog,
     old: &Item,
     mut new: Item,
-    maker: &Maker<'_>,
+    maker: &PlanOptions<'_>,
 ) -> Result<Item> {
     let (Some(stored), Some(wanted)) = (old.plan(), new.plan()) else {
         return Ok(new);

@@ -1,7 +1,7 @@
 //! CREATE OR REPLACE VIEW, which also updates everything that reads the view.
 
 use super::readers::update_ops;
-use super::{Maker, plan_again};
+use super::{PlanOptions, plan_again};
 use catalog::{Catalog, Item, ItemKind};
 use repr::error::Result;
 use repr::{GlobalId, SqlType};
@@ -14,10 +14,10 @@ use std::sync::Arc;
 pub(super) fn replace_view(
     catalog: &Catalog,
     view: &Item,
-    maker: &Maker<'_>,
+    maker: &PlanOptions<'_>,
 ) -> Result<Vec<CatalogOp>> {
     let updated = update_with_dependents(catalog, Arc::new(view.clone()), |after, item| {
-        followed(catalog, after, item, maker)
+        updated_item(catalog, after, item, maker)
     });
     update_ops(catalog, updated?, &BTreeSet::new(), maker)
 }
@@ -54,11 +54,11 @@ pub(super) fn update_with_dependents(
 
 /// Updates an item to the definitions that it reads now. `before` is the catalog with the old ones:
 /// it has the columns that a `*` in the item's query stands for.
-pub(super) fn followed(
+pub(super) fn updated_item(
     before: &Catalog,
     catalog: &Catalog,
     item: &Item,
-    maker: &Maker<'_>,
+    maker: &PlanOptions<'_>,
 ) -> Result<Item> {
     let mut item = item.clone();
     let (columns, sql) = match &mut item.kind {

@@ -104,7 +104,7 @@ pub(super) fn create_access_token(
     check_level(point.state.catalog(), STATEMENT)?;
     // COMMIT may run the statements of a block again, which would draw another one.
     session.txn.check_alone(STATEMENT)?;
-    let (text, hash) = login::token::draw(&*session.adapter.host.rng);
+    let (text, hash) = login::token::generate(&*session.adapter.host.rng);
     let token = Some(token);
     add_ops(
         session,

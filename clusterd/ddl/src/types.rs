@@ -6,7 +6,7 @@
 
 use super::readers::{update_ops, with_old_dataflow};
 use super::replace::dependents;
-use super::{Maker, plan_again};
+use super::{PlanOptions, plan_again};
 use catalog::{Catalog, Item, ItemKind};
 use executor::transaction::catalog_ops::{add_ops, check_keeps_history, has_other_dataflow};
 use executor::transaction::scratch;
@@ -93,9 +93,9 @@ fn type_ops(
     after.items.extend(updates.values().cloned());
     let mut ops = vec![CatalogOp::ChangeType(ty)];
     if let Some(renamed) = &alter.renamed {
-        let maker = Maker {
+        let maker = PlanOptions {
             again: true,
-            ..Maker::new(cancel)
+            ..PlanOptions::new(cancel)
         };
         // A plan may also have what was computed from the old name, such as a text.
         let mut named: BTreeSet<GlobalId> = updates.keys().copied().collect();

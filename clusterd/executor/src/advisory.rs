@@ -4,12 +4,12 @@
 //! statement ends.
 
 use crate::notify::own_database;
-use crate::transaction::locks::{self, Asked, ask_for_locks, give_back, refused};
+use crate::transaction::locks::{self, LockReply, refused, release_locks, request_locks};
 use catalog::lock_mode::LockMode;
 use plan::scalar::sequence_calls::{LockAction, LockCall, LockFunction, SequenceCall};
 use repr::{Notice, SqlError, SqlState};
 use session::Session;
-use session::transaction::failure::{Failure, Unlocked};
+use session::transaction::failure::{Failure, LockRetry};
 use state::lock::{
     AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock,
 };
@@ -41,7 +41,7 @@ pub(crate) async fn advisory_lock(
 }
 
 /// Gives back the locks of attempts at a statement whose rows were others in the last one.
-pub async fn give_back_void(session: &mut Session) -> Result<(), SqlError> {
+pub async fn release_unused_locks(session: &mut Session) -> Result<(), SqlError> {
     for (call, answer) in session.locks.take_void() {
         let SequenceCall::Lock(LockCall { function, key }) = call else {
             continue;
@@ -126,14 +126,14 @@ async fn lock_one(
             LockAction::Lock | LockAction::Unlock => Otherwise::Wait,
         },
     };
-    match ask_for_locks(session, request).await? {
-        Asked::Locked => {
+    match request_locks(session, request).await? {
+        LockReply::Locked => {
             session.locks.is_newer = true;
             Ok(true)
         }
-        Asked::Waits => Err(Failure::Unlocked(Unlocked::Waits)),
-        Asked::Refused(NotLocked::Taken) => Ok(false),
-        Asked::Refused(why) => Err(refused(why).into()),
+        LockReply::Waits => Err(Failure::Unlocked(LockRetry::Waits)),
+        LockReply::Refused(NotLocked::Taken) => Ok(false),
+        LockReply::Refused(why) => Err(refused(why).into()),
     }
 }
 
@@ -156,7 +156,7 @@ async fn unlock(
     *count -= 1;
     if *count == 0 {
         session.locks.counts.remove(&(object, mode));
-        give_back(session, Unlock::One(object, mode)).await?;
+        release_locks(session, Unlock::One(object, mode)).await?;
     }
     Ok(true)
 }
@@ -165,7 +165,7 @@ async fn unlock(
 pub async fn unlock_all(session: &mut Session) -> Result<(), Failure> {
     if !session.locks.counts.is_empty() {
         session.locks.counts.clear();
-        give_back(session, Unlock::Session).await?;
+        release_locks(session, Unlock::Session).await?;
     }
     Ok(())
 }

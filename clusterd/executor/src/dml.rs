@@ -103,7 +103,7 @@ pub async fn dml(
         let old = |row: &Row| row.iter().take_packed(arity).to_row();
         rows.retain(|(row, _)| !pending.has_changed(table.shard, &old(row)));
     }
-    let mut changed = Changed {
+    let mut changed = DmlChanges {
         updates: Vec::with_capacity(rows.len()),
         count: 0,
         new_rows: new_rows::new_rows(&session.context, &dml.rules, item, &catalog),
@@ -255,7 +255,7 @@ fn returning_output(
 }
 
 /// The changes that a DML statement makes to its table.
-pub(super) struct Changed {
+pub(super) struct DmlChanges {
     updates: Vec<(Row, Diff)>,
     count: Diff,
     /// What new rows pass.
@@ -268,7 +268,7 @@ pub(super) struct Changed {
     returned: Vec<(Row, Diff)>,
 }
 
-impl Changed {
+impl DmlChanges {
     fn add(&mut self, kind: DmlKind, row: Row, diff: Diff, arity: usize) -> Result<()> {
         // Changes that are out of range are refused by `Session::write`.
         self.count = self.count.saturating_add(diff);

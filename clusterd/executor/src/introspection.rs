@@ -16,10 +16,10 @@ use repr::error::Result;
 use repr::{Datum, GlobalId, PgTimestamp, RelationDesc, Row, SqlError};
 use session::Session;
 use session::adapter::Adapter;
-use session::adapter::system_relations::{Seen, SystemRelation};
+use session::adapter::system_relations::{RelationKey, SystemRelation};
 use session::context::Context;
 use session::numbers::CURRENT;
-use session::registry::Known;
+use session::registry::SessionInfo;
 use std::sync::Arc;
 use system_catalog::BuiltinCtx;
 use system_catalog::table::Table;
@@ -57,7 +57,7 @@ pub(crate) fn system_relation(
     };
     let counted = |rows: Vec<Row>| rows.into_iter().map(|row| (row, 1)).collect();
     if system_catalog::is_of_catalog(id) {
-        let seen = Seen {
+        let seen = RelationKey {
             id,
             database: session.context.database.clone(),
             search_path: search_path.clone(),
@@ -108,7 +108,7 @@ fn node_rows(
             }
         }
         "pg_stat_gssapi" => {
-            for Known { pid, .. } in session.adapter.sessions.known() {
+            for SessionInfo { pid, .. } in session.adapter.sessions.known() {
                 table.add(&[
                     ("pid", Datum::Int32(pid)),
                     ("gss_authenticated", Datum::FALSE),
@@ -231,7 +231,7 @@ fn activity_rows(adapter: &Adapter, context: &Context, catalog: &Catalog, table:
                 .is_some_and(|(guard, role)| guard.has(role.id))
     };
     for session in adapter.sessions.known() {
-        let Known {
+        let SessionInfo {
             pid,
             user,
             database,

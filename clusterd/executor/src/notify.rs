@@ -75,8 +75,8 @@ pub async fn begin_to_listen(session: &mut Session, changes: &[Listening]) -> Re
         Listening::To(channel) => Some(channel),
         Listening::NoMore(_) => None,
     });
-    let mail = session.adapter.mail.clone();
-    let known = mail.channels(session.key.number);
+    let notification_hub = session.adapter.notification_hub.clone();
+    let known = notification_hub.channels(session.key.number);
     let new: Vec<String> = channels.filter(|c| !known.contains(c)).cloned().collect();
     if new.is_empty() {
         return Ok(new);
@@ -86,7 +86,7 @@ pub async fn begin_to_listen(session: &mut Session, changes: &[Listening]) -> Re
     let database = own_database(session)?;
     locks::inbox(session);
     for channel in &new {
-        mail.listen(session.key.number, database, channel);
+        notification_hub.listen(session.key.number, database, channel);
     }
     Ok(new)
 }
@@ -98,10 +98,10 @@ pub fn settle_listening(
     begun: Vec<String>,
     committed: bool,
 ) {
-    let (mail, number) = (&session.adapter.mail, session.key.number);
+    let (notification_hub, number) = (&session.adapter.notification_hub, session.key.number);
     if !committed {
         for channel in begun {
-            mail.unlisten(number, Some(&channel));
+            notification_hub.unlisten(number, Some(&channel));
         }
         return;
     }
@@ -114,10 +114,10 @@ pub fn settle_listening(
             let mut later = changes[i..].iter();
             later.any(|change| matches!(change, Listening::To(to) if to == channel))
         };
-        let own = mail.channels(number).into_iter();
+        let own = notification_hub.channels(number).into_iter();
         let ended = own.filter(|own| ended.as_ref().is_none_or(|ended| ended == own));
         for channel in ended.filter(|channel| !later(channel)) {
-            mail.unlisten(number, Some(&channel));
+            notification_hub.unlisten(number, Some(&channel));
         }
     }
 }

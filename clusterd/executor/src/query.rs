@@ -116,7 +116,7 @@ pub async fn select_set(
     let rows = match one_by_one(&session.txn, select, point) {
         None => select_rows(session, select, params, point).await?,
         Some(OneByOne::Now) => {
-            let rows = scanned(session, select, params, point)?;
+            let rows = scan_rows(session, select, params, point)?;
             return Ok(RowSet::scanned(desc, rows, tag));
         }
         // Most answers are small, and known to be free of errors before the first row is sent.
@@ -129,7 +129,7 @@ pub async fn select_set(
                         ErrorKind::LimitExceeded | ErrorKind::OutOfMemory
                     ) =>
                 {
-                    let rows = scanned(session, select, params, point)?;
+                    let rows = scan_rows(session, select, params, point)?;
                     return Ok(RowSet::scanned(desc, rows, tag));
                 }
                 rows => rows?,
@@ -185,7 +185,7 @@ fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> 
 }
 
 /// The rows of a query for which [`Session::one_by_one`] holds.
-fn scanned(
+fn scan_rows(
     session: &mut Session,
     select: &CompiledSelect,
     params: &Params,
@@ -500,7 +500,7 @@ pub fn as_of_time(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Timestamp> {
-    let asked = time(context, &as_of.time, params, point, "AS OF")?;
+    let asked = evaluate_time(context, &as_of.time, params, point, "AS OF")?;
     Ok(if as_of.at_least {
         asked.max(point.ts)
     } else {
@@ -509,7 +509,7 @@ pub fn as_of_time(
 }
 
 /// Evaluates the time given in a clause.
-pub(crate) fn time(
+pub(crate) fn evaluate_time(
     context: &Context,
     time: &ScalarExpr,
     params: &Params,
@@ -527,7 +527,7 @@ pub(crate) fn time(
 
 /// Returns the rows of a plan before finishing, read at `as_of`, or by default as the
 /// transaction sees them. Records what was read.
-pub async fn rows(
+pub async fn read_rows(
     session: &mut Session,
     exec: &SelectExec,
     params: &Params,
@@ -649,9 +649,9 @@ async fn rows_within(
                     if (error.kind().is_not_there() || error.kind() == ErrorKind::OutOfMemory)
                         && session.adapter.clusters.lose_index(export) =>
                 {
-                    Err(Failure::PlanOutdated(named(error, catalog)))
+                    Err(Failure::PlanOutdated(with_object_names(error, catalog)))
                 }
-                Err(error) => Err(Box::pin(unread(
+                Err(error) => Err(Box::pin(peek_failure(
                     &session.adapter,
                     &session.context,
                     error,
@@ -678,7 +678,7 @@ async fn rows_within(
             };
             match session.adapter.clusters.query(cluster, query).await {
                 Ok(rows) => Ok(rows),
-                Err(error) => Err(Box::pin(unread(
+                Err(error) => Err(Box::pin(peek_failure(
                     &session.adapter,
                     &session.context,
                     error,
@@ -759,7 +759,7 @@ pub(crate) fn bind_reads(
 }
 
 /// Converts a CLUSTER's refusal into the statement's failure.
-async fn unread(
+async fn peek_failure(
     adapter: &Adapter,
     context: &Context,
     error: SqlError,
@@ -780,7 +780,7 @@ async fn unread(
     }
     let catalog = point.state.catalog();
     let outdated = not_there && is_outdated(adapter, context, &error, exec, catalog).await;
-    let error = named(error, catalog);
+    let error = with_object_names(error, catalog);
     if outdated {
         Failure::PlanOutdated(error)
     } else {
@@ -1100,7 +1100,7 @@ fn with_current_imports(dataflow: Arc<Dataflow>, catalog: &Catalog) -> Arc<Dataf
 
 /// Replaces object ids by names in a CLUSTER's refusal. Evaluation errors are left as they are:
 /// they quote user data, in which a word like `u5` is not an id.
-pub(crate) fn named(error: SqlError, catalog: &Catalog) -> SqlError {
+pub(crate) fn with_object_names(error: SqlError, catalog: &Catalog) -> SqlError {
     let refused = error.is_compacted() || error.kind().is_not_there();
     let message = if refused {
         with_names(&error.message, catalog)

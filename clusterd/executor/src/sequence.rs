@@ -22,7 +22,7 @@ use repr::{Datum, Diff, GlobalId, Notice, Row, RowArena, SqlError, SqlState, Sql
 use session::Session;
 use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
-use session::adapter::sequences::{Refused, Taken};
+use session::adapter::sequences::{NumbersReply, ReserveError};
 use session::context::Context;
 use session::numbers::{CURRENT, NEXT, SessionNumbers};
 use session::rights::{check_cancels, check_sequence};
@@ -68,7 +68,7 @@ pub(crate) async fn written_numbers(
     let finishing = Finishing::trivial(rows.first().map_or(0, |(row, _)| row.arity()));
     let rows = finishing.finish_in_order(rows)?;
     let rows = session::statement::output::gather(rows.map(Ok), &session.cancel, &session.memory)?;
-    let rows = complete(session, calls, rows, Some(table), params, point).await?;
+    let rows = complete_rows(session, calls, rows, Some(table), params, point).await?;
     if !is_only_node(&session.adapter) {
         // Another node may have set the sequence, which this one has not heard of yet.
         session.txn.sequences.rely_on(session.numbers.relied_on());
@@ -84,12 +84,12 @@ pub(crate) async fn answered_numbers(
     params: &Params,
     point: &ReadPoint,
 ) -> Result<Vec<Row>, Failure> {
-    hear_of_others(session).await?;
-    complete(session, calls, rows, None, params, point).await
+    catch_up(session).await?;
+    complete_rows(session, calls, rows, None, params, point).await
 }
 
 /// Lets this node apply everything that was committed before the statement began.
-pub(super) async fn hear_of_others(session: &mut Session) -> Result<(), Failure> {
+pub(super) async fn catch_up(session: &mut Session) -> Result<(), Failure> {
     // Outside of a block, the statement has just requested its read point.
     let is_new = session.txn.block == Block::Auto && !session.context.settings.relaxed_reads();
     if !is_new && !is_only_node(&session.adapter) {
@@ -112,7 +112,7 @@ pub async fn copied_rows(
     if !is_only_node(&session.adapter) {
         session.adapter.read_points.join().await?;
     }
-    complete(session, calls, rows, Some(table), params, point).await
+    complete_rows(session, calls, rows, Some(table), params, point).await
 }
 
 /// Whether this is the only member of ENV's group: then nothing happens that it has not applied.
@@ -123,7 +123,7 @@ fn is_only_node(adapter: &Adapter) -> bool {
 }
 
 /// `written`: the table that gets the rows.
-async fn complete(
+async fn complete_rows(
     session: &mut Session,
     calls: &SequenceCalls,
     rows: Vec<Row>,
@@ -246,7 +246,7 @@ pub(super) fn calls_at(context: &Context, txn: &Transaction, point: &ReadPoint) 
 }
 
 /// The value of an expression over one row, as a row of one column.
-pub(super) async fn value(
+pub(super) async fn evaluate_on_row(
     session: &mut Session,
     expr: &ScalarExpr,
     row: &Row,
@@ -270,14 +270,15 @@ async fn evaluate(
         match value {
             Ok(value) => return Ok(Value::Packed(value?)),
             Err(call) => {
-                let answer = answer(session, call, &calls.catalog, calls.written).await?;
+                let answer =
+                    run_sequence_call(session, call, &calls.catalog, calls.written).await?;
                 calls.answers.answer(answer);
             }
         }
     }
 }
 
-async fn answer(
+async fn run_sequence_call(
     session: &mut Session,
     call: SequenceCall,
     catalog: &Catalog,
@@ -307,7 +308,7 @@ async fn answer(
             Ok(Some(next_number(session, id(sequence), 1, catalog).await?))
         }
         SequenceCall::Current { sequence } => {
-            found(catalog, id(sequence))?;
+            find_sequence(catalog, id(sequence))?;
             Ok(Some(session.numbers.current(id(sequence), catalog)?))
         }
         SequenceCall::Last => Ok(Some(session.numbers.last(catalog)?)),
@@ -324,7 +325,7 @@ async fn answer(
             Ok(Some(value))
         }
         SequenceCall::Reached { sequence } => {
-            found(catalog, id(sequence))?;
+            find_sequence(catalog, id(sequence))?;
             let position = sequence_position(&session.adapter, &session.txn, id(sequence));
             let position = position.filter(|position| position.is_called);
             Ok(position.map(|position| position.last_value))
@@ -365,9 +366,9 @@ async fn next_number(
 ) -> Result<i64, Failure> {
     if session.txn.sequences.position(id).is_some() {
         session.txn.check_writable("nextval()")?;
-        let (item, sequence) = found(catalog, id)?;
+        let (item, sequence) = find_sequence(catalog, id)?;
         let next = session.txn.sequences.next(id, sequence);
-        let number = next.ok_or_else(|| ended(item, sequence))?;
+        let number = next.ok_or_else(|| sequence_exhausted(item, sequence))?;
         session.numbers.got(id, number);
         note_uncommitted(&session.txn, &mut session.numbers, id);
         return Ok(number);
@@ -387,17 +388,19 @@ async fn take_numbers(
     catalog: &Catalog,
 ) -> Result<(), Failure> {
     session.txn.check_writable("nextval()")?;
-    let (item, sequence) = found(catalog, id)?;
+    let (item, sequence) = find_sequence(catalog, id)?;
     check_decided(&session.txn, id)?;
     match session.adapter.sequences.take(id, wanted as u64) {
-        Taken::Numbers(numbers) => session.numbers.add(id, numbers),
-        Taken::Soon(reservation) => match reservation.done().await {
-            Ok(reserved) if reserved.count == 0 => return Err(ended(item, sequence).into()),
+        NumbersReply::Numbers(numbers) => session.numbers.add(id, numbers),
+        NumbersReply::Soon(reservation) => match reservation.done().await {
+            Ok(reserved) if reserved.count == 0 => {
+                return Err(sequence_exhausted(item, sequence).into());
+            }
             Ok(_) => {}
-            Err(Refused::Dropped) => return Err(Failure::CatalogMoved),
-            Err(Refused::Failed(error)) => return Err(error.into()),
+            Err(ReserveError::Dropped) => return Err(Failure::CatalogMoved),
+            Err(ReserveError::Failed(error)) => return Err(error.into()),
         },
-        Taken::Dropped => return Err(Failure::CatalogMoved),
+        NumbersReply::Dropped => return Err(Failure::CatalogMoved),
     }
     Ok(())
 }
@@ -423,7 +426,7 @@ async fn set_sequence(
     catalog: &Catalog,
 ) -> Result<(), Failure> {
     session.txn.check_writable("setval()")?;
-    let (item, sequence) = found(catalog, id)?;
+    let (item, sequence) = find_sequence(catalog, id)?;
     let Sequence { min, max, .. } = *sequence;
     if !(min..=max).contains(&to.last_value) {
         let message = format!(
@@ -552,7 +555,7 @@ fn integer(number: i64, ty: &SqlType) -> Result<Datum<'static>> {
 }
 
 /// The sequence with this id.
-fn found(catalog: &Catalog, id: GlobalId) -> Result<(&Item, &Sequence)> {
+fn find_sequence(catalog: &Catalog, id: GlobalId) -> Result<(&Item, &Sequence)> {
     let item = catalog.item(id).ok_or_else(|| {
         let message = format!("relation with OID {} does not exist", id.0);
         SqlError::new(SqlState::UNDEFINED_TABLE, message)
@@ -564,7 +567,7 @@ fn found(catalog: &Catalog, id: GlobalId) -> Result<(&Item, &Sequence)> {
     Ok((item, sequence))
 }
 
-fn ended(item: &Item, sequence: &Sequence) -> SqlError {
+fn sequence_exhausted(item: &Item, sequence: &Sequence) -> SqlError {
     let (what, value) = if sequence.increment > 0 {
         ("maximum", sequence.max)
     } else {

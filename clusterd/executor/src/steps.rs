@@ -4,7 +4,7 @@
 //! called once for each row that reaches it, and not any more when the answer is complete.
 
 use crate::query;
-use crate::sequence::{self, Calls, calls_at, hear_of_others};
+use crate::sequence::{self, Calls, calls_at, catch_up};
 use plan::Finishing;
 use planner::statement::{RowRange, RowStep, RowSteps};
 use repr::error::Result;
@@ -17,13 +17,13 @@ use session::statement::params::Params;
 use session::transaction::failure::Failure;
 
 /// OFFSET and LIMIT, while rows come.
-struct Cut {
+struct OffsetLimit {
     skipped: u64,
     /// `None`: all.
     wanted: Option<u64>,
 }
 
-impl Cut {
+impl OffsetLimit {
     /// Whether the row is kept.
     fn takes_next(&mut self) -> bool {
         if self.skipped > 0 {
@@ -56,16 +56,16 @@ pub(super) async fn rows_in_steps(
     let mut cuts = vec![];
     for step in &steps.steps {
         if let RowStep::Cut(range) = step {
-            cuts.push(cut(&session.context, range, params, point.ts)?);
+            cuts.push(offset_limit(&session.context, range, params, point.ts)?);
         }
     }
-    let mut last = cut(&session.context, &steps.range, params, point.ts)?;
+    let mut last = offset_limit(&session.context, &steps.range, params, point.ts)?;
     let is_sorted = !steps.order_by.is_empty();
-    hear_of_others(session).await?;
+    catch_up(session).await?;
     let calls = calls_at(&session.context, &session.txn, point);
     let mut answer = vec![];
     for row in rows {
-        if cuts.iter().any(Cut::is_complete) || last.is_complete() {
+        if cuts.iter().any(OffsetLimit::is_complete) || last.is_complete() {
             break;
         }
         session.cancel.check()?;
@@ -102,7 +102,7 @@ async fn row_in_steps(
     session: &mut Session,
     steps: &[RowStep],
     mut row: Row,
-    cuts: &mut [Cut],
+    cuts: &mut [OffsetLimit],
     calls: &Calls<'_>,
 ) -> Result<Option<Row>, Failure> {
     let mut cuts = cuts.iter_mut();
@@ -111,14 +111,14 @@ async fn row_in_steps(
             RowStep::Map(exprs) => {
                 let mut values = vec![];
                 for expr in exprs {
-                    values.push(sequence::value(session, expr, &row, calls).await?);
+                    values.push(sequence::evaluate_on_row(session, expr, &row, calls).await?);
                 }
                 let values = values.iter().map(|value| value.column(0));
                 row = Row::pack(row.iter().chain(values));
             }
             RowStep::Filter(conditions) => {
                 for condition in conditions {
-                    let value = sequence::value(session, condition, &row, calls).await?;
+                    let value = sequence::evaluate_on_row(session, condition, &row, calls).await?;
                     if value.column(0) != Datum::TRUE {
                         return Ok(None);
                     }
@@ -138,9 +138,14 @@ async fn row_in_steps(
     Ok(Some(row))
 }
 
-fn cut(context: &Context, range: &RowRange, params: &Params, ts: Timestamp) -> Result<Cut> {
+fn offset_limit(
+    context: &Context,
+    range: &RowRange,
+    params: &Params,
+    ts: Timestamp,
+) -> Result<OffsetLimit> {
     let (offset, limit) = (range.offset.as_ref(), range.limit.as_ref());
-    Ok(Cut {
+    Ok(OffsetLimit {
         skipped: query::offset(context, offset, params, ts)?,
         wanted: query::limit(context, limit, params, ts)?,
     })

@@ -23,7 +23,7 @@ use session::statement::subscription::{Batch, Changes, Shape, Subscription};
 use session::statement::values::with_values;
 use session::transaction::failure::Failure;
 use session::{Session, rights};
-use start::Kept;
+use start::StoredRows;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -61,7 +61,8 @@ pub async fn subscribe(
     let up_to = match &plan.up_to {
         None => None,
         Some(expr) => {
-            let up_to = crate::query::time(&session.context, expr, params, point, "UP TO")?;
+            let up_to =
+                crate::query::evaluate_time(&session.context, expr, params, point, "UP TO")?;
             if up_to < as_of {
                 return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("subscription lower bound (`AS OF`) is greater than its upper bound (`UP TO`): {as_of} > {up_to}")).into());
             }
@@ -129,7 +130,7 @@ pub async fn subscribe(
     // Taken before the tables are read, so that their history is not compacted in the meantime.
     let lease = session.adapter.leases.subscribe(begin);
     if plan.snapshot
-        && let Some(kept) = Kept::find(&exec)
+        && let Some(kept) = StoredRows::find(&exec)
     {
         // A time chosen with AS OF may be later than the read point, so it needs the newest
         // state. For the read point itself its own state is used, because the newest one may

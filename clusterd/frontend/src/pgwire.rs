@@ -15,7 +15,7 @@ pub mod startup;
 pub mod stream;
 pub mod writer;
 
-use crate::proxy::Ends;
+use crate::proxy::Endpoints;
 use crate::run::cached::run_cached;
 use crate::run::commit::finish_pipeline;
 use crate::run::portal::{may_wait_for_sync, put_portal, run_portal, take_portal};
@@ -78,7 +78,7 @@ const SYNC_WITHIN: Duration = Duration::from_secs(1);
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
-enum Ended {
+enum CloseReason {
     #[error("the client disconnected")]
     Io(#[from] std::io::Error),
     #[error("protocol violation: {0}")]
@@ -118,7 +118,7 @@ pub fn serve(arrival: Arrival, stream: TcpStream) -> BoxFuture<'static, ()> {
             entered = Box::pin(enter(&arrival, stream)) => entered,
         };
         drop(arrival);
-        if let Some(Entered {
+        if let Some(AuthenticatedClient {
             connection,
             parameters,
             place,
@@ -131,7 +131,7 @@ pub fn serve(arrival: Arrival, stream: TcpStream) -> BoxFuture<'static, ()> {
 }
 
 /// A client that has logged in.
-struct Entered {
+struct AuthenticatedClient {
     connection: Connection,
     parameters: startup::StartParameters,
     place: OwnedSemaphorePermit,
@@ -142,7 +142,7 @@ struct Entered {
     clippy::disallowed_methods,
     reason = "a node that is starting has no clock yet"
 )]
-async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Entered> {
+async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<AuthenticatedClient> {
     let Arrival {
         adapter,
         tls,
@@ -157,7 +157,7 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Entered> {
     let opened = async {
         match via {
             Via::Tcp(proxies) => {
-                let ends = Ends::of(&mut stream, proxies).await?;
+                let ends = Endpoints::of(&mut stream, proxies).await?;
                 pre_auth.is_at(ends.client.ip());
                 (start.client, start.port) = (Some(ends.client), Some(ends.server.port()));
             }
@@ -232,7 +232,7 @@ async fn enter(arrival: &Arrival, mut stream: TcpStream) -> Option<Entered> {
         Err(error) => return refuse(stream, error).await,
     };
     stream.unlimit();
-    Some(Entered {
+    Some(AuthenticatedClient {
         connection: Connection::new(stream, keepalive, session),
         parameters,
         place,
@@ -249,7 +249,7 @@ fn starting(stage: String) -> SqlError {
 }
 
 /// Tells a client why it gets no session.
-async fn refuse(stream: Stream, error: SqlError) -> Option<Entered> {
+async fn refuse(stream: Stream, error: SqlError) -> Option<AuthenticatedClient> {
     let (_reader, socket) = stream.into_split();
     let mut writer = Writer::new(socket);
     // Errors are ignored: the client may have disconnected.
@@ -329,11 +329,11 @@ impl Connection {
             Err(error) => Err(error.into()),
         };
         let last_error = match ended {
-            Ok(()) | Err(Ended::Closed | Ended::Io(_)) => None,
-            Err(Ended::Protocol(violation)) => {
+            Ok(()) | Err(CloseReason::Closed | CloseReason::Io(_)) => None,
+            Err(CloseReason::Protocol(violation)) => {
                 Some(SqlError::fatal(violation.sqlstate, violation.message))
             }
-            Err(Ended::Fatal(error)) => Some(error.into_fatal()),
+            Err(CloseReason::Fatal(error)) => Some(error.into_fatal()),
         };
         if let Some(error) = last_error {
             let _ = self.writer.error(&error);
@@ -364,7 +364,7 @@ impl Connection {
         self.writer.flush().await
     }
 
-    async fn serve(&mut self) -> std::result::Result<(), Ended> {
+    async fn serve(&mut self) -> std::result::Result<(), CloseReason> {
         loop {
             // The results of a pipeline are buffered until its end, unless the buffer is full.
             if self.writer.is_full() {
@@ -427,7 +427,7 @@ impl Connection {
                     }
                 }
                 Message::Password => {
-                    return Err(Ended::Fatal(SqlError::fatal(
+                    return Err(CloseReason::Fatal(SqlError::fatal(
                         SqlState::PROTOCOL_VIOLATION,
                         "unexpected message from the client",
                     )));
@@ -440,7 +440,7 @@ impl Connection {
     async fn next_request(
         &mut self,
         idle_limit: Option<Duration>,
-    ) -> std::result::Result<Option<Message>, Ended> {
+    ) -> std::result::Result<Option<Message>, CloseReason> {
         loop {
             let inbox = self.session.inbox.clone();
             let Some(inbox) = inbox.filter(|_| self.rests) else {
@@ -457,9 +457,9 @@ impl Connection {
     }
 
     /// Sends the notifications that have arrived.
-    fn send_notifications(&mut self) -> std::result::Result<(), Ended> {
+    fn send_notifications(&mut self) -> std::result::Result<(), CloseReason> {
         if let Some(inbox) = &self.session.inbox {
-            for sent in inbox.take().map_err(Ended::Fatal)? {
+            for sent in inbox.take().map_err(CloseReason::Fatal)? {
                 self.writer.notification(&sent);
             }
         }
@@ -467,10 +467,10 @@ impl Connection {
     }
 
     /// Tells the client that it may send its next request.
-    async fn rest(&mut self) -> std::result::Result<(), Ended> {
+    async fn rest(&mut self) -> std::result::Result<(), CloseReason> {
         settle_locks(&mut self.session)
             .await
-            .map_err(Ended::Fatal)?;
+            .map_err(CloseReason::Fatal)?;
         self.send_notices()?;
         let status = self.session.set_idle();
         self.rests = status == TransactionStatus::Idle;
@@ -487,7 +487,7 @@ impl Connection {
     async fn next_message(
         &mut self,
         idle_limit: Option<Duration>,
-    ) -> std::result::Result<Option<Message>, Ended> {
+    ) -> std::result::Result<Option<Message>, CloseReason> {
         loop {
             let encoding = self.session.settings().client_encoding();
             if let Some(message) = frame::next_message(&mut self.input, encoding)? {
@@ -501,8 +501,8 @@ impl Connection {
             let count = tokio::select! {
                 biased;
                 count = read => count?,
-                () = self.session.cancel.stopped() => return Err(Ended::Fatal(SqlError::shutdown())),
-                () = after(&*self.session.adapter.host.clock, idle_limit) => return Err(Ended::Fatal(self.session.idle_too_long())),
+                () = self.session.cancel.stopped() => return Err(CloseReason::Fatal(SqlError::shutdown())),
+                () = after(&*self.session.adapter.host.clock, idle_limit) => return Err(CloseReason::Fatal(self.session.idle_too_long())),
             };
             if count == 0 {
                 return Ok(None);
@@ -522,10 +522,10 @@ impl Connection {
     }
 
     /// Reports an error; a fatal one ends the connection.
-    fn report(&mut self, error: SqlError) -> std::result::Result<(), Ended> {
+    fn report(&mut self, error: SqlError) -> std::result::Result<(), CloseReason> {
         self.send_notices()?;
         if error.fatal {
-            return Err(Ended::Fatal(error));
+            return Err(CloseReason::Fatal(error));
         }
         let error = without_hidden_values(&self.session, error);
         self.writer.error(&with_domain(
@@ -538,12 +538,13 @@ impl Connection {
 
     // Simple protocol.
 
-    async fn query(&mut self, sql: &str) -> std::result::Result<(), Ended> {
+    async fn query(&mut self, sql: &str) -> std::result::Result<(), CloseReason> {
         self.session.set_active(sql);
         close_unnamed(&mut self.session.statements, &mut self.session.portals);
-        let gone = gone(&mut self.reader, &mut self.input);
+        let gone = client_closed(&mut self.reader, &mut self.input);
         let cancel = Arc::clone(&self.session.cancel);
-        let done = watched(gone, cancel, pin!(run_cached(&mut self.session, sql))).await;
+        let done =
+            cancel_on_disconnect(gone, cancel, pin!(run_cached(&mut self.session, sql))).await;
         let done = match done {
             Some(Ok(output)) => self.send(output, &[], Protocol::Simple).await?,
             Some(Err(error)) => Err(error),
@@ -564,7 +565,10 @@ impl Connection {
         self.rest().await
     }
 
-    async fn query_statements(&mut self, sql: &str) -> std::result::Result<Result<()>, Ended> {
+    async fn query_statements(
+        &mut self,
+        sql: &str,
+    ) -> std::result::Result<Result<()>, CloseReason> {
         let (statements, _memory) = match parse_held(&self.session, sql) {
             Ok(parsed) => parsed,
             Err(error) => return Ok(Err(error)),
@@ -578,9 +582,11 @@ impl Connection {
             if several {
                 begin_pipeline(&mut self.session);
             }
-            let gone = gone(&mut self.reader, &mut self.input);
+            let gone = client_closed(&mut self.reader, &mut self.input);
             let cancel = Arc::clone(&self.session.cancel);
-            let done = watched(gone, cancel, pin!(run_simple(&mut self.session, statement))).await;
+            let done =
+                cancel_on_disconnect(gone, cancel, pin!(run_simple(&mut self.session, statement)))
+                    .await;
             let sent = match done {
                 Ok(output) => self.send(output, &[], Protocol::Simple).await?,
                 Err(error) => Err(error),
@@ -598,7 +604,7 @@ impl Connection {
         output: Output,
         formats: &[i16],
         protocol: Protocol,
-    ) -> std::result::Result<Result<()>, Ended> {
+    ) -> std::result::Result<Result<()>, CloseReason> {
         self.send_notices()?;
         match output {
             Output::Complete(tag) => self.writer.complete(&tag)?,
@@ -627,13 +633,13 @@ impl Connection {
         rows: &mut RowSet,
         formats: &[i16],
         max: usize,
-    ) -> std::result::Result<Result<()>, Ended> {
+    ) -> std::result::Result<Result<()>, CloseReason> {
         let context = self.session.format_context();
         let names = rows.names.clone();
         // A committed write must not be reported as failed because its RETURNING rows could not be
         // sent in time.
         let can_cancel = may_still_fail(&self.session.txn, rows);
-        let _running = can_cancel.then(|| guard::sending(&self.session));
+        let _running = can_cancel.then(|| guard::mark_sending(&self.session));
         for _ in 0..max {
             let row = match rows.next_row() {
                 Ok(Some(row)) => row,
@@ -674,13 +680,13 @@ impl Connection {
     // Extended protocol.
 
     /// Reports an error. In the extended protocol, messages are then ignored until the next Sync.
-    fn extended_error(&mut self, error: SqlError) -> std::result::Result<(), Ended> {
+    fn extended_error(&mut self, error: SqlError) -> std::result::Result<(), CloseReason> {
         fail_transaction(&mut self.session);
         self.skip_to_sync = true;
         self.report(error)
     }
 
-    async fn sync(&mut self) -> std::result::Result<(), Ended> {
+    async fn sync(&mut self) -> std::result::Result<(), CloseReason> {
         if self.skip_to_sync {
             abandon_pipeline(&mut self.session);
         } else if let Err(error) = finish_pipeline(&mut self.session).await {
@@ -699,7 +705,7 @@ impl Connection {
         name: String,
         query: &str,
         type_oids: &[u32],
-    ) -> std::result::Result<(), Ended> {
+    ) -> std::result::Result<(), CloseReason> {
         self.session.set_active(query);
         match executor::prepare::named::prepare(&mut self.session, name, query, type_oids).await {
             Ok(()) => Ok(self
@@ -709,7 +715,7 @@ impl Connection {
         }
     }
 
-    fn bound(&mut self, bound: Result<()>) -> std::result::Result<(), Ended> {
+    fn bound(&mut self, bound: Result<()>) -> std::result::Result<(), CloseReason> {
         match bound {
             Ok(()) => Ok(self
                 .writer
@@ -718,7 +724,11 @@ impl Connection {
         }
     }
 
-    async fn describe(&mut self, target: Target, name: &str) -> std::result::Result<(), Ended> {
+    async fn describe(
+        &mut self,
+        target: Target,
+        name: &str,
+    ) -> std::result::Result<(), CloseReason> {
         let described = match target {
             Target::Statement => self.describe_statement(name).await,
             Target::Portal => self.describe_portal(name),
@@ -759,7 +769,11 @@ impl Connection {
         ))
     }
 
-    async fn execute(&mut self, name: String, rows_max: i32) -> std::result::Result<(), Ended> {
+    async fn execute(
+        &mut self,
+        name: String,
+        rows_max: i32,
+    ) -> std::result::Result<(), CloseReason> {
         let max = usize::try_from(rows_max)
             .ok()
             .filter(|n| *n > 0)
@@ -785,7 +799,7 @@ impl Connection {
 
     /// Whether a Sync follows an Execute: then the statement is a transaction of its own and may be
     /// retried. Waits for the next message if it has not arrived yet.
-    async fn sync_follows(&mut self, portal: &str) -> std::result::Result<bool, Ended> {
+    async fn sync_follows(&mut self, portal: &str) -> std::result::Result<bool, CloseReason> {
         loop {
             if let Some(follows) = frame::sync_follows(&self.input) {
                 return Ok(follows);
@@ -811,7 +825,7 @@ impl Connection {
         name: &str,
         portal: &mut Portal,
         max: usize,
-    ) -> std::result::Result<Result<()>, Ended> {
+    ) -> std::result::Result<Result<()>, CloseReason> {
         // This also applies to the remaining rows of a suspended portal.
         let statement = &portal.prepared.source.statement;
         if let Err(error) = self.session.txn.accepts(statement) {
@@ -831,15 +845,17 @@ impl Connection {
         &mut self,
         portal: &mut Portal,
         max: usize,
-    ) -> std::result::Result<Result<()>, Ended> {
+    ) -> std::result::Result<Result<()>, CloseReason> {
         self.session.set_active(&portal.prepared.source.text);
         if portal.rows.is_some() {
             // Each Execute has the full `statement_timeout`, as in PostgreSQL.
             start_clock(&mut self.session);
         } else {
-            let gone = gone(&mut self.reader, &mut self.input);
+            let gone = client_closed(&mut self.reader, &mut self.input);
             let cancel = Arc::clone(&self.session.cancel);
-            let done = watched(gone, cancel, pin!(run_portal(&mut self.session, portal))).await;
+            let done =
+                cancel_on_disconnect(gone, cancel, pin!(run_portal(&mut self.session, portal)))
+                    .await;
             match done {
                 Err(error) => return Ok(Err(error)),
                 Ok(Output::Rows(rows)) => portal.rows = Some(rows),
@@ -870,7 +886,7 @@ impl Connection {
         Ok(Ok(()))
     }
 
-    fn close(&mut self, target: Target, name: &str) -> std::result::Result<(), Ended> {
+    fn close(&mut self, target: Target, name: &str) -> std::result::Result<(), CloseReason> {
         match target {
             Target::Statement => {
                 self.session.statements.remove(name);
@@ -885,7 +901,7 @@ impl Connection {
 
 /// Runs a statement, and cancels it if the client disconnects. A commit that was already sent
 /// completes.
-async fn watched<T>(
+async fn cancel_on_disconnect<T>(
     gone: impl Future<Output = ()>,
     cancel: Arc<CancelHandle>,
     mut statement: impl Future<Output = T> + Unpin,
@@ -904,7 +920,7 @@ const SYNC: &[u8] = &[b'S', 0, 0, 0, 4];
 /// Resolves when the client has closed the connection. Never resolves if more than a Sync is
 /// buffered: a client may send its last messages and close at once, and these messages must still
 /// be processed.
-async fn gone(reader: &mut Reader, input: &mut BytesMut) {
+async fn client_closed(reader: &mut Reader, input: &mut BytesMut) {
     let waits = input.is_empty() || &**input == SYNC;
     if waits && reader.is_at_end(input).await {
         return;

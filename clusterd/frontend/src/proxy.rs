@@ -22,18 +22,21 @@ const TCP_OVER_IPV6: u8 = 0x21;
 
 /// Both ends of a connection, as its client sees them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ends {
+pub struct Endpoints {
     pub client: SocketAddr,
     pub server: SocketAddr,
 }
 
-impl Ends {
+impl Endpoints {
     /// The ends of an accepted connection. Reads the header if it comes from one of `proxies`.
     ///
     /// # Errors
     /// If the connection is broken, or the header is missing.
-    pub async fn of(stream: &mut tokio::net::TcpStream, proxies: &[Network]) -> io::Result<Ends> {
-        let own = Ends {
+    pub async fn of(
+        stream: &mut tokio::net::TcpStream,
+        proxies: &[Network],
+    ) -> io::Result<Endpoints> {
+        let own = Endpoints {
             client: stream.peer_addr()?,
             server: stream.local_addr()?,
         };
@@ -46,7 +49,7 @@ impl Ends {
 
 /// Reads a header, and nothing after it. `None`: the load balancer speaks for itself, as in health
 /// checks, or the client has not come by TCP.
-async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Ends>> {
+async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Endpoints>> {
     let invalid = |reason| Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     let mut fixed = [0; 16];
     stream.read_exact(&mut fixed).await?;
@@ -70,7 +73,7 @@ async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Ends>>
 }
 
 /// Two addresses, then their ports.
-fn ends<const N: usize>(rest: &[u8]) -> io::Result<Ends>
+fn ends<const N: usize>(rest: &[u8]) -> io::Result<Endpoints>
 where
     IpAddr: From<[u8; N]>,
 {
@@ -82,7 +85,7 @@ where
         let end = |ip: &[u8; N], port: &[u8; 2]| {
             SocketAddr::new(IpAddr::from(*ip), u16::from_be_bytes(*port))
         };
-        Some(Ends {
+        Some(Endpoints {
             client: end(client, client_port),
             server: end(server, server_port),
         })
@@ -104,7 +107,7 @@ mod tests {
     }
 
     /// What is read of the header, and what is left.
-    fn parse(mut bytes: &[u8]) -> (io::Result<Option<Ends>>, &[u8]) {
+    fn parse(mut bytes: &[u8]) -> (io::Result<Option<Endpoints>>, &[u8]) {
         let read = read(&mut bytes).now_or_never().expect("it does not wait");
         (read, bytes)
     }

@@ -63,7 +63,7 @@ pub(crate) async fn run(
     let began = session.adapter.host.clock.now();
     start_clock(session);
     session.context.eval.format = prepare::planner(session).input_format();
-    let guard = guard::guard(session);
+    let guard = guard::statement_limits(session);
     let result = match &*prepared.source.statement {
         Statement::Copy(copy) if !copy.streams() => {
             Box::pin(run_copy(session, copy, Arc::clone(&prepared), params)).await
@@ -76,7 +76,7 @@ pub(crate) async fn run(
     };
     let result = match result {
         Ok(output) if session.locks.has_void() => {
-            let given_back = Box::pin(advisory::give_back_void(session)).await;
+            let given_back = Box::pin(advisory::release_unused_locks(session)).await;
             given_back.map(|()| output)
         }
         // As in PostgreSQL, a session keeps the locks that a failed statement has taken.

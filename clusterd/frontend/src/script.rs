@@ -58,7 +58,7 @@ pub fn run_request_with<'a>(
 pub fn run_simple(session: &mut Session, parsed: Parsed) -> BoxFuture<'_, Result<Output>> {
     Box::pin(async move {
         session.txn.accepts(&parsed.statement)?;
-        let guard = guard::guard(session);
+        let guard = guard::statement_limits(session);
         let source = Source::new(parsed.statement, &parsed.text, vec![]);
         let prepared = guard
             .run(pin!(prepare_statement(session, source, false)))

@@ -51,7 +51,7 @@ mod wire;
 
 use crate::env::Env;
 use crate::raft_peers::{Groups, MeshPeers};
-use crate::replica::Hosted;
+use crate::replica::HostedReplica;
 use crate::replica::memory::NodeMemory;
 use arc_swap::ArcSwap;
 pub use built::BuiltIndexes;
@@ -385,7 +385,7 @@ impl Clusters {
     }
 
     /// The replicas on this node.
-    fn hosted(&self) -> Vec<Arc<Hosted>> {
+    fn hosted(&self) -> Vec<Arc<HostedReplica>> {
         let sites = self.all_sites();
         sites.iter().flat_map(|site| site.all_hosted()).collect()
     }

@@ -28,7 +28,7 @@ const ORDERS_MAX: usize = 10_000;
 const LOOK_AGAIN: Duration = Duration::from_millis(1);
 
 /// A replica on this node. It keeps running when the CLUSTER's leader changes.
-pub struct Hosted {
+pub struct HostedReplica {
     pub handle: ReplicaHandle,
     sessions: Arc<Sessions>,
     /// The task that passes every commit to it. It runs until it is aborted.
@@ -72,7 +72,7 @@ impl Size {
     }
 }
 
-impl Hosted {
+impl HostedReplica {
     /// Starts a replica and the task that passes every commit to it.
     ///
     /// # Errors
@@ -83,7 +83,7 @@ impl Hosted {
         cluster: ClusterId,
         size: Size,
         memory: Option<Arc<NodeMemory>>,
-    ) -> Result<Hosted> {
+    ) -> Result<HostedReplica> {
         let config = ReplicaConfig {
             workers: size.workers as usize,
             memory_bytes_max: size.memory_bytes_max,
@@ -105,7 +105,7 @@ impl Hosted {
         let follow = follow(listener, handle.clone(), Arc::clone(&host.clock));
         let follow = BusyMeter::named("replica-feed").meter(follow);
         let feed = host.spawn.spawn("replica-feed", Box::pin(follow));
-        Ok(Hosted {
+        Ok(HostedReplica {
             handle,
             sessions,
             feed,
@@ -175,7 +175,7 @@ impl Hosted {
 }
 
 /// Keeps the changes of subscriptions for a session's leader until it is dropped.
-pub struct Kept<'a>(&'a Hosted, u64);
+pub struct Kept<'a>(&'a HostedReplica, u64);
 
 impl Drop for Kept<'_> {
     fn drop(&mut self) {

@@ -4,7 +4,7 @@ use bootstrap::{Admission, Admitted, Applicant, Peer, Refused};
 use host::BoxFuture;
 use mesh::{EnvironmentId, Generation, NodeName};
 use node::env::Env;
-use node::membership::keys::Keeper;
+use node::membership::keys::KeyManager;
 use repr::NodeId;
 use state::command::Command;
 use state::{NodeOp, NodeStatus, Outcome, State};
@@ -16,7 +16,7 @@ const TRIES: usize = 64;
 /// Admits nodes that have a token of this environment.
 pub(super) struct EnvAdmission {
     pub env: Arc<Env>,
-    pub keys: Arc<Keeper>,
+    pub keys: Arc<KeyManager>,
     pub generation: Generation,
 }
 
@@ -82,7 +82,7 @@ async fn admit(env: &Env, applicant: &Applicant) -> Result<NodeId, Refused> {
 
 /// The answer to an applicant that has been admitted.
 fn answer(
-    keys: &Keeper,
+    keys: &KeyManager,
     state: &State,
     node: NodeId,
     generation: Generation,

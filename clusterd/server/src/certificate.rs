@@ -5,7 +5,7 @@ use anyhow::{Context, Result};
 use config::Config;
 use host::Host;
 use node::env::Env;
-use node::membership::keys::{Keeper, KeysError};
+use node::membership::keys::{KeyManager, KeysError};
 use repr::Level;
 use state::State;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(super) fn open(config: &Config, host: &Host) -> Result<Tls> {
 
 /// Waits a moment for the server authority of a new environment, or for its key on a new node: clients
 /// should be able to verify this node from the first connection on.
-pub(super) async fn await_authority(env: &Env, keys: &Keeper, host: &Host) {
+pub(super) async fn await_authority(env: &Env, keys: &KeyManager, host: &Host) {
     let until = host.clock.now() + AUTHORITY_WITHIN;
     let is_missing = |state: &State| {
         state.catalog().level >= Level(1) && !matches!(keys.server_authority(state), Ok(Some(_)))
@@ -46,7 +46,7 @@ pub(super) async fn await_authority(env: &Env, keys: &Keeper, host: &Host) {
 
 /// Replaces the certificate by one of the server authority if it is temporary, old, or of an earlier
 /// authority.
-pub(super) fn renew(tls: &Tls, env: &Env, keys: &Keeper, host: &Host) {
+pub(super) fn renew(tls: &Tls, env: &Env, keys: &KeyManager, host: &Host) {
     let (state, own) = (env.storage().view(), env.node());
     let issued = match keys.server_authority(&state) {
         Ok(None) => return,
@@ -63,7 +63,7 @@ pub(super) fn renew(tls: &Tls, env: &Env, keys: &Keeper, host: &Host) {
 }
 
 /// Keeps the certificate up to date. Reads the files again after SIGHUP, and when they change.
-pub(super) async fn follow(tls: Arc<Tls>, env: Arc<Env>, keys: Arc<Keeper>, host: Host) {
+pub(super) async fn follow(tls: Arc<Tls>, env: Arc<Env>, keys: Arc<KeyManager>, host: Host) {
     let mut hang_up = signal(SignalKind::hangup()).ok();
     let (_, mut changes) = env.storage().listen_for(|changes| changes.nodes_changed);
     loop {

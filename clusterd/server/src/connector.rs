@@ -47,7 +47,7 @@ const TRANSACTION_PART: u64 = 12;
 
 /// A running source or sink.
 struct Runner {
-    made_for: MadeFor,
+    made_for: RunnerSpec,
     /// The server and the slot, which the catalog no longer knows when the source is dropped.
     slot: Option<(Upstream, String)>,
     task: TaskHandle,
@@ -56,7 +56,7 @@ struct Runner {
 
 /// What a runner was started for. If any of it changes, the source needs another runner.
 #[derive(Clone, Debug, PartialEq)]
-struct MadeFor {
+struct RunnerSpec {
     order: Order,
     /// With its database and schema.
     name: String,
@@ -67,9 +67,9 @@ struct MadeFor {
     level: Option<Level>,
 }
 
-impl MadeFor {
+impl RunnerSpec {
     /// `None` if the source is not to run on this node.
-    fn of(adapter: &Adapter, state: &State, item: &Item) -> Option<MadeFor> {
+    fn of(adapter: &Adapter, state: &State, item: &Item) -> Option<RunnerSpec> {
         let catalog = state.catalog();
         let order = order::order(adapter, item).filter(|_| item.has_progress())?;
         let tables = upstream::tables(catalog, item.id).map(|(table, _)| &**table);
@@ -94,7 +94,7 @@ impl MadeFor {
             &item.kind,
             ItemKind::Source(source) if matches!(source.origin, Origin::Kafka(_))
         );
-        Some(MadeFor {
+        Some(RunnerSpec {
             order,
             name: format!("{}.{}.{}", database.name, schema.name, item.name),
             copies: upstream::copies(catalog, item.id),
@@ -160,8 +160,8 @@ impl Runners {
     fn follow(&mut self, state: &State) -> bool {
         let (adapter, catalog) = (Arc::clone(&self.adapter), state.catalog());
         let sources = || catalog.items.sources();
-        let mut wanted: BTreeMap<GlobalId, (&Arc<Item>, MadeFor)> = sources()
-            .filter_map(|item| Some((item.id, (item, MadeFor::of(&adapter, state, item)?))))
+        let mut wanted: BTreeMap<GlobalId, (&Arc<Item>, RunnerSpec)> = sources()
+            .filter_map(|item| Some((item.id, (item, RunnerSpec::of(&adapter, state, item)?))))
             .collect();
         self.running.retain(|id, runner| {
             if catalog.item(*id).is_none()
@@ -183,7 +183,7 @@ impl Runners {
         sources().any(|item| item.has_progress())
     }
 
-    fn start(&mut self, state: &State, item: &Item, made_for: MadeFor) -> std::io::Result<()> {
+    fn start(&mut self, state: &State, item: &Item, made_for: RunnerSpec) -> std::io::Result<()> {
         let spawn = self.spawner()?;
         let adapter = &self.adapter;
         let session = Session {

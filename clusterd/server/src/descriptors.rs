@@ -15,34 +15,34 @@ const LEAST: u64 = 64;
 /// Reserved for the log, snapshots, the mesh and the runtime, which use a few dozen.
 const RESERVE: usize = 128;
 /// Connections of the SQL port whose clients have not logged in yet.
-const STRANGERS_MAX: usize = 1_000;
+const PRE_AUTH_MAX: usize = 1_000;
 /// Connections of the HTTP port: probes, metrics, and as many statements as one node runs at a
 /// time.
 const HTTP_MAX: usize = 256;
 
 /// Maximum numbers of client connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Places {
+pub(super) struct ConnectionLimits {
     /// Sessions of the SQL port.
     pub sql: usize,
     /// Its connections before there is a session.
-    pub strangers: usize,
+    pub pre_auth: usize,
     pub http: usize,
 }
 
-impl Places {
+impl ConnectionLimits {
     /// Raises the limit of open files to what this process needs, if the system allows that, and
     /// divides it.
     ///
     /// # Errors
     /// If the limit is too low for a node.
-    pub fn take() -> Result<Places> {
+    pub fn take() -> Result<ConnectionLimits> {
         let limit = raise().context("reading the limit of open files")?;
         ensure!(
             limit >= LEAST,
             "this process may open only {limit} files, and a node needs {LEAST} at least: raise the limit (ulimit -n)"
         );
-        let places = Places::within(usize::try_from(limit).unwrap_or(usize::MAX));
+        let places = ConnectionLimits::within(usize::try_from(limit).unwrap_or(usize::MAX));
         if places.sql < SESSIONS_MAX {
             tracing::warn!(
                 limit,
@@ -53,13 +53,13 @@ impl Places {
         Ok(places)
     }
 
-    fn within(limit: usize) -> Places {
+    fn within(limit: usize) -> ConnectionLimits {
         let left = limit - RESERVE.min(limit / 2);
         let http = HTTP_MAX.min(left / 4);
-        let strangers = STRANGERS_MAX.min(left / 8);
-        Places {
-            sql: SESSIONS_MAX.min(left - http - strangers),
-            strangers,
+        let pre_auth = PRE_AUTH_MAX.min(left / 8);
+        ConnectionLimits {
+            sql: SESSIONS_MAX.min(left - http - pre_auth),
+            pre_auth,
             http,
         }
     }
@@ -89,16 +89,16 @@ mod tests {
     #[test]
     fn clients_leave_enough_for_the_node_itself() {
         let within = |limit| {
-            let Places {
+            let ConnectionLimits {
                 sql,
-                strangers,
+                pre_auth,
                 http,
-            } = Places::within(limit);
-            (sql, strangers, http)
+            } = ConnectionLimits::within(limit);
+            (sql, pre_auth, http)
         };
         assert_eq!(within(64), (20, 4, 8));
         assert_eq!(within(1_024), (560, 112, 224));
-        let all = (SESSIONS_MAX, STRANGERS_MAX, HTTP_MAX);
+        let all = (SESSIONS_MAX, PRE_AUTH_MAX, HTTP_MAX);
         assert_eq!(within(WANTED as usize), all);
         assert_eq!(within(usize::MAX), all);
     }

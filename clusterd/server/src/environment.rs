@@ -10,7 +10,7 @@ use host::{Host, OpenMode};
 use mesh::{CallError, Transport};
 use node::env::{Env, Machine, merge};
 use node::fatal::fatal_hook;
-use node::membership::keys::Keeper;
+use node::membership::keys::KeyManager;
 use node::membership::level;
 use node::raft_peers::{Groups, MeshPeers};
 use protocol::Lane;
@@ -138,7 +138,7 @@ pub(super) struct Introduction<'a> {
     pub env: &'a Arc<Env>,
     pub host: &'a Host,
     pub serving: &'a Serving,
-    pub keys: &'a Keeper,
+    pub keys: &'a KeyManager,
 }
 
 impl Introduction<'_> {
@@ -248,7 +248,7 @@ impl Introduction<'_> {
     }
 
     /// Admits the nodes that the founding node has certified. The authority follows when the
-    /// environment has a key for secrets ([`Keeper`]).
+    /// environment has a key for secrets ([`KeyManager`]).
     async fn admit_founders(&self, member: &Member) -> Result<()> {
         for (node, peer) in &member.peers.nodes {
             if self.env.storage().view().nodes().contains_key(node) {

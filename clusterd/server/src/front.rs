@@ -4,7 +4,7 @@
 //! get the error that the node is starting, as from Postgres, and HTTP probes get 503, instead of
 //! waiting in the listen backlog.
 
-use super::descriptors::Places;
+use super::descriptors::ConnectionLimits;
 use super::socket::{self, Socket};
 use frontend::pgwire::{self, Arrival, Via};
 use host::Host;
@@ -18,7 +18,7 @@ use std::time::Duration;
 use tls::Tls;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
-use web::faults::Injected;
+use web::faults::FaultInjectors;
 use web::serving::Serving;
 
 /// Pause after a connection could not be accepted, most likely because the machine is out of file
@@ -36,13 +36,13 @@ pub(super) struct Ports {
     pub sql: TcpListener,
     pub sockets: Vec<Socket>,
     pub http: TcpListener,
-    pub places: Places,
+    pub places: ConnectionLimits,
     /// See [`web::router`].
     pub http_hosts: Vec<String>,
     /// Load balancers that tell the addresses of their clients.
     pub proxies: Arc<[Network]>,
     pub tls: Arc<Tls>,
-    pub faults: Option<Injected>,
+    pub faults: Option<FaultInjectors>,
 }
 
 impl Front {
@@ -79,7 +79,7 @@ impl Front {
             host: host.clone(),
             serving,
             tls: Arc::clone(&tls),
-            strangers: PreAuthLimiter::new(places.strangers),
+            pre_auth_limiter: PreAuthLimiter::new(places.pre_auth),
             sessions: Arc::new(SessionPlaces::new(places.sql)),
             stopping,
         };
@@ -136,7 +136,7 @@ struct Entrance {
     host: Host,
     serving: Serving,
     tls: Arc<Tls>,
-    strangers: Arc<PreAuthLimiter>,
+    pre_auth_limiter: Arc<PreAuthLimiter>,
     sessions: Arc<SessionPlaces>,
     stopping: watch::Receiver<bool>,
 }
@@ -161,7 +161,7 @@ impl Entrance {
                 adapter: self.serving.adapter().ok_or_else(|| self.serving.stage()),
                 tls: Arc::clone(&self.tls),
                 via,
-                pre_auth: self.strangers.enter(from).await,
+                pre_auth: self.pre_auth_limiter.enter(from).await,
                 places: Arc::clone(&self.sessions),
             };
             let session = pgwire::serve(arrival, stream);

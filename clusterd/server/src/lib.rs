@@ -11,7 +11,7 @@ use anyhow::{Context, Result, anyhow};
 use bootstrap::{DataDir, Invitation, Member, MemberJoinHandler, Say};
 use catalog::session::Gateway;
 use config::Config;
-use descriptors::Places;
+use descriptors::ConnectionLimits;
 use environment::Introduction;
 use front::{Front, Ports};
 use host::Host;
@@ -22,7 +22,7 @@ use mesh::{
 use node::env::commit::Committer;
 use node::fatal::fatal_hook;
 use node::lead::{Clusters, Foundation};
-use node::membership::keys::{self, Keeper};
+use node::membership::keys::{self, KeyManager};
 use node::membership::{Neighbours, leases, level, members, placement, seek};
 use node::raft_peers::Groups;
 use node::replica::memory::NodeMemory;
@@ -39,7 +39,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use web::faults::Injected;
+use web::faults::FaultInjectors;
 use web::serving::Serving;
 
 mod admission;
@@ -84,7 +84,9 @@ impl Server {
     /// Starts a node and returns when it serves SQL.
     pub async fn start(config: Config) -> Result<(Server, Banner)> {
         let mut host = Host::real();
-        let faults = config.fault_injection.then(|| Injected::inject(&mut host));
+        let faults = config
+            .fault_injection
+            .then(|| FaultInjectors::inject(&mut host));
         // Ports come first: a port in use is the most frequent mistake, and should be found before
         // a long recovery.
         let mesh_socket = bind_mesh(&config)?;
@@ -97,14 +99,14 @@ impl Server {
             sockets,
             sql,
             http,
-            places: Places::take()?,
+            places: ConnectionLimits::take()?,
             http_hosts: config.http_hosts.clone(),
             proxies: config.proxy_protocol_from.clone().into(),
             tls: Arc::clone(&tls),
             faults: faults.clone(),
         };
         let serving = Serving::default();
-        let tell = serving.clone().tell(host.clone());
+        let tell = serving.clone().log_progress(host.clone());
         drop(host.spawn.spawn("tell-start", Box::pin(tell)));
         let (stop, stopping) = watch::channel(false);
         let front = Front::open(&host, ports, serving.clone(), stopping.clone())?;
@@ -146,7 +148,7 @@ impl Server {
             Arc::clone(&quic),
         );
         drop(host.spawn.spawn("admitted-keys", Box::pin(admitted)));
-        let keys = Keeper::new(
+        let keys = KeyManager::new(
             Arc::clone(&env),
             host.clone(),
             Arc::clone(&quic),
@@ -265,7 +267,7 @@ impl Server {
             "connectors",
             Box::pin(crate::connector::run(Arc::clone(&adapter))),
         );
-        let refused = session::login::refused::tell(Arc::clone(&adapter));
+        let refused = session::login::refused::run_reporter(Arc::clone(&adapter));
         spawn("refused-logins", Box::pin(refused));
         let follow_roles = session::login::follow_roles(Arc::clone(&adapter));
         spawn("roles", Box::pin(follow_roles));
@@ -359,7 +361,7 @@ impl Server {
         // Otherwise the numbers of sequences would have a gap.
         tokio::select! {
             biased;
-            () = self.adapter.sequences.give_all_back() => {}
+            () = self.adapter.sequences.release_all() => {}
             () = clock.sleep(RETURN_WITHIN) => {}
         }
         self.adapter.clusters.shutdown().await;

@@ -64,12 +64,12 @@ struct Leader {
     adapter: Arc<Adapter>,
     /// Number of transactions in this process.
     seq: u64,
-    seen: Seen,
+    seen: ReplanProgress,
 }
 
 /// The leader's observations.
 #[derive(Default)]
-struct Seen {
+struct ReplanProgress {
     /// The catalog version that was examined last, and the hashes of its plans.
     catalog: Option<u64>,
     plans: BTreeMap<GlobalId, u64>,
@@ -95,12 +95,12 @@ impl Leader {
         Leader {
             adapter,
             seq: 0,
-            seen: Seen::default(),
+            seen: ReplanProgress::default(),
         }
     }
 
     fn forget(&mut self) {
-        self.seen = Seen::default();
+        self.seen = ReplanProgress::default();
     }
 
     async fn step(&mut self) {
@@ -264,7 +264,7 @@ impl Leader {
             return Some(vec![]);
         }
         clusters.refresh_build_reports().await;
-        let builds = clusters.said_of_builds();
+        let builds = clusters.reported_builds();
         let of_replica = |replica: ReplicaId| {
             let builds = builds.iter().filter(|of| of.replica == replica);
             builds.map(|of| (of.dataflow, of.hydrated)).collect()
@@ -276,7 +276,7 @@ impl Leader {
     async fn commit(&mut self, state: &State, catalog_ops: Vec<CatalogOp>) -> bool {
         let catalog = state.catalog();
         for op in &catalog_ops {
-            tell(catalog, op);
+            log_op(catalog, op);
         }
         self.seq += 1;
         let txn = Txn {
@@ -305,7 +305,7 @@ impl Leader {
     }
 }
 
-impl Seen {
+impl ReplanProgress {
     /// Objects whose plans are known to be wrong, with the reason. Each plan is examined once.
     fn mistakes(&mut self, catalog: &Catalog) -> BTreeMap<GlobalId, String> {
         let replans = &catalog.replans;
@@ -466,7 +466,7 @@ fn take_over(catalog: &Catalog, item: GlobalId) -> Vec<CatalogOp> {
     ops
 }
 
-fn tell(catalog: &Catalog, op: &CatalogOp) {
+fn log_op(catalog: &Catalog, op: &CatalogOp) {
     match op {
         CatalogOp::WantReplans { items, .. } => {
             for (id, why) in items {

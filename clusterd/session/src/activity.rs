@@ -13,7 +13,7 @@ const QUERY_BYTES_MAX: usize = 1024;
 
 /// What a session is doing at one moment.
 #[derive(Clone, Debug)]
-pub struct Doing {
+pub struct ActivitySnapshot {
     /// The text of the running or last statement; empty before the first.
     pub query: String,
     /// When that statement began.
@@ -30,7 +30,7 @@ enum Phase {
     Idle(TransactionStatus),
 }
 
-impl Doing {
+impl ActivitySnapshot {
     /// The value of `pg_stat_activity.state`.
     pub fn state(&self) -> &'static str {
         match self.phase {
@@ -47,13 +47,13 @@ impl Doing {
 pub struct Activity {
     clock: Arc<dyn Clock>,
     pub backend_start: PgTimestamp,
-    doing: Mutex<Doing>,
+    doing: Mutex<ActivitySnapshot>,
 }
 
 impl Activity {
     pub fn new(clock: Arc<dyn Clock>) -> Activity {
         let backend_start = now(&*clock);
-        let doing = Doing {
+        let doing = ActivitySnapshot {
             query: String::new(),
             query_start: None,
             state_change: None,
@@ -89,7 +89,7 @@ impl Activity {
         doing.phase = Phase::Idle(status);
     }
 
-    pub fn doing(&self) -> Doing {
+    pub fn doing(&self) -> ActivitySnapshot {
         self.doing.lock().clone()
     }
 }

@@ -14,12 +14,12 @@ pub mod sequences;
 pub mod system_relations;
 mod turn;
 
-use crate::ended::Ended;
+use crate::ended::EndedSessions;
 use crate::login::failures::Failures;
 use crate::login::policy::Policy;
-use crate::login::refused::Refused;
+use crate::login::refused::RefusedLogins;
 use crate::registry::Sessions;
-use crate::rights::RightsHeard;
+use crate::rights::RightsConfirmation;
 use crate::{activity, ended, registry, settings};
 use backup::Backups;
 use bytes::Bytes;
@@ -37,7 +37,7 @@ use node::env::Env;
 use node::env::commit::Committer;
 use node::lead::Clusters;
 use node::membership::Neighbours;
-use node::membership::keys::Keeper;
+use node::membership::keys::KeyManager;
 use parking_lot::Mutex;
 use plan::memory::Pool;
 use plan_cache::PlanCache;
@@ -125,7 +125,7 @@ pub struct Adapter {
     /// Whether the other nodes answer, and their latest reports.
     pub neighbours: Arc<Neighbours>,
     /// The environment's keys. Set when the node starts; simulated nodes have none.
-    pub keys: OnceLock<Arc<Keeper>>,
+    pub keys: OnceLock<Arc<KeyManager>>,
     pub plans: PlanCache,
     pub system_relations: ReusedRelations,
     /// What open transactions have exported by `pg_export_snapshot()`.
@@ -137,14 +137,14 @@ pub struct Adapter {
     pub memory: Arc<Pool>,
     pub helpers: Helpers,
     pub sessions: Sessions,
-    pub(crate) rights_heard: RightsHeard,
+    pub(crate) rights_confirmation: RightsConfirmation,
     pub policy: Policy,
     pub failures: Failures,
-    pub refused: Refused,
+    pub refused: RefusedLogins,
     pub own_commits: own::OwnCommits,
     pub leases: Leases,
     /// Notifications, and news about the locks of this node's sessions.
-    pub mail: Arc<NotificationHub>,
+    pub notification_hub: Arc<NotificationHub>,
     /// Numbers of sequences that are reserved for this node.
     pub sequences: Arc<Sequences>,
     pub backups: Backups,
@@ -159,7 +159,7 @@ pub struct Adapter {
     pub transient: AtomicU64,
     /// Queues for statements that are retried after a conflict.
     pub fair: FairQueues,
-    ended_sessions: Ended,
+    ended_sessions: EndedSessions,
 }
 
 /// Queries that run outside of CLUSTERs may use the node's memory limit divided by this.
@@ -195,29 +195,29 @@ impl Adapter {
         gateway: Gateway,
         stopping: watch::Receiver<bool>,
     ) -> (Arc<Adapter>, impl Future<Output = ()> + Send + 'static) {
-        let (ended_sessions, receiver) = Ended::new();
+        let (ended_sessions, receiver) = EndedSessions::new();
         let told = Arc::clone(&env);
         let propose = move |command| {
             let env = Arc::clone(&told);
             async move { env.propose(&command).await.map(drop) }
         };
-        let forget = ended::tell(gateway, receiver, Arc::clone(&host.clock), propose);
-        let mail = NotificationHub::new(gateway);
-        let delivered = Arc::clone(&mail);
+        let forget = ended::run_reporter(gateway, receiver, Arc::clone(&host.clock), propose);
+        let notification_hub = NotificationHub::new(gateway);
+        let delivered = Arc::clone(&notification_hub);
         env.storage()
             .hear(move |changes| delivered.deliver(changes));
         let memory = clusters.memory_limit_bytes() / QUERIES_PART;
         let memory = usize::try_from(memory).unwrap_or(usize::MAX);
         plan::effort::limit_rows(memory);
         let adapter = Adapter {
-            rights_heard: RightsHeard::default(),
+            rights_confirmation: RightsConfirmation::default(),
             sessions: Sessions::new(
                 Arc::clone(&host.rng),
                 Arc::clone(&host.clock),
                 registry::slot_of_node(gateway.node),
             ),
             policy: Policy::of(&config),
-            refused: Refused::default(),
+            refused: RefusedLogins::default(),
             own_commits: own::OwnCommits::default(),
             failures: Failures::new(Arc::clone(&host.clock)),
             sequences: Sequences::new(Arc::clone(&env), host.clone()),
@@ -236,7 +236,7 @@ impl Adapter {
             memory: Pool::new(memory),
             helpers: Helpers::new(),
             leases: Leases::default(),
-            mail,
+            notification_hub,
             backups: Backups::default(),
             metrics: Metrics {
                 retries: counter(
@@ -344,8 +344,8 @@ impl Adapter {
     }
 
     /// What it takes to reach the other systems that `state` names.
-    pub fn outside<'a>(&'a self, state: &'a state::State) -> upstream::Outside<'a> {
-        upstream::Outside {
+    pub fn outside<'a>(&'a self, state: &'a state::State) -> upstream::UpstreamContext<'a> {
+        upstream::UpstreamContext {
             state,
             node: self.gateway.node,
             keys: self.keys.get(),

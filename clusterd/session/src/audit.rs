@@ -38,18 +38,21 @@ pub fn audited(session: &Session, ops: &[CatalogOp]) -> Option<CatalogOp> {
     if more > 0 {
         deeds.push(("alter", "object", String::new(), format!("{more} more")));
     }
-    let events: Vec<AuditEvent> = deeds.into_iter().map(|deed| event(session, deed)).collect();
+    let events: Vec<AuditEvent> = deeds
+        .into_iter()
+        .map(|deed| audit_event(session, deed))
+        .collect();
     (!events.is_empty()).then_some(CatalogOp::Audit(events))
 }
 
 /// Notes a change of nodes or keys, which is no part of a transaction.
 pub async fn audit_alone(session: &mut Session, deed: AuditAction) {
-    let events = vec![event(session, deed)];
+    let events = vec![audit_event(session, deed)];
     log(&events);
     session.adapter.note_events(events).await;
 }
 
-fn event(session: &Session, (action, kind, object, details): AuditAction) -> AuditEvent {
+fn audit_event(session: &Session, (action, kind, object, details): AuditAction) -> AuditEvent {
     AuditEvent {
         role: session.context.user.clone(),
         client: session.client.clone(),

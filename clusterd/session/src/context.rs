@@ -200,9 +200,11 @@ impl Context {
     pub(crate) fn watched_view<T>(
         &self,
         catalog: &Arc<Catalog>,
-        f: impl FnOnce(&SessionView<'_>, &Watched) -> T,
+        f: impl FnOnce(&SessionView<'_>, &TrackedCatalogFunctions) -> T,
     ) -> (T, bool) {
-        let watched = Arc::new(Watched::new(self.catalog_functions(catalog)));
+        let watched = Arc::new(TrackedCatalogFunctions::new(
+            self.catalog_functions(catalog),
+        ));
         let eval = EvalCtx {
             // Plans are reused, so they must not depend on the time unnoticed.
             format: FormatCtx {
@@ -318,14 +320,14 @@ fn format_context(settings: &Settings) -> FormatCtx {
 /// Functions that read the catalog. Records whether one was called: after constant folding, the
 /// plan no longer shows that it depends on the catalog.
 #[derive(Debug)]
-pub struct Watched {
+pub struct TrackedCatalogFunctions {
     functions: Arc<dyn CatalogFns>,
     used: AtomicBool,
 }
 
-impl Watched {
+impl TrackedCatalogFunctions {
     pub fn new(functions: Arc<dyn CatalogFns>) -> Self {
-        Watched {
+        TrackedCatalogFunctions {
             functions,
             used: AtomicBool::new(false),
         }
@@ -346,7 +348,7 @@ impl Watched {
     }
 }
 
-impl CatalogFns for Watched {
+impl CatalogFns for TrackedCatalogFunctions {
     fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, SqlError> {
         self.functions().lookup(kind, name)
     }

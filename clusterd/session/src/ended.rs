@@ -25,16 +25,16 @@ const ENTRY_EVERY: Duration = Duration::from_millis(50);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Accepts ended sessions.
-pub struct Ended {
+pub struct EndedSessions {
     numbers: mpsc::Sender<u64>,
     dropped: IntCounter,
 }
 
-impl Ended {
-    /// Returns the receiving end for [`tell`], too.
-    pub fn new() -> (Ended, mpsc::Receiver<u64>) {
+impl EndedSessions {
+    /// Returns the receiving end for [`run_reporter`], too.
+    pub fn new() -> (EndedSessions, mpsc::Receiver<u64>) {
         let (numbers, receiver) = mpsc::channel(WAITING_MAX);
-        let ended = Ended {
+        let ended = EndedSessions {
             numbers,
             dropped: counter(
                 "clusterd_session_cleanups_dropped_total",
@@ -52,7 +52,7 @@ impl Ended {
 }
 
 /// Reports sessions to ENV with `propose`, until the sending end is dropped.
-pub async fn tell<P>(
+pub async fn run_reporter<P>(
     gateway: Gateway,
     mut ended: mpsc::Receiver<u64>,
     clock: std::sync::Arc<dyn Clock>,
@@ -93,7 +93,7 @@ mod tests {
 
     /// What was proposed, in order. The first proposals fail with the SQLSTATEs in `failures`.
     async fn told(
-        ended: Ended,
+        ended: EndedSessions,
         receiver: mpsc::Receiver<u64>,
         failures: &[SqlState],
     ) -> Vec<Vec<u64>> {
@@ -112,7 +112,7 @@ mod tests {
                 None => Ok(()),
             })
         };
-        tell(GATEWAY, receiver, Arc::new(Skipping), propose).await;
+        run_reporter(GATEWAY, receiver, Arc::new(Skipping), propose).await;
         proposed.into_inner()
     }
 
@@ -135,7 +135,7 @@ mod tests {
 
     #[tokio::test]
     async fn many_share_an_entry_and_an_outage_loses_none() {
-        let (ended, receiver) = Ended::new();
+        let (ended, receiver) = EndedSessions::new();
         (0..200).for_each(|number| ended.push(number));
         let first: Vec<u64> = (0..128).collect();
         let second: Vec<u64> = (128..200).collect();
@@ -153,7 +153,7 @@ mod tests {
 
     #[tokio::test]
     async fn those_who_wait_are_bounded_and_a_stop_ends_it() {
-        let (ended, receiver) = Ended::new();
+        let (ended, receiver) = EndedSessions::new();
         let before = ended.dropped.get();
         (0..WAITING_MAX as u64 + 3).for_each(|number| ended.push(number));
         assert_eq!(ended.dropped.get() - before, 3);

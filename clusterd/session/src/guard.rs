@@ -1,7 +1,7 @@
 //! Ends a statement early: when it is cancelled, at its timeout, or at shutdown.
 
 use crate::Session;
-use crate::registry::{CancelHandle, Running};
+use crate::registry::{CancelHandle, RunningGuard};
 use crate::statement::output::RowSet;
 use crate::transaction::{Block, Transaction};
 use repr::error::Result;
@@ -48,7 +48,7 @@ impl StatementLimits {
     }
 }
 
-pub fn guard(session: &Session) -> StatementLimits {
+pub fn statement_limits(session: &Session) -> StatementLimits {
     StatementLimits {
         cancel: Arc::clone(&session.cancel),
         timeout: session.context.settings.statement_timeout(),
@@ -66,7 +66,7 @@ pub fn start_clock(session: &mut Session) {
 }
 
 /// Marks the statement as running while its rows are sent, for the rest of its timeout.
-pub fn sending(session: &Session) -> Running {
+pub fn mark_sending(session: &Session) -> RunningGuard {
     session.cancel.running_until(session.ends_at)
 }
 

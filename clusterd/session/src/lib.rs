@@ -38,7 +38,7 @@ use numbers::SessionNumbers;
 use pgwire::messages::response::TransactionStatus;
 use plan::memory::{Account, Pool};
 use planner::statement::rights::Authorizer;
-use registry::{CancelHandle, Registered, SessionKey};
+use registry::{CancelHandle, Registration, SessionKey};
 use repr::error::{ErrorKind, Result};
 use repr::format::FormatCtx;
 use repr::{Notice, SqlError, SqlState, Timestamp};
@@ -182,7 +182,7 @@ impl Session {
                 Err(error) => return Err(error),
             }
         }
-        let Registered {
+        let Registration {
             key,
             handle: cancel,
             activity,
@@ -194,7 +194,7 @@ impl Session {
         if !login::has_same_logins(&latest, &catalog) {
             adapter.sessions.follow_roles(&latest);
         }
-        settings.set_notification_hub(Arc::clone(&adapter.mail), key.number);
+        settings.set_notification_hub(Arc::clone(&adapter.notification_hub), key.number);
         settings.node_started_at = adapter.started_at;
         let memory = adapter.memory.part();
         let kept = Account::new(&memory);
@@ -308,7 +308,7 @@ impl Drop for Session {
         self.withdraw_snapshots();
         self.adapter.leases.close(self.key.number);
         if self.inbox.is_some() {
-            self.adapter.mail.close(self.key.number);
+            self.adapter.notification_hub.close(self.key.number);
         }
         if self.token_seq > 0 {
             self.adapter.end_session(self.key.number);

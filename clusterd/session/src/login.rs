@@ -305,7 +305,7 @@ impl Adapter {
         let from = start.source();
         self.refused.add(from, &start.user);
         let user: String = start.user.chars().take(NAME_CHARS_MAX).collect();
-        if self.failures.may_tell(from, &format!("{user} {reason}")) {
+        if self.failures.may_log(from, &format!("{user} {reason}")) {
             tracing::warn!(%from, ?user, reason, "a login failed");
         }
     }

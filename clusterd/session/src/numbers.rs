@@ -24,16 +24,16 @@ pub struct SessionNumbers {
     /// Those that the running transaction has created.
     uncommitted: BTreeSet<GlobalId>,
     /// What the running statement has taken.
-    taken: Vec<Taken>,
+    taken: Vec<StatementNumbers>,
 }
 
-struct Taken {
+struct StatementNumbers {
     sequence: GlobalId,
     unused: VecDeque<Numbers>,
     used: Vec<Numbers>,
 }
 
-impl Taken {
+impl StatementNumbers {
     fn next(&mut self) -> Option<i64> {
         let numbers = self.unused.front_mut()?;
         let one = Numbers {
@@ -86,7 +86,7 @@ impl SessionNumbers {
         let known = self.taken.iter_mut().find(|t| t.sequence == sequence);
         match known {
             Some(taken) => taken.unused.push_back(numbers),
-            None => self.taken.push(Taken {
+            None => self.taken.push(StatementNumbers {
                 sequence,
                 unused: VecDeque::from([numbers]),
                 used: vec![],

@@ -286,12 +286,12 @@ impl CancelHandle {
 
     /// Marks a statement as running until the guard is dropped. `limit` is its timeout. A statement
     /// inside another one, as in DO, also ends with that one.
-    pub fn running(self: &Arc<Self>, limit: Option<Duration>) -> Running {
+    pub fn running(self: &Arc<Self>, limit: Option<Duration>) -> RunningGuard {
         self.running_until(limit.map(|limit| self.clock.now() + limit))
     }
 
     /// As [`CancelHandle::running`], with a deadline.
-    pub fn running_until(self: &Arc<Self>, deadline: Option<Instant>) -> Running {
+    pub fn running_until(self: &Arc<Self>, deadline: Option<Instant>) -> RunningGuard {
         let is_outermost = !self.is_running();
         let mut times = self.times.lock();
         let limited = deadline.is_some() && times.deadline.is_none();
@@ -303,7 +303,7 @@ impl CancelHandle {
             self.cancelled.store(false, Ordering::Release);
             self.running.store(true, Ordering::Release);
         }
-        Running {
+        RunningGuard {
             handle: Arc::clone(self),
             is_outermost,
             limited,
@@ -336,14 +336,14 @@ impl plan::Interrupt for CancelHandle {
     }
 }
 
-pub struct Running {
+pub struct RunningGuard {
     handle: Arc<CancelHandle>,
     is_outermost: bool,
     /// The deadline is its own.
     limited: bool,
 }
 
-impl Drop for Running {
+impl Drop for RunningGuard {
     fn drop(&mut self) {
         if self.limited {
             self.handle.times.lock().deadline = None;
@@ -366,7 +366,7 @@ impl Drop for Committing {
 
 /// What others can see of a session.
 #[derive(Clone)]
-pub struct Known {
+pub struct SessionInfo {
     pub pid: i32,
     pub user: String,
     pub database: String,
@@ -381,7 +381,7 @@ pub struct Known {
 }
 
 /// What a session gets when it registers.
-pub struct Registered {
+pub struct Registration {
     pub key: SessionKey,
     pub handle: Arc<CancelHandle>,
     pub activity: Arc<Activity>,
@@ -390,7 +390,7 @@ pub struct Registered {
 struct Entry {
     secret: Secret,
     handle: Arc<CancelHandle>,
-    known: Known,
+    known: SessionInfo,
     /// The version of the catalog that the login was checked against.
     entered_at: u64,
     proof: Proof,
@@ -448,7 +448,7 @@ impl Sessions {
         proof: Proof,
         database: &str,
         catalog: &Catalog,
-    ) -> Result<Registered> {
+    ) -> Result<Registration> {
         let SessionStart {
             user,
             client,
@@ -482,7 +482,7 @@ impl Sessions {
             handle.stop();
         }
         let activity = Arc::new(Activity::new(Arc::clone(&self.clock)));
-        let known = Known {
+        let known = SessionInfo {
             pid,
             user: user.to_owned(),
             database: database.to_owned(),
@@ -504,7 +504,7 @@ impl Sessions {
             },
         );
         self.open.set(registry.by_pid.len() as i64);
-        Ok(Registered {
+        Ok(Registration {
             key,
             handle,
             activity,
@@ -585,7 +585,7 @@ impl Sessions {
     }
 
     /// All sessions, by pid.
-    pub fn known(&self) -> Vec<Known> {
+    pub fn known(&self) -> Vec<SessionInfo> {
         let registry = self.entries.lock();
         let entries = registry.by_pid.values();
         entries.map(|entry| entry.known.clone()).collect()
@@ -612,7 +612,7 @@ mod tests {
     #[test]
     fn only_the_right_secret_cancels_and_only_a_running_statement() {
         let sessions = sessions();
-        let Registered { key, handle, .. } = sessions
+        let Registration { key, handle, .. } = sessions
             .register(&start(true), Proof::None, "db", &Catalog::default())
             .unwrap();
         let secret = key.secret.as_bytes();
@@ -649,7 +649,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_multi_thread().build().unwrap();
         runtime.block_on(async {
             let sessions = sessions();
-            let Registered { key, handle, .. } = sessions
+            let Registration { key, handle, .. } = sessions
                 .register(&start(false), Proof::None, "db", &Catalog::default())
                 .unwrap();
             let waiting = {

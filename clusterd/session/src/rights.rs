@@ -55,7 +55,7 @@ fn rights_version(catalog: &Catalog, has_own_catalog: bool) -> u64 {
 /// When this node last heard from ENV's leader what roles may do. Only reads that do without the
 /// leader ask for it.
 #[derive(Default)]
-pub(crate) struct RightsHeard(Mutex<Option<Instant>>);
+pub(crate) struct RightsConfirmation(Mutex<Option<Instant>>);
 
 /// How long such a read waits for the leader.
 const CONFIRM_WITHIN: Duration = Duration::from_secs(1);
@@ -74,7 +74,7 @@ pub async fn confirm_rights(session: &Session) -> Result<()> {
     }
     let age_max = Duration::from_secs(adapter.config.stale_rights_seconds.into());
     let asked = adapter.host.clock.now();
-    let heard = *adapter.rights_heard.0.lock();
+    let heard = *adapter.rights_confirmation.0.lock();
     let age = heard.map(|heard| asked.since(heard));
     if age.is_some_and(|age| age < age_max / 2) {
         return Ok(());
@@ -85,7 +85,7 @@ pub async fn confirm_rights(session: &Session) -> Result<()> {
         () = adapter.host.clock.sleep(CONFIRM_WITHIN) => false,
     };
     if confirmed {
-        *adapter.rights_heard.0.lock() = Some(asked);
+        *adapter.rights_confirmation.0.lock() = Some(asked);
         return Ok(());
     }
     if age.is_some_and(|age| age < age_max) {

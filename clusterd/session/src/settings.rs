@@ -599,7 +599,7 @@ pub struct Settings {
     /// Parsed values that every statement needs. Updated by each change.
     hot: Hot,
     /// Which channels the session listens to is told like a setting.
-    mail: Option<(Arc<NotificationHub>, u64)>,
+    notification_hub: Option<(Arc<NotificationHub>, u64)>,
     /// Changes that `set_config` has asked for in rows of the running query. Copies of the settings share them.
     asked: Arc<Mutex<Vec<ChargedChange>>>,
     /// Counts the memory of values.
@@ -607,11 +607,11 @@ pub struct Settings {
 }
 
 /// A change with the memory that it takes.
-type ChargedChange = (Asked, Option<Charge>);
+type ChargedChange = (SettingChange, Option<Charge>);
 
 /// A change of a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Asked {
+pub struct SettingChange {
     pub name: String,
     pub value: String,
     pub local: bool,
@@ -677,8 +677,8 @@ impl Settings {
     }
 
     /// Called when the session has a number.
-    pub fn set_notification_hub(&mut self, mail: Arc<NotificationHub>, session: u64) {
-        self.mail = Some((mail, session));
+    pub fn set_notification_hub(&mut self, notification_hub: Arc<NotificationHub>, session: u64) {
+        self.notification_hub = Some((notification_hub, session));
     }
 
     /// The TCP settings for the session's connection.
@@ -703,7 +703,7 @@ impl Settings {
             generation: 0,
             port: None,
             node_started_at: PgTimestamp(0),
-            mail: None,
+            notification_hub: None,
             system: BTreeMap::new(),
             hot: Hot::default(),
             asked: Arc::default(),
@@ -986,7 +986,7 @@ impl Settings {
     }
 
     /// The changes that rows of a query have asked for.
-    pub fn take_asked(&self) -> Vec<Asked> {
+    pub fn take_asked(&self) -> Vec<SettingChange> {
         let all = std::mem::take(&mut *self.asked.lock());
         all.into_iter().map(|(asked, _)| asked).collect()
     }
@@ -1043,12 +1043,12 @@ impl planner::Settings for Settings {
             "port" => self.port.map(|port| port.to_string()),
             "pg_postmaster_start_time" => Some(self.node_started_at.0.to_string()),
             "pg_listening_channels" => {
-                let (mail, session) = self.mail.as_ref()?;
-                Some(array_of(&mail.channels(*session)))
+                let (notification_hub, session) = self.notification_hub.as_ref()?;
+                Some(array_of(&notification_hub.channels(*session)))
             }
             "pg_notification_queue_usage" => {
-                let (mail, _) = self.mail.as_ref()?;
-                Some(mail.usage().to_string())
+                let (notification_hub, _) = self.notification_hub.as_ref()?;
+                Some(notification_hub.usage().to_string())
             }
             _ => Settings::get(self, name).map(str::to_owned),
         }
@@ -1059,7 +1059,7 @@ impl planner::Settings for Settings {
     }
 
     fn set_later(&self, name: &str, value: &str, local: bool) -> Result<bool, SqlError> {
-        let asked = Asked {
+        let asked = SettingChange {
             name: name.to_owned(),
             value: value.to_owned(),
             local,
@@ -1067,7 +1067,7 @@ impl planner::Settings for Settings {
         let mut all = self.asked.lock();
         // Rows may be evaluated more than once.
         if !all.iter().any(|(known, _)| *known == asked) {
-            let bytes = size_of::<Asked>() + name.len() + value.len();
+            let bytes = size_of::<SettingChange>() + name.len() + value.len();
             let charge = self.account.as_ref().map(|account| account.charge(bytes));
             all.push((asked, charge.transpose()?));
         }

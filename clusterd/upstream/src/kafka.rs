@@ -1,6 +1,6 @@
 //! Kafka's brokers, schema registries, and the sources and sinks that use them.
 
-use super::{Options, Outside};
+use super::{Options, UpstreamContext};
 use catalog::Sink;
 use catalog::source::{KafkaSource, TableOrigin};
 use connect::TlsMode;
@@ -48,13 +48,20 @@ pub fn registry(options: Options<'_>) -> Result<Registry> {
     })
 }
 
-fn any_registry(outside: Outside<'_>, connection: Option<GlobalId>) -> Result<Option<Registry>> {
+fn any_registry(
+    outside: UpstreamContext<'_>,
+    connection: Option<GlobalId>,
+) -> Result<Option<Registry>> {
     connection
         .map(|id| registry(Options::by_id(outside, id)?))
         .transpose()
 }
 
-pub(super) fn source(outside: Outside<'_>, id: GlobalId, origin: &KafkaSource) -> Result<Source> {
+pub(super) fn source(
+    outside: UpstreamContext<'_>,
+    id: GlobalId,
+    origin: &KafkaSource,
+) -> Result<Source> {
     let mut tables = BTreeMap::new();
     for (item, upstream) in super::tables(outside.state.catalog(), id) {
         if let TableOrigin::Topic(topic) = &upstream.origin {
@@ -83,7 +90,7 @@ pub fn progress_topic(options: Options<'_>, sink: &Sink) -> Result<String> {
 
 /// The id contains that of the environment, so that a restored one does not fence the original.
 pub fn sink(
-    outside: Outside<'_>,
+    outside: UpstreamContext<'_>,
     id: GlobalId,
     sink: &Sink,
     feed: Arc<dyn Feed>,

@@ -16,7 +16,7 @@ use catalog::source::{TableOrigin, UpstreamTable};
 use catalog::{Catalog, Item, Origin};
 use connect::{AddressFilter, Connector, Failure, Tls, TlsMode};
 use host::Clock;
-use node::membership::keys::Keeper;
+use node::membership::keys::KeyManager;
 use repr::error::Result;
 use repr::{GlobalId, NodeId, SqlError, SqlState};
 use state::{NodeStatus, State};
@@ -26,14 +26,14 @@ use std::sync::Arc;
 
 /// What it takes to reach other systems from this node.
 #[derive(Clone, Copy)]
-pub struct Outside<'a> {
+pub struct UpstreamContext<'a> {
     pub state: &'a State,
     pub node: NodeId,
     /// Simulated nodes have none.
-    pub keys: Option<&'a Arc<Keeper>>,
+    pub keys: Option<&'a Arc<KeyManager>>,
 }
 
-impl Outside<'_> {
+impl UpstreamContext<'_> {
     /// The value of a secret.
     pub fn secret(&self, id: GlobalId) -> Result<Vec<u8>> {
         let keys = self
@@ -70,12 +70,12 @@ impl Outside<'_> {
 /// The options of a connection, with its secrets in plain text.
 #[derive(Clone, Copy)]
 pub struct Options<'a> {
-    outside: Outside<'a>,
+    outside: UpstreamContext<'a>,
     connection: &'a Connection,
 }
 
 impl<'a> Options<'a> {
-    pub fn of(outside: Outside<'a>, external: &'a External) -> Result<Options<'a>> {
+    pub fn of(outside: UpstreamContext<'a>, external: &'a External) -> Result<Options<'a>> {
         let connection = external.as_connection();
         let connection =
             connection.ok_or_else(|| SqlError::internal("a secret is no connection"))?;
@@ -85,7 +85,7 @@ impl<'a> Options<'a> {
         })
     }
 
-    pub fn by_id(outside: Outside<'a>, connection: GlobalId) -> Result<Options<'a>> {
+    pub fn by_id(outside: UpstreamContext<'a>, connection: GlobalId) -> Result<Options<'a>> {
         let external = outside.state.catalog().externals.get(connection);
         Options::of(outside, external.ok_or_else(SqlError::conflict)?)
     }
@@ -175,7 +175,7 @@ pub fn refused(failure: impl Into<Failure>) -> SqlError {
 }
 
 /// Hosts and ports of all nodes.
-fn own_addresses(outside: Outside<'_>) -> Vec<(String, u16)> {
+fn own_addresses(outside: UpstreamContext<'_>) -> Vec<(String, u16)> {
     let split = |address: &str| {
         let (host, port) = address.rsplit_once(':')?;
         Some((host.trim_matches(['[', ']']).to_owned(), port.parse().ok()?))
@@ -204,7 +204,7 @@ fn own_addresses(outside: Outside<'_>) -> Vec<(String, u16)> {
 /// The work of a source that has tables. `transaction_bytes_max` limits the changes of one upstream
 /// transaction.
 pub fn source(
-    outside: Outside<'_>,
+    outside: UpstreamContext<'_>,
     item: &Item,
     transaction_bytes_max: usize,
 ) -> Result<Arc<dyn Connector>> {

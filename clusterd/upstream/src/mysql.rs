@@ -1,6 +1,6 @@
 //! Sources that follow MySQL.
 
-use super::{Options, Outside, key_of};
+use super::{Options, UpstreamContext, key_of};
 use catalog::Item;
 use catalog::source::{MySqlTable, TableOrigin};
 use mysql::{Column, Server, Source, Table};
@@ -21,7 +21,7 @@ pub(super) fn server(options: Options<'_>) -> Result<Server> {
     })
 }
 
-pub fn source(outside: Outside<'_>, id: GlobalId, connection: GlobalId) -> Result<Source> {
+pub fn source(outside: UpstreamContext<'_>, id: GlobalId, connection: GlobalId) -> Result<Source> {
     let tables = super::tables(outside.state.catalog(), id);
     let tables =
         tables.filter_map(|(item, upstream)| Some((item.id, table(item, &upstream.origin)?)));

@@ -1,6 +1,6 @@
 //! Sources that follow PostgreSQL.
 
-use super::{Options, Outside, key_of};
+use super::{Options, UpstreamContext, key_of};
 use catalog::source::{
     PostgresColumn, PostgresRevision, PostgresSource, PostgresTable, TableOrigin,
 };
@@ -40,11 +40,11 @@ fn origin(source: &Item) -> Result<&PostgresSource> {
 }
 
 /// The server that a source follows.
-pub fn server(outside: Outside<'_>, source: &Item) -> Result<Upstream> {
+pub fn server(outside: UpstreamContext<'_>, source: &Item) -> Result<Upstream> {
     upstream(Options::by_id(outside, origin(source)?.connection)?)
 }
 
-pub fn source(outside: Outside<'_>, item: &Item) -> Result<Source> {
+pub fn source(outside: UpstreamContext<'_>, item: &Item) -> Result<Source> {
     Ok(Source {
         upstream: server(outside, item)?,
         publication: origin(item)?.publication.clone(),

@@ -13,17 +13,17 @@ use std::sync::Arc;
 
 /// The objects that inject faults. Clones share them.
 #[derive(Clone)]
-pub struct Injected {
+pub struct FaultInjectors {
     pub mesh: Arc<Faults>,
     clock: Arc<SkewedClock>,
 }
 
-impl Injected {
+impl FaultInjectors {
     /// Replaces the host's clock by one with configurable errors. No fault is active yet.
-    pub fn inject(host: &mut Host) -> Injected {
+    pub fn inject(host: &mut Host) -> FaultInjectors {
         let clock = Arc::new(SkewedClock::new(Arc::clone(&host.clock)));
         host.clock = clock.clone();
-        Injected {
+        FaultInjectors {
             mesh: Arc::new(Faults::new()),
             clock,
         }
@@ -44,14 +44,14 @@ impl Injected {
     }
 }
 
-pub fn router(injected: Injected) -> Router {
+pub fn router(injected: FaultInjectors) -> Router {
     Router::new()
         .route("/faults", post(execute))
         .with_state(injected)
 }
 
 /// Returns 400 with the reason at the first invalid line; the lines before it stay in effect.
-async fn execute(State(injected): State<Injected>, body: String) -> (StatusCode, String) {
+async fn execute(State(injected): State<FaultInjectors>, body: String) -> (StatusCode, String) {
     let mut answers = String::new();
     for line in body.lines().filter(|line| !line.trim().is_empty()) {
         match injected.execute(line) {

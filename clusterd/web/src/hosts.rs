@@ -7,7 +7,7 @@
 use axum::extract::Request;
 use axum::http::header::HOST;
 use axum::http::uri::Authority;
-use frontend::proxy::Ends;
+use frontend::proxy::Endpoints;
 use std::net::IpAddr;
 
 /// The names that are accepted on loopback addresses, and on all addresses if some were given: in
@@ -31,7 +31,7 @@ impl Hosts {
     /// with an IP address or without a Host header are accepted, because they cannot result from
     /// DNS rebinding.
     pub fn check<B>(&self, request: &Request<B>) -> Result<(), String> {
-        let arrived = request.extensions().get::<Ends>();
+        let arrived = request.extensions().get::<Endpoints>();
         let is_checked = self.everywhere
             || arrived.is_none_or(|ends| ends.server.ip().to_canonical().is_loopback());
         let of_headers = request.headers().get_all(HOST).into_iter();
@@ -72,7 +72,7 @@ mod tests {
         if let Some(host) = host {
             request = request.header(HOST, host);
         }
-        let ends = Ends {
+        let ends = Endpoints {
             client: "127.0.0.1:1".parse().unwrap(),
             server: at.parse().unwrap(),
         };

@@ -24,7 +24,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use frontend::pgwire::errors::count_error;
-use frontend::proxy::Ends;
+use frontend::proxy::Endpoints;
 use frontend::script::no_stream;
 use frontend::script::run_request;
 use frontend::script::run_request_with;
@@ -220,7 +220,7 @@ fn refusal(error: &SqlError) -> Response {
 
 /// Who sends a request, and from where.
 fn session_start<B>(request: &Request<B>) -> SessionStart {
-    let ends = request.extensions().get::<Ends>();
+    let ends = request.extensions().get::<Endpoints>();
     SessionStart {
         client: ends.map(|ends| ends.client),
         encrypted: request.extensions().get::<serve::OverTls>().is_some(),

@@ -7,7 +7,7 @@
 use axum::Router;
 use axum::http::Request;
 use frontend::pgwire::stream::Stream;
-use frontend::proxy::Ends;
+use frontend::proxy::Endpoints;
 use host::Host;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
@@ -73,9 +73,9 @@ async fn open(
     mut stream: TcpStream,
     tls: Arc<Tls>,
     proxies: Arc<[Network]>,
-) -> Option<(Stream, Ends)> {
+) -> Option<(Stream, Endpoints)> {
     let begins = async {
-        let ends = Ends::of(&mut stream, &proxies).await?;
+        let ends = Endpoints::of(&mut stream, &proxies).await?;
         Ok::<_, std::io::Error>((ends, begins_with_handshake(&stream).await?))
     };
     let (ends, begins_with_handshake) = tokio::select! {
@@ -99,7 +99,11 @@ async fn open(
 }
 
 /// Serves a connection until it ends, is idle for too long, or has to make room.
-async fn serve(opened: impl Future<Output = Option<(Stream, Ends)>>, router: Router, place: Place) {
+async fn serve(
+    opened: impl Future<Output = Option<(Stream, Endpoints)>>,
+    router: Router,
+    place: Place,
+) {
     let place = Arc::new(place);
     let (busy, router) = (Arc::clone(&place), TowerToHyperService::new(router));
     let connection = async {
@@ -112,7 +116,7 @@ async fn serve(opened: impl Future<Output = Option<(Stream, Ends)>>, router: Rou
             if is_encrypted {
                 request.extensions_mut().insert(OverTls);
             }
-            let asks = Arc::new(Asks::new(&busy));
+            let asks = Arc::new(ActiveRequest::new(&busy));
             request.extensions_mut().insert(Arc::clone(&asks));
             let answer = router.call(request);
             async move {
@@ -139,13 +143,13 @@ async fn serve(opened: impl Future<Output = Option<(Stream, Ends)>>, router: Rou
 /// The connections, and their limit.
 struct Places {
     max: usize,
-    taken: Mutex<Taken>,
+    taken: Mutex<OpenConnections>,
     /// Notified when a connection ends or becomes idle.
     changed: Notify,
 }
 
 #[derive(Default)]
-struct Taken {
+struct OpenConnections {
     /// Incremented with every event, to order them.
     now: u64,
     by: BTreeMap<u64, Holder>,
@@ -157,7 +161,7 @@ struct Holder {
     needed: Arc<Notify>,
 }
 
-impl Taken {
+impl OpenConnections {
     fn tick(&mut self) -> u64 {
         self.now += 1;
         self.now
@@ -200,7 +204,7 @@ impl Places {
         }
     }
 
-    fn take(self: &Arc<Self>, taken: &mut Taken) -> Place {
+    fn take(self: &Arc<Self>, taken: &mut OpenConnections) -> Place {
         let (id, needed) = (taken.tick(), Arc::new(Notify::new()));
         let holder = Holder {
             silent_since: Some(id),
@@ -245,16 +249,16 @@ impl Drop for Place {
 }
 
 /// A request in progress. An answer that streams keeps it, so that its connection does not count as idle.
-pub(super) struct Asks(Arc<Place>);
+pub(super) struct ActiveRequest(Arc<Place>);
 
-impl Asks {
-    fn new(place: &Arc<Place>) -> Asks {
+impl ActiveRequest {
+    fn new(place: &Arc<Place>) -> ActiveRequest {
         place.asks(true);
-        Asks(Arc::clone(place))
+        ActiveRequest(Arc::clone(place))
     }
 }
 
-impl Drop for Asks {
+impl Drop for ActiveRequest {
     fn drop(&mut self) {
         self.0.asks(false);
     }
@@ -274,14 +278,14 @@ mod tests {
         let places = Arc::new(Places::new(3));
         let enter = async || Arc::new(places.enter().await);
         let (a, b, c) = (enter().await, enter().await, enter().await);
-        let asks = Asks::new(&a);
-        drop(Asks::new(&b));
+        let asks = ActiveRequest::new(&a);
+        drop(ActiveRequest::new(&b));
         let d = enter().await;
         let needed = [&a, &b, &c, &d].map(|place| is_needed(place));
         assert_eq!(needed, [false, false, true, false]);
         // When a connection that already had to make room ends, it does not free another slot.
         drop(c);
-        let (_b, _d) = (Asks::new(&b), Asks::new(&d));
+        let (_b, _d) = (ActiveRequest::new(&b), ActiveRequest::new(&d));
         assert!(places.enter().now_or_never().is_none());
         drop(asks);
         assert!(places.enter().now_or_never().is_some());

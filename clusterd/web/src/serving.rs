@@ -69,7 +69,7 @@ impl Serving {
     }
 
     /// Logs the progress of the start regularly until the node serves.
-    pub async fn tell(self, host: Host) {
+    pub async fn log_progress(self, host: Host) {
         let began = host.clock.now();
         loop {
             host.clock.sleep(TELL_EVERY).await;
@@ -127,7 +127,7 @@ mod tests {
             .with_writer(std::fs::File::create(&path).unwrap())
             .finish();
         tracing::subscriber::with_default(log, || {
-            let told = serving.clone().tell(host).now_or_never();
+            let told = serving.clone().log_progress(host).now_or_never();
             assert!(told.is_none(), "the node does not serve yet");
         });
         let log = std::fs::read_to_string(path).unwrap();

@@ -5,7 +5,7 @@
 //! comes back with it, on any node, gets the changes after that. If they were compacted meanwhile, it
 //! gets a snapshot again and is told so.
 
-use super::serve::Asks;
+use super::serve::ActiveRequest;
 use super::{Ready, Site, error_body, refusal, session_start, values};
 use axum::body::Body;
 use axum::extract::{Query, Request, State};
@@ -37,7 +37,7 @@ const EVENT_BYTES: usize = 64 * 1024;
 const OWN_COLUMNS: usize = 3;
 
 #[derive(Deserialize)]
-pub(super) struct Asked {
+pub(super) struct SubscribeParams {
     query: String,
     user: Option<String>,
     database: Option<String>,
@@ -46,7 +46,7 @@ pub(super) struct Asked {
 pub(super) async fn subscribe(
     Ready(adapter): Ready,
     State(site): State<Site>,
-    Query(asked): Query<Asked>,
+    Query(asked): Query<SubscribeParams>,
     request: Request,
 ) -> Response {
     let (request, _) = request.into_parts();
@@ -85,7 +85,7 @@ pub(super) async fn subscribe(
     };
     // A task of its own ends the session even if the client reads nothing.
     let (events, mut sent) = mpsc::channel(1);
-    let busy = request.extensions().get::<Arc<Asks>>().cloned();
+    let busy = request.extensions().get::<Arc<ActiveRequest>>().cloned();
     let work = async move {
         feed.run(events).await;
         drop((places, busy));

@@ -40,7 +40,7 @@ pub(crate) async fn change_node(
     };
     let id = NodeId(*node);
     let done = Ok(Output::Complete(tag.to_owned()));
-    let known = match (present(&point.state, id), change) {
+    let known = match (find_node(&point.state, id), change) {
         (Ok(known), _) => known,
         (Err(missing), NodeChange::Drop { if_exists: true }) => {
             // The statement that removed the node may have ended before all groups had removed
@@ -230,7 +230,7 @@ pub(crate) async fn renew_keys(
     let (what, replaced) = match renew {
         RenewKeys::Secrets => {
             let (secrets, authority) = (true, false);
-            command(
+            propose_command(
                 &session.adapter,
                 &session.cancel,
                 Command::Keys(KeyOp::Renew { secrets, authority }),
@@ -252,10 +252,14 @@ pub(crate) async fn renew_keys(
 }
 
 async fn change_nodes(adapter: &Adapter, cancel: &Arc<CancelHandle>, op: NodeOp) -> Result<()> {
-    command(adapter, cancel, Command::Node(op)).await
+    propose_command(adapter, cancel, Command::Node(op)).await
 }
 
-async fn command(adapter: &Adapter, cancel: &Arc<CancelHandle>, command: Command) -> Result<()> {
+async fn propose_command(
+    adapter: &Adapter,
+    cancel: &Arc<CancelHandle>,
+    command: Command,
+) -> Result<()> {
     // From here on the statement can no longer be cancelled: the log decides its outcome.
     let _committing = cancel.commit();
     let outcomes = adapter.env.propose(&command).await?;
@@ -272,7 +276,7 @@ async fn command(adapter: &Adapter, cancel: &Arc<CancelHandle>, command: Command
 }
 
 /// Returns the node, unless it was removed or never existed.
-pub(crate) fn present(state: &State, id: NodeId) -> Result<&Arc<Node>> {
+pub(crate) fn find_node(state: &State, id: NodeId) -> Result<&Arc<Node>> {
     let text = match state.nodes().get(&id) {
         Some(node) if node.status != NodeStatus::Removed => return Ok(node),
         Some(_) => format!("node {} was removed from the environment", id.0),
@@ -300,7 +304,7 @@ fn confined_to(state: &State, id: NodeId) -> Option<&Arc<Cluster>> {
     let mut all = catalog.allowed_nodes.iter();
     let (cluster, _) = all.find(|(_, nodes)| {
         let mut others = nodes.iter().filter(|node| **node != id);
-        nodes.contains(&id) && !others.any(|node| present(state, *node).is_ok())
+        nodes.contains(&id) && !others.any(|node| find_node(state, *node).is_ok())
     })?;
     catalog.clusters.get(cluster)
 }

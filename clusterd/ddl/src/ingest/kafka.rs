@@ -10,11 +10,11 @@ use repr::error::Result;
 use repr::{GlobalId, Level, Notice, SqlError, SqlState};
 use syntax::ast::FormatClause;
 use upstream::kafka::{brokers, progress_topic, registry, unfit};
-use upstream::{Options, Outside, refused};
+use upstream::{Options, UpstreamContext, refused};
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,
-    outside: Outside<'_>,
+    outside: UpstreamContext<'_>,
     origin: &KafkaSource,
 ) -> Result<()> {
     let brokers = brokers(Options::by_id(outside, origin.connection)?)?;
@@ -70,7 +70,7 @@ pub(super) async fn add_tables(
 
 /// A format with its schema. That of a registry is the latest one of `subject`.
 async fn format(
-    outside: Outside<'_>,
+    outside: UpstreamContext<'_>,
     clause: &FormatClause<GlobalId>,
     subject: String,
 ) -> Result<Format> {
@@ -120,7 +120,7 @@ pub(super) fn notice(plan: &IngestPlan) -> Option<Notice> {
     }
 }
 
-pub(super) async fn check_sink(outside: Outside<'_>, item: &Item) -> Result<()> {
+pub(super) async fn check_sink(outside: UpstreamContext<'_>, item: &Item) -> Result<()> {
     let sink = item.sink().ok_or_else(SqlError::conflict)?;
     Encoder::new(&sink.sent, &sink.encoding).map_err(|error| unfit(&error))?;
     let options = Options::by_id(outside, sink.connection)?;

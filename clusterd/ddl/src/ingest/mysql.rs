@@ -10,11 +10,11 @@ use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use upstream::mysql::{source, stored};
-use upstream::{Outside, refused};
+use upstream::{UpstreamContext, refused};
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,
-    outside: Outside<'_>,
+    outside: UpstreamContext<'_>,
     connection: GlobalId,
     clock: &Arc<dyn Clock>,
 ) -> Result<()> {

@@ -9,11 +9,11 @@ use repr::{SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use upstream::postgres::{parts, source, stored};
-use upstream::{Outside, refused};
+use upstream::{UpstreamContext, refused};
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,
-    outside: Outside<'_>,
+    outside: UpstreamContext<'_>,
     clock: &Arc<dyn Clock>,
 ) -> Result<()> {
     let source = source(outside, &draft.plan.source)?;

@@ -36,9 +36,9 @@ use session::registry::CancelHandle;
 use session::statement::compiled::{Compiled, CompiledDml, DmlKind};
 use session::statement::new_rows;
 use session::statement::params::Params;
-use session::transaction::bulk::found::{Found, held_bytes};
+use session::transaction::bulk::found::{MatchedRows, held_bytes};
 use session::transaction::bulk::returned::{Answer, returned_row};
-use session::transaction::bulk::{Bulk, Changing, Hold};
+use session::transaction::bulk::{Bulk, Hold, RowChange};
 use session::transaction::failure::Failure;
 use session::transaction::{Block, Queued, ROW_BYTES, Transaction, consolidate};
 use state::State;
@@ -64,12 +64,12 @@ pub(super) async fn changes(
     point: &ReadPoint,
 ) -> Result<Changes, Failure> {
     if let Some(bulk) = large_table(session, dml, item, params, point)? {
-        return survey(&session.txn, &session.cancel, point, bulk);
+        return scan_changes(&session.txn, &session.cancel, point, bulk);
     }
-    if let Some(changes) = joined(session, dml, item, params, point)? {
+    if let Some(changes) = find_joined_rows(session, dml, item, params, point)? {
         return Ok(changes);
     }
-    let rows = query::rows(session, &dml.exec, params, point, None).await?;
+    let rows = query::read_rows(session, &dml.exec, params, point, None).await?;
     Ok(Changes::Few(rows))
 }
 
@@ -143,9 +143,9 @@ fn large_table(
         return Ok(None);
     };
     let shard = point.state.shard(shard).ok_or(Failure::CatalogMoved)?;
-    let changing = Changing::Plan(prepared_block(session, &mfp));
+    let changing = RowChange::Plan(prepared_block(session, &mfp));
     let answer = new_answer(&session.context, &session.memory, dml, params, point, true);
-    Ok(Some(bulk(
+    Ok(Some(new_bulk(
         session, dml, item, point, shard, changing, answer,
     )))
 }
@@ -172,13 +172,13 @@ fn may_be_bulk(txn: &Transaction, dml: &CompiledDml, item: &Item, point: &ReadPo
         && point.state.catalog().level >= Level(1)
 }
 
-fn bulk(
+fn new_bulk(
     session: &Session,
     dml: &CompiledDml,
     item: &Arc<Item>,
     point: &ReadPoint,
     shard: &Arc<Shard>,
-    changing: Changing,
+    changing: RowChange,
     answer: Option<Answer>,
 ) -> Bulk {
     Bulk {
@@ -215,7 +215,7 @@ fn new_answer(
 
 /// Runs the query that finds rows of a large table with the help of other relations. `None`: this
 /// is no such statement, or the query needs a CLUSTER.
-fn joined(
+fn find_joined_rows(
     session: &mut Session,
     dml: &CompiledDml,
     item: &Arc<Item>,
@@ -241,8 +241,8 @@ fn joined(
     let arity = item.columns().map_or(0, <[_]>::len);
     let new_rows = new_rows::new_rows(&session.context, &dml.rules, item, point.state.catalog());
     let mut answer = new_answer(&session.context, &session.memory, dml, params, point, false);
-    let (mut rows, mut bytes, mut found) = (vec![], 0, None::<Found>);
-    let mut add = |found: &mut Found, row: Row, diff| {
+    let (mut rows, mut bytes, mut found) = (vec![], 0, None::<MatchedRows>);
+    let mut add = |found: &mut MatchedRows, row: Row, diff| {
         found.add(row.as_ref(), diff)?;
         match &mut answer {
             None => Ok(()),
@@ -261,7 +261,7 @@ fn joined(
         bytes += held_bytes(row.as_ref());
         rows.push((row, diff));
         if bytes > UPDATED_BYTES_MAX {
-            let found = found.insert(Found::new(dml.kind, arity, &session.memory));
+            let found = found.insert(MatchedRows::new(dml.kind, arity, &session.memory));
             for (row, diff) in std::mem::take(&mut rows) {
                 add(found, row, diff)?;
             }
@@ -282,13 +282,13 @@ fn joined(
             consolidate(rows)
         })));
     };
-    let changing = Changing::Found(Arc::new(found));
-    let bulk = bulk(session, dml, item, point, shard, changing, answer);
-    survey(&session.txn, &session.cancel, point, bulk).map(Some)
+    let changing = RowChange::Found(Arc::new(found));
+    let bulk = new_bulk(session, dml, item, point, shard, changing, answer);
+    scan_changes(&session.txn, &session.cancel, point, bulk).map(Some)
 }
 
 /// Finds and checks all changes. If they are small enough, it returns them as they are.
-fn survey(
+fn scan_changes(
     txn: &Transaction,
     cancel: &Arc<CancelHandle>,
     point: &ReadPoint,
@@ -297,7 +297,7 @@ fn survey(
     let mut answer = bulk.answer.take();
     let bytes_max = match (&bulk.changing, &answer) {
         // The rows do not have the columns of the other relations any more.
-        (Changing::Found(_), Some(_)) => 0,
+        (RowChange::Found(_), Some(_)) => 0,
         // The changes are computed again for the block's own state.
         (_, _) if txn.block != Block::Auto => UPDATED_BYTES_MAX,
         (_, _) => gathered_bytes_max(bulk.kind),
@@ -320,7 +320,7 @@ fn survey(
                     refused = new.and_then(|new| check_level(point, [&new])).err();
                 }
                 // Rows that a query has found were returned by it.
-                if let (Changing::Plan(_), Some(answer), None) =
+                if let (RowChange::Plan(_), Some(answer), None) =
                     (&bulk.changing, &mut answer, &refused)
                 {
                     let returned = returned_row(bulk.kind, bulk.arity, row.clone(), &bulk.new_rows);

@@ -1,6 +1,6 @@
 //! MERGE: the changes that its clauses make.
 
-use crate::dml::{Changed, draw_defaults};
+use crate::dml::{DmlChanges, draw_defaults};
 use planner::plans::MergeKind;
 use repr::error::Result;
 use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
@@ -19,7 +19,7 @@ pub(super) fn merge_rows(
     table: &Shard,
     arity: usize,
     point: &ReadPoint,
-    changed: &mut Changed,
+    changed: &mut DmlChanges,
 ) -> Result<()> {
     let (state, ts) = session.txn.view(point);
     let mut inserted: Vec<Vec<(Row, Diff)>> = vec![vec![]; dml.clauses.len()];

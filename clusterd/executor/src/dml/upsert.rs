@@ -5,7 +5,7 @@
 //! conditions of the commit, also those that were not found. So if two statements insert the same
 //! key at the same time, one of them is retried, and then finds the row of the other.
 
-use crate::dml::Changed;
+use crate::dml::DmlChanges;
 use crate::prepare::block_in_place_if;
 use crate::query::{self, check_queues, prepared_block};
 use optimizer::access::lookup::KEYS_MAX;
@@ -68,7 +68,7 @@ pub(super) async fn resolve_conflicts(
     shard: ShardId,
     params: &Params,
     point: &ReadPoint,
-    changed: &mut Changed,
+    changed: &mut DmlChanges,
 ) -> Result<(), Failure> {
     let (state, ts) = session.txn.view(point);
     let state = Arc::clone(state);
@@ -168,7 +168,7 @@ async fn update_stored(
             };
             let pairs = taken.map(pair).collect();
             session.txn.given.insert(PAIRS, Arc::new(pairs));
-            let new = query::rows(session, query, params, point, None).await;
+            let new = query::read_rows(session, query, params, point, None).await;
             session.txn.given.remove(&PAIRS);
             for (new, _) in new? {
                 let mut columns = new.unpack();
@@ -225,7 +225,7 @@ struct Writer<'a> {
     table: &'a Shard,
     conflict: &'a CompiledConflict,
     touched: HashMap<Key, Touched>,
-    changed: &'a mut Changed,
+    changed: &'a mut DmlChanges,
 }
 
 impl Writer<'_> {

@@ -99,22 +99,23 @@ async fn run_part(
     let rows = match &part.recursion {
         None => rows,
         Some(recursion) => {
-            let found = recur(session, part.returned, recursion, rows, main, params, point);
+            let found =
+                run_recursive_part(session, part.returned, recursion, rows, main, params, point);
             Box::pin(found).await?
         }
     };
-    give(&mut session.txn, part.returned, rows);
+    set_part_rows(&mut session.txn, part.returned, rows);
     Ok(())
 }
 
-fn give(txn: &mut Transaction, relation: GlobalId, rows: Vec<Row>) {
+fn set_part_rows(txn: &mut Transaction, relation: GlobalId, rows: Vec<Row>) {
     let rows = rows.into_iter().map(|row| (row, 1)).collect();
     txn.given.insert(relation, Arc::new(rows));
 }
 
 /// Runs a WITH query that names itself until it finds no more rows, or until the main query has
 /// as many as it wants.
-async fn recur(
+async fn run_recursive_part(
     session: &mut Session,
     relation: GlobalId,
     recursion: &CompiledRecursion,
@@ -143,7 +144,7 @@ async fn recur(
             .map(|row| row.byte_len() + size_of::<Row>())
             .sum::<usize>();
         session.memory.hold(&mut share, bytes)?;
-        give(&mut session.txn, relation, last.clone());
+        set_part_rows(&mut session.txn, relation, last.clone());
         found.append(&mut last);
         if let Some((main, wanted)) = &mut wanted {
             let passed = select_rows(session, main, params, point).await?.len() as u64;

@@ -51,7 +51,10 @@ pub(super) fn liveness(adapter: &Adapter, state: &State, table: &mut Table) {
         table.add(&[
             id,
             role,
-            ("reachable", Datum::Bool(neighbour.is_some_and(answers))),
+            (
+                "reachable",
+                Datum::Bool(neighbour.is_some_and(is_responding)),
+            ),
             (
                 "silent_seconds",
                 seconds(silent_since.map(|since| now.since(since))),
@@ -65,7 +68,7 @@ pub(super) fn liveness(adapter: &Adapter, state: &State, table: &mut Table) {
     }
 }
 
-fn answers(neighbour: &Neighbour) -> bool {
+fn is_responding(neighbour: &Neighbour) -> bool {
     neighbour.silent_since.is_none() && neighbour.info.is_some()
 }
 
@@ -108,7 +111,7 @@ pub(super) fn groups(adapter: &Adapter, catalog: &Catalog, table: &mut Table) {
 /// The leader of each CLUSTER, according to the leaders' reports. If a leader cannot be reached,
 /// its last report is shown.
 pub(super) fn cluster_leaders(adapter: &Adapter, table: &mut Table) {
-    for (cluster, info) in adapter.clusters.said() {
+    for (cluster, info) in adapter.clusters.leader_reports() {
         table.add(&[
             ("cluster_id", number(cluster.0)),
             ("node_id", number(info.leader.0)),
@@ -120,11 +123,11 @@ pub(super) fn cluster_leaders(adapter: &Adapter, table: &mut Table) {
 
 /// The replicas of each CLUSTER according to its leader, including those that are leaving.
 pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Table) {
-    let progress = adapter.clusters.said_of_replicas();
+    let progress = adapter.clusters.reported_replicas();
     let progress = progress.iter().flat_map(|led| &led.replicas);
     let progress: BTreeMap<ReplicaId, &ReplicaProgress> =
         progress.map(|of| (of.replica, of)).collect();
-    for (cluster, info) in adapter.clusters.said() {
+    for (cluster, info) in adapter.clusters.leader_reports() {
         let leaving: BTreeMap<ReplicaId, Leaving> = state.leaving(cluster).collect();
         let workers = state.catalog().clusters.get(&cluster).map(|c| c.workers);
         for replica in info.replicas {
@@ -149,7 +152,7 @@ pub(super) fn replica_statuses(adapter: &Adapter, state: &State, table: &mut Tab
 
 /// The progress of each view and index on each replica, according to the replicas' nodes.
 pub(super) fn hydration(adapter: &Adapter, catalog: &Catalog, table: &mut Table) {
-    for of in adapter.clusters.said_of_builds() {
+    for of in adapter.clusters.reported_builds() {
         let object = catalog.object_of(of.dataflow);
         // If an object has several dataflows, show the one that serves reads.
         if catalog.item(object).is_none() || catalog.dataflow_of(object) != of.dataflow {

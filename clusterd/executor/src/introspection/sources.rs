@@ -35,13 +35,13 @@ fn stored(state: &State, source: &Item) -> SourceProgress {
 }
 
 /// What is known of a source or a sink.
-struct Seen {
+struct ConnectorState {
     source: SourceProgress,
     progress: Progress,
     node: Option<NodeId>,
 }
 
-impl Seen {
+impl ConnectorState {
     /// Status, error and hint of one of its tables.
     fn table(&self, id: GlobalId, copy: u64) -> (&str, Option<&str>, Option<&str>) {
         let table = self.progress.tables.get(&id);
@@ -93,7 +93,7 @@ pub(super) fn connector_statuses(
                 .is_ok()
         };
         let hidden = (!guard.as_ref().is_some_and(may_read)).then_some("<insufficient privilege>");
-        let seen = seen(adapter, state, item);
+        let seen = connector_state(adapter, state, item);
         let slot = upstream::postgres::slot(state, item);
         let node = ("node_id", seen.node.map_or(Datum::Null, |n| number(n.0)));
         let error = seen.source.error.as_deref();
@@ -132,7 +132,7 @@ pub(super) fn connector_statistics(
 ) {
     for item in connectors_here(context, state, of_sinks) {
         let source = if item.has_progress() {
-            seen(adapter, state, item).source
+            connector_state(adapter, state, item).source
         } else {
             stored(state, item)
         };
@@ -160,7 +160,7 @@ pub(super) fn connector_statistics(
 pub fn source_line(adapter: &Adapter, state: &State, table: &Item) -> Option<String> {
     let upstream = state.catalog().rules.upstream_of(table.id)?;
     let source = state.catalog().item(upstream.source)?;
-    let seen = seen(adapter, state, source);
+    let seen = connector_state(adapter, state, source);
     let (status, error, _) = seen.table(table.id, upstream.copy);
     let line = format!("table {} of source {}: {status}", table.name, source.name);
     let (bytes, seconds) = (seen.source.lag_bytes, lag_seconds(adapter, &seen.source));
@@ -218,7 +218,7 @@ fn plain_status(
 }
 
 /// The rows of a source, corrected by what its runner cannot say: that it is gone or out of date.
-fn seen(adapter: &Adapter, state: &State, item: &Item) -> Seen {
+fn connector_state(adapter: &Adapter, state: &State, item: &Item) -> ConnectorState {
     let shard = item.shard();
     let mut progress = shard
         .map(|shard| Progress::read(state, shard))
@@ -259,7 +259,7 @@ fn seen(adapter: &Adapter, state: &State, item: &Item) -> Seen {
             .saturating_sub(i64::try_from(silence).unwrap_or(0));
         source.behind_since.get_or_insert(PgTimestamp(since));
     }
-    Seen {
+    ConnectorState {
         source,
         progress,
         node,

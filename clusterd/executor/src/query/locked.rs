@@ -9,7 +9,7 @@
 //! client has got count as read: otherwise two workers of a job queue would always conflict.
 
 use crate::query::{Budget, finished_rows};
-use crate::transaction::locks::{self, Asked, ask_for_locks, refused};
+use crate::transaction::locks::{self, LockReply, refused, request_locks};
 use catalog::ItemKind;
 use optimizer::optimize::SelectExec;
 use plan::Finishing;
@@ -20,7 +20,7 @@ use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::locks::OwnLocks;
 use session::statement::params::Params;
-use session::transaction::failure::{Failure, Unlocked};
+use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::{Block, ReadSet, Transaction};
 use state::State;
 use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, ReadRow};
@@ -163,7 +163,7 @@ async fn lock_rows(
         let view = session.adapter.env.storage().view();
         let missing = targets
             .values()
-            .filter(|target| !has(session, &view, target));
+            .filter(|target| !holds_lock(session, &view, target));
         // Whether the rows are the same is checked when the session has the locks.
         let unread = |target: &LockTarget| LockTarget {
             read: None,
@@ -177,12 +177,12 @@ async fn lock_rows(
             LockWait::Wait | LockWait::Skip => Otherwise::Wait,
         };
         match lock_choices(session, vec![missing.clone()], otherwise).await? {
-            Asked::Locked => {}
-            Asked::Waits => return Err(Failure::Unlocked(Unlocked::Waits)),
-            Asked::Refused(NotLocked::Taken) => {
+            LockReply::Locked => {}
+            LockReply::Waits => return Err(Failure::Unlocked(LockRetry::Waits)),
+            LockReply::Refused(NotLocked::Taken) => {
                 return Err(not_obtained(session, tables, &missing).into());
             }
-            Asked::Refused(why) => return Err(refused(why).into()),
+            LockReply::Refused(why) => return Err(refused(why).into()),
         }
     }
     session.locks.is_newer = true;
@@ -219,7 +219,7 @@ async fn lock_free_rows(
     }
     let may_find_more = !is_all || has_changed && session.locks.misses < MISSES_MAX;
     if free.len() < wanted && may_find_more {
-        return Err(Failure::Unlocked(Unlocked::Missed));
+        return Err(Failure::Unlocked(LockRetry::Missed));
     }
     let most = wanted.saturating_add(SPARE_ROWS as usize);
     let enough = if is_all && free.len() <= most {
@@ -235,16 +235,20 @@ async fn lock_free_rows(
             enough,
         };
         match lock_choices(session, offered, otherwise).await? {
-            Asked::Locked => {}
-            Asked::Waits | Asked::Refused(NotLocked::Taken | NotLocked::Changed) => {
-                return Err(Failure::Unlocked(Unlocked::Missed));
+            LockReply::Locked => {}
+            LockReply::Waits | LockReply::Refused(NotLocked::Taken | NotLocked::Changed) => {
+                return Err(Failure::Unlocked(LockRetry::Missed));
             }
-            Asked::Refused(why) => return Err(refused(why).into()),
+            LockReply::Refused(why) => return Err(refused(why).into()),
         }
     }
     {
         let view = session.adapter.env.storage().view();
-        let is_mine = |i: &usize| choices[*i].iter().all(|target| has(session, &view, target));
+        let is_mine = |i: &usize| {
+            choices[*i]
+                .iter()
+                .all(|target| holds_lock(session, &view, target))
+        };
         free.retain(is_mine);
     }
     free.truncate(wanted);
@@ -263,17 +267,17 @@ async fn lock_choices(
     session: &mut Session,
     choices: Vec<Choice>,
     otherwise: Otherwise,
-) -> Result<Asked, SqlError> {
+) -> Result<LockReply, SqlError> {
     let request = LockRequest {
         pid: session.key.pid,
         scope: LockScope::Transaction,
         choices,
         otherwise,
     };
-    ask_for_locks(session, request).await
+    request_locks(session, request).await
 }
 
-fn has(session: &Session, view: &State, target: &LockTarget) -> bool {
+fn holds_lock(session: &Session, view: &State, target: &LockTarget) -> bool {
     let (me, scope) = (locks::identity(session), LockScope::Transaction);
     view.locks().holds(&me, &target.object, target.mode, scope)
 }
@@ -296,7 +300,7 @@ fn check_as_read<'t>(
     if same {
         Ok(())
     } else {
-        Err(Failure::Unlocked(Unlocked::Changed))
+        Err(Failure::Unlocked(LockRetry::Changed))
     }
 }
 

@@ -2,7 +2,7 @@
 //! dataflow only sends the changes. Rows of a table are read as fast as the client takes them. Rows
 //! of a view are the result of a peek, as in a SELECT.
 
-use crate::query::named;
+use crate::query::with_object_names;
 use catalog::Catalog;
 use node::lead::PeekRequest;
 use optimizer::optimize::DataflowExec;
@@ -14,7 +14,7 @@ use repr::{ClusterId, GlobalId, ShardId, Timestamp};
 use session::adapter::Adapter;
 use session::statement::output::RESULT_BYTES_MAX;
 use session::statement::scan::TableScan;
-use session::statement::subscription::{Asked, Start};
+use session::statement::subscription::{PendingPeek, Start};
 use state::State;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -22,18 +22,18 @@ use tokio::sync::oneshot;
 /// Where the rows of a dataflow are stored, if it only filters and projects them one by one, and
 /// how it does that.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Kept {
+pub enum StoredRows {
     Table(ShardId, Mfp),
     /// In the arrangement of this object.
     View(GlobalId, Mfp),
 }
 
-impl Kept {
+impl StoredRows {
     /// Returns `None` if the dataflow does more than that, or if different rows could become equal:
     /// then their counts would have to be added up.
-    pub fn find(exec: &DataflowExec) -> Option<Kept> {
+    pub fn find(exec: &DataflowExec) -> Option<StoredRows> {
         let kept = passed_on(&exec.dataflow)?;
-        let (Kept::Table(_, mfp) | Kept::View(_, mfp)) = &kept;
+        let (StoredRows::Table(_, mfp) | StoredRows::View(_, mfp)) = &kept;
         // If no column is dropped, different rows stay different.
         let apart = (0..mfp.input_arity).all(|column| mfp.projection.contains(&column));
         (apart || !exec.unique_keys.is_empty()).then_some(kept)
@@ -49,11 +49,11 @@ impl Kept {
         ts: Timestamp,
     ) -> Option<Start> {
         match self {
-            Kept::Table(shard, mfp) => {
+            StoredRows::Table(shard, mfp) => {
                 let scan = TableScan::new(state, shard, ts, mfp, EvalCtx::default()).ok()?;
                 Some(Start::Scanned(Box::new(scan)))
             }
-            Kept::View(export, mut mfp) => {
+            StoredRows::View(export, mut mfp) => {
                 mfp.fix_time(ts);
                 let catalog = Arc::clone(state.catalog());
                 let request = peek(&catalog, export, mfp, ts)?;
@@ -62,11 +62,11 @@ impl Kept {
                 let read = async move {
                     let rows = clusters.peek(cluster, request).await;
                     // Fails if the subscription has ended.
-                    let _ = done.send(rows.map_err(|error| named(error, &catalog)));
+                    let _ = done.send(rows.map_err(|error| with_object_names(error, &catalog)));
                 };
                 let spawn = &adapter.host.spawn;
                 let task = spawn.spawn("subscribe-start", Box::pin(read));
-                Some(Start::Asked(Asked { rows, task }))
+                Some(Start::Asked(PendingPeek { rows, task }))
             }
         }
     }
@@ -86,7 +86,7 @@ fn peek(catalog: &Catalog, export: GlobalId, mfp: Mfp, ts: Timestamp) -> Option<
     })
 }
 
-fn passed_on(dataflow: &Dataflow) -> Option<Kept> {
+fn passed_on(dataflow: &Dataflow) -> Option<StoredRows> {
     let [(_, node)] = &dataflow.objects[..] else {
         return None;
     };
@@ -107,9 +107,9 @@ fn passed_on(dataflow: &Dataflow) -> Option<Kept> {
             };
             let mfp = source.mfp.clone();
             match node {
-                node if is_it(node) => Some(Kept::Table(source.shard, mfp)),
+                node if is_it(node) => Some(StoredRows::Table(source.shard, mfp)),
                 Node::Mfp { input, mfp: next } if is_it(input) => {
-                    Some(Kept::Table(source.shard, mfp.compose(next.clone())))
+                    Some(StoredRows::Table(source.shard, mfp.compose(next.clone())))
                 }
                 _ => None,
             }
@@ -117,7 +117,7 @@ fn passed_on(dataflow: &Dataflow) -> Option<Kept> {
         (None, None, Some((export, _)), None) => match node {
             Node::GetArrangement {
                 lookup: None, mfp, ..
-            } => Some(Kept::View(*export, mfp.clone())),
+            } => Some(StoredRows::View(*export, mfp.clone())),
             _ => None,
         },
         _ => None,

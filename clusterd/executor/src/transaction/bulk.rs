@@ -11,7 +11,7 @@ use session::Session;
 use session::adapter::fair::Contended;
 use session::transaction::SentAhead;
 use session::transaction::bulk::Bulk;
-use session::transaction::failure::{Failure, Lost};
+use session::transaction::failure::{Failure, ReadConflict};
 use state::command::Command;
 use state::{Outcome, State};
 use std::sync::Arc;
@@ -92,7 +92,7 @@ pub async fn propose_piece(
     let state = session.adapter.env.storage().view();
     let now = state.shard(id).ok_or(Failure::CatalogMoved)?;
     if now.last_write() > read_at {
-        return Err(Failure::Conflict(Lost {
+        return Err(Failure::Conflict(ReadConflict {
             of: Contended::table(id),
             table: Some(id),
         }));

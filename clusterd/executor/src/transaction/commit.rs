@@ -15,7 +15,7 @@ use session::adapter::Adapter;
 use session::adapter::fair::Contended;
 use session::adapter::mail::lost_locks;
 use session::rights::rights_check;
-use session::transaction::failure::{Failure, Lost};
+use session::transaction::failure::{Failure, ReadConflict};
 use session::transaction::{Block, Queued, SentAhead, Transaction};
 use session::{Session, audit};
 use state::command::{CatalogOp, Token};
@@ -34,7 +34,7 @@ const AHEAD_MAX: Duration = Duration::from_secs(1);
 
 /// Waits for statements that have priority on a table because they have conflicted with other
 /// writers repeatedly.
-async fn let_others_ahead(adapter: &Adapter, txn: &Transaction) {
+async fn wait_for_priority_writers(adapter: &Adapter, txn: &Transaction) {
     let fair = &adapter.fair;
     if !fair.is_busy() || txn.queued == Queued::Ahead {
         return;
@@ -65,7 +65,7 @@ pub(crate) fn next_token(session: &mut Session) -> Token {
 /// Attempts to commit once: afterwards either the whole transaction is applied or nothing.
 pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     drop_temporary_tables(session)?;
-    let_others_ahead(&session.adapter, &session.txn).await;
+    wait_for_priority_writers(&session.adapter, &session.txn).await;
     let has_locked_rows = session.adapter.env.storage().view().locks().have_rows();
     if has_locked_rows && session.txn.sent_ahead.is_none() {
         Box::pin(wait_for_written_rows(session)).await?;
@@ -139,13 +139,15 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
             None
         }
         Outcome::Conflict { shard: table } => Some(Failure::Conflict(match table {
-            Some(shard) => Lost {
+            Some(shard) => ReadConflict {
                 of: session.txn.reads.contended(shard),
                 table,
             },
-            None => Lost::CATALOG,
+            None => ReadConflict::CATALOG,
         })),
-        Outcome::CatalogMoved if depends_on_catalog => Some(Failure::Conflict(Lost::CATALOG)),
+        Outcome::CatalogMoved if depends_on_catalog => {
+            Some(Failure::Conflict(ReadConflict::CATALOG))
+        }
         Outcome::CatalogMoved | Outcome::SequenceMoved { .. } => Some(Failure::CatalogMoved),
         Outcome::NotLocked(NotLocked::Lost) => Some(Failure::Final(lost_locks())),
         Outcome::TokenExpired => Some(Failure::Final(unknown_outcome())),

@@ -22,7 +22,7 @@ use session::adapter::mail::{Inbox, lost_locks};
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::context::Context;
 use session::locks::OwnLocks;
-use session::transaction::failure::{Failure, Unlocked};
+use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::{Block, Queued, Transaction, consolidate};
 use session::{Session, guard};
 use state::command::{CatalogOp, Check, Write};
@@ -39,7 +39,7 @@ const MOVED_BYTES_MAX: usize = 1024 * 1024;
 
 /// The answer to a request for locks.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Asked {
+pub(crate) enum LockReply {
     Locked,
     /// See [`Session::wait_for_locks`].
     Waits,
@@ -57,7 +57,7 @@ pub(crate) fn identity(session: &Session) -> catalog::session::Session {
 pub(crate) fn inbox(session: &mut Session) -> Arc<Inbox> {
     let number = session.key.number;
     let inbox = &mut session.inbox;
-    Arc::clone(inbox.get_or_insert_with(|| session.adapter.mail.inbox(number)))
+    Arc::clone(inbox.get_or_insert_with(|| session.adapter.notification_hub.inbox(number)))
 }
 
 /// Fails if others may have got this session's locks before the state that a statement reads.
@@ -105,7 +105,10 @@ async fn change_locks(
     }
 }
 
-pub(crate) async fn ask_for_locks(session: &mut Session, request: LockRequest) -> Result<Asked> {
+pub(crate) async fn request_locks(
+    session: &mut Session,
+    request: LockRequest,
+) -> Result<LockReply> {
     inbox(session);
     match request.scope {
         LockScope::Transaction => session.locks.asked_in_transaction = true,
@@ -120,7 +123,7 @@ pub(crate) async fn ask_for_locks(session: &mut Session, request: LockRequest) -
         Outcome::Committed { ts } => ts,
         Outcome::NotLocked(why) => {
             session.locks.asked = None;
-            return Ok(Asked::Refused(why));
+            return Ok(LockReply::Refused(why));
         }
         other => {
             let state = session.adapter.env.storage().view();
@@ -139,14 +142,14 @@ pub(crate) async fn ask_for_locks(session: &mut Session, request: LockRequest) -
     };
     if waits {
         session.locks.waits = true;
-        return Ok(Asked::Waits);
+        return Ok(LockReply::Waits);
     }
-    see_locks(session)?;
-    Ok(Asked::Locked)
+    refresh_own_locks(session)?;
+    Ok(LockReply::Locked)
 }
 
 /// Learns from ENV's state which locks the session has.
-fn see_locks(session: &mut Session) -> Result<()> {
+fn refresh_own_locks(session: &mut Session) -> Result<()> {
     let view = session.adapter.env.storage().view();
     let (locks, me) = (view.locks(), identity(session));
     let since = locks.since(&me);
@@ -195,7 +198,7 @@ pub(crate) async fn wait_for_locks(session: &mut Session) -> Result<()> {
         }
     }
     session.locks.waits = false;
-    see_locks(session)?;
+    refresh_own_locks(session)?;
     match session.locks.since {
         Some(_) => Ok(()),
         None => Err(lost_locks()),
@@ -203,7 +206,7 @@ pub(crate) async fn wait_for_locks(session: &mut Session) -> Result<()> {
 }
 
 /// Prepares the next attempt at a statement that did not get its locks.
-pub async fn try_again(session: &mut Session, why: Unlocked) -> Result<()> {
+pub async fn try_again(session: &mut Session, why: LockRetry) -> Result<()> {
     session.numbers.use_again();
     session.locks.use_again();
     if session.txn.block == Block::Auto {
@@ -213,18 +216,18 @@ pub async fn try_again(session: &mut Session, why: Unlocked) -> Result<()> {
         (session.txn.effects_done, session.txn.queued) = (effects_done, queued);
     }
     match why {
-        Unlocked::Waits => wait_for_locks(session).await?,
-        Unlocked::Missed => {
+        LockRetry::Waits => wait_for_locks(session).await?,
+        LockRetry::Missed => {
             session.locks.misses += 1;
             // This node may not know yet who has locked the rows.
             session.adapter.read_points.join().await?;
         }
-        Unlocked::Changed => {}
+        LockRetry::Changed => {}
     }
     let moved = renew_read_point(session);
     match why {
-        Unlocked::Changed if !moved => Err(SqlError::conflict()),
-        Unlocked::Changed | Unlocked::Waits | Unlocked::Missed => Ok(()),
+        LockRetry::Changed if !moved => Err(SqlError::conflict()),
+        LockRetry::Changed | LockRetry::Waits | LockRetry::Missed => Ok(()),
     }
 }
 
@@ -311,11 +314,11 @@ pub(crate) async fn wait_for_written_rows(session: &mut Session) -> Result<(), F
             return Err(Failure::Apart(of));
         }
         // The end of a pipeline does not run under a guard.
-        let _running = (!session.cancel.is_running()).then(|| guard::sending(session));
-        if ask_for_rows(session, rows).await? == Asked::Waits {
+        let _running = (!session.cancel.is_running()).then(|| guard::mark_sending(session));
+        if request_row_locks(session, rows).await? == LockReply::Waits {
             // Whoever has the locks may wait for this statement's turn.
             if session.txn.queued != Queued::No {
-                return Err(Failure::Unlocked(Unlocked::Waits));
+                return Err(Failure::Unlocked(LockRetry::Waits));
             }
             wait_for_locks(session).await?;
         }
@@ -339,14 +342,14 @@ pub(crate) async fn lock_changed_rows(
         return Ok(());
     }
     Err(Failure::Unlocked(
-        match ask_for_rows(session, rows).await? {
-            Asked::Waits => Unlocked::Waits,
-            Asked::Locked | Asked::Refused(_) => Unlocked::Missed,
+        match request_row_locks(session, rows).await? {
+            LockReply::Waits => LockRetry::Waits,
+            LockReply::Locked | LockReply::Refused(_) => LockRetry::Missed,
         },
     ))
 }
 
-async fn ask_for_rows(session: &mut Session, rows: BTreeSet<LockObject>) -> Result<Asked> {
+async fn request_row_locks(session: &mut Session, rows: BTreeSet<LockObject>) -> Result<LockReply> {
     let target = |object| LockTarget {
         object,
         mode: LockMode::Update,
@@ -358,8 +361,8 @@ async fn ask_for_rows(session: &mut Session, rows: BTreeSet<LockObject>) -> Resu
         choices: vec![rows.into_iter().map(target).collect()],
         otherwise: Otherwise::Wait,
     };
-    match ask_for_locks(session, request).await? {
-        Asked::Refused(why) => Err(refused(why)),
+    match request_locks(session, request).await? {
+        LockReply::Refused(why) => Err(refused(why)),
         asked => Ok(asked),
     }
 }
@@ -406,7 +409,7 @@ pub async fn settle_locks(session: &mut Session) -> Result<()> {
 ///
 /// # Errors
 /// As [`Session::settle_locks`].
-pub(crate) async fn give_back(session: &mut Session, what: Unlock) -> Result<()> {
+pub(crate) async fn release_locks(session: &mut Session, what: Unlock) -> Result<()> {
     let done = change_locks(session, vec![CatalogOp::Unlock(what)], vec![]).await;
     done.map_err(|error| error.into_fatal())?;
     session.locks.forget_since();

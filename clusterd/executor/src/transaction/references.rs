@@ -39,7 +39,7 @@ fn settle(session: &mut Session, point: &ReadPoint) -> Result<()> {
             owed.extend(keys.in_order());
         }
         for (name, keys) in noted.removed {
-            let left = actions::act(session, name, keys, point)?;
+            let left = actions::run_action(session, name, keys, point)?;
             owed.entry((Side::Removed, name)).or_default().extend(left);
         }
     }

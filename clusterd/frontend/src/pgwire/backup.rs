@@ -1,6 +1,6 @@
 //! Sends the result of BACKUP: the bytes of a file, as in a binary COPY TO STDOUT.
 
-use super::{Connection, Ended};
+use super::{CloseReason, Connection};
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyDone, CopyOutResponse};
 use repr::error::Result;
@@ -16,11 +16,11 @@ impl Connection {
     pub(super) async fn backup(
         &mut self,
         mut backup: Backup,
-    ) -> std::result::Result<Result<()>, Ended> {
+    ) -> std::result::Result<Result<()>, CloseReason> {
         const BINARY: i8 = 1;
         let response = CopyOutResponse::new(BINARY, 0, vec![]);
         self.writer.message(Backend::CopyOutResponse(response))?;
-        let _running = guard::sending(&self.session);
+        let _running = guard::mark_sending(&self.session);
         let clock = self.session.adapter.host.clock.clone();
         loop {
             let section = tokio::select! {
@@ -42,7 +42,7 @@ impl Connection {
                 sent = self.writer.flush() => sent?,
                 () = clock.sleep(TAKEN_WITHIN) => {
                     tracing::warn!("backup aborted: the client has stopped reading");
-                    return Err(Ended::Closed);
+                    return Err(CloseReason::Closed);
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! The COPY sub-protocol, and the results of SUBSCRIBE.
 
 use super::frame::{self, Message};
-use super::{Connection, Ended, Protocol};
+use super::{CloseReason, Connection, Protocol};
 use crate::run::copy::{check_copied, finish_copy};
 use copy_format::encode::RowEncoder;
 use executor::introspection::latest_names;
@@ -23,7 +23,7 @@ impl Connection {
     pub(super) async fn copy_in(
         &mut self,
         mut copy: CopyIn,
-    ) -> std::result::Result<Result<()>, Ended> {
+    ) -> std::result::Result<Result<()>, CloseReason> {
         let columns = i16::try_from(copy.columns).unwrap_or(i16::MAX);
         self.writer
             .message(Backend::CopyInResponse(CopyInResponse::new(
@@ -34,7 +34,7 @@ impl Connection {
         self.writer.flush().await?;
         // One guard covers everything from the first byte to the commit. What the client still
         // sends after a cancel is discarded by the main loop, as the protocol requires.
-        let guard = guard::guard(&self.session);
+        let guard = guard::statement_limits(&self.session);
         let copied = async {
             match self.receive_copy(&mut copy).await {
                 Err(ended) => Ok(Err(ended)),
@@ -57,11 +57,14 @@ impl Connection {
 
     /// Passes the client's data to the decoder until its end or an error. An error is reported at
     /// once, and the main loop discards what the client still sends.
-    async fn receive_copy(&mut self, copy: &mut CopyIn) -> std::result::Result<Result<()>, Ended> {
+    async fn receive_copy(
+        &mut self,
+        copy: &mut CopyIn,
+    ) -> std::result::Result<Result<()>, CloseReason> {
         loop {
             // No idle timeout: the statement is running, even if the client is slow.
             let Some(message) = self.next_message(None).await? else {
-                return Err(Ended::Closed);
+                return Err(CloseReason::Closed);
             };
             match message {
                 Message::CopyData(data) => {
@@ -86,7 +89,7 @@ impl Connection {
                 | Message::Password
                 | Message::NotText { .. }
                 | Message::Terminate => {
-                    return Err(Ended::Fatal(SqlError::fatal(
+                    return Err(CloseReason::Fatal(SqlError::fatal(
                         SqlState::PROTOCOL_VIOLATION,
                         "unexpected message during COPY from stdin",
                     )));
@@ -98,7 +101,7 @@ impl Connection {
     pub(super) async fn copy_out(
         &mut self,
         mut out: CopyOut,
-    ) -> std::result::Result<Result<()>, Ended> {
+    ) -> std::result::Result<Result<()>, CloseReason> {
         let columns = i16::try_from(out.columns).unwrap_or(i16::MAX);
         self.writer
             .message(Backend::CopyOutResponse(CopyOutResponse::new(
@@ -119,7 +122,7 @@ impl Connection {
         match out.source {
             CopyRows::Rows(mut rows) => {
                 let can_cancel = may_still_fail(&self.session.txn, &rows);
-                let _running = can_cancel.then(|| guard::sending(&self.session));
+                let _running = can_cancel.then(|| guard::mark_sending(&self.session));
                 for row in rows.rest() {
                     let encoded = row.and_then(|row| out.encoder.row(&row, &mut line));
                     let sent = encoded.and_then(|()| self.copy_line(&out.encoder, &mut line));
@@ -187,7 +190,7 @@ impl Connection {
         mut subscription: Subscription,
         formats: &[i16],
         protocol: Protocol,
-    ) -> std::result::Result<Result<()>, Ended> {
+    ) -> std::result::Result<Result<()>, CloseReason> {
         let context = self.session.format_context();
         let mut count = 0u64;
         let mut described = protocol == Protocol::Extended;
@@ -241,7 +244,7 @@ impl Connection {
     async fn change_at_hand(
         &mut self,
         subscription: &mut Subscription,
-    ) -> std::result::Result<Option<Change>, Ended> {
+    ) -> std::result::Result<Option<Change>, CloseReason> {
         if self.writer.is_full()
             && let Err(error) = self.send_changes().await?
         {
@@ -258,13 +261,13 @@ impl Connection {
     async fn await_change(
         &mut self,
         subscription: &mut Subscription,
-    ) -> std::result::Result<Change, Ended> {
+    ) -> std::result::Result<Change, CloseReason> {
         if let Err(error) = self.send_changes().await? {
             return Ok(Err(error));
         }
         loop {
             if self.input.len() > frame::MESSAGE_BYTES_MAX {
-                return Err(Ended::Fatal(SqlError::fatal(
+                return Err(CloseReason::Fatal(SqlError::fatal(
                     SqlState::PROTOCOL_VIOLATION,
                     "too much input during SUBSCRIBE",
                 )));
@@ -275,7 +278,7 @@ impl Connection {
                 row = subscription.next() => return Ok(row),
                 read = self.reader.read_buf(&mut self.input) => {
                     if read? == 0 {
-                        return Err(Ended::Closed);
+                        return Err(CloseReason::Closed);
                     }
                 }
             }

@@ -277,7 +277,7 @@ async fn run_statement_with(
         variables,
         ..Source::new(parsed.statement, &parsed.text, declared)
     };
-    let guard = guard::guard(session);
+    let guard = guard::statement_limits(session);
     let prepared = guard
         .run(pin!(prepare_statement(session, source, false)))
         .await;

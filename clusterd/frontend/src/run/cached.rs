@@ -42,7 +42,7 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
         }) {
             Some(prepared) => prepared,
             None => {
-                let guard = guard::guard(session);
+                let guard = guard::statement_limits(session);
                 let cancel = Arc::clone(&session.cancel);
                 let planned = async {
                     let planned = plan_lifted(session, &lifted).await?;

@@ -26,7 +26,7 @@ use session::settings::{self, setting_text};
 use session::statement::output::{Output, RowSet, no_op};
 use session::statement::params::Params;
 use session::statement::portal::close_portals;
-use session::statement::prepared::{Made, Prepared, Source, Statements};
+use session::statement::prepared::{Prepared, Source, StatementOrigin, Statements};
 use session::transaction::Block;
 use session::transaction::failure::Failure;
 use session::transaction::notifications::Listening;
@@ -72,7 +72,7 @@ pub(crate) async fn run_control(
             let declared = prepare.declared.clone();
             let source = Source::new(prepare.statement.clone(), &prepare.text, declared);
             let statement = prepare_statement(session, source, true).await?;
-            let made = Made {
+            let made = StatementOrigin {
                 at: session.adapter.now(),
                 by: Some(Arc::clone(&prepared.source.text)),
             };

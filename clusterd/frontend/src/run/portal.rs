@@ -74,7 +74,7 @@ pub fn bind(
         ));
     }
     let decode = || decode_params(session, &prepared.param_types, param_formats, values);
-    let params = guard::guard(session).compute(decode)?;
+    let params = guard::statement_limits(session).compute(decode)?;
     let bytes = || params.values.iter().map(|(row, _)| row.byte_len()).sum();
     let memory = (!portal.is_empty()).then(|| session.kept.charge(bytes()));
     let memory = memory.transpose()?;

@@ -39,10 +39,10 @@ use session::statement::compiled::Compiled;
 use session::statement::output::{Output, no_op};
 use session::statement::params::Params;
 use session::statement::prepared::{Prepared, Source};
-use session::transaction::failure::{Failure, Lost};
+use session::transaction::failure::{Failure, ReadConflict};
 use session::transaction::history::{
-    Answer, Made, PlannedStep, Step, hash_of, is_of_catalog, locks_by_catalog, remember_refusal,
-    survivor, uses,
+    Answer, CreatedIds, PlannedStep, Step, hash_of, is_of_catalog, locks_by_catalog,
+    remember_refusal, survivor, uses,
 };
 use std::collections::BTreeSet;
 use std::hash::Hash;
@@ -182,7 +182,7 @@ async fn replay_until_committed(session: &mut Session) -> Result<(), Failure> {
         }
         plan_again(session).await?;
     }
-    Err(Failure::Conflict(Lost::CATALOG))
+    Err(Failure::Conflict(ReadConflict::CATALOG))
 }
 
 /// Waits for the turn to change the catalog. Cancellation is checked here, because a commit at
@@ -202,7 +202,7 @@ async fn catalog_turn(adapter: &Arc<Adapter>, cancel: &Arc<CancelHandle>) -> Res
 async fn plan_again(session: &mut Session) -> Result<(), Failure> {
     let mut history = std::mem::take(&mut session.txn.history);
     if !history.complete {
-        return Err(Failure::Conflict(Lost::CATALOG));
+        return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
     let point = session.adapter.read_points.join().await?;
     let old = Arc::clone(
@@ -221,9 +221,9 @@ async fn plan_again(session: &mut Session) -> Result<(), Failure> {
     };
     let has_links = session.txn.references.tables().next().is_some();
     if has_links && !before.schema.iter().all(same) {
-        return Err(Failure::Conflict(Lost::CATALOG));
+        return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
-    let mut made = Made::default();
+    let mut made = CreatedIds::default();
     let mut seen = history.seen_again();
     for (index, step) in history.steps.iter_mut().enumerate() {
         if let Some(seen) = seen.get_mut(&index) {
@@ -264,7 +264,7 @@ async fn plan_again(session: &mut Session) -> Result<(), Failure> {
         ids: &made.ids,
     };
     if !tables.into_iter().all(|table| catalogs.keep_rows_of(table)) {
-        return Err(Failure::Conflict(Lost::CATALOG));
+        return Err(Failure::Conflict(ReadConflict::CATALOG));
     }
     let writes = made.translate(before.writes);
     session.txn.reads.shards = made.shards_now(&session.txn.reads.shards);
@@ -299,7 +299,7 @@ async fn step_again(
     session: &mut Session,
     step: &mut PlannedStep,
     point: &ReadPoint,
-    made: &mut Made,
+    made: &mut CreatedIds,
 ) -> Result<bool, Failure> {
     let old = &step.prepared;
     let (again, _) = prepare::planner(session).plan(point, old.source.clone(), Sources::Any)?;

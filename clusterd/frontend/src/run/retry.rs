@@ -12,7 +12,7 @@ use session::adapter::fair::{Contended, Place, QueuePermit};
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
-use session::transaction::failure::{Failure, Lost};
+use session::transaction::failure::{Failure, ReadConflict};
 use session::transaction::{Block, Queued};
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ const LOSSES_MAX: u32 = 2;
 
 /// The state of an autocommit statement that has to queue because of conflicts.
 #[derive(Default)]
-struct Line {
+struct QueueState {
     /// The place in a queue that the next attempt uses: it begins or joins a round.
     place: Option<Place>,
     /// Kept during all further attempts.
@@ -40,7 +40,7 @@ struct Line {
     losses: u32,
 }
 
-impl Line {
+impl QueueState {
     fn retries_max(&self) -> u32 {
         if self.has_queued {
             QUEUED_RETRIES_MAX
@@ -70,7 +70,7 @@ pub(crate) async fn run_with_retries(
     prepared: Arc<Prepared>,
     params: &Params,
 ) -> Result<Output> {
-    let mut line = Line::default();
+    let mut line = QueueState::default();
     // A blind insert is first planned with this node's catalog, which may be outdated. After
     // any failure it is retried at a regular read point.
     let mut blind =
@@ -115,8 +115,8 @@ pub(crate) async fn run_with_retries(
                 line.losses += 1;
                 Some((lost, joins))
             }
-            Failure::Queued(of) => Some((Lost { of, table: None }, joins)),
-            Failure::Apart(of) => Some((Lost { of, table: None }, false)),
+            Failure::Queued(of) => Some((ReadConflict { of, table: None }, joins)),
+            Failure::Apart(of) => Some((ReadConflict { of, table: None }, false)),
             Failure::SnapshotTooOld(_) => {
                 behind = true;
                 None
@@ -146,7 +146,12 @@ pub(crate) async fn run_with_retries(
 }
 
 /// Waits in the queue for what the statement has conflicted over.
-async fn join_queue(adapter: &Arc<Adapter>, line: &mut Line, lost: Lost, joins: bool) {
+async fn join_queue(
+    adapter: &Arc<Adapter>,
+    line: &mut QueueState,
+    lost: ReadConflict,
+    joins: bool,
+) {
     line.has_queued = true;
     let ahead = lost.table.filter(|_| line.losses > LOSSES_MAX);
     let of = ahead.map_or(lost.of, Contended::writes);

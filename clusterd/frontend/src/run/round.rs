@@ -11,8 +11,8 @@ use session::context::Context;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
-use session::transaction::failure::{Failure, Lost};
-use session::transaction::round::{Fate, Round};
+use session::transaction::failure::{Failure, ReadConflict};
+use session::transaction::round::{Round, RoundStatus};
 use session::transaction::{Block, Queued, Transaction};
 use std::sync::Arc;
 
@@ -64,21 +64,21 @@ async fn take_part(
         commit_round(session, last).await;
     }
     // If the sender was dropped, the last value is final.
-    let decided = |fate: &Fate| !matches!(fate, Fate::Open | Fate::Sent);
+    let decided = |fate: &RoundStatus| !matches!(fate, RoundStatus::Open | RoundStatus::Sent);
     let _ = fate.wait_for(decided).await;
     drop(committing);
     let fate = fate.borrow().clone();
     match (fate, done) {
-        (Fate::Committed(ts), done) => {
+        (RoundStatus::Committed(ts), done) => {
             session.last_commit = session.last_commit.max(ts);
             done
         }
-        (Fate::Failed(error), _) => Err(Failure::Final(error)),
-        (Fate::Refused, _) => Err(Failure::Apart(of)),
-        (Fate::Conflict(table), _) => Err(Failure::Conflict(Lost { of, table })),
-        (Fate::Sent, Ok(_)) => Err(Failure::Final(unknown_outcome())),
+        (RoundStatus::Failed(error), _) => Err(Failure::Final(error)),
+        (RoundStatus::Refused, _) => Err(Failure::Apart(of)),
+        (RoundStatus::Conflict(table), _) => Err(Failure::Conflict(ReadConflict { of, table })),
+        (RoundStatus::Sent, Ok(_)) => Err(Failure::Final(unknown_outcome())),
         // Nothing was written, or at least not by this statement.
-        (Fate::Open, _) | (Fate::Sent, Err(_)) => Err(Failure::Queued(of)),
+        (RoundStatus::Open, _) | (RoundStatus::Sent, Err(_)) => Err(Failure::Queued(of)),
     }
 }
 
@@ -97,7 +97,7 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
     } = *round;
     let read_at = txn.ts().unwrap_or_default();
     session.txn = txn;
-    fate.send_replace(Fate::Sent);
+    fate.send_replace(RoundStatus::Sent);
     let committed = if session.txn.has_effects() {
         crate::run::commit::commit(session)
             .await
@@ -108,14 +108,14 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
     // The next round may begin before the clients of this one are answered.
     drop(turn);
     fate.send_replace(match committed {
-        Ok(ts) => Fate::Committed(ts),
-        Err(Failure::Final(error)) => Fate::Failed(error),
+        Ok(ts) => RoundStatus::Committed(ts),
+        Err(Failure::Final(error)) => RoundStatus::Failed(error),
         Err(Failure::Rejected(error) | Failure::Sql(error)) if statements == 1 => {
-            Fate::Failed(error)
+            RoundStatus::Failed(error)
         }
-        Err(Failure::Rejected(_) | Failure::Sql(_) | Failure::Apart(_)) => Fate::Refused,
-        Err(Failure::Conflict(lost)) => Fate::Conflict(lost.table),
-        Err(_) => Fate::Conflict(None),
+        Err(Failure::Rejected(_) | Failure::Sql(_) | Failure::Apart(_)) => RoundStatus::Refused,
+        Err(Failure::Conflict(lost)) => RoundStatus::Conflict(lost.table),
+        Err(_) => RoundStatus::Conflict(None),
     });
     // A round without effects has not been committed, which would have reset the transaction.
     drop(take_transaction(&session.context, &mut session.txn));

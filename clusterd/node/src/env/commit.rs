@@ -165,7 +165,7 @@ impl Traffic {
 
     /// Lets an entry bypass the queue if nothing is in flight or waiting: it must not overtake
     /// others.
-    fn go_alone(&self, txns: usize) -> Option<Alone<'_>> {
+    fn go_alone(&self, txns: usize) -> Option<DirectEntry<'_>> {
         // The planted bug `h5` is meant for transactions that go through the queue.
         if self.waiting.load(Ordering::SeqCst) > 0 || planted::is("h5") {
             return None;
@@ -175,7 +175,7 @@ impl Traffic {
             .compare_exchange(0, 1, Ordering::SeqCst, Ordering::SeqCst);
         free.ok()?;
         self.alone_txns.store(txns, Ordering::Relaxed);
-        Some(Alone(self))
+        Some(DirectEntry(self))
     }
 
     fn wait(&self) {
@@ -192,9 +192,9 @@ impl Traffic {
 }
 
 /// An entry in flight that bypassed the queue.
-struct Alone<'a>(&'a Traffic);
+struct DirectEntry<'a>(&'a Traffic);
 
-impl Drop for Alone<'_> {
+impl Drop for DirectEntry<'_> {
     fn drop(&mut self) {
         self.0.entries.fetch_sub(1, Ordering::SeqCst);
         if self.0.waiting.load(Ordering::SeqCst) > 0 {

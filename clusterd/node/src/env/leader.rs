@@ -184,7 +184,7 @@ impl Env {
         let heard: FuturesUnordered<_> = voters
             .into_iter()
             .filter(|voter| *voter != own)
-            .map(|voter| self.hear(NodeId(voter), self.election() / 2))
+            .map(|voter| self.ping_until_answered(NodeId(voter), self.election() / 2))
             .collect();
         tokio::select! {
             biased;
@@ -194,7 +194,7 @@ impl Env {
     }
 
     /// Pings a node until it answers.
-    async fn hear(&self, node: NodeId, within: Duration) {
+    async fn ping_until_answered(&self, node: NodeId, within: Duration) {
         let clock = &*self.host.clock;
         while mesh::ping(&*self.transport, clock, node, Lane::Control, within)
             .await

@@ -77,7 +77,7 @@ impl Clusters {
         let mut missing = self.missing_here();
         if !missing.is_empty() {
             self.refresh_build_reports().await;
-            let built = self.said_of_builds();
+            let built = self.reported_builds();
             let built = built.iter().filter(|of| of.hydrated);
             let built: BTreeSet<_> = built.map(|of| (of.cluster, of.dataflow)).collect();
             missing.retain(|of| built.contains(of));

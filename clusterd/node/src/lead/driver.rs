@@ -3,7 +3,7 @@
 
 use super::error::LeaderError;
 use super::group::ClusterGroup;
-use super::leadership::{Failures, Lead, Seen};
+use super::leadership::{ControllerProgress, Failures, Lead};
 use super::link::{Commands, Link, Target};
 use super::member::Tap;
 use super::queue::SubscribeQueue;
@@ -119,7 +119,7 @@ pub(super) async fn lead(
     let events = LeadEvents(events);
     *tap.lock() = Some(events.clone());
     let controller = Controller::new(Config::default());
-    let (seen, watched) = watch::channel(Seen::default());
+    let (seen, watched) = watch::channel(ControllerProgress::default());
     let epoch = Epoch {
         incarnation: group.incarnation().number,
         term,
@@ -154,7 +154,7 @@ pub(super) async fn lead(
     tracing::info!(cluster = %site, term, "became leader of a cluster");
     site.lead.send_replace(Some(lead));
     let ordering = Arc::clone(site);
-    let give = async move { orders::give(&ordering, epoch).await };
+    let give = async move { orders::run(&ordering, epoch).await };
     let giving = site
         .shared
         .host
@@ -180,7 +180,7 @@ struct Driver {
     group: ClusterGroup,
     frontiers: Arc<Mutex<BTreeMap<GlobalId, ExportFrontier>>>,
     failures: Failures,
-    seen: watch::Sender<Seen>,
+    seen: watch::Sender<ControllerProgress>,
     owners: BTreeMap<GlobalId, Owner>,
     desired: BTreeMap<GlobalId, Desired>,
     /// The next set of dataflows for the replicas, until its catalog version is committed.

@@ -5,8 +5,8 @@
 //! memory, too: several nodes on one machine do not know of each other.
 
 use super::Clusters;
-use crate::replica::Hosted;
-use crate::replica::memory::{NodeMemory, Running, give_back};
+use crate::replica::HostedReplica;
+use crate::replica::memory::{NodeMemory, Running, release_free_memory};
 use compute::{DataflowUse, to_give_up};
 use host::Instant;
 use host::metrics::{IntCounter, IntGauge, counter, gauge};
@@ -105,7 +105,7 @@ impl MemoryMonitor {
         let limit_bytes = self.memory.limit_bytes;
         let mut resident = machine.resident_bytes().unwrap_or(0);
         if resident >= limit_bytes || self.is_refusing() {
-            give_back();
+            release_free_memory();
             resident = machine.resident_bytes().unwrap_or(0);
         }
         let own = limit_bytes.saturating_sub(resident);
@@ -184,7 +184,7 @@ impl MemoryMonitor {
     /// false if there is none to give up.
     fn relieve(
         &mut self,
-        replicas: &[Arc<Hosted>],
+        replicas: &[Arc<HostedReplica>],
         running: &[Running],
         resident: u64,
         available: u64,

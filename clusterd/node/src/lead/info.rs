@@ -31,7 +31,7 @@ impl Clusters {
     }
 
     /// Requests reports from the leaders of all CLUSTERs, for [`Clusters::frontiers`],
-    /// [`Clusters::said`] and [`Clusters::said_of_replicas`].
+    /// [`Clusters::said`] and [`Clusters::reported_replicas`].
     pub async fn refresh_leader_reports(&self) {
         let sites = self.all_sites();
         let asked = sites.into_iter().map(|site| -> BoxFuture<'static, ()> {
@@ -39,14 +39,17 @@ impl Clusters {
         });
         futures::future::join_all(asked).await;
         let me = self.shared.node;
-        let leaders = self.said().into_iter().map(|(_, info)| info.leader);
+        let leaders = self
+            .leader_reports()
+            .into_iter()
+            .map(|(_, info)| info.leader);
         let others: BTreeSet<NodeId> = leaders.filter(|leader| *leader != me).collect();
         let progress = self.progress(others.into_iter().collect()).await;
         *self.progress.lock() = progress;
     }
 
     /// Requests the progress of dataflows from all nodes with replicas, for
-    /// [`Clusters::said_of_builds`].
+    /// [`Clusters::reported_builds`].
     pub async fn refresh_build_reports(&self) {
         let me = self.shared.node;
         let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
@@ -63,7 +66,7 @@ impl Clusters {
     }
 
     /// The progress of dataflows according to the nodes' latest reports.
-    pub fn said_of_builds(&self) -> Vec<BuildProgress> {
+    pub fn reported_builds(&self) -> Vec<BuildProgress> {
         self.builds.lock().clone()
     }
 
@@ -87,7 +90,7 @@ impl Clusters {
     }
 
     /// The progress of replicas according to the leaders' latest reports.
-    pub fn said_of_replicas(&self) -> Vec<LedCluster> {
+    pub fn reported_replicas(&self) -> Vec<LedCluster> {
         self.progress.lock().values().cloned().collect()
     }
 
@@ -116,7 +119,7 @@ pub struct GroupInfo {
 
 impl Clusters {
     /// The latest reports of the CLUSTERs' leaders.
-    pub fn said(&self) -> Vec<(ClusterId, ClusterInfo)> {
+    pub fn leader_reports(&self) -> Vec<(ClusterId, ClusterInfo)> {
         let sites = self.all_sites();
         let said = sites.iter().filter_map(|site| {
             let info = site.said.lock().clone()?;

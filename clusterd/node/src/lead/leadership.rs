@@ -33,7 +33,7 @@ pub(super) type Failures = Arc<Mutex<BTreeMap<GlobalId, SqlError>>>;
 
 /// Progress of the controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct ControllerProgress {
     pub catalog_version: u64,
     /// Whether any replica has been sent all desired dataflows.
     pub ready: bool,
@@ -59,7 +59,7 @@ pub struct Lead {
     pub waiting_events: AtomicUsize,
     /// The catalog version on which the controller has acted; updated after each step that may open
     /// exports or routes.
-    seen: watch::Receiver<Seen>,
+    seen: watch::Receiver<ControllerProgress>,
     pub frontiers: Arc<Mutex<BTreeMap<GlobalId, ExportFrontier>>>,
     pub failures: Failures,
     over: AtomicBool,
@@ -89,7 +89,7 @@ impl Lead {
         epoch: Epoch,
         controller: &Controller,
         events: LeadEvents,
-        seen: watch::Receiver<Seen>,
+        seen: watch::Receiver<ControllerProgress>,
     ) -> Lead {
         Lead {
             cluster: site.cluster,

@@ -71,7 +71,7 @@ enum End {
 }
 
 /// The state of one link's task.
-struct Way {
+struct LinkTask {
     site: Arc<Site>,
     replica: ReplicaId,
     node: NodeId,
@@ -87,7 +87,7 @@ impl Link {
         epoch: Epoch,
         events: &LeadEvents,
     ) -> Link {
-        let way = Way {
+        let way = LinkTask {
             site: Arc::clone(site),
             replica,
             node,
@@ -106,7 +106,7 @@ impl Drop for Link {
     }
 }
 
-impl Way {
+impl LinkTask {
     async fn keep(self) {
         let clock = Arc::clone(&self.site.shared.host.clock);
         let mut pause = BACKOFF_MIN;
@@ -138,7 +138,7 @@ impl Way {
         }
     }
 
-    fn tell(&self, connection: u64, orders: Commands, target: Target) {
+    fn report_connected(&self, connection: u64, orders: Commands, target: Target) {
         self.events.send(LeadEvent::Connected {
             replica: self.replica,
             connection,
@@ -165,7 +165,7 @@ impl Way {
             Err(NotAttached::Ended) => End::Refused,
             Ok((session, replaced)) => {
                 let target = Target::Local(hosted.handle.clone());
-                self.tell(connection, Commands::Local(session), target);
+                self.report_connected(connection, Commands::Local(session), target);
                 // Resolves when the replica drops the session.
                 let _ = replaced.await;
                 End::Lost
@@ -229,7 +229,7 @@ impl Way {
         let mut batches = MessageReceiver::new(feed.receiver);
         let (orders, mut waiting) = mpsc::unbounded_channel();
         let target = Target::Remote(self.node);
-        self.tell(connection, Commands::Remote(orders), target);
+        self.report_connected(connection, Commands::Remote(orders), target);
         loop {
             tokio::select! {
                 order = waiting.recv() => {

@@ -2,7 +2,7 @@
 
 use super::site::Site;
 use super::{PeekRequest, Rows};
-use crate::replica::Hosted;
+use crate::replica::HostedReplica;
 use compute::ReplicaHandle;
 use protocol::{Epoch, Peek, PeekId, PeekResponse, PeekTarget, Refusal};
 use repr::error::Result;
@@ -16,7 +16,7 @@ impl Site {
     /// The replica itself checks that it can be read at the timestamp. Its session knows whether it
     /// runs the plan for which the read was made.
     pub async fn peek_local_replica(&self, request: &PeekRequest) -> Option<Result<Rows>> {
-        let knows = |hosted: &Arc<Hosted>| {
+        let knows = |hosted: &Arc<HostedReplica>| {
             let (epoch, after) = hosted.route(request.export, request.plan_hash)?;
             Some((hosted.handle.clone(), epoch, after))
         };

@@ -102,7 +102,7 @@ impl Site {
 }
 
 /// Gives orders as the leader of this epoch, until the future is dropped.
-pub(super) async fn give(site: &Site, epoch: Epoch) {
+pub(super) async fn run(site: &Site, epoch: Epoch) {
     let storage = site.shared.env.storage();
     let (_, mut catalog) = storage.listen_for(|changes| changes.catalog_changed);
     // A node loses its connectors after about the time in which a leader would lose its office.

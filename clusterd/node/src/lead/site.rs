@@ -7,7 +7,7 @@ use super::leadership::Lead;
 use super::member::{self, Member};
 use super::remote_read::MfpCache;
 use crate::named;
-use crate::replica::{Hosted, Size};
+use crate::replica::{HostedReplica, Size};
 use catalog::Cluster;
 use parking_lot::{Mutex, RwLock};
 use protocol::cluster::ClusterInfo;
@@ -115,7 +115,7 @@ pub struct Site {
     is_dropped: AtomicBool,
     /// The current leadership, if this node is the leader.
     pub lead: watch::Sender<Option<Arc<Lead>>>,
-    pub(super) hosted: RwLock<BTreeMap<ReplicaId, Arc<Hosted>>>,
+    pub(super) hosted: RwLock<BTreeMap<ReplicaId, Arc<HostedReplica>>>,
     group: RwLock<Option<ClusterGroup>>,
     /// The leader according to other nodes; 0: unknown.
     hint: AtomicU64,
@@ -257,15 +257,15 @@ impl Site {
         self.hint.store(node, Ordering::Relaxed);
     }
 
-    pub fn hosted(&self, replica: ReplicaId) -> Option<Arc<Hosted>> {
+    pub fn hosted(&self, replica: ReplicaId) -> Option<Arc<HostedReplica>> {
         self.hosted.read().get(&replica).map(Arc::clone)
     }
 
-    pub fn all_hosted(&self) -> Vec<Arc<Hosted>> {
+    pub fn all_hosted(&self) -> Vec<Arc<HostedReplica>> {
         self.hosted.read().values().map(Arc::clone).collect()
     }
 
-    pub fn hosted_by_id(&self) -> Vec<(ReplicaId, Arc<Hosted>)> {
+    pub fn hosted_by_id(&self) -> Vec<(ReplicaId, Arc<HostedReplica>)> {
         let hosted = self.hosted.read();
         let all = hosted.iter().map(|(id, of)| (*id, Arc::clone(of)));
         all.collect()
@@ -330,7 +330,7 @@ impl Site {
     /// Starts and stops replicas according to the placement; false if one could not be started.
     async fn host_replicas(&self, wanted: &Wanted) -> bool {
         let me = self.shared.node;
-        let belongs = |id: &ReplicaId, hosted: &Hosted| {
+        let belongs = |id: &ReplicaId, hosted: &HostedReplica| {
             wanted.replicas.get(id) == Some(&me) && hosted.resize(self.size_of(wanted, *id))
         };
         let gone: Vec<_> = self
@@ -367,7 +367,7 @@ impl Site {
         let Shared {
             env, host, memory, ..
         } = &*self.shared;
-        match Hosted::start(env.storage(), host, self.cluster, size, memory.clone()) {
+        match HostedReplica::start(env.storage(), host, self.cluster, size, memory.clone()) {
             Ok(hosted) => {
                 self.hosted.write().insert(replica, Arc::new(hosted));
                 true
@@ -384,7 +384,7 @@ impl Site {
         named::replica(self.shared.env.storage().view().catalog(), replica)
     }
 
-    async fn stop_hosted(&self, hosted: Arc<Hosted>) {
+    async fn stop_hosted(&self, hosted: Arc<HostedReplica>) {
         let spawn = &self.shared.host.spawn;
         let stopped = spawn.spawn_blocking("replica-end", Box::new(move || hosted.stop()));
         if let Err(error) = stopped.join().await {

@@ -71,7 +71,7 @@ pub enum KeysError {
 }
 
 /// Keeps this node's keys and certificates as ENV's state wants them.
-pub struct Keeper {
+pub struct KeyManager {
     env: Arc<Env>,
     host: Host,
     quic: Arc<QuicTransport>,
@@ -84,7 +84,7 @@ pub struct Keeper {
     ring: KeyRing,
 }
 
-impl Keeper {
+impl KeyManager {
     /// # Errors
     /// If the file with the keys cannot be read.
     pub fn new(
@@ -93,9 +93,9 @@ impl Keeper {
         quic: Arc<QuicTransport>,
         join_handler: Arc<MemberJoinHandler>,
         data_dir: &DataDir,
-    ) -> Result<Arc<Keeper>, KeysError> {
+    ) -> Result<Arc<KeyManager>, KeysError> {
         let certificates = Certificates::of(&host, data_dir);
-        Ok(Arc::new(Keeper {
+        Ok(Arc::new(KeyManager {
             ring: KeyRing::open(&host, data_dir.path())?,
             trusted: Mutex::new(certificates.trusted()?),
             is_founding: AtomicBool::new(certificates.founding_authority()?.is_some()),
@@ -109,12 +109,12 @@ impl Keeper {
 
     /// Gives other nodes the keys for secrets that they ask for. Only members can ask.
     pub fn serve(self: &Arc<Self>, transport: &dyn Transport) {
-        let keeper = Arc::downgrade(self);
+        let manager = Arc::downgrade(self);
         let answer = move |request: Request| -> BoxFuture<'static, Result<Bytes, Refusal>> {
-            let answer = match (keeper.upgrade(), SecretsKeysCall::decode(&request.body)) {
+            let answer = match (manager.upgrade(), SecretsKeysCall::decode(&request.body)) {
                 (None, _) => Err(Refusal::Stopping),
                 (_, Err(error)) => Err(Refusal::Malformed(error.to_string())),
-                (Some(keeper), Ok(call)) => Ok(Bytes::from(keeper.keys(&call).encode())),
+                (Some(manager), Ok(call)) => Ok(Bytes::from(manager.keys(&call).encode())),
             };
             Box::pin(std::future::ready(answer))
         };

@@ -25,7 +25,7 @@ const TELL_EVERY: Duration = Duration::from_secs(60);
 pub async fn run(env: Arc<Env>, host: Host, neighbours: Arc<Neighbours>, clusters: Arc<Clusters>) {
     let concerns = |changes: &state::Changes| changes.catalog_changed || changes.nodes_changed;
     let (_, mut changes) = env.storage().listen_for(concerns);
-    let mut look = Look {
+    let mut look = Observations {
         env: Arc::clone(&env),
         host: host.clone(),
         neighbours,
@@ -52,7 +52,7 @@ pub async fn run(env: Arc<Env>, host: Host, neighbours: Arc<Neighbours>, cluster
 }
 
 /// The leader's observations for the placement.
-struct Look {
+struct Observations {
     env: Arc<Env>,
     host: Host,
     neighbours: Arc<Neighbours>,
@@ -67,7 +67,7 @@ struct Look {
     asked: Option<Instant>,
 }
 
-impl Look {
+impl Observations {
     fn forget(&mut self) {
         self.unled = Unled::default();
         self.handovers = Handovers::default();
@@ -95,7 +95,7 @@ impl Look {
                 tracing::warn!(%error, "committing a placement failed");
                 return;
             }
-            tell(&command, &state, &liveness);
+            log_command(&command, &state, &liveness);
         }
     }
 
@@ -113,7 +113,7 @@ impl Look {
         let said = self.clusters.progress(self.others(unreachable)).await;
         let said = said
             .into_iter()
-            .map(|(cluster, led)| (cluster, said_of(led)));
+            .map(|(cluster, led)| (cluster, replica_report(led)));
         let said: BTreeMap<ClusterId, ReplicaReport> = said.collect();
         let now = self.host.clock.now();
         // The leaders may not know placements made while they were being asked.
@@ -158,7 +158,7 @@ impl Look {
     }
 }
 
-fn said_of(led: LedCluster) -> ReplicaReport {
+fn replica_report(led: LedCluster) -> ReplicaReport {
     let level = led.replicas.iter().filter(|replica| replica.level);
     ReplicaReport {
         epoch: led.epoch,
@@ -167,7 +167,7 @@ fn said_of(led: LedCluster) -> ReplicaReport {
     }
 }
 
-fn tell(command: &Command, state: &State, liveness: &Liveness) {
+fn log_command(command: &Command, state: &State, liveness: &Liveness) {
     let catalog = state.catalog();
     let place = |(replica, node): (&ReplicaId, &NodeId)| {
         format!("{} on {node}", named::replica(catalog, *replica))

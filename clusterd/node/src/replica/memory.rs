@@ -27,10 +27,10 @@ pub struct NodeMemory {
     pub limit_bytes: u64,
     host: Host,
     path: PathBuf,
-    kept: Mutex<Kept>,
+    kept: Mutex<BuildRecords>,
 }
 
-struct Kept {
+struct BuildRecords {
     builds: Builds,
     /// The content of the file.
     written: Builds,
@@ -55,7 +55,7 @@ pub fn default_limit(machine: &Memory) -> Option<u64> {
 
 /// Makes the allocator return free memory to the system. By itself it only does so during
 /// allocations.
-pub fn give_back() {
+pub fn release_free_memory() {
     // SAFETY: the function takes no pointers and may be called on any thread at any time.
     unsafe { libmimalloc_sys::mi_collect(true) }
 }
@@ -78,7 +78,7 @@ impl NodeMemory {
             limit_bytes,
             host: host.clone(),
             path,
-            kept: Mutex::new(Kept {
+            kept: Mutex::new(BuildRecords {
                 builds: written.clone().after_start(),
                 written,
                 lasting: BTreeMap::new(),
@@ -136,7 +136,7 @@ impl NodeMemory {
     /// Updates the record from the running dataflows and those given up since the last call.
     pub fn look(&self, replicas: &[Running], is_short: bool, is_known: impl Fn(&Build) -> bool) {
         let now = self.host.clock.now();
-        let Kept {
+        let BuildRecords {
             builds,
             lasting,
             rooms,

@@ -7,7 +7,7 @@
 //! A runner that does not learn the outcome of a commit counts as deposed. The claim of the next one
 //! either sees that commit or makes it fail.
 
-use super::MadeFor;
+use super::RunnerSpec;
 use super::report::status_name;
 use ::upstream::runner::RunnerId;
 use catalog::Item;
@@ -45,12 +45,12 @@ pub(super) struct Tables {
     /// Rows and bytes per second.
     rates: parking_lot::Mutex<(u64, u64)>,
     /// Locked during each commit, so that the runner has one in flight.
-    known: Mutex<Known>,
+    known: Mutex<RunnerState>,
 }
 
 /// What the runner knows.
 #[derive(Default)]
-struct Known {
+struct RunnerState {
     is_claimed: bool,
     /// The rows of the source.
     progress: Progress,
@@ -141,7 +141,7 @@ impl Tables {
     pub fn new(
         adapter: &Arc<Adapter>,
         source: &Item,
-        made_for: &MadeFor,
+        made_for: &RunnerSpec,
         runner: RunnerId,
         status: watch::Receiver<Status>,
     ) -> Tables {
@@ -204,7 +204,7 @@ impl Tables {
         }
     }
 
-    fn token(&self, known: &mut Known, session: Session) -> Token {
+    fn token(&self, known: &mut RunnerState, session: Session) -> Token {
         known.seq += 1;
         Token {
             session,
@@ -249,7 +249,7 @@ impl Tables {
     }
 
     /// An empty transaction of the session that stages chunks. ENV drops those that it has.
-    async fn commit_nothing(&self, known: &mut Known) -> Result<Timestamp, TargetError> {
+    async fn commit_nothing(&self, known: &mut RunnerState) -> Result<Timestamp, TargetError> {
         let empty = Txn {
             token: self.token(known, self.runner.copy_session()),
             schema: vec![],
@@ -312,7 +312,7 @@ impl Tables {
     }
 
     /// Replaces the rows of the source, with everything else that belongs to the step.
-    async fn send(&self, known: &mut Known, step: Step) -> Result<(), TargetError> {
+    async fn send(&self, known: &mut RunnerState, step: Step) -> Result<(), TargetError> {
         let Step {
             position,
             tables,
@@ -356,7 +356,7 @@ impl Tables {
     /// What the source says of its tables, after these were copied or have failed.
     fn marked(
         &self,
-        known: &Known,
+        known: &RunnerState,
         ids: &[TableId],
         why: Option<&Failure>,
     ) -> BTreeMap<GlobalId, TableProgress> {
@@ -384,7 +384,7 @@ impl Tables {
     }
 }
 
-impl Known {
+impl RunnerState {
     /// A step that changes nothing.
     fn step(&self) -> Step {
         let source = self.progress.source.as_ref();

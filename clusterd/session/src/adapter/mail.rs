@@ -22,11 +22,11 @@ const NOTIFICATION_BYTES: usize = 64;
 #[derive(Debug)]
 pub struct NotificationHub {
     gateway: Gateway,
-    boxes: Mutex<Boxes>,
+    boxes: Mutex<Inboxes>,
 }
 
 #[derive(Debug, Default)]
-struct Boxes {
+struct Inboxes {
     /// By session number.
     sessions: BTreeMap<u64, Arc<Inbox>>,
     /// By database and channel.
@@ -45,11 +45,11 @@ struct Content {
     notifications: VecDeque<Arc<Notification>>,
     bytes: usize,
     /// Why the connection has to end.
-    lost: Option<Lost>,
+    lost: Option<InboxFailure>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Lost {
+enum InboxFailure {
     Locks,
     /// The inbox was full.
     Room,
@@ -121,7 +121,7 @@ impl NotificationHub {
             let listeners = boxes.listeners.values().flat_map(BTreeMap::values);
             listeners
                 .flat_map(BTreeMap::values)
-                .for_each(|inbox| inbox.lose(Lost::Place));
+                .for_each(|inbox| inbox.lose(InboxFailure::Place));
             // What they wait for may have been decided.
             boxes
                 .sessions
@@ -149,14 +149,14 @@ impl NotificationHub {
                 Signal::LocksLost(session) => {
                     own(session)
                         .into_iter()
-                        .for_each(|inbox| inbox.lose(Lost::Locks));
+                        .for_each(|inbox| inbox.lose(InboxFailure::Locks));
                 }
             }
         }
     }
 }
 
-impl Boxes {
+impl Inboxes {
     fn forget(&mut self, which: impl Fn(DatabaseId, &str, u64) -> bool) {
         self.listeners.retain(|database, channels| {
             channels.retain(|name, listeners| {
@@ -174,7 +174,7 @@ impl Inbox {
         content.bytes += size(sent);
         if content.bytes > WAITING_BYTES_MAX {
             drop(content);
-            self.lose(Lost::Room);
+            self.lose(InboxFailure::Room);
         } else {
             content.notifications.push_back(Arc::clone(sent));
             drop(content);
@@ -194,7 +194,7 @@ impl Inbox {
         *bytes = notifications.iter().map(|sent| size(sent)).sum();
     }
 
-    fn lose(&self, what: Lost) {
+    fn lose(&self, what: InboxFailure) {
         let mut content = self.content.lock();
         (content.notifications, content.bytes) = (VecDeque::new(), 0);
         content.lost.get_or_insert(what);
@@ -227,21 +227,21 @@ fn size(sent: &Notification) -> usize {
 
 /// The error for a session that has lost its locks.
 pub fn lost_locks() -> SqlError {
-    Lost::Locks.into()
+    InboxFailure::Locks.into()
 }
 
-impl From<Lost> for SqlError {
-    fn from(lost: Lost) -> SqlError {
+impl From<InboxFailure> for SqlError {
+    fn from(lost: InboxFailure) -> SqlError {
         let (message, detail) = match lost {
-            Lost::Locks => (
+            InboxFailure::Locks => (
                 "terminating connection because its locks have ended",
                 "This node did not answer the others for too long, so they gave the session's locks to others.",
             ),
-            Lost::Room => (
+            InboxFailure::Room => (
                 "terminating connection because too many notifications wait for it",
                 "The client does not read them fast enough.",
             ),
-            Lost::Place => (
+            InboxFailure::Place => (
                 "terminating connection because notifications may be missing",
                 "This node was cut off for so long that it has skipped a part of the log.",
             ),
@@ -271,8 +271,8 @@ mod tests {
         }))
     }
 
-    fn deliver(mail: &NotificationHub, signals: Vec<Signal>) {
-        mail.deliver(Some(&Changes {
+    fn deliver(hub: &NotificationHub, signals: Vec<Signal>) {
+        hub.deliver(Some(&Changes {
             signals,
             ..Changes::default()
         }));
@@ -280,15 +280,15 @@ mod tests {
 
     #[test]
     fn listeners_get_what_is_sent_to_their_channels() {
-        let mail = NotificationHub::new(GATEWAY);
-        mail.listen(1, DATABASE, "a");
-        mail.listen(1, DATABASE, "b");
-        mail.listen(2, DATABASE, "b");
-        mail.listen(3, DatabaseId(4), "b");
-        assert_eq!(mail.channels(1), ["a", "b"]);
-        deliver(&mail, vec![sent("a", "1"), sent("b", "2"), sent("c", "3")]);
+        let hub = NotificationHub::new(GATEWAY);
+        hub.listen(1, DATABASE, "a");
+        hub.listen(1, DATABASE, "b");
+        hub.listen(2, DATABASE, "b");
+        hub.listen(3, DatabaseId(4), "b");
+        assert_eq!(hub.channels(1), ["a", "b"]);
+        deliver(&hub, vec![sent("a", "1"), sent("b", "2"), sent("c", "3")]);
         let payloads = |session| {
-            let taken = mail.inbox(session).take().unwrap().into_iter();
+            let taken = hub.inbox(session).take().unwrap().into_iter();
             taken.map(|sent| sent.payload.clone()).collect::<Vec<_>>()
         };
         assert_eq!(
@@ -296,52 +296,52 @@ mod tests {
             (vec!["1".to_owned(), "2".to_owned()], vec!["2".to_owned()])
         );
         assert!(payloads(1).is_empty() && payloads(3).is_empty());
-        mail.unlisten(1, Some("b"));
-        mail.close(2);
-        deliver(&mail, vec![sent("a", "4"), sent("b", "5")]);
+        hub.unlisten(1, Some("b"));
+        hub.close(2);
+        deliver(&hub, vec![sent("a", "4"), sent("b", "5")]);
         assert_eq!((payloads(1), payloads(2)), (vec!["4".to_owned()], vec![]));
-        mail.unlisten(1, None);
-        assert!(mail.channels(1).is_empty());
+        hub.unlisten(1, None);
+        assert!(hub.channels(1).is_empty());
     }
 
     #[test]
     fn a_session_that_may_miss_something_has_to_end() {
-        let mail = NotificationHub::new(GATEWAY);
+        let hub = NotificationHub::new(GATEWAY);
         let session = |number| catalog::session::Session {
             gateway: GATEWAY,
             number,
         };
         for number in 1..=4 {
-            mail.listen(number, DATABASE, "a");
+            hub.listen(number, DATABASE, "a");
         }
-        mail.unlisten(3, None);
+        hub.unlisten(3, None);
         let long = "x".repeat(WAITING_BYTES_MAX / 2);
-        deliver(&mail, vec![sent("a", &long)]);
-        assert!(mail.usage() > 0.5);
-        assert_eq!(mail.inbox(2).take().unwrap().len(), 1);
-        deliver(&mail, vec![sent("a", &long), Signal::LocksLost(session(4))]);
-        assert_eq!(mail.inbox(1).take().unwrap_err(), Lost::Room.into());
-        assert_eq!(mail.inbox(4).take().unwrap_err(), Lost::Room.into());
-        deliver(&mail, vec![Signal::LocksLost(session(3))]);
-        assert_eq!(mail.inbox(3).take().unwrap_err(), lost_locks());
-        assert!(mail.inbox(2).take().is_ok());
-        mail.deliver(None);
-        assert_eq!(mail.inbox(2).take().unwrap_err(), Lost::Place.into());
-        assert!(mail.inbox(5).take().is_ok(), "it does not listen");
+        deliver(&hub, vec![sent("a", &long)]);
+        assert!(hub.usage() > 0.5);
+        assert_eq!(hub.inbox(2).take().unwrap().len(), 1);
+        deliver(&hub, vec![sent("a", &long), Signal::LocksLost(session(4))]);
+        assert_eq!(hub.inbox(1).take().unwrap_err(), InboxFailure::Room.into());
+        assert_eq!(hub.inbox(4).take().unwrap_err(), InboxFailure::Room.into());
+        deliver(&hub, vec![Signal::LocksLost(session(3))]);
+        assert_eq!(hub.inbox(3).take().unwrap_err(), lost_locks());
+        assert!(hub.inbox(2).take().is_ok());
+        hub.deliver(None);
+        assert_eq!(hub.inbox(2).take().unwrap_err(), InboxFailure::Place.into());
+        assert!(hub.inbox(5).take().is_ok(), "it does not listen");
     }
 
     #[test]
     fn who_looks_too_late_is_woken_all_the_same() {
-        let mail = NotificationHub::new(GATEWAY);
-        let inbox = mail.inbox(1);
+        let hub = NotificationHub::new(GATEWAY);
+        let inbox = hub.inbox(1);
         let of = |gateway| Signal::Locked(catalog::session::Session { gateway, number: 1 });
         let other = Gateway {
             incarnation: 1,
             ..GATEWAY
         };
-        deliver(&mail, vec![of(other)]);
+        deliver(&hub, vec![of(other)]);
         assert!(inbox.news().now_or_never().is_none());
-        deliver(&mail, vec![of(GATEWAY)]);
+        deliver(&hub, vec![of(GATEWAY)]);
         assert!(inbox.news().now_or_never().is_some());
     }
 }

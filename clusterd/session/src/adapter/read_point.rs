@@ -85,7 +85,7 @@ impl ReadPoints {
     }
 
     async fn serve(&self) {
-        let mut kept = Kept::default();
+        let mut kept = StaleReadPoint::default();
         loop {
             self.arrived.notified().await;
             // The scheduler runs this task before sessions that are ready, too. Yield to them, so
@@ -109,7 +109,7 @@ impl ReadPoints {
             }
         }
     }
-    async fn ask(&self, kept: &mut Kept) -> Result<ReadPoint> {
+    async fn ask(&self, kept: &mut StaleReadPoint) -> Result<ReadPoint> {
         if planted::is("h4")
             && let Some((until_us, point)) = &kept.0
             && self.env.wall_us() < *until_us
@@ -131,7 +131,7 @@ impl ReadPoints {
 
 /// Empty, except for the planted bug `h4`: the last answer, and until when it is reused.
 #[derive(Default)]
-struct Kept(Option<(u64, ReadPoint)>);
+struct StaleReadPoint(Option<(u64, ReadPoint)>);
 
 pub fn latest_state(adapter: &Adapter) -> ReadPoint {
     let state = adapter.env.storage().view();

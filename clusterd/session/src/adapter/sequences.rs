@@ -52,7 +52,7 @@ impl Numbers {
 }
 
 /// The answer to a request for numbers.
-pub enum Taken {
+pub enum NumbersReply {
     Numbers(Numbers),
     /// There are none. This resolves when more are reserved.
     Soon(Reservation),
@@ -61,24 +61,24 @@ pub enum Taken {
 }
 
 /// The result of a reservation, once it is known.
-type Known = Option<Result<ReservedNumbers, Refused>>;
+type ReservationResult = Option<Result<ReservedNumbers, ReserveError>>;
 
 #[derive(Clone, Debug)]
-pub enum Refused {
+pub enum ReserveError {
     /// The sequence was dropped.
     Dropped,
     Failed(SqlError),
 }
 
 #[derive(Clone)]
-pub struct Reservation(watch::Receiver<Known>);
+pub struct Reservation(watch::Receiver<ReservationResult>);
 
 impl Reservation {
     /// Waits for the reservation. It may have no numbers, if the sequence has ended.
-    pub async fn done(mut self) -> Result<ReservedNumbers, Refused> {
+    pub async fn done(mut self) -> Result<ReservedNumbers, ReserveError> {
         let known = self.0.wait_for(Option::is_some).await;
         let known = known.ok().and_then(|known| known.clone());
-        known.unwrap_or_else(|| Err(Refused::Failed(SqlError::shutdown())))
+        known.unwrap_or_else(|| Err(ReserveError::Failed(SqlError::shutdown())))
     }
 }
 
@@ -86,12 +86,12 @@ impl Reservation {
 pub struct Sequences {
     env: Arc<Env>,
     host: Host,
-    held: RwLock<BTreeMap<GlobalId, Arc<Mutex<Held>>>>,
+    held: RwLock<BTreeMap<GlobalId, Arc<Mutex<ReservedRanges>>>>,
 }
 
 /// The ranges of one sequence, in the order in which they were reserved.
 #[derive(Default)]
-struct Held {
+struct ReservedRanges {
     /// What is left of them. `before` is the position before the first number that is left.
     ranges: VecDeque<ReservedNumbers>,
     request: Option<Reservation>,
@@ -101,7 +101,7 @@ struct Held {
     answered: Option<Instant>,
 }
 
-impl Held {
+impl ReservedRanges {
     fn left(&self) -> u64 {
         self.ranges.iter().map(|range| range.count).sum()
     }
@@ -171,7 +171,7 @@ impl Sequences {
         })
     }
 
-    fn of(&self, id: GlobalId, catalog: &Catalog) -> Arc<Mutex<Held>> {
+    fn of(&self, id: GlobalId, catalog: &Catalog) -> Arc<Mutex<ReservedRanges>> {
         if let Some(held) = self.held.read().get(&id) {
             return Arc::clone(held);
         }
@@ -182,11 +182,11 @@ impl Sequences {
 
     /// Takes up to `wanted` numbers, and at least one. They are not older than the last value that
     /// this node knows of.
-    pub fn take(self: &Arc<Self>, id: GlobalId, wanted: u64) -> Taken {
+    pub fn take(self: &Arc<Self>, id: GlobalId, wanted: u64) -> NumbersReply {
         let view = self.env.storage().view();
         let sequence = view.catalog().item(id).and_then(|item| item.sequence());
         let (Some(value), Some(sequence)) = (view.sequence(id), sequence) else {
-            return Taken::Dropped;
+            return NumbersReply::Dropped;
         };
         let held = self.of(id, view.catalog());
         let mut held = held.lock();
@@ -198,14 +198,14 @@ impl Sequences {
             self.reserve_more(id, &mut held, missing);
         }
         match (taken, &held.request) {
-            (Some(numbers), _) => Taken::Numbers(numbers),
-            (None, Some(request)) => Taken::Soon(request.clone()),
-            (None, None) => Taken::Dropped,
+            (Some(numbers), _) => NumbersReply::Numbers(numbers),
+            (None, Some(request)) => NumbersReply::Soon(request.clone()),
+            (None, None) => NumbersReply::Dropped,
         }
     }
 
     /// Requests a range. A task of its own waits for it: a statement may be cancelled meanwhile.
-    fn reserve_more(self: &Arc<Self>, id: GlobalId, held: &mut Held, missing: u64) {
+    fn reserve_more(self: &Arc<Self>, id: GlobalId, held: &mut ReservedRanges, missing: u64) {
         let (known, reservation) = watch::channel(None);
         held.request = Some(Reservation(reservation));
         let wanted = if missing > held.size {
@@ -223,16 +223,20 @@ impl Sequences {
         drop(self.host.spawn.spawn("sequence-numbers", Box::pin(reserve)));
     }
 
-    async fn reserve(&self, sequence: GlobalId, wanted: u64) -> Result<ReservedNumbers, Refused> {
+    async fn reserve(
+        &self,
+        sequence: GlobalId,
+        wanted: u64,
+    ) -> Result<ReservedNumbers, ReserveError> {
         let command = Command::ReserveNumbers { sequence, wanted };
         let applied = self.env.propose_at(&command).await;
-        let outcomes = applied.map_err(Refused::Failed)?.outcomes;
+        let outcomes = applied.map_err(ReserveError::Failed)?.outcomes;
         match outcomes.into_iter().next() {
             Some(Outcome::Reserved(reserved)) => Ok(reserved),
-            Some(Outcome::CatalogMoved) => Err(Refused::Dropped),
+            Some(Outcome::CatalogMoved) => Err(ReserveError::Dropped),
             other => {
                 let message = format!("numbers were reserved with the outcome {other:?}");
-                Err(Refused::Failed(SqlError::internal(message)))
+                Err(ReserveError::Failed(SqlError::internal(message)))
             }
         }
     }
@@ -262,7 +266,7 @@ impl Sequences {
 
     /// Gives unused numbers back, as far as no others were reserved after them. If that fails, they
     /// are lost.
-    pub async fn give_back(&self, id: GlobalId) {
+    pub async fn release(&self, id: GlobalId) {
         let Some(held) = self.held.read().get(&id).cloned() else {
             return;
         };
@@ -297,9 +301,9 @@ impl Sequences {
     }
 
     /// The same for all sequences, before this node stops.
-    pub async fn give_all_back(&self) {
+    pub async fn release_all(&self) {
         let ids: Vec<GlobalId> = self.held.read().keys().copied().collect();
-        futures::future::join_all(ids.into_iter().map(|id| self.give_back(id))).await;
+        futures::future::join_all(ids.into_iter().map(|id| self.release(id))).await;
     }
 }
 
@@ -345,7 +349,7 @@ mod tests {
 
     #[test]
     fn numbers_are_taken_in_order_and_the_position_follows() {
-        let mut held = Held::default();
+        let mut held = ReservedRanges::default();
         held.ranges.extend([range(1, 3, 5), range(4, 2, 7)]);
         let firsts: Vec<_> = [2, 9, 1]
             .map(|wanted| held.take(wanted).map(|n| (n.first, n.count)))
@@ -359,7 +363,7 @@ mod tests {
     /// Only the last numbers of a sequence can be given back.
     #[test]
     fn the_tail_ends_where_another_node_has_reserved() {
-        let mut held = Held::default();
+        let mut held = ReservedRanges::default();
         held.ranges.extend([range(1, 3, 5), range(4, 2, 7)]);
         assert_eq!(held.tail(&value(5, 7)), Some(0));
         assert_eq!(held.tail(&value(9, 8)), None);

@@ -16,7 +16,7 @@ const KEPT_RELATIONS: usize = 64;
 
 /// A relation as sessions with one database and search path see it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Seen {
+pub struct RelationKey {
     pub id: GlobalId,
     pub database: String,
     pub search_path: Vec<String>,
@@ -31,7 +31,7 @@ pub struct ReusedRelations(Mutex<Version>);
 #[derive(Debug, Default)]
 struct Version {
     catalog: Arc<Catalog>,
-    relations: BTreeMap<Seen, Arc<SystemRelation>>,
+    relations: BTreeMap<RelationKey, Arc<SystemRelation>>,
 }
 
 impl ReusedRelations {
@@ -39,7 +39,7 @@ impl ReusedRelations {
     pub fn get(
         &self,
         catalog: &Arc<Catalog>,
-        seen: Seen,
+        seen: RelationKey,
         compute: impl FnOnce() -> Rows,
     ) -> Arc<SystemRelation> {
         let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn rows_are_computed_once_for_each_catalog() {
         let reused = ReusedRelations::default();
-        let seen = |database: &str| Seen {
+        let seen = |database: &str| RelationKey {
             reader: None,
             id: GlobalId(1259),
             database: database.to_owned(),

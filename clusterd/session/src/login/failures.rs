@@ -92,7 +92,7 @@ impl Failures {
 
     /// Whether to log that the address has failed in this way. The log gets a few lines a minute from
     /// each address, and a few hundred in all.
-    pub fn may_tell(&self, from: IpAddr, how: &str) -> bool {
+    pub fn may_log(&self, from: IpAddr, how: &str) -> bool {
         self.told.allows(from, how, self.clock.now())
     }
 

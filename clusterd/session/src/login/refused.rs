@@ -18,7 +18,7 @@ const NAME_CHARS_MAX: usize = 64;
 
 /// Refused logins since the last report.
 #[derive(Default)]
-pub struct Refused(Mutex<Counts>);
+pub struct RefusedLogins(Mutex<Counts>);
 
 #[derive(Default)]
 struct Counts {
@@ -26,7 +26,7 @@ struct Counts {
     others: u64,
 }
 
-impl Refused {
+impl RefusedLogins {
     pub fn add(&self, from: IpAddr, user: &str) {
         let user: String = user.chars().take(NAME_CHARS_MAX).collect();
         let mut counts = self.0.lock();
@@ -59,7 +59,7 @@ impl Refused {
 }
 
 /// Reports refused logins until the node stops.
-pub async fn tell(adapter: Arc<Adapter>) {
+pub async fn run_reporter(adapter: Arc<Adapter>) {
     let mut stopping = adapter.stopping.clone();
     loop {
         tokio::select! {
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn refusals_are_counted_in_bounded_memory() {
-        let refused = Refused::default();
+        let refused = RefusedLogins::default();
         for n in 0..100_u8 {
             refused.add([10, 0, 0, n].into(), "x");
             refused.add([10, 0, 0, 1].into(), &"y".repeat(1000));

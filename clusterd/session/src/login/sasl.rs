@@ -1,6 +1,6 @@
 //! The messages by which a client of the Postgres protocol proves that it knows a password.
 
-use super::scram::{self, Exchange, Refused};
+use super::scram::{self, Exchange, ScramError};
 use super::{Login, Proof};
 use crate::adapter::{Adapter, SessionStart};
 use repr::error::Result;
@@ -34,8 +34,8 @@ impl Adapter {
             mechanisms.push(0);
         }
         mechanisms.push(0);
-        tell(stream, SASL, &mechanisms).await?;
-        let first = hear(stream).await?;
+        send_auth_message(stream, SASL, &mechanisms).await?;
+        let first = recv_sasl_response(stream).await?;
         let Some((mechanism, first)) = first.as_deref().and_then(initial_response) else {
             return Ok(Err(self.violation(start, "expected SASLInitialResponse")));
         };
@@ -45,8 +45,8 @@ impl Adapter {
             Ok(begun) => begun,
             Err(refused) => return Ok(Err(self.scram_refusal(refused, login, start))),
         };
-        tell(stream, SASL_CONTINUE, answer.as_bytes()).await?;
-        let Some(last) = hear(stream).await? else {
+        send_auth_message(stream, SASL_CONTINUE, answer.as_bytes()).await?;
+        let Some(last) = recv_sasl_response(stream).await? else {
             return Ok(Err(self.violation(start, "expected SASLResponse")));
         };
         if let Err(error) = self.failures.turn(start.source(), &start.user).await {
@@ -56,20 +56,20 @@ impl Adapter {
             Ok(proof) => {
                 self.failures.knows(start.source(), &start.user);
                 login.proof = Proof::Role;
-                tell(stream, SASL_FINAL, proof.as_bytes()).await?;
+                send_auth_message(stream, SASL_FINAL, proof.as_bytes()).await?;
                 Ok(Ok(()))
             }
             Err(refused) => Ok(Err(self.scram_refusal(refused, login, start))),
         }
     }
 
-    fn scram_refusal(&self, refused: Refused, login: &Login, start: &SessionStart) -> SqlError {
+    fn scram_refusal(&self, refused: ScramError, login: &Login, start: &SessionStart) -> SqlError {
         match refused {
-            Refused::Password => self.wrong_password(login, start),
-            Refused::Protocol(why) => self
+            ScramError::Password => self.wrong_password(login, start),
+            ScramError::Protocol(why) => self
                 .violation(start, "malformed SCRAM message")
                 .with_detail(why),
-            Refused::Binding => {
+            ScramError::Binding => {
                 let message = "SCRAM channel binding check failed";
                 self.note_failure(start, message);
                 SqlError::fatal(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message)
@@ -92,7 +92,11 @@ fn initial_response(body: &[u8]) -> Option<(&str, &[u8])> {
     is_whole.then_some((mechanism, message))
 }
 
-async fn tell(stream: &mut (impl AsyncWrite + Unpin), code: i32, body: &[u8]) -> io::Result<()> {
+async fn send_auth_message(
+    stream: &mut (impl AsyncWrite + Unpin),
+    code: i32,
+    body: &[u8],
+) -> io::Result<()> {
     let length = u32::try_from(body.len() + 8).expect("a short message");
     let mut message = vec![b'R'];
     message.extend_from_slice(&length.to_be_bytes());
@@ -103,7 +107,7 @@ async fn tell(stream: &mut (impl AsyncWrite + Unpin), code: i32, body: &[u8]) ->
 }
 
 /// The body of the client's next message. `None` if that is no SASL response.
-async fn hear(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Vec<u8>>> {
+async fn recv_sasl_response(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Vec<u8>>> {
     let kind = stream.read_u8().await?;
     let length = stream.read_u32().await? as usize;
     if !(4..=MESSAGE_BYTES_MAX).contains(&length) {

@@ -24,7 +24,7 @@ type Key = [u8; KEY_BYTES];
 
 /// Why an exchange ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refused {
+pub enum ScramError {
     /// The proof is wrong: the client does not know the password, or there is none.
     Password,
     /// The client does not keep to the protocol. The text says how.
@@ -109,29 +109,30 @@ impl Exchange {
         first: &[u8],
         binding: Option<&[u8]>,
         nonce: &str,
-    ) -> Result<(Exchange, String), Refused> {
-        let first = std::str::from_utf8(first).map_err(|_| Refused::Protocol("it is not UTF-8"))?;
+    ) -> Result<(Exchange, String), ScramError> {
+        let first =
+            std::str::from_utf8(first).map_err(|_| ScramError::Protocol("it is not UTF-8"))?;
         let (choice, rest) = first
             .split_once(',')
-            .ok_or(Refused::Protocol("it has no header"))?;
+            .ok_or(ScramError::Protocol("it has no header"))?;
         let (authorization, bare) = rest
             .split_once(',')
-            .ok_or(Refused::Protocol("it has no header"))?;
+            .ok_or(ScramError::Protocol("it has no header"))?;
         if !authorization.is_empty() {
-            return Err(Refused::Protocol("it asks to act for another role"));
+            return Err(ScramError::Protocol("it asks to act for another role"));
         }
         let mut expected = format!("{choice},,").into_bytes();
         match (choice, mechanism, binding) {
             ("n", PLAIN, _) | ("y", PLAIN, None) => {}
-            ("y", PLAIN, Some(_)) => return Err(Refused::Binding),
+            ("y", PLAIN, Some(_)) => return Err(ScramError::Binding),
             ("p=tls-server-end-point", PLUS, Some(binding)) => expected.extend_from_slice(binding),
-            _ => return Err(Refused::Protocol("its channel binding is not supported")),
+            _ => return Err(ScramError::Protocol("its channel binding is not supported")),
         }
         // The name in `n=` is ignored: that of the startup packet counts.
         let client = bare.split(',').find_map(|part| part.strip_prefix("r="));
         let client = client
             .filter(|nonce| !nonce.is_empty())
-            .ok_or(Refused::Protocol("it has no nonce"))?;
+            .ok_or(ScramError::Protocol("it has no nonce"))?;
         let nonce = format!("{client}{nonce}");
         let salt = STANDARD.encode(&keys.salt);
         let answer = format!("r={nonce},s={salt},i={}", keys.iterations);
@@ -145,26 +146,27 @@ impl Exchange {
     }
 
     /// Checks the client's last message, and returns the server's.
-    pub fn finish(self, last: &[u8]) -> Result<String, Refused> {
-        let last = std::str::from_utf8(last).map_err(|_| Refused::Protocol("it is not UTF-8"))?;
+    pub fn finish(self, last: &[u8]) -> Result<String, ScramError> {
+        let last =
+            std::str::from_utf8(last).map_err(|_| ScramError::Protocol("it is not UTF-8"))?;
         let (unsigned, proof) = last
             .rsplit_once(",p=")
-            .ok_or(Refused::Protocol("it has no proof"))?;
+            .ok_or(ScramError::Protocol("it has no proof"))?;
         let mut parts = unsigned.split(',');
         let binding = parts.next().and_then(|part| part.strip_prefix("c="));
         let binding = binding.and_then(|text| STANDARD.decode(text).ok());
         let nonce = parts.next().and_then(|part| part.strip_prefix("r="));
         if nonce != Some(&self.nonce) {
-            return Err(Refused::Protocol("it has another nonce"));
+            return Err(ScramError::Protocol("it has another nonce"));
         }
         if binding.as_ref() != Some(&self.binding) {
-            return Err(Refused::Binding);
+            return Err(ScramError::Binding);
         }
         let proof = STANDARD
             .decode(proof)
             .ok()
             .and_then(|p| Key::try_from(p).ok());
-        let proof = proof.ok_or(Refused::Protocol("its proof has another length"))?;
+        let proof = proof.ok_or(ScramError::Protocol("its proof has another length"))?;
         let signed = format!("{},{unsigned}", self.signed);
         let mut key = mac(&self.keys.stored, &[signed.as_bytes()]);
         key.iter_mut().zip(proof).for_each(|(k, p)| *k ^= p);
@@ -173,7 +175,7 @@ impl Exchange {
         let differs = found.iter().zip(self.keys.stored);
         let differs = differs.fold(0, |all, (a, b)| all | (a ^ b));
         if differs != 0 || !self.keys.is_real {
-            return Err(Refused::Password);
+            return Err(ScramError::Password);
         }
         let signature = mac(&self.keys.server, &[signed.as_bytes()]);
         Ok(format!("v={}", STANDARD.encode(signature)))
@@ -196,7 +198,7 @@ mod tests {
         password: &str,
         (mechanism, client): (&str, ChannelBinding),
         server: Option<&[u8]>,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), ScramError> {
         let mut client = ScramSha256::new(password.as_bytes(), client);
         let (exchange, answer) =
             Exchange::begin(keys, mechanism, client.message(), server, "nonce")?;
@@ -214,9 +216,12 @@ mod tests {
     fn the_right_password_gets_in_and_no_other() {
         let plain = || (PLAIN, ChannelBinding::unsupported());
         assert_eq!(run(keys("geheim ü"), "geheim ü", plain(), None), Ok(()));
-        assert_eq!(run(keys("a"), "b", plain(), None), Err(Refused::Password));
+        assert_eq!(
+            run(keys("a"), "b", plain(), None),
+            Err(ScramError::Password)
+        );
         let made_up = Keys::made_up(b"secret", "nobody");
-        assert_eq!(run(made_up, "", plain(), None), Err(Refused::Password));
+        assert_eq!(run(made_up, "", plain(), None), Err(ScramError::Password));
         assert_eq!(
             Keys::made_up(b"secret", "x").salt,
             Keys::made_up(b"secret", "x").salt
@@ -229,10 +234,10 @@ mod tests {
         let here = Some(&b"certificate"[..]);
         assert_eq!(run(keys("a"), "a", bound(b"certificate"), here), Ok(()));
         let other = run(keys("a"), "a", bound(b"another"), here);
-        assert_eq!(other, Err(Refused::Binding));
+        assert_eq!(other, Err(ScramError::Binding));
         // The client could do channel binding, but was told that the server cannot.
         let hidden = run(keys("a"), "a", (PLAIN, ChannelBinding::unrequested()), here);
-        assert_eq!(hidden, Err(Refused::Binding));
+        assert_eq!(hidden, Err(ScramError::Binding));
     }
 
     #[test]
@@ -255,7 +260,7 @@ mod tests {
             b"\xff,,r=1",
         ] {
             let begun = Exchange::begin(keys("a"), PLAIN, first, None, "n");
-            assert!(matches!(begun, Err(Refused::Protocol(_))), "{first:?}");
+            assert!(matches!(begun, Err(ScramError::Protocol(_))), "{first:?}");
         }
         for last in [&b""[..], b"c=biws,r=other,p=YQ==", b"c=biws,r=1n,p=YQ=="] {
             let (exchange, _) =

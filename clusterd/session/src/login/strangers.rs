@@ -16,13 +16,13 @@ pub struct PreAuthLimiter {
     max: usize,
     /// How many more may be closing while new ones are accepted.
     closing_max: usize,
-    taken: Mutex<Taken>,
+    taken: Mutex<PreAuthConnections>,
     /// Notified when a connection has been closed, or its client has logged in.
     left: Notify,
 }
 
 #[derive(Default)]
-struct Taken {
+struct PreAuthConnections {
     /// Connections that are open, or are closing.
     count: usize,
     next: u64,
@@ -30,7 +30,7 @@ struct Taken {
     by_id: BTreeMap<u64, (Source, Arc<Notify>)>,
 }
 
-impl Taken {
+impl PreAuthConnections {
     /// Closes the oldest connection of the address with the most.
     fn make_room(&mut self) {
         let most = self.by_source.values().max_by_key(|ids| ids.len());
@@ -81,7 +81,7 @@ impl PreAuthLimiter {
         }
     }
 
-    fn take(self: &Arc<Self>, taken: &mut Taken, source: Source) -> PreAuthPermit {
+    fn take(self: &Arc<Self>, taken: &mut PreAuthConnections, source: Source) -> PreAuthPermit {
         if taken.by_id.len() >= self.max {
             taken.make_room();
         }
@@ -141,13 +141,13 @@ mod tests {
 
     #[tokio::test]
     async fn whoever_has_the_most_connections_loses_the_oldest() {
-        let strangers = Arc::new(PreAuthLimiter {
+        let limiter = Arc::new(PreAuthLimiter {
             max: 4,
             closing_max: 20,
             taken: Mutex::default(),
             left: Notify::new(),
         });
-        let enter = async |from| strangers.enter(address(from)).await;
+        let enter = async |from| limiter.enter(address(from)).await;
         let other = enter(1).await;
         let mut many = vec![];
         for _ in 0..20 {
@@ -170,13 +170,13 @@ mod tests {
 
     #[tokio::test]
     async fn new_connections_wait_while_too_many_are_closing() {
-        let strangers = PreAuthLimiter::new(1);
+        let limiter = PreAuthLimiter::new(1);
         let mut closing = vec![];
         for _ in 0..2 {
-            closing.push(strangers.enter(address(1)).await);
+            closing.push(limiter.enter(address(1)).await);
         }
-        assert!(strangers.enter(address(1)).now_or_never().is_none());
+        assert!(limiter.enter(address(1)).now_or_never().is_none());
         drop(closing.pop());
-        assert!(strangers.enter(address(1)).now_or_never().is_some());
+        assert!(limiter.enter(address(1)).now_or_never().is_some());
     }
 }

@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 const PREFIX: &str = "clusterd_";
 
 /// A new token, and what is stored of it.
-pub fn draw(rng: &dyn Rng) -> (String, TokenHash) {
+pub fn generate(rng: &dyn Rng) -> (String, TokenHash) {
     let mut bytes = [0; 32];
     rng.fill(&mut bytes);
     let token = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes));

@@ -141,11 +141,11 @@ pub const NAMED_OBJECTS_MAX: usize = 10_000;
 pub struct Statements {
     by_name: BTreeMap<String, Arc<Prepared>>,
     /// How the named ones were made, and the memory that they take.
-    made: BTreeMap<String, (Made, Charge)>,
+    made: BTreeMap<String, (StatementOrigin, Charge)>,
 }
 
 /// What `pg_prepared_statements` shows of a statement besides its plan.
-pub struct Made {
+pub struct StatementOrigin {
     pub at: PgTimestamp,
     /// The text of PREPARE; `None` if the client has prepared it by the protocol.
     pub by: Option<Arc<str>>,
@@ -176,7 +176,7 @@ impl Statements {
         &mut self,
         name: String,
         prepared: Arc<Prepared>,
-        made: Made,
+        made: StatementOrigin,
         account: &Arc<Account>,
     ) -> Result<()> {
         let Source {

@@ -346,17 +346,17 @@ impl Subscription {
 /// The remaining initial rows.
 pub enum Start {
     Scanned(Box<TableScan>),
-    Asked(Asked),
+    Asked(PendingPeek),
     Gathered(std::vec::IntoIter<(Row, Diff)>),
 }
 
 /// A peek that is running in the background.
-pub struct Asked {
+pub struct PendingPeek {
     pub rows: oneshot::Receiver<Result<Rows>>,
     pub task: TaskHandle,
 }
 
-impl Drop for Asked {
+impl Drop for PendingPeek {
     fn drop(&mut self) {
         self.task.abort();
     }

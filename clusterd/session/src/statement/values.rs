@@ -1,7 +1,7 @@
 //! The values of functions that are constant within a statement, such as `now()` and `current_user`.
 
 use crate::Session;
-use crate::context::Watched;
+use crate::context::TrackedCatalogFunctions;
 use crate::numbers::{CURRENT, SessionNumbers};
 use crate::registry::CancelHandle;
 use catalog::Catalog;
@@ -55,7 +55,7 @@ pub struct StatementValues<'a> {
     /// A random number, for `random()`.
     pub drawn: [u64; 2],
     /// Records whether values came from the catalog.
-    pub(crate) watched: &'a Watched,
+    pub(crate) watched: &'a TrackedCatalogFunctions,
     /// For `currval` and `lastval`.
     pub numbers: &'a SessionNumbers,
     /// Cancels the planning when nobody waits for it any more.

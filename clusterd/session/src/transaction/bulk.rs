@@ -7,7 +7,7 @@ use crate::adapter::lease::Leases;
 use crate::statement::compiled::DmlKind;
 use crate::statement::new_rows::NewRows;
 use crate::statement::output::RowSet;
-use found::Found;
+use found::MatchedRows;
 use plan::memory::Share;
 use plan::mfp::{MfpPlan, MfpScratch};
 use repr::{Diff, RelationDesc, Row, RowPacker, RowRef, SqlError, Timestamp};
@@ -24,7 +24,7 @@ pub struct Bulk {
     pub kind: DmlKind,
     pub shard: Arc<Shard>,
     pub ts: Timestamp,
-    pub changing: Changing,
+    pub changing: RowChange,
     pub new_rows: NewRows,
     /// Number of columns of the table.
     pub arity: usize,
@@ -50,18 +50,18 @@ impl fmt::Debug for Bulk {
 
 /// What the statement does with a row of the table.
 #[derive(Clone)]
-pub enum Changing {
+pub enum RowChange {
     Plan(Arc<MfpPlan>),
-    Found(Arc<Found>),
+    Found(Arc<MatchedRows>),
 }
 
-impl Changing {
+impl RowChange {
     /// `None`: the row does not change. Otherwise the row, and for an UPDATE its new version after
     /// it.
     fn evaluate(&self, row: RowRef<'_>, scratch: &mut MfpScratch) -> Result<Option<Row>, SqlError> {
         match self {
-            Changing::Plan(plan) => plan.evaluate(row, scratch),
-            Changing::Found(found) => Ok(found.change(row)),
+            RowChange::Plan(plan) => plan.evaluate(row, scratch),
+            RowChange::Found(found) => Ok(found.change(row)),
         }
     }
 }
@@ -110,7 +110,7 @@ impl Bulk {
 
 /// A scan of the table.
 pub struct Walk {
-    pub changing: Changing,
+    pub changing: RowChange,
     cursor: SnapshotCursor,
     pub shard: Arc<Shard>,
     buffer: RowPacker,

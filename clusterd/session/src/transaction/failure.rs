@@ -13,7 +13,7 @@ pub enum Failure {
     /// S rejected the transaction for a reason other than its reads. Nothing was changed.
     Rejected(SqlError),
     /// S rejected the transaction because a check failed. Nothing was changed.
-    Conflict(Lost),
+    Conflict(ReadConflict),
     /// Other statements are queued to change the same data. Nothing was sent.
     Queued(Contended),
     /// A statement that shared the transaction was rejected: this one must be retried in a
@@ -30,19 +30,19 @@ pub enum Failure {
     /// nothing.
     Unconfirmed,
     /// The statement did not get its locks. Nothing was sent.
-    Unlocked(Unlocked),
+    Unlocked(LockRetry),
 }
 
 /// What a transaction has read and another one has changed.
 #[derive(Clone, Copy, Debug)]
-pub struct Lost {
+pub struct ReadConflict {
     pub of: Contended,
     pub table: Option<ShardId>,
 }
 
-impl Lost {
+impl ReadConflict {
     /// A conflict with a change of the catalog.
-    pub const CATALOG: Lost = Lost {
+    pub const CATALOG: ReadConflict = ReadConflict {
         of: Contended::CATALOG,
         table: None,
     };
@@ -92,7 +92,7 @@ impl Failure {
 
 /// Why a statement has to run again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unlocked {
+pub enum LockRetry {
     /// It waits for locks.
     Waits,
     /// Rows have changed since they were read.

@@ -177,7 +177,7 @@ pub fn survivor(txn: &Transaction, error: Option<&SqlError>) -> Option<ReadPoint
 
 impl Steps {
     /// The indexes of steps whose catalog is restored later.
-    pub fn seen_again(&self) -> BTreeMap<usize, Option<(OwnCatalog, Made)>> {
+    pub fn seen_again(&self) -> BTreeMap<usize, Option<(OwnCatalog, CreatedIds)>> {
         let steps = self.steps.iter();
         let seen = steps.filter_map(|step| match step {
             Step::Undo { to } => Some((*to, None)),
@@ -199,7 +199,7 @@ impl Step {
 }
 
 /// The block's changes to rows, kept while its statements are planned again.
-pub struct Before {
+pub struct SavedWrites {
     pub writes: BTreeMap<ShardId, ShardWrites>,
     pub schema: BTreeMap<GlobalId, u64>,
     pub write_bytes: usize,
@@ -248,11 +248,11 @@ impl Transaction {
         tables.chain(changed).collect()
     }
 
-    pub fn forget_catalog_changes(&mut self) -> Before {
+    pub fn forget_catalog_changes(&mut self) -> SavedWrites {
         self.scratch = None;
         self.unreadable = Arc::default();
         self.catalog_ops.clear();
-        Before {
+        SavedWrites {
             writes: std::mem::take(&mut self.writes),
             schema: std::mem::take(&mut self.schema),
             write_bytes: std::mem::take(&mut self.write_bytes),
@@ -276,12 +276,12 @@ impl Transaction {
 
 /// The items that the block has created, with their ids before and after planning again.
 #[derive(Clone, Default)]
-pub struct Made {
+pub struct CreatedIds {
     pub ids: BTreeMap<GlobalId, GlobalId>,
     pub shards: BTreeMap<ShardId, ShardId>,
 }
 
-impl Made {
+impl CreatedIds {
     /// Adds the items that a statement has created. Returns false if their names are different.
     pub fn follow(&mut self, old: &[CatalogOp], new: &[CatalogOp]) -> bool {
         created(old).zip(created(new)).all(|(old, new)| {

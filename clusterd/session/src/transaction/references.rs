@@ -15,7 +15,7 @@ pub mod noted;
 use catalog::rules::Deferral;
 use catalog::{Catalog, Item, ItemKind};
 use link::Link;
-use noted::Noted;
+use noted::KeyChanges;
 use repr::error::Violated;
 use repr::{GlobalId, Row, ShardId, Timestamp};
 use state::command::Check;
@@ -32,7 +32,7 @@ pub const ROWS_PER_CHECK: usize = 1 << 12;
 #[derive(Clone, Debug, Default)]
 pub struct References {
     /// By the running statement.
-    pub noted: Noted,
+    pub noted: KeyChanges,
     /// To be checked at COMMIT.
     pub deferred: BTreeMap<(Side, Name), BTreeSet<Row>>,
     pub modes: Modes,
@@ -203,7 +203,7 @@ impl References {
     /// Goes on after a rollback to a savepoint, which had these modes. What is left to COMMIT
     /// remains: if the rows are gone, nothing refers to their keys.
     pub fn undo(&mut self, modes: Modes) {
-        self.noted = Noted::default();
+        self.noted = KeyChanges::default();
         self.modes = modes;
     }
 

@@ -26,13 +26,13 @@ pub struct Round {
     pub txn: Transaction,
     pub statements: usize,
     pub begun: Instant,
-    pub fate: watch::Sender<Fate>,
+    pub fate: watch::Sender<RoundStatus>,
     pub turn: QueuePermit,
 }
 
 /// The state or outcome of a round.
 #[derive(Clone, Debug)]
-pub enum Fate {
+pub enum RoundStatus {
     /// The commit was not sent. If the round is dropped in this state, it never will be.
     Open,
     /// The commit was sent.
@@ -55,7 +55,7 @@ impl Round {
             txn: Transaction::new(Block::Auto, false),
             statements: 0,
             begun: now,
-            fate: watch::Sender::new(Fate::Open),
+            fate: watch::Sender::new(RoundStatus::Open),
             turn,
         }
     }

@@ -9,7 +9,7 @@ use plan::scalar::EvalCtx;
 use repr::json::{JsonValue, parse_jsonb};
 use repr::{Datum, PgTimestamp, Row, RowArena, SqlError, SqlState, SqlType};
 use serde::de::IgnoredAny;
-use upstream::Outside;
+use upstream::UpstreamContext;
 
 /// The rows of a request are one entry of the log. Each repeats the included headers.
 const ROWS_BYTES_MAX: usize = 8 << 20;
@@ -42,7 +42,7 @@ impl Delivery<'_> {
         &self,
         check: &Check,
         condition: &ScalarExpr,
-        outside: Outside<'_>,
+        outside: UpstreamContext<'_>,
         now: PgTimestamp,
     ) -> Result<(), Refusal> {
         let arena = RowArena::new();

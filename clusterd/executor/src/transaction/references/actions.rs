@@ -29,7 +29,7 @@ struct Affected {
 
 /// Carries out the action of a foreign key for keys that are gone. Returns the keys that rows
 /// may still refer to, and must not.
-pub(super) fn act(
+pub(super) fn run_action(
     session: &mut Session,
     name: Name,
     keys: Vec<RemovedKey>,
@@ -104,7 +104,8 @@ fn change_referring(
             let changed = match (action, &new) {
                 (Action::Cascade, None) => None,
                 (action, new) => {
-                    let changed = changed(link, &row, action, new.as_ref(), &defaults)?;
+                    let changed =
+                        updated_referring_row(link, &row, action, new.as_ref(), &defaults)?;
                     Some(new_rows.pass(changed)?)
                 }
             };
@@ -162,7 +163,7 @@ fn defaults(
 }
 
 /// A referring row after SET NULL, SET DEFAULT or the CASCADE of an update.
-fn changed(
+fn updated_referring_row(
     link: &Link<'_>,
     row: &Row,
     action: Action,

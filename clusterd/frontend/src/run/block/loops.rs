@@ -16,7 +16,7 @@ pub(super) async fn run_loop(session: &mut Session, of: &Loop, frame: &mut Frame
     let outside = frame.variables.len();
     let done = match &of.kind {
         LoopKind::Forever => loop {
-            if let Some(flow) = turn(session, of, frame).await? {
+            if let Some(flow) = run_iteration(session, of, frame).await? {
                 break Ok(flow);
             }
         },
@@ -24,7 +24,7 @@ pub(super) async fn run_loop(session: &mut Session, of: &Loop, frame: &mut Frame
             if !block::holds(session, condition, frame).await? {
                 break Ok(Flow::Next);
             }
-            if let Some(flow) = turn(session, of, frame).await? {
+            if let Some(flow) = run_iteration(session, of, frame).await? {
                 break Ok(flow);
             }
         },
@@ -67,7 +67,7 @@ async fn run_range(session: &mut Session, of: &Loop, frame: &mut Frame) -> Resul
         let slot = Slot::scalar(variable, value, SqlType::Int32);
         frame.variables.truncate(inside);
         frame.variables.push(slot);
-        if let Some(flow) = turn(session, of, frame).await? {
+        if let Some(flow) = run_iteration(session, of, frame).await? {
             done = flow;
             break;
         }
@@ -104,7 +104,7 @@ async fn run_rows(session: &mut Session, of: &Loop, frame: &mut Frame) -> Result
     while let Some(row) = rows.next_row()? {
         found = true;
         assign_row(session, targets, Some(row), &rows, frame).await?;
-        if let Some(flow) = turn(session, of, frame).await? {
+        if let Some(flow) = run_iteration(session, of, frame).await? {
             done = flow;
             break;
         }
@@ -114,7 +114,11 @@ async fn run_rows(session: &mut Session, of: &Loop, frame: &mut Frame) -> Result
 }
 
 /// Runs the statements of a loop once. `None`: it goes on.
-async fn turn(session: &mut Session, of: &Loop, frame: &mut Frame) -> Result<Option<Flow>> {
+async fn run_iteration(
+    session: &mut Session,
+    of: &Loop,
+    frame: &mut Frame,
+) -> Result<Option<Flow>> {
     session.cancel.check()?;
     tokio::task::yield_now().await;
     let is_own = |label: &Option<String>| label.is_none() || *label == of.label;

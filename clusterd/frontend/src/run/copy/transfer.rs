@@ -77,7 +77,7 @@ pub(crate) async fn run_copy(
     if commits_last {
         begin_pipeline(session);
     }
-    let guard = guard::guard(session);
+    let guard = guard::statement_limits(session);
     let statement = async {
         // Retries are over when this returns.
         let count = match run_with_retries(session, prepared, params).await? {

@@ -20,15 +20,15 @@ pub struct Scroll {
 }
 
 /// The rows that a FETCH returns, by their numbers.
-pub enum Passed {
+pub enum FetchRange {
     Onward(std::ops::Range<usize>),
     Back(std::ops::Range<usize>),
 }
 
-impl Passed {
+impl FetchRange {
     pub fn count(&self) -> usize {
         match self {
-            Passed::Onward(rows) | Passed::Back(rows) => rows.len(),
+            FetchRange::Onward(rows) | FetchRange::Back(rows) => rows.len(),
         }
     }
 }
@@ -51,28 +51,28 @@ impl Scroll {
 
     pub fn fetch(&mut self, direction: FetchDirection) -> RowSet {
         let rows = match self.go(direction) {
-            Passed::Onward(numbers) => numbers.map(|n| self.rows[n - 1].clone()).collect(),
-            Passed::Back(numbers) => numbers.rev().map(|n| self.rows[n - 1].clone()).collect(),
+            FetchRange::Onward(numbers) => numbers.map(|n| self.rows[n - 1].clone()).collect(),
+            FetchRange::Back(numbers) => numbers.rev().map(|n| self.rows[n - 1].clone()).collect(),
         };
         let mut rows = RowSet::new(Arc::clone(&self.desc), rows, "FETCH");
         rows.names.clone_from(&self.names);
         rows
     }
 
-    pub fn go(&mut self, direction: FetchDirection) -> Passed {
+    pub fn go(&mut self, direction: FetchDirection) -> FetchRange {
         let (at, end) = (self.at, self.rows.len() + 1);
         let count = |count: u64| usize::try_from(count).unwrap_or(usize::MAX);
         match direction {
             FetchDirection::Forward(0) => self.stop_at(at),
             FetchDirection::Forward(n) => {
                 self.at = at.saturating_add(count(n)).min(end);
-                Passed::Onward((at + 1).min(end)..(self.at + 1).min(end))
+                FetchRange::Onward((at + 1).min(end)..(self.at + 1).min(end))
             }
             FetchDirection::All => self.go(FetchDirection::Forward(u64::MAX)),
             FetchDirection::Backward(0) => self.stop_at(at),
             FetchDirection::Backward(n) => {
                 self.at = at.saturating_sub(count(n));
-                Passed::Back(self.at.max(1)..at.max(1))
+                FetchRange::Back(self.at.max(1)..at.max(1))
             }
             FetchDirection::BackwardAll => self.go(FetchDirection::Backward(u64::MAX)),
             FetchDirection::Absolute(n) if n < 0 => {
@@ -87,13 +87,13 @@ impl Scroll {
     }
 
     /// Goes to a row, and returns it if there is one.
-    fn stop_at(&mut self, at: usize) -> Passed {
+    fn stop_at(&mut self, at: usize) -> FetchRange {
         let end = self.rows.len() + 1;
         self.at = at.min(end);
         if (1..end).contains(&self.at) {
-            Passed::Onward(self.at..self.at + 1)
+            FetchRange::Onward(self.at..self.at + 1)
         } else {
-            Passed::Onward(0..0)
+            FetchRange::Onward(0..0)
         }
     }
 }

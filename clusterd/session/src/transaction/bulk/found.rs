@@ -18,7 +18,7 @@ const ROWS_PER_CHECK: usize = 1 << 12;
 /// The high and the low half of a row's hash.
 type Hash = [u64; 2];
 
-pub struct Found {
+pub struct MatchedRows {
     /// Number of columns of the table.
     arity: usize,
     /// Drawn for each statement, so that nobody can prepare two rows with the same hash.
@@ -37,9 +37,9 @@ enum Rows {
     Updated(HashMap<Hash, Row>),
 }
 
-impl Found {
-    pub fn new(kind: DmlKind, arity: usize, pool: &Arc<Pool>) -> Found {
-        Found {
+impl MatchedRows {
+    pub fn new(kind: DmlKind, arity: usize, pool: &Arc<Pool>) -> MatchedRows {
+        MatchedRows {
             arity,
             seed: RandomState::new().hash_one(arity),
             rows: match kind {
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn rows_are_recognized_and_changed_as_the_query_says() {
         let pool = Pool::new(usize::MAX);
-        let mut updated = Found::new(DmlKind::Update, 3, &pool);
+        let mut updated = MatchedRows::new(DmlKind::Update, 3, &pool);
         let text = |t| Row::pack_slice(&[Datum::Int32(1), Datum::Null, Datum::String(t)]);
         let both = |old: &Row, new: &Row| Row::pack(old.iter().chain(new.iter()));
         let change = both(&text("a"), &text("b"));
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!(updated.change(text("a").as_ref()), Some(change));
         assert_eq!(updated.change(text("b").as_ref()), None);
 
-        let mut deleted = Found::new(DmlKind::Delete, 2, &pool);
+        let mut deleted = MatchedRows::new(DmlKind::Delete, 2, &pool);
         for (values, copies) in [([1, 1], 1), ([1, 2], 2), ([1, 1], -1)] {
             deleted.add(row(&values).as_ref(), copies).unwrap();
         }

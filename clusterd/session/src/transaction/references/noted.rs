@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 /// What a statement has done so far.
 #[derive(Clone, Debug, Default)]
-pub struct Noted {
+pub struct KeyChanges {
     /// Keys that rows refer to and did not before.
     pub referenced: BTreeMap<Name, FirstUses>,
     /// Keys that rows had and do not have any more.
@@ -43,7 +43,7 @@ impl FirstUses {
     }
 }
 
-impl Noted {
+impl KeyChanges {
     /// Number of keys.
     pub fn count(&self) -> usize {
         let referenced = self.referenced.values().map(|keys| keys.0.len());
