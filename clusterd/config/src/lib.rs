@@ -1,4 +1,8 @@
 //! The configuration of one process: flags > environment > file > defaults, validated once.
+//!
+//! At start-up, the command line is parsed into [`StartArgs`], merged with the file, and validated into a [`Config`], which is passed down.
+//!
+//! What this is not: no subcommands (crate `cli`), and no settings of SQL sessions (crate `session`).
 
 #![forbid(unsafe_code)]
 
@@ -12,7 +16,7 @@ use std::path::{Path, PathBuf};
 use tls::issue;
 
 /// The default of `--log-filter`. `raft_inner` logs an error when openraft is called while its node
-/// stops, so it is off; a core task that ends by itself is reported by [`raft`], with the reason.
+/// stops, so it is off; a core task that ends by itself is reported by crate `raft`, with the reason.
 const LOG_FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off";
 
 /// Every flag also exists as an environment variable (`CLUSTERD_DATA_DIR`) and as a key of the TOML

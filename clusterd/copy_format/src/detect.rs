@@ -68,7 +68,7 @@ struct Candidate {
 }
 
 impl Detector<'_> {
-    /// `data`: all of a file, or more than [`SAMPLE_BYTES`] of it.
+    /// `data`: all of a file, or more than `SAMPLE_BYTES` of it.
     pub fn layout(&self, data: &[u8], notices: &mut Vec<Notice>) -> Result<Layout> {
         let start = if data.starts_with(BYTE_ORDER_MARK.as_bytes()) {
             BYTE_ORDER_MARK.len()

@@ -1,8 +1,8 @@
 //! DDL and administration: functions over a [`session::Session`].
 //!
-//! [`run_ddl`] turns a statement into operations on the catalog, which the state machine checks again and makes durable. [`admin::run_admin`] runs the statements about nodes, keys and backups.
+//! The life of a statement: [`run_ddl`] turns its plan into operations on the catalog, and adds them to the transaction. At the commit, the state machine checks them again and makes them durable. [`admin::run_admin`] runs the statements about nodes, keys and backups.
 //!
-//! Nothing here is on the way of a query or a write, so this crate is not optimized in the `release` profile.
+//! What this is not: no parsing or name resolution (crates `syntax` and `planner`), and no commit or retry (crate `frontend`). Nothing here is on the path of a query or a write, so this crate is not optimized in the `release` profile.
 
 #![forbid(unsafe_code)]
 
@@ -653,7 +653,7 @@ fn alter_sequence_ops(alter: &AlterSequencePlan) -> Vec<CatalogOp> {
     ops
 }
 
-/// Records that the object must be planned again. ENV's leader does that: see [`crate::replan`].
+/// Records that the object must be planned again. ENV's leader does that: see `server::replan`.
 fn want_replan(catalog: &Catalog, id: GlobalId, kind: ObjectKind) -> Result<Vec<CatalogOp>> {
     check_level(catalog, "REPLAN")?;
     let why = format!("{}{BY_STATEMENT}", alter_tag(kind));

@@ -83,7 +83,7 @@ pub(super) fn role_ops(
                 allowed: *allowed,
             })
         }
-        // See `Session::create_access_token`.
+        // See `create_access_token`.
         Some(LoginChange::NewToken { .. }) | None => {}
     }
     if let Some(drop) = &plan.dropped {

@@ -40,7 +40,7 @@ pub(crate) async fn advisory_lock(
     Ok(answer)
 }
 
-/// Gives back the locks of attempts at a statement whose rows were others in the last one.
+/// Releases the locks that earlier attempts at the statement took for rows that the last attempt did not have.
 pub async fn release_unused_locks(session: &mut Session) -> Result<(), SqlError> {
     for (call, answer) in session.locks.take_void() {
         let SequenceCall::Lock(LockCall { function, key }) = call else {

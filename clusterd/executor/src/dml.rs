@@ -38,6 +38,7 @@ use upsert::resolve_conflicts;
 /// thread.
 const DRAWN_INLINE_MAX: Diff = 1000;
 
+/// Runs an INSERT, UPDATE, DELETE or MERGE, and adds its changes to the transaction.
 pub async fn dml(
     session: &mut Session,
     dml: &CompiledDml,
@@ -270,10 +271,10 @@ pub(super) struct DmlChanges {
 
 impl DmlChanges {
     fn add(&mut self, kind: DmlKind, row: Row, diff: Diff, arity: usize) -> Result<()> {
-        // Changes that are out of range are refused by `Session::write`.
+        // Changes that are out of range are refused by `scratch::write`.
         self.count = self.count.saturating_add(diff);
         let returned = match kind {
-            // The rows of a MERGE are taken apart by `Session::merge_rows`.
+            // The rows of a MERGE are taken apart by `merge::merge_rows`.
             DmlKind::Insert | DmlKind::Merge => {
                 let row = self.new_rows.pass(row)?;
                 self.updates.push((row.clone(), diff));

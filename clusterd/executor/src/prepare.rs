@@ -1,9 +1,6 @@
 //! From the text of a statement to a plan.
 //!
-//! `Planner::plan` makes every plan, whatever way the statement has come: as a simple query
-//! (`shared` or `script`), by Parse or PREPARE ([`statements`]), or again because the catalog has
-//! changed (`Session::current_plan`, `transaction::replay`). Before a plan runs, it passes
-//! `Planner::authorize` ([`authorize`]).
+//! `Planner::plan` makes every plan: for a simple query (`frontend::script`, `frontend::run::cached`), for Parse or PREPARE ([`named`]), and again after the catalog has changed ([`current_plan`], `frontend::run::replay`). Before a plan runs, it passes `Planner::authorize` ([`authorize`]).
 
 pub mod authorize;
 pub mod compile;
@@ -272,7 +269,7 @@ pub fn parse(session: &Session, sql: &str) -> Result<Vec<Parsed>> {
     Ok(parse_held(session, sql)?.0)
 }
 
-/// As [`Session::parse`]. The trees count towards the session's memory until the share is dropped.
+/// As [`parse()`]. The trees count towards the session's memory until the share is dropped.
 pub fn parse_held(session: &Session, sql: &str) -> Result<(Vec<Parsed>, Option<Share>)> {
     let long = sql.len() > INLINE_TEXT_BYTES;
     let timeout = session.context.settings.statement_timeout();

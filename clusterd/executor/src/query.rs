@@ -94,6 +94,7 @@ const WITHOUT_CLUSTER: Budget = Budget {
     has_clusters: false,
 };
 
+/// Runs a SELECT at the read point.
 pub async fn select(
     session: &mut Session,
     select: &CompiledSelect,
@@ -184,7 +185,7 @@ fn one_by_one(txn: &Transaction, select: &CompiledSelect, point: &ReadPoint) -> 
     })
 }
 
-/// The rows of a query for which [`Session::one_by_one`] holds.
+/// The rows of a query for which [`one_by_one`] holds.
 fn scan_rows(
     session: &mut Session,
     select: &CompiledSelect,

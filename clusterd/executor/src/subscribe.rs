@@ -27,6 +27,7 @@ use start::StoredRows;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+/// Starts a SUBSCRIBE.
 pub async fn subscribe(
     session: &mut Session,
     plan: &SubscribePlan,

@@ -7,6 +7,8 @@
 //! 4. `executor::transaction` provides the snapshot that it reads, and sends its writes to the log.
 //! 5. Crate `session` holds the state that all of them use.
 //!
+//! What this is not: no state of its own (crate `session`), no listening sockets (crate `server`) and no HTTP (crate `web`).
+//!
 //! The entry points return boxed futures. The code of an `async fn` is generated in the crate that
 //! awaits it, so each caller would otherwise compile the whole query path again, without optimization.
 

@@ -1,4 +1,4 @@
-//! Runs planned statements: [`attempt`] calls the module for the kind of statement.
+//! Runs planned statements: `attempt` calls the module for the kind of statement.
 
 mod block;
 pub(crate) mod cached;
@@ -92,6 +92,7 @@ pub(crate) async fn run(
     result
 }
 
+/// One attempt at a statement. The caller retries it after a conflict.
 pub(crate) async fn attempt(
     session: &mut Session,
     prepared: &Arc<Prepared>,

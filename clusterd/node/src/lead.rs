@@ -84,7 +84,7 @@ use tokio::sync::watch;
 const FORMED_WITHIN: Duration = Duration::from_secs(10);
 
 /// How long a statement waits for a leader of its CLUSTER and a ready replica. The replicas of a
-/// dead node are placed elsewhere after [`GRACE`], and a group that cannot elect a leader is then
+/// dead node are placed elsewhere after `GRACE`, and a group that cannot elect a leader is then
 /// replaced; a shorter wait would end just before that.
 pub const PLACED_WITHIN: Duration = Duration::from_secs(GRACE.as_secs() + 30);
 

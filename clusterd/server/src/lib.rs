@@ -1,9 +1,13 @@
-//! Assembles a node. Only this file and its submodules know all parts.
+//! Assembles a node. Only this crate knows all parts.
 //!
 //! Every start is a recovery: the data directory is opened, the log is read, and S is rebuilt from
 //! its newest snapshot and the log after it. Then the SQL port already serves while the CLUSTERs'
 //! dataflows are rebuilt from the catalog: reads of a view wait for its dataflow, reads of tables
 //! do not.
+//!
+//! The life of a connection: `front` accepts it and passes it to crate `frontend` or `web`.
+//!
+//! What this is not: no command line and no handling of stop signals (crate `cli`).
 
 use crate::log::printable;
 use admission::EnvAdmission;

@@ -1,11 +1,11 @@
 //! Replaces stored plans of materialized views and indexes.
 //!
 //! Plans are durable. ENV's leader replaces a plan that is known to be wrong
-//! ([`planner::optimize::mistakes`]) or that is named by ALTER ... REPLAN. In each CLUSTER it
+//! ([`optimizer::optimize::mistakes`]) or that is named by ALTER ... REPLAN. In each CLUSTER it
 //! processes one object at a time, in order of creation, so that the inputs of an object come
 //! first. The new dataflow is built while the old one still serves, and takes over when it is
 //! complete; then objects that read the old one are planned again, too. Each step is a transaction
-//! of the catalog ([`state::catalog::replan`]), so the next leader continues where this one
+//! of the catalog ([`catalog::replan`]), so the next leader continues where this one
 //! stopped.
 
 use catalog::replan::{BY_STATEMENT, NextPlan};

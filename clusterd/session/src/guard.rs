@@ -1,4 +1,4 @@
-//! Ends a statement early: when it is cancelled, at its timeout, or at shutdown.
+//! The limits of a running statement: cancellation, its timeout, shutdown, and its memory.
 
 use crate::Session;
 use crate::registry::{CancelHandle, RunningGuard};
@@ -48,6 +48,7 @@ impl StatementLimits {
     }
 }
 
+/// The limits for the session's next statement.
 pub fn statement_limits(session: &Session) -> StatementLimits {
     StatementLimits {
         cancel: Arc::clone(&session.cancel),

@@ -4,6 +4,8 @@
 //!
 //! What this is not: nothing here plans or runs a statement. Statements are functions over a session, or over the parts of it that they need, in the crates `executor`, `ddl` and `frontend`.
 //!
+//! The life of a session: [`Session::start`] authenticates the client and adds the session to the [`registry`]. Each statement then reads and changes its parts. Dropping the session unregisters it.
+//!
 //! Each session runs its statements in its own task. Nothing else depends on its state: if the task ends at any point, only unacknowledged work is lost.
 
 pub mod activity;
@@ -53,7 +55,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use transaction::{Block, Transaction};
 
-/// The parts of a session. Code that needs only one part is a method of that part.
+/// The state of one client's session.
 pub struct Session {
     pub adapter: Arc<Adapter>,
     pub key: SessionKey,
@@ -91,7 +93,7 @@ impl Session {
         Session::enter(adapter, login, start)
     }
 
-    /// The same for a client that has shown who it is.
+    /// As [`Session::start`], for a client that has already authenticated.
     pub fn enter(adapter: Arc<Adapter>, login: Login, start: SessionStart) -> Result<Session> {
         let catalog = Arc::clone(&login.catalog);
         let Some(role) = catalog.role_by_name(&start.user) else {

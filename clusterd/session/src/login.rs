@@ -1,4 +1,4 @@
-//! Who a client is.
+//! Authentication of clients.
 //!
 //! [`policy`] says what a client has to prove. A password is checked by SCRAM: with the client over the
 //! Postgres protocol (`sasl`), or with the text that it has sent over HTTP, where it may show a token
@@ -128,7 +128,7 @@ impl Adapter {
         Ok(login)
     }
 
-    /// Checks an HTTP request by its head, so that strangers are turned away before their bodies are
+    /// Checks an HTTP request by its head, so that unauthenticated clients are refused before their bodies are
     /// read. A token gives `start` its role. `None`: it depends on the role and database in the body.
     pub async fn admit_head(&self, start: &mut SessionStart) -> Result<Option<Login>> {
         let known = Arc::clone(self.env.storage().view().catalog());

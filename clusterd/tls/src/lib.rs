@@ -6,6 +6,8 @@
 //! so that clients which do not verify it can always connect. [`Tls`] replaces the certificate while
 //! connections are open; each connection keeps the one that it began with.
 //!
+//! The life of a connection: a port passes the socket to [`Tls`], which runs the handshake with the current certificate and returns an [`Encrypted`] stream.
+//!
 //! What this is not: nodes authenticate each other by certificates of another authority (crate
 //! `mesh`).
 

@@ -1,9 +1,9 @@
 //! Accepts clients whose TLS server name is no DNS name, such as `db:5432` or `127.1`.
 //!
 //! PostgreSQL ignores the name, and so does a node. But rustls 0.23 ends the handshake for an invalid
-//! one, and has no setting for that. So [`mask`] gives that extension of the ClientHello a number for
+//! one, and has no setting for that. So `mask` gives that extension of the ClientHello a number for
 //! private use, which rustls skips. Both sides sign a hash of the handshake, so the hash functions of
-//! [`provider`] put the number back: what is authenticated is what the client has sent.
+//! `provider` put the number back: what is authenticated is what the client has sent.
 //!
 //! Only the first record is looked at. Such a client is still refused if its ClientHello has several
 //! records, or if it is asked for a second one because it has offered no usable key share.
@@ -85,7 +85,7 @@ fn vector<'a>(input: &mut &'a [u8], length_bytes: usize) -> Option<&'a [u8]> {
     Some(content)
 }
 
-/// The cryptography for connections that have passed [`mask`].
+/// The cryptography for connections that have passed `mask`.
 pub(super) fn provider() -> Arc<CryptoProvider> {
     static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
         let mut provider = rustls::crypto::ring::default_provider();

@@ -1,4 +1,8 @@
 //! HTTP: liveness, readiness, metrics, webhooks, and SQL for tools that do not speak the Postgres protocol.
+//!
+//! The life of POST /sql: [`serve`] accepts the connection, and [`router`] chooses the handler. The handler authenticates the client, starts a session, runs the statements with `frontend::script`, and returns the results as JSON.
+//!
+//! What this is not: it neither plans nor executes statements (crates `frontend` and `executor`), and binds no port (crate `server`).
 
 #![forbid(unsafe_code)]
 

@@ -120,7 +120,7 @@ pub(super) async fn deliver(
     let status = delivered
         .as_ref()
         .map_or_else(|refusal| refusal.0, |_| StatusCode::OK);
-    // Names that strangers make up must not become metrics.
+    // Names that unauthenticated clients make up must not become metrics.
     let source = if is_known {
         format!("{}.{}.{}", name.0, name.1, name.2)
     } else {

@@ -2,7 +2,7 @@
 //!
 //! The new rows replace the old ones in the transaction that changes the table. Those of a large
 //! table are staged in the log while they are computed, like those of a large UPDATE
-//! ([`crate::adapter::run::bulk`]).
+//! (`executor::dml::bulk`).
 
 use super::checks::{RowChecks, has_nulls, violates};
 use crate::alter::checks;

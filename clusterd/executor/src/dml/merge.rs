@@ -11,7 +11,7 @@ use state::shard::Shard;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Adds the changes that the rows of a MERGE stand for: see [`planner::statement::MergePlan`].
+/// Adds the changes that the rows of a MERGE stand for: see [`planner::plans::MergePlan`].
 pub(super) fn merge_rows(
     session: &Session,
     dml: &CompiledDml,

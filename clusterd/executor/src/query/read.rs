@@ -77,7 +77,7 @@ pub struct RowReader<'a> {
 /// With fewer rows than this, it is not worth sorting them to drop those beyond the LIMIT.
 const UNSORTED_ROWS_MIN: usize = 1024;
 
-/// The same, in bytes.
+/// With fewer bytes than this, rows are not sorted either.
 const UNSORTED_BYTES_MIN: u64 = 64 * CHECK_BYTES;
 
 fn row_bytes(row: &Row) -> u64 {

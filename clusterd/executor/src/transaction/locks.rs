@@ -1,4 +1,4 @@
-//! Locks: asking ENV for them, waiting, and giving them back.
+//! Locks: requesting them from ENV, waiting, and releasing them.
 //!
 //! Locks are in ENV's state, so each change of them is a log entry, and they end with the session
 //! whatever becomes of this node. A commit of a session with locks is conditional on still having
@@ -41,7 +41,7 @@ const MOVED_BYTES_MAX: usize = 1024 * 1024;
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum LockReply {
     Locked,
-    /// See [`Session::wait_for_locks`].
+    /// See [`wait_for_locks`].
     Waits,
     Refused(NotLocked),
 }
@@ -405,10 +405,10 @@ pub async fn settle_locks(session: &mut Session) -> Result<()> {
     Ok(())
 }
 
-/// Gives back locks that do not end with the transaction.
+/// Releases locks that do not end with the transaction.
 ///
 /// # Errors
-/// As [`Session::settle_locks`].
+/// As [`settle_locks`].
 pub(crate) async fn release_locks(session: &mut Session, what: Unlock) -> Result<()> {
     let done = change_locks(session, vec![CatalogOp::Unlock(what)], vec![]).await;
     done.map_err(|error| error.into_fatal())?;

@@ -1,4 +1,4 @@
-//! The errors for transactions that S rejects.
+//! The errors for transactions that the state machine rejects.
 
 use crate::transaction::locks::refused;
 use catalog::rules::Rule;
@@ -71,7 +71,7 @@ pub fn key_text(
     values_text(context, parts, values)
 }
 
-/// The same for values with these names and types.
+/// As [`key_text`], for values with these names and types.
 pub fn values_text<'a>(
     context: &Context,
     columns: impl Iterator<Item = (&'a str, &'a SqlType)>,

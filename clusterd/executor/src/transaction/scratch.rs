@@ -25,7 +25,7 @@ const ROWS_MAX: u64 = STORED_BYTES_MAX / ROW_OVERHEAD_BYTES;
 /// the scratch state: then the statement that violates a key is the one that fails.
 ///
 /// For an updated row, `updates` has the old version directly followed by the new one, as often
-/// as the old one: that is how foreign keys tell an update from a deletion. So a [`gap`] stands
+/// as the old one: that is how foreign keys tell an update from a deletion. So a [`session::transaction::gap`] stands
 /// between a deletion and an insertion.
 pub fn write(
     session: &mut Session,
@@ -49,7 +49,7 @@ pub fn write(
     write_unlinked(session, point, item, shard, updates, truncate)
 }
 
-/// The same for changes that foreign keys do not depend on.
+/// As [`write()`], for changes that foreign keys do not depend on.
 pub fn write_unlinked(
     session: &mut Session,
     point: &ReadPoint,

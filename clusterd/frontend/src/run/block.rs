@@ -1,6 +1,6 @@
 //! DO: runs a block of PL/pgSQL.
 //!
-//! The statements run like those that clients send, in the transaction of the DO statement. Variables are their parameters ([`variables`]). A block with
+//! The statements run like those that clients send, in the transaction of the DO statement. Variables are their parameters (`variables`). A block with
 //! exception handlers is a savepoint: when one of them catches an error, what the block has done is undone first.
 
 mod loops;

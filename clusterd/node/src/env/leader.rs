@@ -154,14 +154,14 @@ impl Env {
         }
     }
 
-    /// The longest election time-out. `Election::leader_wait`, and so [`Env::patience`], is a
+    /// The longest election time-out. `Election::leader_wait`, and so `Env::patience`, is a
     /// multiple of it.
     fn election(&self) -> Duration {
         self.patience / 8
     }
 
     /// Resolves when a request has waited for an election time-out and then no majority of the
-    /// voters has answered pings for two more ([`Env::silence_max`]): this node could not reach a
+    /// voters has answered pings for two more (`Env::silence_max`): this node could not reach a
     /// new leader either. If a majority answers, a failover is in progress and the request waits
     /// for its end.
     async fn is_in_minority(&self) {

@@ -147,7 +147,7 @@ impl Site {
         };
         let answer = LeaderSearch::new(self, longest).send(send);
         if request.is_relaxed() {
-            // The caller has an alternative, see [`Site::unless_env_is_lost`].
+            // The caller has an alternative, see `Site::unless_env_is_lost`.
             answer.await
         } else {
             self.unless_cut_off(answer).await

@@ -31,7 +31,7 @@ impl Clusters {
     }
 
     /// Requests reports from the leaders of all CLUSTERs, for [`Clusters::frontiers`],
-    /// [`Clusters::said`] and [`Clusters::reported_replicas`].
+    /// [`Clusters::leader_reports`] and [`Clusters::reported_replicas`].
     pub async fn refresh_leader_reports(&self) {
         let sites = self.all_sites();
         let asked = sites.into_iter().map(|site| -> BoxFuture<'static, ()> {

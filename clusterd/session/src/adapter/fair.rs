@@ -2,7 +2,7 @@
 //!
 //! Transactions take no locks. If two statements change one row at the same time, one of them fails
 //! its check at commit and is retried. Before the retry it waits in a queue, and later statements
-//! wait behind it (`super::retry`). A statement whose turn it is begins a [`Round`] together with
+//! wait behind it (`frontend::run::retry`). A statement whose turn it is begins a [`Round`] together with
 //! those that are already waiting.
 
 use crate::transaction::round::Round;

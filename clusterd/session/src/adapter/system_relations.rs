@@ -14,7 +14,7 @@ type Rows = Vec<(Row, Diff)>;
 /// More relations are not kept. Sessions with temporary objects see relations of their own.
 const KEPT_RELATIONS: usize = 64;
 
-/// A relation as sessions with one database and search path see it.
+/// Identifies the rows of a relation for sessions with one database and search path.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RelationKey {
     pub id: GlobalId,

@@ -1,11 +1,11 @@
-//! Slows down whoever tries passwords.
+//! Rate-limits failed logins.
 //!
 //! Each address may fail a few times. From then on its attempts take turns, one a second, until it has
 //! stopped for as long as it has failed often. Other addresses are not affected. Neither are roles that
 //! have logged in from the address before: they have a count of their own, so that nobody behind the same
 //! proxy can keep them out.
 //!
-//! A node counts for itself and in memory. ENV hears of refused logins in reports ([`super::refused`]).
+//! A node counts for itself and in memory. Refused logins are reported to ENV ([`super::refused`]).
 
 use super::source::Source;
 use host::{Clock, Instant};

@@ -1,5 +1,4 @@
-//! The places for sessions, some of which are for superusers alone: so one can still log in and end
-//! others when an application has taken all.
+//! The limit on sessions. Some slots are reserved for superusers, so that one can still log in and end other sessions when an application has taken the rest.
 
 use crate::registry::SESSIONS_MAX;
 use repr::error::Result;

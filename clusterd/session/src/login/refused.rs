@@ -1,6 +1,6 @@
 //! Refused logins in `mz_audit_events`.
 //!
-//! What strangers do causes no write of its own: each node counts, and tells ENV once a minute at most.
+//! A refused login causes no write of its own: each node counts them, and reports to ENV at most once a minute.
 
 use crate::adapter::Adapter;
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! The connections whose clients have not logged in yet.
+//! Limits the connections whose clients have not logged in yet.
 //!
 //! They have places of their own, so that they take none from sessions. When all are taken, the address
 //! with the most of them loses its oldest one: however many somebody opens, clients at other addresses

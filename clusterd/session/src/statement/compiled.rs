@@ -356,7 +356,7 @@ impl Compiled {
     /// needs no read point, because its commit checks everything that it relies on. For the catalog,
     /// see [`Prepared::is_blind_insert`].
     ///
-    /// [`Prepared::is_blind_insert`]: super::statements::Prepared::is_blind_insert
+    /// [`Prepared::is_blind_insert`]: super::prepared::Prepared::is_blind_insert
     pub fn is_blind_insert(&self) -> bool {
         match self {
             Compiled::Dml(d) => {

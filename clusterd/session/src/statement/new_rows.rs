@@ -42,7 +42,7 @@ pub fn new_rows(
     }
 }
 
-/// The same for rules that are not those of a compiled statement.
+/// As [`new_rows()`], for rules that are not those of a compiled statement.
 pub fn new_rows_by(
     session: &Session,
     mut rules: RowRules,

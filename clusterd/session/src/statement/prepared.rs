@@ -55,7 +55,7 @@ pub struct Prepared {
     pub catalog_version: u64,
     /// Hash of the names and settings that the plan depends on.
     pub context: u64,
-    /// Version of the set of usable indexes, see [`crate::lead::BuiltIndexes`].
+    /// Version of the set of usable indexes, see [`node::lead::BuiltIndexes`].
     pub indexes_version: u64,
     /// What a large plan holds of its session's memory.
     pub memory: Option<Share>,

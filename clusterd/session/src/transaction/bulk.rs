@@ -30,7 +30,7 @@ pub struct Bulk {
     pub arity: usize,
     /// Number of rows that change, including duplicates.
     pub count: Diff,
-    /// Positions of the rows that change, as in [`Command::StageDeletes`].
+    /// Positions of the rows that change, as in [`state::Command::StageDeletes`].
     pub places: Vec<(Row, Vec<u32>)>,
     /// Size of the rows that change, with their new versions.
     pub bytes: usize,

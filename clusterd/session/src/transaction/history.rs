@@ -155,7 +155,7 @@ impl PlannedStep {
     }
 }
 
-/// The same for a statement that could not be planned.
+/// Records a statement that could not be planned. If the block is planned again, the statement must fail with the same error.
 pub fn remember_refusal(session: &mut Session, source: &Source, error: &SqlError) {
     if survivor(&session.txn, Some(error)).is_some() {
         session.txn.reads.catalog = true;

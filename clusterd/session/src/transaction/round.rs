@@ -1,6 +1,6 @@
 //! Rounds: single statements that change the same rows run one after another and share one commit.
 //!
-//! The first statement in a queue ([`super::fair`]) requests a read point when all others of the
+//! The first statement in a queue ([`crate::adapter::fair`]) requests a read point when all others of the
 //! round are already waiting. It runs, and passes its transaction to the next one. Each session
 //! runs its own statement, which sees the writes of those before it. The last one commits. No
 //! client gets an answer before that: if the commit is rejected, all statements are retried.

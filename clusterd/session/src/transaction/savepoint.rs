@@ -1,10 +1,10 @@
-//! Savepoints: SAVEPOINT, RELEASE and ROLLBACK TO.
+//! What a transaction keeps for its savepoints. The statements are in `executor::transaction::savepoint`.
 //!
 //! A savepoint has what a rollback restores: pointers to the scratch state and to the settings, and
 //! the lengths of lists that only grow. What is written after a savepoint is collected apart from
 //! what was written before it: a rollback drops the later part, a release joins the two. So the
 //! cost of a savepoint does not depend on what the transaction has done, and nothing is sent to
-//! ENV. A block sends its writes to the log only at COMMIT, also those that `stage` sends in chunks,
+//! ENV. A block sends its writes to the log only at COMMIT, also those that `executor::transaction::stage` sends in chunks,
 //! so those that were undone never get there.
 //!
 //! **A rollback does not undo what the client knows.** It has read rows, it was told that a key is
@@ -15,7 +15,7 @@
 //! - The keys of rows whose INSERT or UPDATE was undone or has failed. A row that is committed needs
 //!   no such check, because S refuses duplicates. For other rows the keys count as read.
 //! - What undone and failed statements have used of the catalog (`Transaction::schema` and
-//!   `Transaction::history`). If the catalog has changed before COMMIT, [`super::replay`] plans
+//!   `Transaction::history`). If the catalog has changed before COMMIT, `frontend::run::replay` plans
 //!   these statements again, too.
 //!
 //! A transaction whose writes are all undone has nothing to commit and nothing to check: all its

@@ -85,7 +85,7 @@ impl MatchedRows {
         self.pool.hold(&mut self.share, bytes)
     }
 
-    /// What the statement makes of a row: see [`super::Changing::evaluate`].
+    /// What the statement makes of a row: see `RowChange::evaluate`.
     pub fn change(&self, row: RowRef<'_>) -> Option<Row> {
         match &self.rows {
             Rows::Deleted(rows) => {

@@ -54,7 +54,7 @@ impl KeyChanges {
 
 impl Transaction {
     /// Notes the keys that changes to a table refer to or remove. `updates` are in the order that
-    /// `Session::write` describes.
+    /// `executor::transaction::scratch::write` describes.
     pub fn note_references(
         &mut self,
         catalog: &Catalog,
