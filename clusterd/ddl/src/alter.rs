@@ -43,29 +43,6 @@ struct Columns {
     fills: bool,
 }
 
-/// Whether the foreign key consists of new columns that are NULL in all rows, so that no row can violate it.
-fn is_null(plan: &AlterPlan, columns: &Columns, key: &ForeignKey, catalog: &Catalog) -> bool {
-    let old = catalog.item(plan.id).and_then(|item| item.columns());
-    let old = old.map_or(0, <[Column]>::len);
-    let values = columns.added.unpack();
-    let is_generated = |column: usize| {
-        let mut rules = plan.rules.iter().flatten();
-        rules.any(|rule| matches!(rule, Rule::Generated(generated) if generated.column == column))
-    };
-    let is_null = |column: &usize| {
-        let Some(at) = column.checked_sub(old) else {
-            return false;
-        };
-        let differs = plan.added.get(at).is_none_or(|added| added.differs);
-        !differs && !is_generated(*column) && values.get(at).is_some_and(|value| value.is_null())
-    };
-    if key.match_full {
-        key.columns.iter().all(is_null)
-    } else {
-        key.columns.iter().any(is_null)
-    }
-}
-
 pub(super) async fn alter(
     session: &mut Session,
     plan: &AlterPlan,
@@ -367,4 +344,27 @@ fn widen_indexes(
         items,
         examined: Level::default(),
     }))
+}
+
+/// Whether the foreign key consists of new columns that are NULL in all rows, so that no row can violate it.
+fn is_null(plan: &AlterPlan, columns: &Columns, key: &ForeignKey, catalog: &Catalog) -> bool {
+    let old = catalog.item(plan.id).and_then(|item| item.columns());
+    let old = old.map_or(0, <[Column]>::len);
+    let values = columns.added.unpack();
+    let is_generated = |column: usize| {
+        let mut rules = plan.rules.iter().flatten();
+        rules.any(|rule| matches!(rule, Rule::Generated(generated) if generated.column == column))
+    };
+    let is_null = |column: &usize| {
+        let Some(at) = column.checked_sub(old) else {
+            return false;
+        };
+        let differs = plan.added.get(at).is_none_or(|added| added.differs);
+        !differs && !is_generated(*column) && values.get(at).is_some_and(|value| value.is_null())
+    };
+    if key.match_full {
+        key.columns.iter().all(is_null)
+    } else {
+        key.columns.iter().any(is_null)
+    }
 }

@@ -16,31 +16,6 @@ use session::statement::output::gather;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
 
-/// OFFSET and LIMIT, while rows come.
-struct OffsetLimit {
-    skipped: u64,
-    /// `None`: all.
-    wanted: Option<u64>,
-}
-
-impl OffsetLimit {
-    /// Whether the row is kept.
-    fn takes_next(&mut self) -> bool {
-        if self.skipped > 0 {
-            self.skipped -= 1;
-            return false;
-        }
-        if let Some(wanted) = &mut self.wanted {
-            *wanted = wanted.saturating_sub(1);
-        }
-        true
-    }
-
-    fn is_complete(&self) -> bool {
-        self.wanted == Some(0)
-    }
-}
-
 pub(super) async fn rows_in_steps(
     session: &mut Session,
     steps: &RowSteps,
@@ -136,6 +111,31 @@ async fn row_in_steps(
         }
     }
     Ok(Some(row))
+}
+
+/// OFFSET and LIMIT, while rows come.
+struct OffsetLimit {
+    skipped: u64,
+    /// `None`: all.
+    wanted: Option<u64>,
+}
+
+impl OffsetLimit {
+    /// Whether the row is kept.
+    fn takes_next(&mut self) -> bool {
+        if self.skipped > 0 {
+            self.skipped -= 1;
+            return false;
+        }
+        if let Some(wanted) = &mut self.wanted {
+            *wanted = wanted.saturating_sub(1);
+        }
+        true
+    }
+
+    fn is_complete(&self) -> bool {
+        self.wanted == Some(0)
+    }
 }
 
 fn offset_limit(

@@ -31,35 +31,6 @@ const INLINE_ROWS_MAX: usize = 1000;
 /// A key space of the table, and a key in it.
 type Key = (u32, Row);
 
-/// A row proposed for insertion.
-struct Proposed {
-    row: Row,
-    /// Its keys, up to the first one that is taken.
-    keys: Vec<Key>,
-    /// The stored row that has the last of these keys.
-    stored: Option<Row>,
-    /// What DO UPDATE makes of the stored row. `None` if its WHERE refuses that.
-    new: Option<Row>,
-}
-
-/// What the statement itself has done to a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Touched {
-    /// It has inserted or updated the row with this key.
-    Taken,
-    /// The row that had the key now has another one.
-    Free,
-}
-
-/// Whether the key of a proposed row is taken.
-enum Found {
-    New,
-    /// By a row that was there before the statement.
-    Stored(Row),
-    /// By a row that the statement itself has written.
-    Own,
-}
-
 /// Adds the changes that an INSERT ... ON CONFLICT makes to its table.
 pub(super) async fn resolve_conflicts(
     session: &mut Session,
@@ -100,6 +71,35 @@ pub(super) async fn resolve_conflicts(
         changed,
     };
     Ok(writer.write(rows)?)
+}
+
+/// A row proposed for insertion.
+struct Proposed {
+    row: Row,
+    /// Its keys, up to the first one that is taken.
+    keys: Vec<Key>,
+    /// The stored row that has the last of these keys.
+    stored: Option<Row>,
+    /// What DO UPDATE makes of the stored row. `None` if its WHERE refuses that.
+    new: Option<Row>,
+}
+
+/// What the statement itself has done to a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Touched {
+    /// It has inserted or updated the row with this key.
+    Taken,
+    /// The row that had the key now has another one.
+    Free,
+}
+
+/// Whether the key of a proposed row is taken.
+enum Found {
+    New,
+    /// By a row that was there before the statement.
+    Stored(Row),
+    /// By a row that the statement itself has written.
+    Own,
 }
 
 fn look_up(

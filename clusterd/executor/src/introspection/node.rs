@@ -13,19 +13,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use system_catalog::table::Table;
 
-/// An id, an index or a count: all are far below 2^63.
-fn number(n: u64) -> Datum<'static> {
-    Datum::Int64(i64::try_from(n).unwrap_or(i64::MAX))
-}
-
-fn maybe(n: Option<u64>) -> Datum<'static> {
-    n.map_or(Datum::Null, number)
-}
-
-fn seconds(duration: Option<Duration>) -> Datum<'static> {
-    duration.map_or(Datum::Null, |d| Datum::from(d.as_secs_f64()))
-}
-
 /// The nodes of the environment, as seen by this one.
 pub(super) fn liveness(adapter: &Adapter, state: &State, table: &mut Table) {
     let status = adapter.env.group().status().borrow().clone();
@@ -250,4 +237,17 @@ pub(super) fn mesh_links(adapter: &Adapter, table: &mut Table) {
             ("last_error", error),
         ]);
     }
+}
+
+/// An id, an index or a count: all are far below 2^63.
+fn number(n: u64) -> Datum<'static> {
+    Datum::Int64(i64::try_from(n).unwrap_or(i64::MAX))
+}
+
+fn maybe(n: Option<u64>) -> Datum<'static> {
+    n.map_or(Datum::Null, number)
+}
+
+fn seconds(duration: Option<Duration>) -> Datum<'static> {
+    duration.map_or(Datum::Null, |d| Datum::from(d.as_secs_f64()))
 }

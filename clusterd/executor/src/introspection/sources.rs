@@ -15,25 +15,6 @@ use system_catalog::table::Table;
 const PAUSED_HINT: &str =
     "Its CLUSTER has no replica on any node. Give the CLUSTER a PLACEMENT with an active node.";
 
-fn number(n: u64) -> Datum<'static> {
-    Datum::Int64(i64::try_from(n).unwrap_or(i64::MAX))
-}
-
-fn text(text: Option<&str>) -> Datum<'_> {
-    text.map_or(Datum::Null, Datum::String)
-}
-
-/// The size of a source that has its rows itself.
-fn stored(state: &State, source: &Item) -> SourceProgress {
-    let shard = source.shard().and_then(|shard| state.shard(shard));
-    let (rows, bytes) = shard.map_or((0, 0), |shard| (shard.rows(), shard.bytes()));
-    SourceProgress {
-        rows,
-        bytes,
-        ..SourceProgress::default()
-    }
-}
-
 /// What is known of a source or a sink.
 struct ConnectorState {
     source: SourceProgress,
@@ -263,5 +244,24 @@ fn connector_state(adapter: &Adapter, state: &State, item: &Item) -> ConnectorSt
         source,
         progress,
         node,
+    }
+}
+
+fn number(n: u64) -> Datum<'static> {
+    Datum::Int64(i64::try_from(n).unwrap_or(i64::MAX))
+}
+
+fn text(text: Option<&str>) -> Datum<'_> {
+    text.map_or(Datum::Null, Datum::String)
+}
+
+/// The size of a source that has its rows itself.
+fn stored(state: &State, source: &Item) -> SourceProgress {
+    let shard = source.shard().and_then(|shard| state.shard(shard));
+    let (rows, bytes) = shard.map_or((0, 0), |shard| (shard.rows(), shard.bytes()));
+    SourceProgress {
+        rows,
+        bytes,
+        ..SourceProgress::default()
     }
 }

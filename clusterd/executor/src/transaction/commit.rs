@@ -32,36 +32,6 @@ pub const CHUNK_BYTES: usize = 256 * 1024;
 /// longer may conflict again.
 const AHEAD_MAX: Duration = Duration::from_secs(1);
 
-/// Waits for statements that have priority on a table because they have conflicted with other
-/// writers repeatedly.
-async fn wait_for_priority_writers(adapter: &Adapter, txn: &Transaction) {
-    let fair = &adapter.fair;
-    if !fair.is_busy() || txn.queued == Queued::Ahead {
-        return;
-    }
-    // A use of a key of another table conflicts with writers of that table, too.
-    let referenced = txn.references.tables();
-    let written = txn.writes.keys().copied().chain(referenced);
-    let written: BTreeSet<Contended> = written.map(Contended::writes).collect();
-    for writes in written.into_iter().filter(|writes| fair.is_queued(*writes)) {
-        tokio::select! {
-            biased;
-            turn = fair.turn(writes) => drop(turn),
-            () = adapter.host.clock.sleep(AHEAD_MAX) => {}
-        }
-    }
-}
-
-/// Creates the token for the next attempt to write.
-pub(crate) fn next_token(session: &mut Session) -> Token {
-    session.token_seq += 1;
-    Token {
-        session: *session.context.session(),
-        seq: session.token_seq,
-        base: session.adapter.env.storage().view().applied(),
-    }
-}
-
 /// Attempts to commit once: afterwards either the whole transaction is applied or nothing.
 pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     drop_temporary_tables(session)?;
@@ -183,6 +153,36 @@ pub async fn send_transaction(session: &mut Session) -> Result<(), Failure> {
     }
     drop(committing);
     failed.map_or(Ok(()), Err)
+}
+
+/// Waits for statements that have priority on a table because they have conflicted with other
+/// writers repeatedly.
+async fn wait_for_priority_writers(adapter: &Adapter, txn: &Transaction) {
+    let fair = &adapter.fair;
+    if !fair.is_busy() || txn.queued == Queued::Ahead {
+        return;
+    }
+    // A use of a key of another table conflicts with writers of that table, too.
+    let referenced = txn.references.tables();
+    let written = txn.writes.keys().copied().chain(referenced);
+    let written: BTreeSet<Contended> = written.map(Contended::writes).collect();
+    for writes in written.into_iter().filter(|writes| fair.is_queued(*writes)) {
+        tokio::select! {
+            biased;
+            turn = fair.turn(writes) => drop(turn),
+            () = adapter.host.clock.sleep(AHEAD_MAX) => {}
+        }
+    }
+}
+
+/// Creates the token for the next attempt to write.
+pub(crate) fn next_token(session: &mut Session) -> Token {
+    session.token_seq += 1;
+    Token {
+        session: *session.context.session(),
+        seq: session.token_seq,
+        base: session.adapter.env.storage().view().applied(),
+    }
 }
 
 /// The indexes that a transaction creates.

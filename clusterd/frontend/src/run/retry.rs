@@ -27,44 +27,6 @@ const QUEUED_RETRIES_MAX: u32 = 100;
 /// After more conflicts than this, a statement makes all other writers to the table wait for it.
 const LOSSES_MAX: u32 = 2;
 
-/// The state of an autocommit statement that has to queue because of conflicts.
-#[derive(Default)]
-struct QueueState {
-    /// The place in a queue that the next attempt uses: it begins or joins a round.
-    place: Option<Place>,
-    /// Kept during all further attempts.
-    turn: Option<QueuePermit>,
-    /// Whether `turn` makes all other writers to the table wait.
-    ahead: bool,
-    has_queued: bool,
-    losses: u32,
-}
-
-impl QueueState {
-    fn retries_max(&self) -> u32 {
-        if self.has_queued {
-            QUEUED_RETRIES_MAX
-        } else {
-            RETRIES_MAX
-        }
-    }
-
-    /// Gives the turn back before the statement waits for locks: whoever has them may wait for the
-    /// turn.
-    fn step_out(&mut self) {
-        self.turn = None;
-        self.ahead = false;
-    }
-
-    fn queued(&self) -> Queued {
-        match self.turn {
-            Some(_) if self.ahead => Queued::Ahead,
-            Some(_) => Queued::Alone,
-            None => Queued::No,
-        }
-    }
-}
-
 pub(crate) async fn run_with_retries(
     session: &mut Session,
     prepared: Arc<Prepared>,
@@ -142,6 +104,44 @@ pub(crate) async fn run_with_retries(
         session.txn.queued = line.queued();
         session.txn.behind = behind;
         attempt += 1;
+    }
+}
+
+/// The state of an autocommit statement that has to queue because of conflicts.
+#[derive(Default)]
+struct QueueState {
+    /// The place in a queue that the next attempt uses: it begins or joins a round.
+    place: Option<Place>,
+    /// Kept during all further attempts.
+    turn: Option<QueuePermit>,
+    /// Whether `turn` makes all other writers to the table wait.
+    ahead: bool,
+    has_queued: bool,
+    losses: u32,
+}
+
+impl QueueState {
+    fn retries_max(&self) -> u32 {
+        if self.has_queued {
+            QUEUED_RETRIES_MAX
+        } else {
+            RETRIES_MAX
+        }
+    }
+
+    /// Gives the turn back before the statement waits for locks: whoever has them may wait for the
+    /// turn.
+    fn step_out(&mut self) {
+        self.turn = None;
+        self.ahead = false;
+    }
+
+    fn queued(&self) -> Queued {
+        match self.turn {
+            Some(_) if self.ahead => Queued::Ahead,
+            Some(_) => Queued::Alone,
+            None => Queued::No,
+        }
     }
 }
 
