@@ -2,7 +2,7 @@
 
 use crate::data_dir::ClaimedDir;
 use crate::hex;
-use crate::join::{Invitation, JoinFailed, SAY_EVERY, Say, label, settle};
+use crate::join::{Invitation, JoinFailed, SAY_EVERY, PrintHook, label, settle};
 use crate::keys::{KeyFiles, Promise, Record};
 use crate::token::Secret;
 use crate::wire::{self, Admitted, Authenticated, BootstrapRequest, Candidate, Reply};
@@ -25,7 +25,7 @@ pub(crate) async fn enter(
     socket: UdpSocket,
     invitation: &Invitation,
     (authority, secret): ([u8; 32], Secret),
-    say: Say,
+    say: PrintHook,
 ) -> Result<(), JoinFailed> {
     let files = KeyFiles::of(host, dir.path())?;
     let key = files.node_key(host)?;
@@ -101,7 +101,7 @@ impl JoiningNode<'_> {
         dir: &mut ClaimedDir,
         key: &NodeKey,
         invitation: &Invitation,
-        say: Say,
+        say: PrintHook,
     ) -> Result<(), JoinFailed> {
         let mut said: Option<Instant> = None;
         loop {

@@ -4,7 +4,7 @@ use crate::apart::too_far_ahead;
 use crate::data_dir::ClaimedDir;
 use crate::formation::{Formation, Step};
 use crate::hex;
-use crate::join::{Invitation, JoinFailed, SAY_EVERY, Say, label, settle};
+use crate::join::{Invitation, JoinFailed, SAY_EVERY, PrintHook, label, settle};
 use crate::keys::{KeyFiles, Promise, PromisedFounder, Record};
 use crate::member;
 use crate::token::Secret;
@@ -37,7 +37,7 @@ pub(crate) async fn form(
     socket: UdpSocket,
     invitation: &Invitation,
     (secret, expect): (Secret, u32),
-    say: Say,
+    say: PrintHook,
 ) -> Result<(), JoinFailed> {
     let files = KeyFiles::of(host, dir.path())?;
     let key = files.node_key(host)?;
@@ -129,7 +129,7 @@ async fn run(
     listener: &Arc<JoinListener>,
     invitation: &Invitation,
     asking: &mut Asking,
-    say: Say,
+    say: PrintHook,
 ) -> Result<(), JoinFailed> {
     let host = &context.host;
     let mut said: Option<Instant> = None;

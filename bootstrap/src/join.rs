@@ -38,7 +38,7 @@ pub struct Invitation {
 }
 
 /// Prints a message for the user, while there is no log yet.
-pub type Say = Arc<dyn Fn(&str) + Send + Sync>;
+pub type PrintHook = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Why a node did not become a member of an environment.
 #[derive(Debug, thiserror::Error)]
@@ -100,7 +100,7 @@ impl Member {
         path: &Path,
         socket: &UdpSocket,
         invitation: Invitation,
-        say: Say,
+        say: PrintHook,
     ) -> Result<Member, JoinFailed> {
         let mut dir = ClaimedDir::claim(host, path)?;
         if dir.identity().is_some() || invitation.addresses.is_empty() {

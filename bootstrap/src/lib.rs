@@ -40,7 +40,7 @@ mod wire;
 pub use certificates::Certificates;
 pub use data_dir::{ClaimedDir, DataDir, IDENTITY, Identity, LOCK};
 pub use error::{OpenError, REPAIR};
-pub use join::{Invitation, JoinFailed, Say};
+pub use join::{Invitation, JoinFailed, PrintHook};
 pub use join_handler::{Admission, Applicant, MemberJoinHandler, Refused};
 pub use keys::{AuthorityKey, Peer, Peers};
 pub use member::{Member, env_voters, form_locally};

@@ -56,7 +56,7 @@ impl Place {
     async fn start(&self, invitation: Invitation) -> Result<Running, JoinFailed> {
         let host = Host::real();
         let heard = self.heard.clone();
-        let say: Say = Arc::new(move |text| heard.lock().unwrap().push(text.to_owned()));
+        let say: PrintHook = Arc::new(move |text| heard.lock().unwrap().push(text.to_owned()));
         let member = Member::join(&host, &self.disk, &self.socket, invitation, say).await?;
         Ok(self.run(member))
     }
@@ -716,7 +716,7 @@ async fn a_clock_an_hour_ahead_is_not_let_in() {
         clock: Arc::new(Hasty(RealClock::new())),
         ..Host::real()
     };
-    let say: Say = Arc::new(|_| {});
+    let say: PrintHook = Arc::new(|_| {});
     let joined = Member::join(&host, &b.disk, &b.socket, line.clone(), say);
     let refused = within(joined).await.err().unwrap().to_string();
     assert!(

@@ -34,7 +34,6 @@ mod registry;
 pub mod seal;
 mod sim;
 mod stats;
-mod strangers;
 mod stream;
 mod transport;
 mod version;
@@ -42,6 +41,7 @@ mod version;
 #[cfg(test)]
 #[path = "../tests/support/logged.rs"]
 mod logged;
+mod pre_auth;
 
 pub use detour::DetourTransport;
 pub use error::{CallError, Delivery, Refusal, StreamError};

@@ -42,7 +42,7 @@ use crate::join::{JoinEndpoint, JoinHandler};
 use crate::local::{self, SharedRegistry};
 use crate::reach::{self, Families};
 use crate::registry::Registry;
-use crate::strangers::PreAuthLimiter;
+use crate::pre_auth::PreAuthLimiter;
 use crate::{CallError, CallHandler, Caller, LinkStats, Message, Stream, StreamHandler, Transport};
 
 pub(crate) use config::limit_pre_auth;

@@ -124,7 +124,7 @@ struct Lower {
     /// What is lowered is more than a scalar over a row that the session has: it may be evaluated in any order.
     of_relation: bool,
     /// Recursive ones whose step is being lowered.
-    working: BTreeMap<u64, recursive::Working>,
+    working: BTreeMap<u64, recursive::WorkingTable>,
 }
 
 fn unit() -> Mir {

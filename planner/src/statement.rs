@@ -22,7 +22,7 @@ pub use connector::ingest::{
 pub use copy::place::{CopyPattern, CopyPlace};
 pub use ddl::cluster::bytes_of;
 pub use ddl::retain::can_retain;
-pub use ddl::rules::{Broken, KeyPart, RowRules, default_value, key_parts};
+pub use ddl::rules::{RuleViolation, KeyPart, RowRules, default_value, key_parts};
 pub use ddl::sequence::{
     AlterSequencePlan, CalledColumn, CalledValue, RowRange, RowStep, RowSteps, SequenceCalls,
     check_restart,
@@ -32,8 +32,8 @@ pub use ddl::types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, 
 pub use definition::stored::{
     plan_ordered_query, plan_stored_expr, plan_stored_query, stable_query,
 };
-pub use dml::drawn::{DrawnDefault, with_drawn};
-pub use dml::given::{PAIRS, is_given};
+pub use dml::random_defaults::{RandomDefault, with_random_defaults};
+pub use dml::session_relations::{PAIRS, is_session_relation};
 pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use show::create_sql;
 

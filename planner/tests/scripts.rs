@@ -16,7 +16,7 @@ use planner::plans::{
     SelectPlan, WritePlan,
 };
 use planner::statement::{
-    AlterTypePlan, DrawnDefault, RowRules, TypePlan, TypeStep, create_sql, with_drawn,
+    AlterTypePlan, RandomDefault, RowRules, TypePlan, TypeStep, create_sql, with_random_defaults,
 };
 use planner::{ParamTypes, SessionView, Settings, plan_statement};
 use repr::format::DateOrder;
@@ -156,7 +156,7 @@ impl Runner {
             Plan::Write(WritePlan::Insert(insert)) => {
                 self.show_plan(&insert.rows, tags, out);
                 let rows = self.eval(&insert.rows)?;
-                let rows = self.with_drawn(rows, insert.drawn)?;
+                let rows = self.with_random_defaults(rows, insert.drawn)?;
                 let new = |(row, diff)| Ok((self.new_row(&insert.rules, insert.table, row)?, diff));
                 let rows: Vec<(Row, Diff)> =
                     rows.into_iter().map(new).collect::<Result<_, SqlError>>()?;
@@ -413,10 +413,10 @@ impl Runner {
     }
 
     /// The rows with the defaults that draw a value for each.
-    fn with_drawn(
+    fn with_random_defaults(
         &self,
         rows: Vec<(Row, Diff)>,
-        mut defaults: Vec<DrawnDefault>,
+        mut defaults: Vec<RandomDefault>,
     ) -> Result<Vec<(Row, Diff)>, SqlError> {
         if defaults.is_empty() {
             return Ok(rows);
@@ -424,7 +424,7 @@ impl Runner {
         for default in &mut defaults {
             bind_session_values(&mut default.value);
         }
-        with_drawn(rows, &defaults, &self.eval_context())
+        with_random_defaults(rows, &defaults, &self.eval_context())
             .map(|row| Ok((row?, 1)))
             .collect()
     }

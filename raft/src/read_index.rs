@@ -2,7 +2,7 @@
 //!
 //! A reader may be given position p if everything that anybody could have seen before the reader asked is at or below
 //! p. The leader has to find out two things for this, both *after* the reader asked (hazards H1 and H2 in
-//! docs/consistency.md):
+//! docs/internals/hazards.md):
 //! - **No later term had a leader by then.** Each voter reports the highest term in which it has voted. If a quorum,
 //!   including this node, has not voted in a later term, then no later leader was elected before the first of them was
 //!   asked. Whatever a later leader commits comes after the reader's question.

@@ -13,7 +13,7 @@ use crate::{GroupId, codec};
 
 /// What a stopped member has of its group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Remains {
+pub struct SurvivingLog {
     /// The highest term it has seen.
     pub term: u64,
     /// Its last entry. Of several surviving members, the one whose last entry has the highest term, then index, has the
@@ -29,7 +29,7 @@ pub struct Remains {
 ///
 /// # Errors
 /// If the log cannot be read.
-pub fn remains(wal: &Wal, group: GroupId) -> io::Result<Remains> {
+pub fn remains(wal: &Wal, group: GroupId) -> io::Result<SurvivingLog> {
     let state = wal.state(group);
     let first = state.purged.map_or(state.start, |purged| purged.index + 1);
     let end = state.last.map_or(first, |last| last.index + 1);
@@ -41,7 +41,7 @@ pub fn remains(wal: &Wal, group: GroupId) -> io::Result<Remains> {
             voters = membership.voter_ids().collect();
         }
     }
-    Ok(Remains {
+    Ok(SurvivingLog {
         term: state.vote.map_or(0, |vote| vote.term),
         last: state.last,
         committed: state.committed,
@@ -54,7 +54,7 @@ pub fn remains(wal: &Wal, group: GroupId) -> io::Result<Remains> {
 ///
 /// # Errors
 /// If this node has no log of the group, or the log cannot be written.
-pub async fn go_on_alone(
+pub async fn force_single_voter(
     wal: &Wal,
     group: GroupId,
     node: u64,

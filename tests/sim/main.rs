@@ -1,4 +1,4 @@
-//! Deterministic simulations of an environment: one script per hazard of docs/consistency.md in `scripts`, each run under one seed, and under more by `.ci/run seeds`.
+//! Deterministic simulations of an environment: one script per hazard of docs/internals/hazards.md in `scripts`, each run under one seed, and under more by `.ci/run seeds`.
 //!
 //! All nodes live on one thread, whole: SQL, Raft groups, controllers, replicas and their dataflows. Time, chance, disks and the network are simulated, for openraft, too
 //! (`raft::simulate_this_thread`), so a run is a function of its seed: `same_seed_same_run` compares two traces of all messages. Each run is a process of its own (`run_alone`), because tokio

@@ -87,7 +87,7 @@ fn start(args: StartArgs) -> Result<()> {
         // Otherwise the process would panic when the reader of the log is gone.
         .log_internal_errors(false)
         .init();
-    host::tell_caught_panics_once(plan::is_guarded);
+    host::log_caught_panics_once(plan::is_guarded);
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

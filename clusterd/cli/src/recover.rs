@@ -11,7 +11,7 @@ use anyhow::{Context, Result, bail};
 use bootstrap::Member;
 use host::Host;
 use node::fatal::fatal_hook;
-use raft::{ENV_GROUP, Remains, Wal, WalConfig};
+use raft::{ENV_GROUP, SurvivingLog, Wal, WalConfig};
 use std::sync::Arc;
 
 pub fn run(command: RecoverCommand) -> Result<()> {
@@ -31,7 +31,7 @@ struct Opened {
     host: Host,
     member: Member,
     wal: Arc<Wal>,
-    remains: Remains,
+    remains: SurvivingLog,
 }
 
 /// Opens the data directory of an existing node.
@@ -62,7 +62,7 @@ fn open(args: &RecoverArgs) -> Result<Opened> {
 fn plan(args: &RecoverArgs) -> Result<()> {
     let opened = open(args)?;
     let identity = opened.member.data_dir.identity();
-    let Remains {
+    let SurvivingLog {
         term,
         last,
         committed,
@@ -121,7 +121,7 @@ async fn apply(args: &RecoverArgs) -> Result<()> {
     // harm.
     opened.member.data_dir.mark_recovered(&opened.host)?;
     let member = raft::Member { addr };
-    let pos = raft::go_on_alone(&opened.wal, ENV_GROUP, identity.node, member)
+    let pos = raft::force_single_voter(&opened.wal, ENV_GROUP, identity.node, member)
         .await
         .context("writing to the log")?;
     opened.wal.close();

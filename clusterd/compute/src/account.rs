@@ -17,7 +17,7 @@ pub struct DataflowUse {
     pub is_complete: bool,
     /// How much it has read of the tables that it imports itself.
     pub read_percent: u8,
-    /// Whether it was built after all others: see [`crate::Standing::Last`].
+    /// Whether it was built after all others: see [`crate::BuildPolicy::Last`].
     pub is_last: bool,
 }
 

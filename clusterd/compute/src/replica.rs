@@ -45,7 +45,7 @@ impl Default for ReplicaConfig {
 
 /// Whether and when a dataflow is built.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum BuildPolicy {
     /// Concurrently with all others.
     Free,
     /// When all others are complete, one at a time: it ran out of memory before, or was being built
@@ -177,16 +177,16 @@ impl ReplicaHandle {
 
     /// Sends a command to all workers. Commands must be sent in the order of their numbers.
     pub fn send(&self, numbered: Numbered) {
-        self.send_as(numbered, Standing::Free);
+        self.send_as(numbered, BuildPolicy::Free);
     }
 
     /// Like [`ReplicaHandle::send`]; `standing` says whether and when a dataflow is built.
-    pub fn send_as(&self, numbered: Numbered, standing: Standing) {
+    pub fn send_as(&self, numbered: Numbered, standing: BuildPolicy) {
         let turn = self.inner.mailboxes.turn();
-        let is_last = standing == Standing::Last;
+        let is_last = standing == BuildPolicy::Last;
         let snapshots = match (&numbered.command, standing) {
-            (Command::CreateDataflow { .. }, Standing::Refused(error)) => Err(error),
-            (Command::CreateDataflow { dataflow, .. }, Standing::Free | Standing::Last) => {
+            (Command::CreateDataflow { .. }, BuildPolicy::Refused(error)) => Err(error),
+            (Command::CreateDataflow { dataflow, .. }, BuildPolicy::Free | BuildPolicy::Last) => {
                 self.snapshots(dataflow)
             }
             (

@@ -5,7 +5,7 @@ mod engine;
 #[path = "support/lir.rs"]
 mod lir;
 
-use compute::{ReplicaConfig, Standing};
+use compute::{ReplicaConfig, BuildPolicy};
 use engine::{Answer, Engine};
 use lir::*;
 use plan::lir::{Export, ExportKind};
@@ -321,8 +321,8 @@ fn dataflows_that_are_built_last_wait_for_all_others_and_for_each_other() {
         }));
         let ts = engine.commit(vec![]);
         engine.create(over(2, 102), ts);
-        engine.create_as(over(3, 103), ts, Standing::Last);
-        engine.create_as(over(4, 104), ts, Standing::Last);
+        engine.create_as(over(3, 103), ts, BuildPolicy::Last);
+        engine.create_as(over(4, 104), ts, BuildPolicy::Last);
         for table in 2..FREE {
             let deadline = Instant::now() + Duration::from_secs(60);
             while begun.load(Ordering::Relaxed) < table {

@@ -7,7 +7,7 @@
 #![forbid(unsafe_code)]
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Args, Parser};
+use clap::Args;
 use repr::{Level, Network};
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;

@@ -35,7 +35,6 @@
 pub mod batch;
 mod error;
 mod failure;
-mod guard;
 mod hidden;
 mod lag;
 #[cfg(feature = "model")]
@@ -45,14 +44,15 @@ mod runner;
 mod status;
 mod target;
 pub mod tls;
+mod address_filter;
 
 pub use error::{Error, KeyProblem, Place, ServerError};
 pub use failure::{Failure, FailureKind};
-pub use guard::AddressFilter;
+pub use address_filter::AddressFilter;
 pub use hidden::is_hidden;
 pub use lag::Lag;
 pub use postgres::{Lsn, Position};
-pub use runner::{Connector, Ended, Followed, Run, run};
+pub use runner::{Connector, Ended, FollowOutcome, Run, run};
 pub use status::{State, Status, StatusSender};
 pub use target::{Claim, TableChanges, TableId, Target, TargetError};
 pub use tls::{Tls, TlsMode};

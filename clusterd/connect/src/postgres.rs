@@ -28,7 +28,7 @@ pub use source::{Column, Limits, Source, Table};
 pub use upstream::Upstream;
 
 use crate::{
-    Claim, Connector, Error, Failure, FailureKind, Followed, Run, State, StatusSender, Target,
+    Claim, Connector, Error, Failure, FailureKind, FollowOutcome, Run, State, StatusSender, Target,
     TargetError,
 };
 use copy::Readers;
@@ -58,7 +58,7 @@ impl Connector for Source {
         &'a self,
         run: Run<'a>,
         claim: &'a mut Claim,
-    ) -> BoxFuture<'a, Result<Followed, Failure>> {
+    ) -> BoxFuture<'a, Result<FollowOutcome, Failure>> {
         let surroundings = RunContext {
             source: self,
             target: run.target,
@@ -104,7 +104,7 @@ async fn follow(
     surroundings: RunContext<'_>,
     claim: &mut Claim,
     position: &mut Option<Position>,
-) -> Result<Followed, Error> {
+) -> Result<FollowOutcome, Error> {
     let RunContext {
         source,
         target,
@@ -120,7 +120,7 @@ async fn follow(
         // The server would keep its log for nobody.
         slot::drop_existing(&mut connection, &source.slot).await?;
         if new.tables.is_empty() {
-            return Ok(Followed::Nothing);
+            return Ok(FollowOutcome::Nothing);
         }
     }
     // Tables and publications of another server say nothing about these.
@@ -164,7 +164,7 @@ async fn follow(
         }
     }
     claim.copied.extend(new.tables.keys());
-    Ok(Followed::Again)
+    Ok(FollowOutcome::Again)
 }
 
 /// Creates the slot and copies the tables as they were at its position.

@@ -20,7 +20,7 @@ pub trait Connector: Send + Sync {
         &'a self,
         run: Run<'a>,
         claim: &'a mut Claim,
-    ) -> BoxFuture<'a, Result<Followed, Failure>>;
+    ) -> BoxFuture<'a, Result<FollowOutcome, Failure>>;
 }
 
 /// What a connector works with.
@@ -33,7 +33,7 @@ pub struct Run<'a> {
 
 /// Why [`Connector::follow`] has returned without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Followed {
+pub enum FollowOutcome {
     /// There is no table to follow.
     Nothing,
     /// It wants to be called again at once, for example because it has copied tables.
@@ -93,9 +93,9 @@ async fn work(connector: &dyn Connector, run: Run<'_>) -> Result<(), Failure> {
     loop {
         let before = claim.position.clone();
         let failure = match connector.follow(run, &mut claim).await {
-            Ok(Followed::Again) => continue,
-            Ok(Followed::Nothing) if claim.failed.is_empty() => return Ok(()),
-            Ok(Followed::Nothing) => return Err(all_tables_failed()),
+            Ok(FollowOutcome::Again) => continue,
+            Ok(FollowOutcome::Nothing) if claim.failed.is_empty() => return Ok(()),
+            Ok(FollowOutcome::Nothing) => return Err(all_tables_failed()),
             Err(failure) => failure,
         };
         run.target.unstage().await;

@@ -25,7 +25,7 @@ pub enum Next {
 
 /// A read that has not been answered yet.
 #[derive(Debug)]
-pub struct Asking {
+pub struct PeekAttempt {
     /// Replicas not asked yet, in order of preference.
     routes: VecDeque<Route>,
     asked: Vec<ReplicaId>,
@@ -47,10 +47,10 @@ fn refusal_rank(refusal: Refusal) -> u8 {
     }
 }
 
-impl Asking {
+impl PeekAttempt {
     /// A read that each of these replicas may answer, in order of preference.
-    pub fn new(routes: Vec<Route>) -> Asking {
-        Asking {
+    pub fn new(routes: Vec<Route>) -> PeekAttempt {
+        PeekAttempt {
             routes: routes.into(),
             asked: vec![],
             unanswered: 0,
@@ -124,7 +124,7 @@ mod tests {
             after: 1,
         };
         let told = |refusals: [Refusal; 3]| {
-            let mut asking = Asking::new(vec![route(1)]);
+            let mut asking = PeekAttempt::new(vec![route(1)]);
             asking.begin();
             let found = asking.slow((1..=3).map(route).collect());
             assert_eq!(found, Next::Ask(vec![route(2), route(3)]));
@@ -154,7 +154,7 @@ mod tests {
             after: 1,
         };
         let both = || vec![route(1), route(2)];
-        let mut asking = Asking::new(both());
+        let mut asking = PeekAttempt::new(both());
         assert_eq!(asking.begin(), Next::Ask(vec![route(1)]));
         assert_eq!(asking.slow(both()), Next::Ask(vec![route(2)]));
         let lost = PeekResponse::Refused(Refusal::Stopping);

@@ -63,7 +63,7 @@ pub enum BuildOrder {
 
 /// A dataflow that is running or being built.
 #[derive(Clone, Copy, Debug)]
-pub struct Seen {
+pub struct BuildStatus {
     pub build: Build,
     pub is_complete: bool,
     /// How long it has been complete, or how long it has been under construction.
@@ -151,7 +151,7 @@ impl Builds {
     }
 
     /// Records that a dataflow was given up for lack of memory. `seen` is its state before that.
-    pub fn failed(&mut self, seen: Seen, reason: &str) {
+    pub fn failed(&mut self, seen: BuildStatus, reason: &str) {
         let record = self.record(seen.build);
         if seen.is_complete && seen.lasting > IN_A_ROW_WITHIN {
             record.failures = 0;
@@ -164,7 +164,7 @@ impl Builds {
 
     /// Updates the records from the dataflows that exist now. Records of dataflows that are no
     /// longer in the catalog are removed.
-    pub fn look(&mut self, all: &[Seen], is_short: bool, is_known: impl Fn(&Build) -> bool) {
+    pub fn look(&mut self, all: &[BuildStatus], is_short: bool, is_known: impl Fn(&Build) -> bool) {
         for record in &mut self.records {
             (record.building, record.short) = (false, false);
         }
@@ -232,8 +232,8 @@ mod tests {
         }
     }
 
-    fn seen(dataflow: u64, is_complete: bool, seconds: u64) -> Seen {
-        Seen {
+    fn seen(dataflow: u64, is_complete: bool, seconds: u64) -> BuildStatus {
+        BuildStatus {
             build: build(dataflow),
             is_complete,
             lasting: Duration::from_secs(seconds),

@@ -4,7 +4,7 @@
 //! [`Action`]s; a driver (in crate `node`) carries those out. What this is not: it has no sockets, no
 //! clock and no log. The group's replicated state is [`log::LogState`]; the driver applies it and
 //! reports committed entries to the controller. Peeks do not go through `step`: they need only a
-//! [`holds::Hold`] and [`routes::Route`]s, and [`asking::Asking`] decides which replicas to ask and
+//! [`holds::Hold`] and [`routes::Route`]s, and [`asking::PeekAttempt`] decides which replicas to ask and
 //! which answer counts.
 //!
 //! The life of a dataflow: a catalog entry with a plan becomes known to the controller
@@ -59,7 +59,7 @@ mod transient;
 #[cfg(test)]
 mod tests;
 
-pub use asking::{Asking, Next};
+pub use asking::{PeekAttempt, Next};
 pub use controller::{Config, Controller};
 pub use desired::Desired;
 pub use event::{Action, Event, ExportFrontier};

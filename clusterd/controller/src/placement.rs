@@ -27,7 +27,7 @@ use repr::{ClusterId, NodeId, ReplicaId};
 use state::{Command, Placement, State};
 
 pub use leaving::{Handovers, PATIENCE, ReplicaReport};
-pub use unled::Unled;
+pub use unled::LeaderlessGroups;
 
 use nodes::Nodes;
 
@@ -41,7 +41,7 @@ pub struct Liveness {
     /// How long each unreachable node has been unreachable. All others are reachable.
     pub unreachable: BTreeMap<NodeId, Duration>,
     /// How long each CLUSTER has had no leader although most voters of its placement were
-    /// reachable, see [`Unled`].
+    /// reachable, see [`LeaderlessGroups`].
     pub unled: BTreeMap<ClusterId, Duration>,
     /// Replicas that can serve everything that any other replica of their CLUSTER can, see
     /// [`Handovers`].

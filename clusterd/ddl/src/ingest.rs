@@ -43,7 +43,7 @@ pub(crate) async fn try_connection(
     connection: &External,
 ) -> Result<()> {
     let options = Options::of(
-        session.adapter.outside(session.txn.view(point).0),
+        session.adapter.upstream_context(session.txn.view(point).0),
         connection,
     )?;
     await_upstream(
@@ -67,7 +67,7 @@ pub(crate) async fn ingest(
         session.adapter.now(),
     );
     let (outside, clock) = (
-        session.adapter.outside(&point.state),
+        session.adapter.upstream_context(&point.state),
         &session.adapter.host.clock,
     );
     match plan.source.origin() {
@@ -117,7 +117,7 @@ pub(crate) async fn create_sink(
     #[cfg(feature = "kafka")]
     let checked = await_upstream(
         &session.cancel,
-        kafka::check_sink(session.adapter.outside(&point.state), item),
+        kafka::check_sink(session.adapter.upstream_context(&point.state), item),
     )
     .await;
     #[cfg(not(feature = "kafka"))]

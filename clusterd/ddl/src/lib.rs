@@ -441,7 +441,7 @@ async fn alter_sequence(
     Ok(())
 }
 
-/// There are no locks. The block cannot commit if somebody else has changed a table that it
+/// LOCK TABLE takes no lock. The block cannot commit if somebody else has changed a table that it
 /// wanted for itself.
 fn lock(
     txn: &mut Transaction,

@@ -11,7 +11,7 @@ use repr::{Notice, SqlError, SqlState};
 use session::Session;
 use session::transaction::failure::{Failure, LockRetry};
 use state::lock::{
-    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock,
+    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, IfLocked, Unlock,
 };
 
 /// Answers a call of `pg_advisory_lock` or one of its relatives.
@@ -122,8 +122,8 @@ async fn lock_one(
         scope,
         choices: vec![vec![target]],
         otherwise: match action {
-            LockAction::TryLock => Otherwise::Refuse,
-            LockAction::Lock | LockAction::Unlock => Otherwise::Wait,
+            LockAction::TryLock => IfLocked::Refuse,
+            LockAction::Lock | LockAction::Unlock => IfLocked::Wait,
         },
     };
     match request_locks(session, request).await? {

@@ -17,7 +17,7 @@ use plan::Finishing;
 use plan::memory::Pool;
 use planner::plans::Returning;
 use planner::query::OWN_TRANSACTION;
-use planner::statement::{DrawnDefault, with_drawn};
+use planner::statement::{RandomDefault, with_random_defaults};
 use repr::error::Result;
 use repr::{Datum, Diff, Row, SqlError, SqlState, Timestamp};
 use session::Session;
@@ -195,7 +195,7 @@ fn in_written_order(
 /// Evaluates the defaults that have a new value for each row, such as `gen_random_uuid()`.
 pub(super) fn draw_defaults(
     session: &Session,
-    defaults: &[DrawnDefault],
+    defaults: &[RandomDefault],
     rows: Vec<(Row, Diff)>,
     ts: Timestamp,
     catalog: &Arc<Catalog>,
@@ -210,7 +210,7 @@ pub(super) fn draw_defaults(
     let ctx = session.context.eval_context(catalog);
     let count = rows.iter().map(|(_, count)| *count);
     let is_long = count.fold(0, Diff::saturating_add) > DRAWN_INLINE_MAX;
-    let drawn = with_drawn(rows, &defaults, &ctx).map(|row| row.map_err(SqlError::from));
+    let drawn = with_random_defaults(rows, &defaults, &ctx).map(|row| row.map_err(SqlError::from));
     let drawn = block_in_place_if(is_long, || gather(drawn, &session.cancel, &session.memory))?;
     Ok(drawn.into_iter().map(|row| (row, 1)).collect())
 }

@@ -8,7 +8,6 @@ use crate::prepare::authorize::check_usage;
 use crate::query::past::indexes_to_skip;
 use crate::query::{as_of_time, chosen_view};
 use controller::desired::name_imports;
-use futures::FutureExt;
 use optimizer::optimize::{ExportSpec, bind_dataflow_settings, bind_mir};
 use plan::Dataflow;
 use plan::lir::ExportKind;
@@ -33,7 +32,6 @@ pub async fn subscribe(
     plan: &SubscribePlan,
     params: &Params,
     point: &ReadPoint,
-    _limit: Option<usize>,
 ) -> Result<Subscription, Failure> {
     if session.txn.has_effects() {
         return Err(SqlError::unsupported(

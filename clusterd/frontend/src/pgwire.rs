@@ -23,31 +23,24 @@ use crate::script::run_simple;
 use bytes::{Bytes, BytesMut};
 use executor::prepare::named::close_unnamed;
 use executor::prepare::parse_held;
-use executor::transaction::block::{
-    abandon_pipeline, begin_pipeline, fail_transaction, is_between_transactions,
-};
+use executor::transaction::block::{abandon_pipeline, begin_pipeline, fail_transaction, is_between_transactions};
 use executor::transaction::locks::settle_locks;
 use executor::transaction::rejection::with_domain;
 use frame::{Message, Target};
-use host::BoxFuture;
-use host::Clock;
+use host::{BoxFuture, Clock};
 use keepalive::Keepalive;
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::data::{NoData, ParameterDescription};
-use pgwire::messages::extendedquery::{
-    BindComplete, CloseComplete, ParseComplete, PortalSuspended,
-};
+use pgwire::messages::extendedquery::{BindComplete, CloseComplete, ParseComplete, PortalSuspended};
 use pgwire::messages::response::TransactionStatus;
-use pgwire::messages::startup::{
-    Authentication, BackendKeyData, NegotiateProtocolVersion, SecretKey,
-};
+use pgwire::messages::startup::{Authentication, BackendKeyData, NegotiateProtocolVersion, SecretKey};
 use repr::error::Result;
 use repr::{Network, SqlError, SqlState};
-use session::Session;
+use session::{Session, limits};
 use session::adapter::{Account, Adapter, SessionStart};
-use session::guard::{self, may_still_fail, start_clock};
+use session::limits::{may_still_fail, start_clock};
 use session::login::places::SessionPlaces;
-use session::login::strangers::PreAuthPermit;
+use session::login::pre_auth::PreAuthPermit;
 use session::registry::CancelHandle;
 use session::rights::without_hidden_values;
 use session::socket::ClientSocket;
@@ -639,7 +632,7 @@ impl Connection {
         // A committed write must not be reported as failed because its RETURNING rows could not be
         // sent in time.
         let can_cancel = may_still_fail(&self.session.txn, rows);
-        let _running = can_cancel.then(|| guard::mark_sending(&self.session));
+        let _running = can_cancel.then(|| limits::mark_sending(&self.session));
         for _ in 0..max {
             let row = match rows.next_row() {
                 Ok(Some(row)) => row,

@@ -1,6 +1,5 @@
 //! Runs planned statements: `attempt` calls the module for the kind of statement.
 
-mod block;
 pub(crate) mod cached;
 pub(crate) mod commit;
 pub(super) mod control;
@@ -11,6 +10,7 @@ pub(crate) mod portal;
 pub mod replay;
 pub(super) mod retry;
 mod round;
+mod do_block;
 
 use copy::transfer::run_copy;
 use ddl::admin;
@@ -33,7 +33,8 @@ use retry::run_with_retries;
 use session::adapter::Adapter;
 use session::adapter::fair::Contended;
 use session::adapter::read_point::ReadPoint;
-use session::guard::{self, start_clock};
+use session::{limits, Session, secrecy};
+use session::limits::start_clock;
 use session::rights::{check_still_allowed, rights_check, without_hidden_values};
 use session::statement::access::needs_read_point;
 use session::statement::compiled::Compiled;
@@ -42,7 +43,6 @@ use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::transaction::failure::Failure;
 use session::transaction::{Block, Queued};
-use session::{Session, secrecy};
 use std::pin::pin;
 use std::sync::Arc;
 use syntax::ast::Statement;
@@ -56,14 +56,14 @@ pub(crate) async fn run(
     session.txn.accepts(&prepared.source.statement)?;
     settle_locks(session).await?;
     if let Statement::Do(block) = &*prepared.source.statement {
-        let done = block::run_do(session, block).await;
+        let done = do_block::run_do(session, block).await;
         return done.map_err(|error| secrecy::without_secrets(error, &prepared.source.text));
     }
     session.adapter.metrics.statements.inc();
     let began = session.adapter.host.clock.now();
     start_clock(session);
     session.context.eval.format = prepare::planner(session).input_format();
-    let guard = guard::statement_limits(session);
+    let guard = limits::statement_limits(session);
     let result = match &*prepared.source.statement {
         Statement::Copy(copy) if !copy.streams() => {
             Box::pin(run_copy(session, copy, Arc::clone(&prepared), params)).await
@@ -245,7 +245,7 @@ async fn run_plan(
     match &**plan {
         Plan::Query(query) => match query {
             QueryPlan::Subscribe(subscribe) => Ok(Output::Subscribe(Box::new(
-                executor::subscribe::subscribe(session, subscribe, params, point, None).await?,
+                executor::subscribe::subscribe(session, subscribe, params, point).await?,
             ))),
             QueryPlan::CopyTo(copy) => Ok(copy::copy_to(session, copy, params, point).await?),
             QueryPlan::Explain(explain) => {

@@ -17,7 +17,7 @@ use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::portal::no_portal;
 use session::statement::prepared::Source;
-use session::{Session, guard};
+use session::{Session, limits};
 use std::pin::pin;
 use std::sync::Arc;
 use syntax::ast::Statement;
@@ -58,7 +58,7 @@ pub fn run_request_with<'a>(
 pub fn run_simple(session: &mut Session, parsed: Parsed) -> BoxFuture<'_, Result<Output>> {
     Box::pin(async move {
         session.txn.accepts(&parsed.statement)?;
-        let guard = guard::statement_limits(session);
+        let guard = limits::statement_limits(session);
         let source = Source::new(parsed.statement, &parsed.text, vec![]);
         let prepared = guard
             .run(pin!(prepare_statement(session, source, false)))

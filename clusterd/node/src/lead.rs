@@ -33,7 +33,6 @@ mod error;
 mod gateway;
 mod gauges;
 mod group;
-mod guard;
 mod info;
 mod kept;
 mod leader_search;
@@ -48,6 +47,7 @@ mod serve;
 mod site;
 mod subscription;
 mod wire;
+mod memory_monitor;
 
 use crate::env::Env;
 use crate::raft_peers::{Groups, MeshPeers};
@@ -255,7 +255,7 @@ impl Clusters {
         serve::serve(&clusters);
         drop(spawn.spawn("clusters", Box::pin(Arc::clone(&clusters).follow())));
         if let Some(memory) = clusters.shared.memory.clone() {
-            let guard = guard::run(Arc::clone(&clusters), memory);
+            let guard = memory_monitor::run(Arc::clone(&clusters), memory);
             drop(spawn.spawn("memory-guard", Box::pin(guard)));
         }
         let indexes = Arc::clone(&clusters).follow_indexes();

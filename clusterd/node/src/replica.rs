@@ -3,7 +3,7 @@
 
 pub mod feed;
 pub mod memory;
-pub mod session;
+pub mod connection;
 
 use anyhow::{Context, Result};
 use catalog::Cluster;
@@ -15,7 +15,7 @@ use memory::{NodeMemory, Running, Standings};
 use parking_lot::Mutex;
 use protocol::Epoch;
 use repr::{ClusterId, GlobalId};
-use session::{NotAttached, Responses, Session, Sessions};
+use connection::{NotAttached, Responses, Session, Sessions};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -194,7 +194,7 @@ impl Runners {
         self.next_session = id.copy_session().number + 1;
         let status = StatusSender::new(Status::default());
         let tables = Tables::new(adapter, item, &made_for, id, status.subscribe());
-        let server = upstream::postgres::server(adapter.outside(state), item);
+        let server = upstream::postgres::server(adapter.upstream_context(state), item);
         let end = End {
             has_ended: Arc::default(),
             ended: Arc::clone(&self.ended),
@@ -253,7 +253,7 @@ impl Drop for End {
 }
 
 fn connector(adapter: &Arc<Adapter>, state: &State, item: &Item) -> Result<Arc<dyn Connector>> {
-    let outside = adapter.outside(state);
+    let outside = adapter.upstream_context(state);
     match item.sink() {
         #[cfg(feature = "kafka")]
         Some(sink) => {

@@ -11,7 +11,7 @@ use host::Host;
 use repr::Network;
 use session::adapter::Adapter;
 use session::login::places::SessionPlaces;
-use session::login::strangers::PreAuthLimiter;
+use session::login::pre_auth::PreAuthLimiter;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;

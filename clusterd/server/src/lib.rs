@@ -12,7 +12,7 @@
 use crate::log::printable;
 use admission::EnvAdmission;
 use anyhow::{Context, Result, anyhow};
-use bootstrap::{DataDir, Invitation, Member, MemberJoinHandler, Say};
+use bootstrap::{DataDir, Invitation, Member, MemberJoinHandler, PrintHook};
 use catalog::session::Gateway;
 use config::Config;
 use descriptors::ConnectionLimits;
@@ -393,7 +393,7 @@ async fn join(
         held_at: config.hold_level.map(repr::Level),
     };
     let serving = serving.clone();
-    let say: Say = Arc::new(move |text: &str| {
+    let say: PrintHook = Arc::new(move |text: &str| {
         // It may contain what other nodes have sent.
         let text = printable(text);
         host::print::err(format_args!("clusterd: {text}\n"));

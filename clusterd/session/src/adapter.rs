@@ -6,13 +6,13 @@ pub mod backup;
 pub mod fair;
 pub(crate) mod helpers;
 pub mod lease;
-pub mod mail;
-mod own;
 pub mod plan_cache;
 pub mod read_point;
 pub mod sequences;
 pub mod system_relations;
-mod turn;
+pub mod notification_hub;
+mod own_commits;
+mod remote_queue;
 
 use crate::ended::EndedSessions;
 use crate::login::failures::Failures;
@@ -31,7 +31,7 @@ use helpers::Helpers;
 use host::metrics::{Histogram, IntCounter, SECONDS_BUCKETS, counter, histogram};
 use host::{BoxFuture, Host};
 use lease::Leases;
-use mail::NotificationHub;
+use notification_hub::NotificationHub;
 use mesh::{Message, Refusal, Request, Transport};
 use node::env::Env;
 use node::env::commit::Committer;
@@ -141,7 +141,7 @@ pub struct Adapter {
     pub policy: Policy,
     pub failures: Failures,
     pub refused: RefusedLogins,
-    pub own_commits: own::OwnCommits,
+    pub own_commits: own_commits::OwnCommits,
     pub leases: Leases,
     /// Notifications, and news about the locks of this node's sessions.
     pub notification_hub: Arc<NotificationHub>,
@@ -205,7 +205,7 @@ impl Adapter {
         let notification_hub = NotificationHub::new(gateway);
         let delivered = Arc::clone(&notification_hub);
         env.storage()
-            .hear(move |changes| delivered.deliver(changes));
+            .set_signal_handler(move |changes| delivered.deliver(changes));
         let memory = clusters.memory_limit_bytes() / QUERIES_PART;
         let memory = usize::try_from(memory).unwrap_or(usize::MAX);
         plan::effort::limit_rows(memory);
@@ -218,7 +218,7 @@ impl Adapter {
             ),
             policy: Policy::of(&config),
             refused: RefusedLogins::default(),
-            own_commits: own::OwnCommits::default(),
+            own_commits: own_commits::OwnCommits::default(),
             failures: Failures::new(Arc::clone(&host.clock)),
             sequences: Sequences::new(Arc::clone(&env), host.clone()),
             config,
@@ -344,7 +344,7 @@ impl Adapter {
     }
 
     /// What it takes to reach the other systems that `state` names.
-    pub fn outside<'a>(&'a self, state: &'a state::State) -> upstream::UpstreamContext<'a> {
+    pub fn upstream_context<'a>(&'a self, state: &'a state::State) -> upstream::UpstreamContext<'a> {
         upstream::UpstreamContext {
             state,
             node: self.gateway.node,

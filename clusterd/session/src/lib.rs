@@ -13,7 +13,6 @@ pub mod adapter;
 pub mod audit;
 pub mod context;
 pub(crate) mod ended;
-pub mod guard;
 pub mod locks;
 pub mod login;
 pub mod messages;
@@ -25,8 +24,9 @@ pub mod settings;
 pub mod socket;
 pub mod statement;
 pub mod transaction;
+pub mod limits;
 
-use crate::adapter::mail::Inbox;
+use adapter::notification_hub::Inbox;
 use crate::adapter::{Adapter, SessionStart};
 use activity::Activity;
 use catalog::Subject;

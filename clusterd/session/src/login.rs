@@ -12,8 +12,8 @@ pub mod refused;
 mod sasl;
 mod scram;
 mod source;
-pub mod strangers;
 pub mod token;
+pub mod pre_auth;
 
 use crate::adapter::{Adapter, SessionStart};
 use catalog::Catalog;

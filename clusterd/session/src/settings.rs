@@ -3,7 +3,7 @@
 mod missing;
 mod value;
 
-use crate::adapter::mail::NotificationHub;
+use crate::adapter::notification_hub::NotificationHub;
 use parking_lot::Mutex;
 use plan::memory::{Account, Charge};
 use planner::session::display_name;

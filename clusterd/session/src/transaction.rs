@@ -104,7 +104,7 @@ pub struct Transaction {
     pub notifications: Notifications,
     /// LISTEN and UNLISTEN, in their order.
     pub listening: Vec<Listening>,
-    /// Relations whose rows the running statement has computed: see [`planner::statement::is_given`].
+    /// Relations whose rows the running statement has computed: see [`planner::statement::is_session_relation`].
     pub given: BTreeMap<GlobalId, Arc<Vec<(Row, Diff)>>>,
     /// While the parts of a statement run: their changes, which none of them sees.
     pub pending: Option<Pending>,

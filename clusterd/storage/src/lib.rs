@@ -104,7 +104,7 @@ impl Storage {
 
     /// Sets the only receiver of signals. It is called by the thread that publishes, when the state is
     /// visible and before anybody is told that the entry is applied. It must not block.
-    pub fn hear(&self, signal_handler: impl Fn(Option<&Changes>) + Send + Sync + 'static) {
+    pub fn set_signal_handler(&self, signal_handler: impl Fn(Option<&Changes>) + Send + Sync + 'static) {
         // There is one adapter per process.
         let _ = self.shared.signal_handler.set(Box::new(signal_handler));
     }

@@ -155,7 +155,7 @@ struct SqlRequest {
     database: Option<String>,
 }
 
-/// Runs the statements of `query` in a new session. The format is described in docs/sql.md, "Over
+/// Runs the statements of `query` in a new session. The format is described in docs/reference/http.md, "Over
 /// HTTP".
 async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) -> Response {
     if let Err(refused) = site.hosts.check(&request) {

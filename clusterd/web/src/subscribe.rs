@@ -1,5 +1,5 @@
 //! GET /subscribe: the changes of a query as server-sent events. The format is described in
-//! docs/sql.md, "Subscriptions over HTTP".
+//! docs/reference/http.md, "Subscriptions over HTTP".
 //!
 //! Only `progress` events have an id: the last timestamp whose changes were all sent. A client that
 //! comes back with it, on any node, gets the changes after that. If they were compacted meanwhile, it

@@ -1,5 +1,5 @@
 //! POST /api/webhook/database/schema/source: a request becomes rows of a source, on any node. The
-//! answer is 200 only after their commit. See docs/webhooks.md.
+//! answer is 200 only after their commit. See docs/reference/webhooks.md.
 
 mod rows;
 
@@ -188,7 +188,7 @@ async fn try_deliver(
     match &webhook.check {
         Some(check) => {
             let condition = site.webhooks.condition(state.catalog(), source.id, check)?;
-            let (outside, now) = (adapter.outside(&state), adapter.now());
+            let (outside, now) = (adapter.upstream_context(&state), adapter.now());
             sender.compute(&body, || delivery.check(check, &condition, outside, now))?;
         }
         // Otherwise every web page could have its visitor's browser write to a node on a laptop.

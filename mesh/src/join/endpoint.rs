@@ -13,7 +13,7 @@ use super::{
     UNAUTHENTICATED_MAX,
 };
 use crate::quic::{CLOSED_MALFORMED, CLOSED_REJECTED, CLOSED_STOPPING};
-use crate::strangers::{PreAuthLimiter, PreAuthPermit};
+use crate::pre_auth::{PreAuthLimiter, PreAuthPermit};
 use crate::{LogLimit, Versions};
 
 /// The join endpoint of a node, with or without a certificate.

@@ -18,7 +18,7 @@ use super::{
 use crate::ca::{self, NodeKey};
 use crate::quic::{CLOSED_STOPPING, limit_pre_auth, tls};
 use crate::reach::Families;
-use crate::strangers::PreAuthLimiter;
+use crate::pre_auth::PreAuthLimiter;
 use crate::{StartError, Versions};
 
 /// How long closing waits until the peers are told.

@@ -2,28 +2,27 @@
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-
 use bytes::Bytes;
 use host::{BoxFuture, TaskHandle};
 use protocol::{Kind, Lane};
 use quinn::{Connection, Incoming, RecvStream, SendStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-
-use super::Shared;
+use super::{Shared, pump, tls};
 use super::frame::{Decoder, Frame, FrameError, SMALL_FRAME_BYTES_MAX, frame_limit};
 use super::hello::{self, Hello, ReadHelloError};
 use super::link::{Broken, Reason, close_malformed, gather, take_alone, write_alone};
-use super::pump;
 use super::queue::{Batch, Queue};
-use super::tls;
 use crate::registry::Registry;
 use crate::stats::Counters;
-use crate::strangers::PreAuthPermit;
+use crate::pre_auth::PreAuthPermit;
 use crate::{Caller, Refusal, Request, Stream};
+
+
 
 /// Time limit for a client's handshake, and for the first frame of a stream.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);

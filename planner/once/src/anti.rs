@@ -226,7 +226,7 @@ impl<'q> Query<'q> {
             Source::Relation(id) => self.env.relations.size(*id)?,
             Source::Rows(rows) => rows.rows.len() as u64,
             Source::IndexLookup { keys, .. } => keys.len() as u64,
-            Source::Between { .. } | Source::Several(_) | Source::Recursive(_) => return Ok(false),
+            Source::KeyRange { .. } | Source::Several(_) | Source::Recursive(_) => return Ok(false),
         };
         Ok(rows.saturating_mul(WORTH) <= self.env.relations.size(than)?)
     }

@@ -140,15 +140,15 @@ pub struct Index {
 
 /// Between two values of the first columns of an index.
 #[derive(Clone, Debug)]
-pub struct Between {
+pub struct KeyRange {
     pub from: Bound<Row>,
     pub to: Bound<Row>,
 }
 
-impl Between {
+impl KeyRange {
     /// The rows with these values.
-    pub fn equal(key: &Row) -> Between {
-        Between {
+    pub fn equal(key: &Row) -> KeyRange {
+        KeyRange {
             from: Bound::Included(key.clone()),
             to: Bound::Included(key.clone()),
         }
@@ -167,13 +167,13 @@ pub trait OpenIndex: Sync {
     ///
     /// # Errors
     /// As above.
-    fn count(&self, between: &Between) -> Result<u64, SqlError>;
+    fn count(&self, between: &KeyRange) -> Result<u64, SqlError>;
 
     /// Shows them in order, or backwards.
     ///
     /// # Errors
     /// As above.
-    fn scan(&self, between: &Between, backwards: bool, sink: RowSink<'_>)
+    fn scan(&self, between: &KeyRange, backwards: bool, sink: RowSink<'_>)
     -> Result<Next, SqlError>;
 }
 

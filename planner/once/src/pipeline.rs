@@ -15,7 +15,7 @@
 
 use super::lookup::Lookup;
 use super::recursive::Recursion;
-use super::{Between, Next, OpenIndex, Query, RowSink};
+use super::{KeyRange, Next, OpenIndex, Query, RowSink};
 use plan::effort;
 use plan::guard::guarded;
 use plan::memory::{Held, Ledger};
@@ -48,9 +48,9 @@ pub(super) enum Source<'q> {
         keys: Vec<Row>,
     },
     /// or that lie between two.
-    Between {
+    KeyRange {
         by: Box<dyn OpenIndex + 'q>,
-        keys: Between,
+        keys: KeyRange,
     },
     Rows(Arc<RowBuffer>),
     /// One after another.
@@ -266,7 +266,7 @@ impl Query<'_> {
                 }
                 Ok(Next::More)
             }
-            Source::Between { by, keys } => by.scan(keys, false, &mut take),
+            Source::KeyRange { by, keys } => by.scan(keys, false, &mut take),
             Source::Rows(rows) => {
                 for (row, diff) in rows.iter() {
                     if take(row, diff)? == Next::Enough {
@@ -297,7 +297,7 @@ impl Query<'_> {
         let parts = match &pipeline.source {
             Source::Relation(id) => self.env.relations.parts(*id)?,
             Source::IndexLookup { .. }
-            | Source::Between { .. }
+            | Source::KeyRange { .. }
             | Source::Rows(_)
             | Source::Several(_)
             | Source::Recursive(_) => None,

@@ -1,7 +1,7 @@
 //! Index selection: turns a block's predicates on indexed columns into key lookups or a range scan.
 
 use super::pipeline::{Pipeline, Source};
-use super::{Between, Index, Query};
+use super::{KeyRange, Index, Query};
 use plan::mfp::Mfp;
 use plan::scalar::ScalarExpr;
 use repr::{Datum, GlobalId, Row, SqlError, SqlType};
@@ -78,7 +78,7 @@ impl<'m> ColumnConstraints<'m> {
     }
 
     /// Where in the index the rows are, of which the first `equal` columns have one value. Without those that have NULL next, if it says so.
-    pub fn between(&self, index: &Index, equal: usize, without_null: bool) -> Between {
+    pub fn between(&self, index: &Index, equal: usize, without_null: bool) -> KeyRange {
         let key = || index.columns[..equal].iter().map(|c| self.equal[c]);
         let end = |of: Option<&Bound<Datum<'m>>>| match of {
             Some(Bound::Included(value)) => Bound::Included(Row::pack(key().chain([*value]))),
@@ -95,7 +95,7 @@ impl<'m> ColumnConstraints<'m> {
             None if next.is_some() && (without_null || is_bounded) => end(Some(&last)),
             to => end(to),
         };
-        Between { from, to }
+        KeyRange { from, to }
     }
 
     fn is_bounded(&self, column: usize) -> bool {
@@ -206,7 +206,7 @@ impl<'q> Query<'q> {
             let keys = known.between(&index, equal, false);
             let rows = by.count(&keys)?;
             if best.as_ref().is_none_or(|(least, _)| rows < *least) {
-                best = Some((rows, Source::Between { by, keys }));
+                best = Some((rows, Source::KeyRange { by, keys }));
             }
         }
         let Some((rows, source)) = best else {
@@ -239,7 +239,7 @@ impl<'q> Query<'q> {
                 .step_by(keys.len().div_ceil(COUNTED_KEYS).max(1))
             {
                 counted += 1;
-                found += by.count(&Between::equal(key))?;
+                found += by.count(&KeyRange::equal(key))?;
             }
             rows = (rows * found).checked_div(counted).unwrap_or(0);
         }

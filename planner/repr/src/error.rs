@@ -50,7 +50,7 @@ pub struct Diagnostic {
     /// Where in the statement's text, in characters, the first being 1.
     pub position: Option<usize>,
     /// The violated constraint, with its table.
-    pub violated: Option<Violated>,
+    pub violated: Option<ConstraintNames>,
     /// The PostgreSQL function that raises this error. Drivers recognize some errors by it.
     pub routine: Option<&'static str>,
     /// The connection is closed after this error.
@@ -80,7 +80,7 @@ pub enum Cause {
 
 /// The names that an error about a constraint gives.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Violated {
+pub struct ConstraintNames {
     /// The schema of the table or domain.
     pub schema: String,
     /// The table whose constraint it is.
@@ -205,7 +205,7 @@ impl SqlError {
 
     /// Names the violated constraint.
     #[must_use]
-    pub fn with_violated(mut self, violated: Violated) -> SqlError {
+    pub fn with_violated(mut self, violated: ConstraintNames) -> SqlError {
         self.violated = Some(violated);
         self
     }

@@ -1,4 +1,4 @@
-//! The text of docs/functions.md, made from the tables of functions.
+//! The text of docs/reference/functions.md, made from the tables of functions.
 
 use super::table::{AGGREGATES, FUNCTIONS, GRAMMAR, OF_THE_PLANNER, WINDOWS};
 use super::{Signature, parse_line};

@@ -1,4 +1,4 @@
-//! All functions of SQL, with their signatures and what they do. Calls, `pg_proc` and docs/functions.md come from these tables.
+//! All functions of SQL, with their signatures and what they do. Calls, `pg_proc` and docs/reference/functions.md come from these tables.
 //!
 //! A line `name(type, type) result implementation` is a signature, with the names of PostgreSQL's catalog. A line that begins with `:`
 //! describes the signatures since the last such line, and one with `#` begins a section of the documentation.

@@ -3,7 +3,7 @@
 use crate::plans::{CopyFromPlan, Plan};
 use crate::statement::ddl::rules::RowRules;
 use crate::statement::ddl::sequence::SequenceCalls;
-use crate::statement::dml::drawn::DrawnDefault;
+use crate::statement::dml::random_defaults::RandomDefault;
 use plan::{Mir, ScalarExpr};
 use repr::{GlobalId, RelationDesc};
 
@@ -41,8 +41,8 @@ pub struct InsertPlan {
     pub rows: Mir,
     /// The order in which the rows are written, where that can be seen. Its columns follow those of the table.
     pub order_by: Vec<plan::mir::ColumnOrder>,
-    /// What [`with_drawn`](crate::statement::with_drawn) fills in.
-    pub drawn: Vec<DrawnDefault>,
+    /// What [`with_random_defaults`](crate::statement::with_random_defaults) fills in.
+    pub drawn: Vec<RandomDefault>,
     /// What the session fills in after that.
     pub sequences: Option<SequenceCalls>,
     /// What the rows pass before they are stored. It computes generated columns, which `rows` leaves NULL.
@@ -115,7 +115,7 @@ pub struct MergePlan {
 pub struct MergeClausePlan {
     pub kind: MergeKind,
     /// As in [`InsertPlan`].
-    pub drawn: Vec<DrawnDefault>,
+    pub drawn: Vec<RandomDefault>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,7 +141,7 @@ pub struct WithPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct WrittenPlan {
     pub name: String,
-    /// The relation as which the other queries read what it returns; see [`is_given`](crate::statement::is_given).
+    /// The relation as which the other queries read what it returns; see [`is_session_relation`](crate::statement::is_session_relation).
     pub returned: GlobalId,
     pub plan: Plan,
     pub recursion: Option<RecursionPlan>,

@@ -6,7 +6,7 @@ pub(crate) mod place;
 use super::ddl::rules::generated_columns;
 use super::ddl::sequence::calls::{asks, of_defaults};
 use super::dml::Target;
-use super::dml::drawn::over_row_number;
+use super::dml::random_defaults::over_row_number;
 use super::{SequenceCalls, StatementContext};
 use crate::lower::{lower, lower_scalar};
 use crate::names::Relation;

@@ -1,13 +1,13 @@
 //! INSERT, UPDATE, DELETE.
 
 mod conflict;
-pub(crate) mod drawn;
-pub(super) mod given;
 pub(crate) mod locked;
 pub(super) mod merge;
 mod subfield;
 pub(super) mod with;
 pub mod writable;
+pub(crate) mod random_defaults;
+pub(super) mod session_relations;
 
 use super::StatementContext;
 use super::connector::ingest::check_not_upstream;
@@ -38,7 +38,7 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::rules::Rule;
 use catalog::{Item, ItemKind, Table, is_dropped};
-use drawn::DrawnDefault;
+use random_defaults::RandomDefault;
 use plan::mir::ColumnOrder;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::rc::Rc;
@@ -326,7 +326,7 @@ fn source_rows(
     query: &Query,
     named: &[Ident],
     shows_order: bool,
-) -> Result<(Hir, Vec<DrawnDefault>, Vec<ColumnOrder>), SqlError> {
+) -> Result<(Hir, Vec<RandomDefault>, Vec<ColumnOrder>), SqlError> {
     let plain = query.with.is_none()
         && query.order_by.is_none()
         && query.limit_clause.is_none()
@@ -373,7 +373,7 @@ fn source_rows(
             }
             None => match default(scx.session, planner, target, column)? {
                 default if default.is_drawn() => {
-                    drawn.push(DrawnDefault::new(column, default)?);
+                    drawn.push(RandomDefault::new(column, default)?);
                     HirScalar::null(target.desc.types[column].ty.clone())
                 }
                 default => default,

@@ -34,7 +34,7 @@ pub use blocking::block_in_place;
 pub use clock::{Clock, Instant, RealClock};
 pub use disk::{Disk, DiskFile, DiskLock, OpenMode, RealDisk};
 pub use memory::Memory;
-pub use panics::tell_caught_panics_once;
+pub use panics::log_caught_panics_once;
 pub use rng::{RealRng, Rng};
 pub use skew::{ClockOrderError, SkewedClock};
 pub use spawn::{

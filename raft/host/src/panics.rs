@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 /// Installs a panic hook. If `caught` returns true on the panicking thread, the panic will be
 /// turned into an error, possibly once per row of a table: it is counted, and logged only the first
 /// time at each place in the code. All other panics are handled as before.
-pub fn tell_caught_panics_once(caught: fn() -> bool) {
+pub fn log_caught_panics_once(caught: fn() -> bool) {
     let panics = counter(
         "clusterd_caught_panics_total",
         "Panics in functions that were turned into errors of statements or views: bugs.",
@@ -79,7 +79,7 @@ mod tests {
             PRINTED.set(PRINTED.get() + 1);
             print(panic);
         }));
-        tell_caught_panics_once(|| CAUGHT.get());
+        log_caught_panics_once(|| CAUGHT.get());
         let fail = |row: usize| {
             let failed = catch_unwind(|| match row % 2 {
                 0 => panic!("even: {row}"),

@@ -1,4 +1,4 @@
-//! Deliberate bugs, at least one for each hazard in docs/consistency.md. They show that the tests
+//! Deliberate bugs, at least one for each hazard in docs/internals/hazards.md. They show that the tests
 //! of these hazards can fail.
 //!
 //! What this is: one switch for the whole process. Code calls [`is`] where a safety mechanism can

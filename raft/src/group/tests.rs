@@ -816,7 +816,7 @@ async fn one_member_goes_on_alone_after_the_majority_is_lost() {
     let remains = crate::remains(&wal, ENV_GROUP).unwrap();
     assert_eq!(remains.voters, BTreeSet::from([1, 2, 3]));
     let addr = "alone".to_owned();
-    let pos = crate::go_on_alone(&wal, ENV_GROUP, 2, Member { addr })
+    let pos = crate::force_single_voter(&wal, ENV_GROUP, 2, Member { addr })
         .await
         .unwrap();
     assert!(pos.term > remains.term && Some(pos.index - 1) == remains.last.map(|p| p.index));
@@ -836,6 +836,6 @@ async fn one_member_goes_on_alone_after_the_majority_is_lost() {
         Fatals::default().hook(),
     );
     let addr = String::new();
-    let refused = crate::go_on_alone(&empty.unwrap(), ENV_GROUP, 2, Member { addr }).await;
+    let refused = crate::force_single_voter(&empty.unwrap(), ENV_GROUP, 2, Member { addr }).await;
     assert!(refused.is_err());
 }

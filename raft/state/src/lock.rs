@@ -1,4 +1,4 @@
-//! Locks as sessions ask for them, and notifications: see `docs/design` for what they promise.
+//! Locks as sessions ask for them, and notifications: see `docs/internals/design` for what they promise.
 
 use catalog::lock_mode::LockMode;
 use repr::{DatabaseId, Row, ShardId, Timestamp};
@@ -59,12 +59,12 @@ pub struct LockRequest {
     pub scope: LockScope,
     /// The locks of each choice are taken together.
     pub choices: Vec<Vec<LockTarget>>,
-    pub otherwise: Otherwise,
+    pub otherwise: IfLocked,
 }
 
 /// What happens if some of the choices are not free.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Otherwise {
+pub enum IfLocked {
     /// The session waits until it can have all of them. It holds none of them before.
     Wait,
     /// It gets none.

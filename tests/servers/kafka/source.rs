@@ -112,7 +112,7 @@ impl connect::Connector for Refreshing {
         &'a self,
         run: connect::Run<'a>,
         claim: &'a mut connect::Claim,
-    ) -> host::BoxFuture<'a, Result<connect::Followed, connect::Failure>> {
+    ) -> host::BoxFuture<'a, Result<connect::FollowOutcome, connect::Failure>> {
         for id in std::mem::take(&mut *self.tables.lock().expect("no panic")) {
             claim.copied.remove(&id);
             claim.failed.remove(&id);

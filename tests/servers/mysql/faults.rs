@@ -149,7 +149,7 @@ impl connect::Connector for Refreshing {
         &'a self,
         run: connect::Run<'a>,
         claim: &'a mut connect::Claim,
-    ) -> BoxFuture<'a, Result<connect::Followed, Failure>> {
+    ) -> BoxFuture<'a, Result<connect::FollowOutcome, Failure>> {
         if !self.2.swap(true, Ordering::Relaxed) {
             claim.copied.remove(&self.1);
         }

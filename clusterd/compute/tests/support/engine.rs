@@ -243,10 +243,10 @@ impl Engine {
     }
 
     pub fn command(&mut self, command: Command) -> u64 {
-        self.command_as(command, Standing::Free)
+        self.command_as(command, BuildPolicy::Free)
     }
 
-    fn command_as(&mut self, command: Command, standing: Standing) -> u64 {
+    fn command_as(&mut self, command: Command, standing: BuildPolicy) -> u64 {
         self.seq += 1;
         let numbered = Numbered {
             epoch: self.epoch,
@@ -272,11 +272,11 @@ impl Engine {
 
     /// Creates the dataflow at `as_of`.
     pub fn create(&mut self, dataflow: Dataflow, as_of: Timestamp) {
-        self.create_as(dataflow, as_of, Standing::Free);
+        self.create_as(dataflow, as_of, BuildPolicy::Free);
     }
 
     /// Like [`Engine::create`]; `standing` says whether and when the dataflow is built.
-    pub fn create_as(&mut self, mut dataflow: Dataflow, as_of: Timestamp, standing: Standing) {
+    pub fn create_as(&mut self, mut dataflow: Dataflow, as_of: Timestamp, standing: BuildPolicy) {
         dataflow.as_of = Some(as_of);
         let id = dataflow.exports[0].id;
         let create = Command::CreateDataflow {

@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use connect::{
-    Claim, Connector, Failure, FailureKind, Followed, Run, State, TableChanges, TableId,
+    Claim, Connector, Failure, FailureKind, FollowOutcome, Run, State, TableChanges, TableId,
 };
 use host::BoxFuture;
 use repr::{Diff, Row};
@@ -45,12 +45,12 @@ impl Connector for Source {
         &'a self,
         run: Run<'a>,
         claim: &'a mut Claim,
-    ) -> BoxFuture<'a, Result<Followed, Failure>> {
+    ) -> BoxFuture<'a, Result<FollowOutcome, Failure>> {
         Box::pin(async move {
             check_size(self.kind)?;
             let tables = self.live_tables(claim)?;
             if tables.is_empty() {
-                return Ok(Followed::Nothing);
+                return Ok(FollowOutcome::Nothing);
             }
             let work = Work {
                 source: self,

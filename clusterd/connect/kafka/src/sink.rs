@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use catalog::Column;
 use catalog::topic::Encoding;
-use connect::{Claim, Connector, Failure, FailureKind, Followed, Run, State};
+use connect::{Claim, Connector, Failure, FailureKind, FollowOutcome, Run, State};
 use formats::Encoder;
 use futures::FutureExt;
 use host::{BoxFuture, Instant};
@@ -79,7 +79,7 @@ impl Connector for Sink {
         &'a self,
         run: Run<'a>,
         claim: &'a mut Claim,
-    ) -> BoxFuture<'a, Result<Followed, Failure>> {
+    ) -> BoxFuture<'a, Result<FollowOutcome, Failure>> {
         Box::pin(self.stream_with_fitting_batches(run, claim))
     }
 }
@@ -90,7 +90,7 @@ impl Sink {
         &self,
         run: Run<'_>,
         claim: &mut Claim,
-    ) -> Result<Followed, Failure> {
+    ) -> Result<FollowOutcome, Failure> {
         let (inspector, topic) = (self.brokers.inspector().await?, self.topic.clone());
         let limit = match inspector.call(move |client| client.config(&topic)).await? {
             Config::Known(config) => config.max_message_bytes,
@@ -122,7 +122,7 @@ impl Sink {
         run: Run<'_>,
         claim: &mut Claim,
         batch_bytes_max: usize,
-    ) -> Result<Followed, Failure> {
+    ) -> Result<FollowOutcome, Failure> {
         let (writer, from) = self.take_over(run, claim, batch_bytes_max).await?;
         let mut changes = self.feed.changes(from).await?;
         // Kafka has all changes before this time.

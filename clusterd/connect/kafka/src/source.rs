@@ -14,7 +14,7 @@ use std::time::Duration;
 use catalog::Column;
 use catalog::topic::{Decoding, Envelope, Start};
 use connect::{
-    Claim, Connector, Failure, FailureKind, Followed, Run, TableChanges, TableId, Target,
+    Claim, Connector, Failure, FailureKind, FollowOutcome, Run, TableChanges, TableId, Target,
 };
 use host::BoxFuture;
 use repr::{Level, Row, SqlType};
@@ -84,18 +84,18 @@ impl Connector for Source {
         &'a self,
         run: Run<'a>,
         claim: &'a mut Claim,
-    ) -> BoxFuture<'a, Result<Followed, Failure>> {
+    ) -> BoxFuture<'a, Result<FollowOutcome, Failure>> {
         Box::pin(self.stream(run, claim))
     }
 }
 
 impl Source {
-    async fn stream(&self, run: Run<'_>, claim: &mut Claim) -> Result<Followed, Failure> {
+    async fn stream(&self, run: Run<'_>, claim: &mut Claim) -> Result<FollowOutcome, Failure> {
         let followed = self.tables.keys().filter(|id| !claim.failed.contains(id));
         let (old, new): (Vec<TableId>, Vec<TableId>) =
             followed.partition(|id| claim.copied.contains(id));
         if old.is_empty() && new.is_empty() {
-            return Ok(Followed::Nothing);
+            return Ok(FollowOutcome::Nothing);
         }
         let stored = Position::stored(claim, &old)?;
         let inspector = Inspector::start(self, &**run.clock).await?;
@@ -166,7 +166,7 @@ impl Source {
             match stop {
                 Some(Stop::Failed(failure)) => return Err(failure),
                 Some(Stop::Gap(gap)) => return Err(inspector.explain(&position, gap).await),
-                None if has_grown && gather.gap().is_none() => return Ok(Followed::Again),
+                None if has_grown && gather.gap().is_none() => return Ok(FollowOutcome::Again),
                 None => progress.note_reading(&gather),
             }
             if is_due {

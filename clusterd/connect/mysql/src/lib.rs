@@ -15,7 +15,7 @@
 //!
 //! * The server does not keep its log for a source. One that stands still for too long has to copy again.
 //! * A position is a place in the files of one server, so a source does not follow a failover.
-//! * Changes that the server does not log are not noticed. `docs/mysql.md` lists them.
+//! * Changes that the server does not log are not noticed. `docs/reference/mysql.md` lists them.
 //! * Crate `mysql_async` logs in and frames events. It holds one event in memory, up to 1 GiB, and unpacks a compressed transaction of MySQL as a whole.
 //!   It panics on some malformed packets; `server.rs` turns that into an error.
 

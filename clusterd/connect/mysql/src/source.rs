@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use connect::{Claim, Connector, Failure, FailureKind, Followed, Run, State, TableId};
+use connect::{Claim, Connector, Failure, FailureKind, FollowOutcome, Run, State, TableId};
 use host::{BoxFuture, Clock};
 use repr::SqlType;
 
@@ -87,7 +87,7 @@ impl Connector for Source {
         &'a self,
         run: Run<'a>,
         claim: &'a mut Claim,
-    ) -> BoxFuture<'a, Result<Followed, Failure>> {
+    ) -> BoxFuture<'a, Result<FollowOutcome, Failure>> {
         Box::pin(async move {
             let old = self.only(|id| claim.copied.contains(id));
             let new = self.only(|id| !claim.copied.contains(id) && !claim.failed.contains(id));
@@ -100,11 +100,11 @@ impl Connector for Source {
                 let position = first_copy(&new, run).await;
                 position.map(|position| claim.position = Some(position.to_string()))
             } else {
-                return Ok(Followed::Nothing);
+                return Ok(FollowOutcome::Nothing);
             };
             followed.map_err(|error| failure(&old, &new, error))?;
             claim.copied.extend(new.tables.keys());
-            Ok(Followed::Again)
+            Ok(FollowOutcome::Again)
         })
     }
 }

@@ -20,7 +20,7 @@ const STEP_MAX: Duration = Duration::from_secs(5);
 
 /// How long groups have had no leader, according to the answers that one node got.
 #[derive(Debug, Default)]
-pub struct Unled {
+pub struct LeaderlessGroups {
     groups: BTreeMap<ClusterId, Group>,
 }
 
@@ -33,7 +33,7 @@ struct Group {
     last: Option<Duration>,
 }
 
-impl Unled {
+impl LeaderlessGroups {
     /// Processes the nodes' answers about the groups that they lead. `now` is the time of any
     /// monotonic clock.
     ///
@@ -144,7 +144,7 @@ mod tests {
     #[test]
     fn time_counts_while_most_voters_are_there_and_nobody_leads() {
         let (state, incarnation) = three();
-        let mut unled = Unled::default();
+        let mut unled = LeaderlessGroups::default();
         let mut now = Duration::ZERO;
         let mut after = |seconds: u32, of: &[(u64, &[u64])]| {
             now += SECOND * seconds;
@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn a_new_incarnation_starts_from_zero() {
         let (mut state, incarnation) = three();
-        let mut unled = Unled::default();
+        let mut unled = LeaderlessGroups::default();
         let nobody = answers(&[(1, &[]), (2, &[]), (3, &[])]);
         unled.heard(&state, &nobody, SECOND);
         unled.heard(&state, &nobody, SECOND * 3);

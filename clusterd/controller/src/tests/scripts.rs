@@ -1,6 +1,6 @@
 //! Scripts in `tests/scripts`, one per property: events, and the controller's actions.
 
-use crate::{Action, Asking, Config, Controller, Desired, Event, Hold, Next};
+use crate::{Action, PeekAttempt, Config, Controller, Desired, Event, Hold, Next};
 use goldenscript::Context;
 use plan::Mfp;
 use plan::lir::{Dataflow, Export, ExportKind, IndexImport, SourceImport};
@@ -22,7 +22,7 @@ struct Runner {
     controller: Controller,
     wanted: BTreeMap<GlobalId, Desired>,
     holds: BTreeMap<String, Hold>,
-    asking: Asking,
+    asking: PeekAttempt,
 }
 
 impl Runner {
@@ -36,7 +36,7 @@ impl Runner {
             controller,
             wanted: BTreeMap::new(),
             holds: BTreeMap::new(),
-            asking: Asking::new(vec![]),
+            asking: PeekAttempt::new(vec![]),
         }
     }
 
@@ -440,7 +440,7 @@ impl goldenscript::Runner for Runner {
             }),
             // ask: begins a read.
             "ask" => {
-                self.asking = Asking::new(self.controller.routes().all());
+                self.asking = PeekAttempt::new(self.controller.routes().all());
                 show_next(&self.asking.begin())
             }
             // slow: the answer takes long.

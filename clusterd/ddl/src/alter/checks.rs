@@ -6,7 +6,7 @@ use executor::transaction::references::check_references;
 use executor::transaction::rejection::key_text;
 use planner::plans::AlterPlan;
 use planner::statement::RowRules;
-use repr::error::{Result, Violated};
+use repr::error::{Result, ConstraintNames};
 use repr::{GlobalId, Row, SqlError, SqlState, Timestamp};
 use session::Session;
 use session::adapter::read_point::ReadPoint;
@@ -140,7 +140,7 @@ pub(super) fn duplicated(
     let message = format!("could not create unique index \"{}\"", key.name);
     let mut error = SqlError::new(SqlState::UNIQUE_VIOLATION, message)
         .with_detail(format!("Key {shown} is duplicated."));
-    error.violated = Some(Violated {
+    error.violated = Some(ConstraintNames {
         constraint: Some(key.name.clone()),
         ..violated(catalog, item)
     });
@@ -154,7 +154,7 @@ pub(super) fn violates(catalog: &Catalog, item: &Item, name: &str) -> SqlError {
         item.name
     );
     let mut error = SqlError::new(SqlState::CHECK_VIOLATION, message);
-    error.violated = Some(Violated {
+    error.violated = Some(ConstraintNames {
         constraint: Some(name.to_owned()),
         ..violated(catalog, item)
     });
@@ -169,7 +169,7 @@ pub(super) fn has_nulls(catalog: &Catalog, item: &Item, table: &Table, column: u
         item.name
     );
     let mut error = SqlError::new(SqlState::NOT_NULL_VIOLATION, message);
-    error.violated = Some(Violated {
+    error.violated = Some(ConstraintNames {
         column: Some(column.clone()),
         ..violated(catalog, item)
     });

@@ -11,7 +11,7 @@ use planner::Plan;
 use planner::plans::{
     ConflictPlan, Effect, QueryPlan, RecursionPlan, Returning, SelectPlan, WritePlan, WrittenPlan,
 };
-use planner::statement::{RowRules, SequenceCalls, is_given};
+use planner::statement::{RowRules, SequenceCalls, is_session_relation};
 use repr::error::Result;
 use repr::{Datum, GlobalId, Row, SqlError, SqlType, Timestamp};
 use session::registry::CancelHandle;
@@ -363,7 +363,7 @@ impl Compiler<'_> {
             optimize()?
         };
         // The session itself has their rows.
-        exec.depends_on.retain(|id| !is_given(*id));
+        exec.depends_on.retain(|id| !is_session_relation(*id));
         // If the evaluation of a constant was cancelled, the plan has an error in its place.
         self.values.cancel.check()?;
         self.volatile |= definitions.volatile.get();

@@ -14,7 +14,7 @@ use session::statement::portal::Portals;
 use session::statement::prepared::{Prepared, StatementOrigin, Statements};
 use session::statement::values::with_values;
 use session::transaction::{failed_transaction, is_end_of_transaction};
-use session::{Session, guard};
+use session::{Session, limits};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub async fn prepare(
     if !name.is_empty() {
         session.statements.check_new(&name)?;
     }
-    let guard = guard::statement_limits(session);
+    let guard = limits::statement_limits(session);
     let prepared = guard
         .run(pin!(prepare_for(session, sql, type_oids)))
         .await?;
@@ -85,7 +85,7 @@ async fn declared_types(session: &mut Session, oids: &[u32]) -> Result<Vec<Optio
 
 /// Returns a prepared statement for Describe, planned again if it is outdated.
 pub async fn describe(session: &mut Session, name: &str) -> Result<Arc<Prepared>> {
-    let guard = guard::statement_limits(session);
+    let guard = limits::statement_limits(session);
     guard.run(pin!(super::revalidated(session, name))).await
 }
 

@@ -23,7 +23,7 @@ use session::statement::params::Params;
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::{Block, ReadSet, Transaction};
 use state::State;
-use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, ReadRow};
+use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, IfLocked, ReadRow};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -173,8 +173,8 @@ async fn lock_rows(
     };
     if !missing.is_empty() {
         let otherwise = match locked.otherwise {
-            LockWait::Refuse => Otherwise::Refuse,
-            LockWait::Wait | LockWait::Skip => Otherwise::Wait,
+            LockWait::Refuse => IfLocked::Refuse,
+            LockWait::Wait | LockWait::Skip => IfLocked::Wait,
         };
         match lock_choices(session, vec![missing.clone()], otherwise).await? {
             LockReply::Locked => {}
@@ -230,7 +230,7 @@ async fn lock_free_rows(
     free.truncate(most);
     if !free.is_empty() && wanted > 0 {
         let offered = free.iter().map(|i| choices[*i].clone()).collect();
-        let otherwise = Otherwise::Skip {
+        let otherwise = IfLocked::Skip {
             wanted: wanted as u64,
             enough,
         };
@@ -266,7 +266,7 @@ async fn lock_free_rows(
 async fn lock_choices(
     session: &mut Session,
     choices: Vec<Choice>,
-    otherwise: Otherwise,
+    otherwise: IfLocked,
 ) -> Result<LockReply, SqlError> {
     let request = LockRequest {
         pid: session.key.pid,

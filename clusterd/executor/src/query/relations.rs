@@ -7,7 +7,7 @@
 use crate::introspection;
 use crate::query::Budget;
 use crate::query::view::TableView;
-use ::once::{self, Between, Index, Next, OpenIndex, RowSink};
+use ::once::{self, KeyRange, Index, Next, OpenIndex, RowSink};
 use catalog::Catalog;
 use catalog::ItemKind;
 use plan::eval::Collections;
@@ -295,14 +295,14 @@ impl OpenIndex for TableIndex<'_> {
         result
     }
 
-    fn count(&self, between: &Between) -> std::result::Result<u64, SqlError> {
+    fn count(&self, between: &KeyRange) -> std::result::Result<u64, SqlError> {
         let (from, to) = (unpacked(&between.from), unpacked(&between.to));
         Ok(self.ordered()?.count(&(slice(&from), slice(&to))) as u64)
     }
 
     fn scan(
         &self,
-        between: &Between,
+        between: &KeyRange,
         backwards: bool,
         sink: RowSink<'_>,
     ) -> std::result::Result<Next, SqlError> {

@@ -3,7 +3,6 @@
 use crate::transaction::scratch::apply_to_scratch;
 use crate::transaction::scratch::empty_txn;
 use catalog::{Catalog, Item};
-use optimizer::optimize::OptimizerCatalog;
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
 use session::Session;

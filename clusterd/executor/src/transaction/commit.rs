@@ -13,7 +13,7 @@ use repr::GlobalId;
 use repr::error::Result;
 use session::adapter::Adapter;
 use session::adapter::fair::Contended;
-use session::adapter::mail::lost_locks;
+use session::adapter::notification_hub::lost_locks;
 use session::rights::rights_check;
 use session::transaction::failure::{Failure, ReadConflict};
 use session::transaction::{Block, Queued, SentAhead, Transaction};

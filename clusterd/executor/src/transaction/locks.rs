@@ -18,15 +18,15 @@ use node::outcome::unknown_outcome;
 use repr::error::Result;
 use repr::{Diff, Row, ShardId, SqlError, SqlState};
 use session::adapter::fair::Contended;
-use session::adapter::mail::{Inbox, lost_locks};
+use session::adapter::notification_hub::{Inbox, lost_locks};
 use session::adapter::read_point::{ReadPoint, latest_state};
 use session::context::Context;
 use session::locks::OwnLocks;
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::{Block, Queued, Transaction, consolidate};
-use session::{Session, guard};
+use session::{Session, limits};
 use state::command::{CatalogOp, Check, Write};
-use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock};
+use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, IfLocked, Unlock};
 use state::{Outcome, State, Txn};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -314,7 +314,7 @@ pub(crate) async fn wait_for_written_rows(session: &mut Session) -> Result<(), F
             return Err(Failure::Apart(of));
         }
         // The end of a pipeline does not run under a guard.
-        let _running = (!session.cancel.is_running()).then(|| guard::mark_sending(session));
+        let _running = (!session.cancel.is_running()).then(|| limits::mark_sending(session));
         if request_row_locks(session, rows).await? == LockReply::Waits {
             // Whoever has the locks may wait for this statement's turn.
             if session.txn.queued != Queued::No {
@@ -359,7 +359,7 @@ async fn request_row_locks(session: &mut Session, rows: BTreeSet<LockObject>) ->
         pid: session.key.pid,
         scope: LockScope::Transaction,
         choices: vec![rows.into_iter().map(target).collect()],
-        otherwise: Otherwise::Wait,
+        otherwise: IfLocked::Wait,
     };
     match request_locks(session, request).await? {
         LockReply::Refused(why) => Err(refused(why)),

@@ -5,7 +5,7 @@ use catalog::rules::Rule;
 use catalog::{Item, ItemKind, KeyConstraint};
 use node::outcome::unknown_outcome;
 use planner::statement::{broken_rule, key_parts};
-use repr::error::Violated;
+use repr::error::ConstraintNames;
 use repr::{Row, ShardId, SqlError, SqlState, SqlType};
 use session::adapter::Adapter;
 use session::context::Context;
@@ -123,7 +123,7 @@ fn unique_violation(
         "Key {} already exists.",
         key_text(context, catalog.rules.of(item.id), item, constraint, key)
     ));
-    error.violated = Some(Violated {
+    error.violated = Some(ConstraintNames {
         constraint: Some(constraint.name.clone()),
         ..violated(catalog, item)
     });
@@ -152,7 +152,7 @@ pub fn with_domain(adapter: &Adapter, txn: &Transaction, error: SqlError) -> Sql
         return error;
     };
     let schema = catalog.schemas.get(&domain.schema);
-    let violated = Violated {
+    let violated = ConstraintNames {
         schema: schema.map_or_else(String::new, |s| s.name.clone()),
         table: None,
         datatype: Some(rule.domain),

@@ -28,7 +28,7 @@ pub(crate) fn slots_of_dropped(adapter: &Adapter, ops: &[CatalogOp]) -> Vec<Slot
         let items = ids.iter().filter_map(|id| state.catalog().item(*id));
         for item in items {
             if let Some(slot) = slot(&state, item) {
-                slots.push((slot, server(adapter.outside(&state), item)));
+                slots.push((slot, server(adapter.upstream_context(&state), item)));
             }
         }
     }

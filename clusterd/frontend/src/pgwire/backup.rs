@@ -5,7 +5,7 @@ use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyDone, CopyOutResponse};
 use repr::error::Result;
 use session::adapter::backup::Backup;
-use session::guard;
+use session::limits;
 use std::time::Duration;
 
 /// A backup is aborted if the client does not read a section within this time, because a backup
@@ -20,7 +20,7 @@ impl Connection {
         const BINARY: i8 = 1;
         let response = CopyOutResponse::new(BINARY, 0, vec![]);
         self.writer.message(Backend::CopyOutResponse(response))?;
-        let _running = guard::mark_sending(&self.session);
+        let _running = limits::mark_sending(&self.session);
         let clock = self.session.adapter.host.clock.clone();
         loop {
             let section = tokio::select! {

@@ -10,7 +10,8 @@ use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::copy::{CopyDone, CopyInResponse, CopyOutResponse};
 use repr::error::{ErrorKind, Result};
 use repr::{SqlError, SqlState};
-use session::guard::{self, may_still_fail};
+use session::limits;
+use session::limits::may_still_fail;
 use session::statement::copy::{CopyIn, CopyOut, CopyRows};
 use session::statement::subscription::Subscription;
 use std::pin::pin;
@@ -34,7 +35,7 @@ impl Connection {
         self.writer.flush().await?;
         // One guard covers everything from the first byte to the commit. What the client still
         // sends after a cancel is discarded by the main loop, as the protocol requires.
-        let guard = guard::statement_limits(&self.session);
+        let guard = limits::statement_limits(&self.session);
         let copied = async {
             match self.receive_copy(&mut copy).await {
                 Err(ended) => Ok(Err(ended)),
@@ -122,7 +123,7 @@ impl Connection {
         match out.source {
             CopyRows::Rows(mut rows) => {
                 let can_cancel = may_still_fail(&self.session.txn, &rows);
-                let _running = can_cancel.then(|| guard::mark_sending(&self.session));
+                let _running = can_cancel.then(|| limits::mark_sending(&self.session));
                 for row in rows.rest() {
                     let encoded = row.and_then(|row| out.encoder.row(&row, &mut line));
                     let sent = encoded.and_then(|()| self.copy_line(&out.encoder, &mut line));

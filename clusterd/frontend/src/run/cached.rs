@@ -12,7 +12,7 @@ use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::statement::prepared::{Prepared, Source};
-use session::{Session, guard};
+use session::{Session, limits};
 use std::pin::pin;
 use std::sync::Arc;
 use syntax::parse::Parsed;
@@ -42,7 +42,7 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
         }) {
             Some(prepared) => prepared,
             None => {
-                let guard = guard::statement_limits(session);
+                let guard = limits::statement_limits(session);
                 let cancel = Arc::clone(&session.cancel);
                 let planned = async {
                     let planned = plan_lifted(session, &lifted).await?;

@@ -185,7 +185,7 @@ pub(crate) async fn copy_to(
     let (desc, source) = match &plan.source {
         CopyToSource::Subscribe(subscribe) => {
             let subscription =
-                executor::subscribe::subscribe(session, subscribe, params, point, None).await?;
+                executor::subscribe::subscribe(session, subscribe, params, point).await?;
             (
                 Arc::clone(&subscription.desc),
                 CopyRows::Subscribe(Box::new(subscription)),

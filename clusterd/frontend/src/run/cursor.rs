@@ -78,7 +78,7 @@ pub(crate) async fn declare(
         }
         DeclareSource::Subscribe(subscribe) => {
             let subscription =
-                executor::subscribe::subscribe(session, subscribe, params, point, None).await?;
+                executor::subscribe::subscribe(session, subscribe, params, point).await?;
             Source::Subscribe(Box::new(subscription))
         }
     };

@@ -9,7 +9,7 @@ use session::statement::output::Output;
 use session::statement::portal::{Portal, Portals, no_portal};
 use session::statement::prepared::NAMED_OBJECTS_MAX;
 use session::transaction::Transaction;
-use session::{Session, guard};
+use session::{Session, limits};
 use std::sync::Arc;
 use syntax::ast::Statement;
 
@@ -74,7 +74,7 @@ pub fn bind(
         ));
     }
     let decode = || decode_params(session, &prepared.param_types, param_formats, values);
-    let params = guard::statement_limits(session).compute(decode)?;
+    let params = limits::statement_limits(session).compute(decode)?;
     let bytes = || params.values.iter().map(|(row, _)| row.byte_len()).sum();
     let memory = (!portal.is_empty()).then(|| session.kept.charge(bytes()));
     let memory = memory.transpose()?;

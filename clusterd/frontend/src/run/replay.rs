@@ -45,7 +45,6 @@ use session::transaction::history::{
     remember_refusal, survivor, uses,
 };
 use std::collections::BTreeSet;
-use std::hash::Hash;
 use std::sync::Arc;
 use tables::Catalogs;
 

@@ -728,7 +728,7 @@ impl Driver {
         if self.desired.contains_key(&id) {
             self.failures.lock().insert(id, error.clone());
         }
-        let error = LeaderError::Sql(error.into());
+        let error = LeaderError::Sql(error);
         match self.owners.remove(&id) {
             Some(Owner::Query(failed)) => drop(failed.send(error)),
             Some(Owner::Subscribe(queue)) => queue.fail(error),

@@ -5,7 +5,7 @@ use super::Shared;
 use super::driver::{LeadEvent, LeadEvents};
 use super::site::Site;
 use super::wire::{MessageReceiver, MessageSender};
-use crate::replica::session::{NotAttached, Session};
+use crate::replica::connection::{NotAttached, Session};
 use compute::ReplicaHandle;
 use host::TaskHandle;
 use mesh::{Message, Stream};

@@ -24,7 +24,7 @@ impl Site {
         let id = self.shared.peek_id();
         match peek_without_hold(&handle, peek_for_replica(id, epoch, after, request)).await {
             PeekResponse::Rows(rows) => Some(Ok(rows.rows)),
-            PeekResponse::Error(error) => Some(Err(error.into())),
+            PeekResponse::Error(error) => Some(Err(error)),
             PeekResponse::Refused(_) => None,
         }
     }

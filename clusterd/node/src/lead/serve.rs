@@ -8,7 +8,7 @@ use super::site::Site;
 use super::wire::{MessageReceiver, MessageSender};
 use super::{Clusters, PeekRequest, Rows, TransientQuery};
 use crate::replica::feed::{FEED_BYTES_MAX, Feed};
-use crate::replica::session::NotAttached;
+use crate::replica::connection::NotAttached;
 use bytes::Bytes;
 use host::BoxFuture;
 use mesh::{CallHandler, Refusal as Refused, Request, Stream, StreamHandler};
@@ -255,7 +255,7 @@ impl Clusters {
     fn answer_of_replica(&self, cluster: ClusterId, response: PeekResponse) -> PeekAnswer {
         match response {
             PeekResponse::Rows(rows) => self.answer_rows(cluster, rows.rows),
-            PeekResponse::Error(error) => PeekAnswer::Failed(to_failure(SqlError::from(error))),
+            PeekResponse::Error(error) => PeekAnswer::Failed(to_failure(error)),
             PeekResponse::Refused(refusal) => PeekAnswer::Refused(refusal),
         }
     }

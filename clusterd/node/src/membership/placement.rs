@@ -5,7 +5,7 @@ use super::Neighbours;
 use crate::env::Env;
 use crate::lead::Clusters;
 use crate::named;
-use controller::placement::{Handovers, Liveness, PATIENCE, ReplicaReport, Unled, decide};
+use controller::placement::{Handovers, Liveness, PATIENCE, ReplicaReport, LeaderlessGroups, decide};
 use host::{Host, Instant};
 use protocol::cluster::LedCluster;
 use repr::{ClusterId, NodeId, ReplicaId};
@@ -30,7 +30,7 @@ pub async fn run(env: Arc<Env>, host: Host, neighbours: Arc<Neighbours>, cluster
         host: host.clone(),
         neighbours,
         clusters,
-        unled: Unled::default(),
+        unled: LeaderlessGroups::default(),
         handovers: Handovers::default(),
         seen: 0,
         told: None,
@@ -57,7 +57,7 @@ struct Observations {
     host: Host,
     neighbours: Arc<Neighbours>,
     clusters: Arc<Clusters>,
-    unled: Unled,
+    unled: LeaderlessGroups,
     handovers: Handovers,
     /// The catalog version at the previous request for the progress of replicas.
     seen: u64,
@@ -69,7 +69,7 @@ struct Observations {
 
 impl Observations {
     fn forget(&mut self) {
-        self.unled = Unled::default();
+        self.unled = LeaderlessGroups::default();
         self.handovers = Handovers::default();
         self.told = None;
     }

@@ -1,7 +1,7 @@
 //! The memory limit of this node's replicas, and the record of dataflows that did not fit.
 
-use compute::{DataflowUse, Standing, is_temporary};
-use controller::builds::{Build, BuildOrder, Builds, Room, Seen};
+use compute::{DataflowUse, BuildPolicy, is_temporary};
+use controller::builds::{Build, BuildOrder, Builds, Room, BuildStatus};
 use host::{Host, Instant, Memory, OpenMode};
 use parking_lot::Mutex;
 use plan::Dataflow;
@@ -104,7 +104,7 @@ impl NodeMemory {
         table_bytes: u64,
         others: &[GlobalId],
         name: &str,
-    ) -> Standing {
+    ) -> BuildPolicy {
         let mut kept = self.kept.lock();
         let complete = kept.complete.iter();
         let complete = complete.filter(|(of, _)| of.0 == build.cluster && of.1 != build.dataflow);
@@ -122,9 +122,9 @@ impl NodeMemory {
         };
         kept.rooms.insert((build.cluster, build.dataflow), room);
         match kept.builds.turn(build, room, name) {
-            BuildOrder::Any => Standing::Free,
-            BuildOrder::Last => Standing::Last,
-            BuildOrder::Never(reason) => Standing::Refused(reason),
+            BuildOrder::Any => BuildPolicy::Free,
+            BuildOrder::Last => BuildPolicy::Last,
+            BuildOrder::Never(reason) => BuildPolicy::Refused(reason),
         }
     }
 
@@ -156,7 +156,7 @@ impl NodeMemory {
                 if since.0 != of.is_complete {
                     *since = (of.is_complete, now);
                 }
-                Seen {
+                BuildStatus {
                     build: Build {
                         cluster: replica.cluster,
                         dataflow: of.id,
@@ -280,10 +280,10 @@ impl Standings {
         *self.limit_bytes.lock() = limit_bytes;
     }
 
-    pub fn of(&self, id: GlobalId, hash: u64, dataflow: &Dataflow) -> Standing {
+    pub fn of(&self, id: GlobalId, hash: u64, dataflow: &Dataflow) -> BuildPolicy {
         let memory = self.memory.as_ref();
         let Some(memory) = memory.filter(|_| !is_temporary(dataflow)) else {
-            return Standing::Free;
+            return BuildPolicy::Free;
         };
         let build = Build {
             cluster: self.cluster,

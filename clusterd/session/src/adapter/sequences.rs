@@ -6,7 +6,7 @@
 //! the log only when a sequence is first used.
 //!
 //! A sequence that is set to another value ends all ranges reserved before. How no node gives out
-//! their numbers after that is in docs/design/0014-numbers-of-sequences.md.
+//! their numbers after that is in docs/internals/design/0014-numbers-of-sequences.md.
 
 use catalog::{Catalog, Sequence, SequencePosition};
 use host::{Host, Instant};

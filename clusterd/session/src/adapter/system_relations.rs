@@ -1,7 +1,7 @@
 //! Rows of system relations that follow from the catalog alone. They are computed once for each version of the catalog, and queries find them by OID or name.
 
 use catalog::Catalog;
-use once::{Between, Index, Next, OpenIndex, RowSink};
+use once::{KeyRange, Index, Next, OpenIndex, RowSink};
 use planner::builtin;
 use repr::{Datum, Diff, GlobalId, Row, RowRef, SqlError, SqlType};
 use std::cmp::Ordering;
@@ -143,7 +143,7 @@ impl SystemIndex {
         self.order().partition_point(is_before)
     }
 
-    fn places(&self, between: &Between) -> Range<usize> {
+    fn places(&self, between: &KeyRange) -> Range<usize> {
         let first = match &between.from {
             Bound::Included(key) => self.first(key.as_ref(), false),
             Bound::Excluded(key) => self.first(key.as_ref(), true),
@@ -178,11 +178,11 @@ impl OpenIndex for SystemIndex {
         self.show(self.order()[places].iter(), see)
     }
 
-    fn count(&self, between: &Between) -> Result<u64, SqlError> {
+    fn count(&self, between: &KeyRange) -> Result<u64, SqlError> {
         Ok(self.places(between).len() as u64)
     }
 
-    fn scan(&self, between: &Between, backwards: bool, see: RowSink<'_>) -> Result<Next, SqlError> {
+    fn scan(&self, between: &KeyRange, backwards: bool, see: RowSink<'_>) -> Result<Next, SqlError> {
         let rows = self.order()[self.places(between)].iter();
         if backwards {
             self.show(rows.rev(), see)
@@ -217,7 +217,7 @@ mod tests {
                 Ok(Next::More)
             };
             assert_eq!(index.find(row.as_ref(), &mut see), Ok(Next::More));
-            assert_eq!(index.count(&Between::equal(&row)), Ok(rows));
+            assert_eq!(index.count(&KeyRange::equal(&row)), Ok(rows));
             rows
         };
         assert_eq!(found(0, Datum::Oid(7)), 2);

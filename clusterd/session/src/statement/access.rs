@@ -1,7 +1,6 @@
 //! What a statement means for its transaction: whether it reads, writes, or has to run alone.
 
 use crate::statement::compiled::Compiled;
-use optimizer::optimize::OptimizerCatalog;
 use planner::Plan;
 use planner::plans::{AdminPlan, ControlPlan, DdlPlan, QueryPlan, WritePlan};
 use repr::GlobalId;

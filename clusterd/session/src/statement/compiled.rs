@@ -9,7 +9,7 @@ use planner::Plan;
 use planner::plans::{
     AsOfPlan, ControlPlan, DdlPlan, Effect, MergeClausePlan, Returning, SelectPlan,
 };
-use planner::statement::{DrawnDefault, PAIRS, RowRules, RowSteps, SequenceCalls};
+use planner::statement::{RandomDefault, PAIRS, RowRules, RowSteps, SequenceCalls};
 use repr::{GlobalId, RelationDesc, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -124,7 +124,7 @@ pub struct CompiledDml {
     /// The order in which an INSERT writes its rows, by columns after those of the table.
     pub order_by: Vec<ColumnOrder>,
     /// Defaults that are still missing in the rows of an INSERT.
-    pub drawn: Vec<DrawnDefault>,
+    pub drawn: Vec<RandomDefault>,
     /// Values that call functions of sequences, which are missing, too.
     pub sequences: Option<SequenceCalls>,
     /// What new rows pass before they are written.

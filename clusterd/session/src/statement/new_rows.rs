@@ -8,8 +8,8 @@ use crate::transaction::references::violated;
 use catalog::{Catalog, Item};
 use optimizer::optimize::looks_into_catalog;
 use plan::scalar::EvalCtx;
-use planner::statement::{Broken, RowRules};
-use repr::error::{Result, Violated};
+use planner::statement::{RuleViolation, RowRules};
+use repr::error::{Result, ConstraintNames};
 use repr::{Row, SqlError};
 use std::sync::Arc;
 
@@ -75,8 +75,8 @@ impl NewRows {
     /// The CHECK constraint that a stored row violates, if there is one.
     pub fn violated_check(&self, row: &Row) -> Result<Option<&str>> {
         Ok(match self.rules.broken(row, &self.ctx)? {
-            Some(Broken::Check(name)) => Some(name),
-            Some(Broken::NotNull(_) | Broken::Domain(_)) | None => None,
+            Some(RuleViolation::Check(name)) => Some(name),
+            Some(RuleViolation::NotNull(_) | RuleViolation::Domain(_)) | None => None,
         })
     }
 
@@ -85,7 +85,7 @@ impl NewRows {
         self.rules.complete(row, &self.ctx)
     }
 
-    fn refusal(&self, broken: Broken<'_>, row: &Row) -> SqlError {
+    fn refusal(&self, broken: RuleViolation<'_>, row: &Row) -> SqlError {
         let columns = self.table.columns().unwrap_or_default();
         let text = |(datum, column): (repr::Datum<'_>, &catalog::Column)| {
             (!datum.is_null()).then(|| repr::format::to_text(&column.ty, datum, &self.ctx.format))
@@ -94,12 +94,12 @@ impl NewRows {
         let values = values.filter(|(_, column)| !column.is_dropped());
         let values: Vec<_> = values.map(text).collect();
         let (column, constraint) = match broken {
-            Broken::NotNull(column) => (Some(columns[column].name.clone()), None),
-            Broken::Check(name) => (None, Some(name.to_owned())),
+            RuleViolation::NotNull(column) => (Some(columns[column].name.clone()), None),
+            RuleViolation::Check(name) => (None, Some(name.to_owned())),
             // It is the domain's, not the table's.
-            Broken::Domain(rule) => return rule.error().into(),
+            RuleViolation::Domain(rule) => return rule.error().into(),
         };
-        broken.error(&self.table, &values).with_violated(Violated {
+        broken.error(&self.table, &values).with_violated(ConstraintNames {
             column,
             constraint,
             ..violated(&self.catalog, &self.table)

@@ -16,7 +16,7 @@ use catalog::rules::Deferral;
 use catalog::{Catalog, Item, ItemKind};
 use link::Link;
 use noted::KeyChanges;
-use repr::error::Violated;
+use repr::error::ConstraintNames;
 use repr::{GlobalId, Row, ShardId, Timestamp};
 use state::command::Check;
 use std::collections::{BTreeMap, BTreeSet};
@@ -214,9 +214,9 @@ impl References {
 }
 
 /// Names the table in which a constraint was violated.
-pub fn violated(catalog: &Catalog, item: &Item) -> Violated {
+pub fn violated(catalog: &Catalog, item: &Item) -> ConstraintNames {
     let schema = catalog.schemas.get(&item.schema);
-    Violated {
+    ConstraintNames {
         schema: schema.map_or_else(String::new, |s| s.name.clone()),
         table: Some(item.name.clone()),
         datatype: None,

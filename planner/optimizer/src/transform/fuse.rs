@@ -149,7 +149,6 @@ fn absorb_into_reduce(mir: Mir) -> Mir {
         }
         _ => {
             block.predicates = predicates;
-            group_key.iter_mut().for_each(|_| {});
             Mir::Reduce {
                 input: boxed(block.into_mir(inner)),
                 group_key,

@@ -116,7 +116,7 @@ impl Sorted {
             .unwrap_or(Ordering::Equal)
     }
 
-    fn is_between(&self, row: &Row, between: &once::Between) -> bool {
+    fn is_between(&self, row: &Row, between: &once::KeyRange) -> bool {
         let from = match &between.from {
             Bound::Included(key) => self.compare(row, key.as_ref()).is_ge(),
             Bound::Excluded(key) => self.compare(row, key.as_ref()).is_gt(),
@@ -132,10 +132,10 @@ impl Sorted {
 
 impl once::OpenIndex for Sorted {
     fn find(&self, key: RowRef<'_>, sink: once::RowSink<'_>) -> Result<Next, SqlError> {
-        self.scan(&once::Between::equal(&key.to_row()), false, sink)
+        self.scan(&once::KeyRange::equal(&key.to_row()), false, sink)
     }
 
-    fn count(&self, between: &once::Between) -> Result<u64, SqlError> {
+    fn count(&self, between: &once::KeyRange) -> Result<u64, SqlError> {
         let rows = self.rows.iter();
         Ok(rows
             .filter(|(row, _)| self.is_between(row, between))
@@ -144,7 +144,7 @@ impl once::OpenIndex for Sorted {
 
     fn scan(
         &self,
-        between: &once::Between,
+        between: &once::KeyRange,
         backwards: bool,
         sink: once::RowSink<'_>,
     ) -> Result<Next, SqlError> {

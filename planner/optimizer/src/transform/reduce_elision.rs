@@ -63,7 +63,7 @@ fn elide(node: &Mir) -> Option<Mir> {
     block.map([group_key.clone(), values?].concat());
     block.project(&(arity..arity + group_key.len() + aggregates.len()).collect::<Vec<_>>());
     block.normalize();
-    Some(block.into_mir(*boxed((**input).clone())))
+    Some(block.into_mir((**input).clone()))
 }
 
 /// The aggregate's value over a group of one row, where that is easily said.

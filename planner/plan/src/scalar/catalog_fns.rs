@@ -223,7 +223,7 @@ pub fn parse_named<'a>(
             current = current.with_definition(&SqlType::Enum(newer));
         }
         let ty = current;
-        return Ok(parse_datum(&ty, text, &FormatCtx::default(), arena)?);
+        return parse_datum(&ty, text, &FormatCtx::default(), arena);
     }
     let names_none = || SqlError::new(SqlState::INTERNAL_ERROR, format!("type {ty} has no names"));
     let SqlType::Array(element) = ty else {

@@ -165,7 +165,7 @@ fn literal(text: &str, ty: SqlType) -> ScalarExpr {
     let ctx = FormatCtx::default();
     match parse_datum(&ty, text, &ctx, &arena) {
         Ok(datum) => ScalarExpr::literal(datum, ty),
-        Err(error) => ScalarExpr::Literal(Err(error.into()), ty.nullable(false)),
+        Err(error) => ScalarExpr::Literal(Err(error), ty.nullable(false)),
     }
 }
 

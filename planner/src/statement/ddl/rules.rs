@@ -10,7 +10,7 @@ pub(super) mod key;
 mod row;
 
 pub use key::{KeyPart, key_parts};
-pub use row::{Broken, RowRules, default_value, generated_columns};
+pub use row::{RuleViolation, RowRules, default_value, generated_columns};
 
 use crate::lower::lower_scalar;
 use crate::names::item_desc;

@@ -4,7 +4,7 @@
 //! of DO UPDATE.
 
 use super::Target;
-use super::given::PAIRS;
+use super::session_relations::PAIRS;
 use crate::hir::Hir;
 use crate::lower::lower_scalar;
 use crate::plans::{ConflictPlan, ConflictUpdate};

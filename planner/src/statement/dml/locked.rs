@@ -4,7 +4,7 @@ use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::params::ParamTypes;
 use crate::plans::{DeclareSource, Effect, Plan, QueryPlan, SelectPlan, WritePlan};
 use crate::scope::Scope;
-use crate::statement::{StatementContext, is_given};
+use crate::statement::{StatementContext, is_session_relation};
 use catalog::lock_mode::LockMode;
 use catalog::{Item, Table};
 use plan::mir::Id;
@@ -134,7 +134,7 @@ pub(super) fn finds_locked(
     let Some(ctes) = scx.ctes else { return false };
     let mut others = rows.depends_on();
     others.remove(&item.id);
-    let locks = |id: &GlobalId| is_given(*id) && ctes.locks(*id);
+    let locks = |id: &GlobalId| is_session_relation(*id) && ctes.locks(*id);
     if others.is_empty() || !others.iter().all(locks) || reads_of(rows, item.id) != 1 {
         return false;
     }

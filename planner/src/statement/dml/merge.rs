@@ -14,7 +14,7 @@ use crate::scope::{Scope, ScopeColumn};
 use crate::session::SessionView;
 use crate::statement::ddl::sequence::calls::lower_rows;
 use crate::statement::dml::{self, assigned_row, row_rules, table_hir, target_scope};
-use crate::statement::{DrawnDefault, StatementContext};
+use crate::statement::{RandomDefault, StatementContext};
 use catalog::ItemKind;
 use repr::error::Cause;
 use repr::{Datum, SqlError, SqlState, SqlType};
@@ -179,7 +179,7 @@ fn proposed_row(
     scope: &Scope,
     named: &[Ident],
     values: Option<&[Expr]>,
-) -> Result<(Vec<HirScalar>, Vec<DrawnDefault>), SqlError> {
+) -> Result<(Vec<HirScalar>, Vec<RandomDefault>), SqlError> {
     let columns = target.columns(named)?;
     let values = values.unwrap_or_default();
     if !values.is_empty() {
@@ -201,7 +201,7 @@ fn proposed_row(
             Some(value) => value,
             None => match dml::default(scx.session, planner, target, column)? {
                 default if default.is_drawn() => {
-                    drawn.push(DrawnDefault::new(column, default)?);
+                    drawn.push(RandomDefault::new(column, default)?);
                     HirScalar::null(target.desc.types[column].ty.clone())
                 }
                 default => default,

@@ -1,6 +1,6 @@
 //! WITH before a statement that changes rows, and WITH queries that change or lock rows.
 
-use super::given::{is_given, returned_by};
+use super::session_relations::{is_session_relation, returned_by};
 use crate::params::ParamTypes;
 use crate::plans::{Plan, QueryPlan, RecursionPlan, WithPlan, WritePlan, WrittenPlan};
 use crate::query::with::add_statement_cte;
@@ -285,6 +285,6 @@ fn takes_first(plan: &Plan, relation: GlobalId) -> bool {
 /// The relations among those that a plan reads whose rows come from the session.
 fn given_to(plan: &Plan) -> BTreeSet<GlobalId> {
     let mut read = plan.reads();
-    read.retain(|id| is_given(*id));
+    read.retain(|id| is_session_relation(*id));
     read
 }

@@ -19,7 +19,7 @@
 use crate::plans::{
     CopyToSource, DdlPlan, DeclareSource, MergeKind, Plan, QueryPlan, SelectPlan, WritePlan,
 };
-use crate::statement::{is_given, plan_ordered_query};
+use crate::statement::{is_session_relation, plan_ordered_query};
 use catalog::grants::Privileges;
 use catalog::{Catalog, Item, ItemKind};
 use plan::Mir;
@@ -101,7 +101,7 @@ impl Needs {
     }
 
     fn add(&mut self, by: Holder, relation: GlobalId, enough: Privileges, usage: AccessKind) {
-        if !is_given(relation) {
+        if !is_session_relation(relation) {
             self.0.insert(Need {
                 by,
                 relation,

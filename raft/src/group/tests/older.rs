@@ -116,7 +116,7 @@ async fn the_disk_soon_knows_what_is_committed() {
 }
 
 /// What would be left of the group's log after a power loss.
-fn last_on(disk: &SimDisk) -> crate::Remains {
+fn last_on(disk: &SimDisk) -> crate::SurvivingLog {
     let hook = Fatals::default().hook();
     let wal = Wal::open(&host_on(&disk.fork(1)), small_wal(), hook).unwrap();
     crate::remains(&wal, ENV_GROUP).unwrap()

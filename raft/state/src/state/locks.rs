@@ -14,7 +14,7 @@ use super::{Signal, State};
 use crate::audit::Audit;
 use crate::command::{CatalogOp, Outcome, Txn};
 use crate::lock::{
-    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Otherwise, Unlock,
+    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, IfLocked, Unlock,
 };
 use crate::shard::Shard;
 use catalog::lock_mode::LockMode;
@@ -600,7 +600,7 @@ impl State {
             |choice: &Vec<LockTarget>| choice.iter().all(|target| self.is_as_read(target));
         let choices = request.choices.iter();
         let (chosen, waits): (Vec<_>, bool) = match request.otherwise {
-            Otherwise::Skip { wanted, enough } => {
+            IfLocked::Skip { wanted, enough } => {
                 let wanted = usize::try_from(wanted).unwrap_or(usize::MAX);
                 let free = choices.filter(|choice| is_free(choice) && is_as_read(choice));
                 let chosen: Vec<_> = free.take(wanted).collect();
@@ -609,12 +609,12 @@ impl State {
                 }
                 (chosen, false)
             }
-            Otherwise::Wait | Otherwise::Refuse => {
+            IfLocked::Wait | IfLocked::Refuse => {
                 if !choices.clone().all(is_as_read) {
                     return refused(NotLocked::Changed);
                 }
                 let waits = !choices.clone().all(is_free);
-                if waits && request.otherwise == Otherwise::Refuse {
+                if waits && request.otherwise == IfLocked::Refuse {
                     return refused(NotLocked::Taken);
                 }
                 (choices.collect(), waits)

@@ -10,7 +10,7 @@ use crate::command::{CatalogOp, Check, Command, NodeOp, Outcome, Txn, Write};
 use crate::keys::{KeyOp, NodeKeys, SealedAuthority};
 use crate::lock::{
     AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Notification,
-    Otherwise, ReadRow, Unlock,
+    IfLocked, ReadRow, Unlock,
 };
 use crate::node::{Authority, NodeStatus, Placement};
 use crate::state::{DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_SCHEMA, ReservedNumbers, State};
@@ -1281,7 +1281,7 @@ fn locks_and_notifications_keep_their_bytes() {
         request(
             LockScope::Session,
             vec![target(one, LockMode::Share, None)],
-            Otherwise::Refuse,
+            IfLocked::Refuse,
         ),
         request(
             LockScope::Transaction,
@@ -1289,7 +1289,7 @@ fn locks_and_notifications_keep_their_bytes() {
                 target(row_lock, LockMode::NoKeyUpdate, Some(read)),
                 target(rows, LockMode::KeyShare, None),
             ],
-            Otherwise::Skip {
+            IfLocked::Skip {
                 wanted: 2,
                 enough: 1,
             },
@@ -1300,7 +1300,7 @@ fn locks_and_notifications_keep_their_bytes() {
     wait.catalog_ops = vec![request(
         LockScope::Session,
         vec![target(one, LockMode::Update, None)],
-        Otherwise::Wait,
+        IfLocked::Wait,
     )];
     let mut state = with_tables();
     let taken = batch(3000, vec![take, wait]);

@@ -16,7 +16,7 @@ use super::build::{
 use crate::command::{CatalogOp, Check, Command, NodeOp, Outcome, Token, Txn, Write};
 use crate::keys::{KeyOp, Keys, NodeKeys, SealedAuthority};
 use crate::lock::{
-    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, Notification, Otherwise, ReadRow,
+    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, Notification, IfLocked, ReadRow,
     Unlock,
 };
 use crate::node::{Authority, Leaving, Node, NodeStatus, Placement};
@@ -324,12 +324,12 @@ impl Runner {
                 let way = words.next().unwrap_or_default();
                 let counts = way.strip_prefix("skip-").and_then(|c| c.split_once('-'));
                 let otherwise = match (way, counts) {
-                    ("wait", _) => Otherwise::Wait,
-                    (_, Some((wanted, enough))) => Otherwise::Skip {
+                    ("wait", _) => IfLocked::Wait,
+                    (_, Some((wanted, enough))) => IfLocked::Skip {
                         wanted: wanted.parse()?,
                         enough: enough.parse()?,
                     },
-                    (_, None) => Otherwise::Refuse,
+                    (_, None) => IfLocked::Refuse,
                 };
                 let scope = match words.next() {
                     Some("session") => LockScope::Session,

@@ -8,7 +8,7 @@ use crate::run::retry::run_with_retries;
 use copy_format::encode::RowEncoder;
 use copy_format::files::Files;
 use copy_format::objects;
-use copy_format::store::{Export, FileEncoder, Input, Parquet, Store};
+use copy_format::store::{Export, FileEncoder, Input, Parquet};
 use executor::transaction::block::{abandon_pipeline, begin_pipeline};
 use host::block_in_place;
 use planner::plans::{CopyFormat, CopyOptions};
@@ -23,7 +23,7 @@ use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::statement::prepared::Prepared;
 use session::transaction::Block;
-use session::{Session, guard};
+use session::{Session, limits};
 use std::pin::pin;
 use std::sync::Arc;
 use syntax::ast::{Copy, CopySource};
@@ -53,7 +53,7 @@ pub(super) fn remote(
         None => Box::new(Files::of(&adapter.config, &adapter.host)?),
         Some(id) => {
             let state = session.txn.view(point).0;
-            objects::s3(Options::by_id(adapter.outside(state), id)?, &adapter.host)?
+            objects::s3(Options::by_id(adapter.upstream_context(state), id)?, &adapter.host)?
         }
     };
     Ok(Some(Remote {
@@ -77,7 +77,7 @@ pub(crate) async fn run_copy(
     if commits_last {
         begin_pipeline(session);
     }
-    let guard = guard::statement_limits(session);
+    let guard = limits::statement_limits(session);
     let statement = async {
         // Retries are over when this returns.
         let count = match run_with_retries(session, prepared, params).await? {

@@ -8,7 +8,7 @@ use crate::lead::local_replica::{peek_for_replica, send_peek};
 use crate::lead::remote_read::{read_of, send_read};
 use crate::lead::{PeekRequest, Rows};
 use compute::ReplicaHandle;
-use controller::{Asking, Hold, HoldError, Next, Route};
+use controller::{PeekAttempt, Hold, HoldError, Next, Route};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use host::{BoxFuture, Instant};
@@ -45,7 +45,7 @@ impl Lead {
             timer.observe_duration();
             let refusal = match answer {
                 PeekResponse::Rows(rows) => return Ok(rows.rows),
-                PeekResponse::Error(error) => return Err(SqlError::from(error).into()),
+                PeekResponse::Error(error) => return Err(error.into()),
                 PeekResponse::Refused(refusal) => refusal,
             };
             self.check_retry(refusal, request, &mut since)?;
@@ -132,7 +132,7 @@ impl Lead {
         pending: &mut Pending<'_>,
         request: &PeekRequest,
     ) -> LeaderResult<PeekResponse> {
-        let mut asking = Asking::new(self.by_nearness(pending.id));
+        let mut asking = PeekAttempt::new(self.by_nearness(pending.id));
         let mut asked = FuturesUnordered::new();
         let clock = &self.shared.host.clock;
         let mut pause = HEDGE;
@@ -235,7 +235,7 @@ impl Lead {
 
     fn not_running(&self, export: GlobalId) -> SqlError {
         let failure = self.failures.lock().get(&export).cloned();
-        let failure = failure.map(SqlError::from);
+        let failure = failure;
         // If a memory limit is the reason, return that error, because it says which limit.
         if let Some(limit) = &failure
             && limit.kind() == ErrorKind::OutOfMemory

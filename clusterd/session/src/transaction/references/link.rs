@@ -6,7 +6,7 @@ use crate::transaction::references::violated;
 use catalog::rules::ForeignKey;
 use catalog::{Catalog, Item, ItemKind, Table};
 use optimizer::optimize::key_datum;
-use repr::error::{Result, Violated};
+use repr::error::{Result, ConstraintNames};
 use repr::{
     Datum, Diff, GlobalId, Row, RowArena, RowRef, ShardId, SqlError, SqlState, SqlType, Timestamp,
 };
@@ -265,8 +265,8 @@ impl<'c> Link<'c> {
             .with_violated(self.violated())
     }
 
-    pub fn violated(&self) -> Violated {
-        Violated {
+    pub fn violated(&self) -> ConstraintNames {
+        ConstraintNames {
             constraint: Some(self.key.name.clone()),
             ..violated(self.catalog, self.child)
         }

@@ -40,7 +40,7 @@ fn make<'a>(
 ) -> EvalResult<'a> {
     let mut writer = JsonbWriter::new();
     write(&mut writer)?;
-    Ok(writer.finish(arena)?)
+    writer.finish(arena)
 }
 
 /// A value as a text without quotes: what `->>` returns.

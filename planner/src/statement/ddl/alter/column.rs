@@ -20,7 +20,7 @@ use crate::statement::ddl::sequence::column::{identity_option, serial_type};
 use crate::statement::ddl::table::{COLUMNS_MAX, column_collations, column_option};
 use crate::statement::ddl::types::domain::inherited_default;
 use crate::statement::definition::stored::{mentions_of_expr, mentions_of_query, plan_default};
-use crate::statement::dml::drawn::over_row_number;
+use crate::statement::dml::random_defaults::over_row_number;
 use crate::types::Declared;
 use catalog::rules::{Part, Rule};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraintKind};

@@ -13,7 +13,7 @@ use crate::statement::ddl::sequence::column::{ColumnSequence, column_sequence, s
 use crate::statement::ddl::sequence::options::{Options, range};
 use crate::statement::ddl::sequence::text::{default_of, identity_of, relations_in, sequence_of};
 use crate::statement::ddl::taken::taken_names;
-use crate::statement::dml::drawn::over_row_number;
+use crate::statement::dml::random_defaults::over_row_number;
 use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::{ColumnDefault, Identity, Item, ItemKind, Sequence};

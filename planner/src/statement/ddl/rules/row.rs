@@ -34,7 +34,7 @@ pub struct RowRules {
 
 /// A rule that a row violates.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub enum Broken<'r> {
+pub enum RuleViolation<'r> {
     /// The column that is NULL.
     NotNull(usize),
     /// The name of the CHECK constraint.
@@ -45,12 +45,12 @@ pub enum Broken<'r> {
 /// The longest value, in bytes, that an error shows whole.
 const SHOWN_BYTES_MAX: usize = 64;
 
-impl Broken<'_> {
+impl RuleViolation<'_> {
     /// 23502 or 23514. `row` has the failing row's values as text, NULL as `None`.
     pub fn error(self, table: &Item, row: &[Option<String>]) -> SqlError {
         let name = &table.name;
         let (sqlstate, message) = match self {
-            Broken::NotNull(column) => {
+            RuleViolation::NotNull(column) => {
                 let columns = table.columns().unwrap_or_default();
                 let column = columns.get(column).map_or("", |c| c.name.as_str());
                 let message = format!(
@@ -58,14 +58,14 @@ impl Broken<'_> {
                 );
                 (SqlState::NOT_NULL_VIOLATION, message)
             }
-            Broken::Check(check) => {
+            RuleViolation::Check(check) => {
                 let message = format!(
                     "new row for relation \"{name}\" violates check constraint \"{check}\""
                 );
                 (SqlState::CHECK_VIOLATION, message)
             }
             // It says nothing about the row.
-            Broken::Domain(rule) => return rule.error(),
+            RuleViolation::Domain(rule) => return rule.error(),
         };
         let values: Vec<String> = row.iter().map(|value| shown(value.as_deref())).collect();
         SqlError::new(sqlstate, message)
@@ -265,28 +265,28 @@ impl RowRules {
     ///
     /// # Errors
     /// Those of the conditions.
-    pub fn broken(&self, row: &Row, ctx: &EvalCtx) -> Result<Option<Broken<'_>>, SqlError> {
+    pub fn broken(&self, row: &Row, ctx: &EvalCtx) -> Result<Option<RuleViolation<'_>>, SqlError> {
         let domain = self.domains.iter();
-        let domain = domain.map(|(rule, condition)| (Broken::Domain(rule), condition));
+        let domain = domain.map(|(rule, condition)| (RuleViolation::Domain(rule), condition));
         if let Some(broken) = first_violated(domain, row, ctx)? {
             return Ok(Some(broken));
         }
         let mut required = self.not_null.iter();
         if let Some(column) = required.find(|c| row.column(**c).is_null()) {
-            return Ok(Some(Broken::NotNull(*column)));
+            return Ok(Some(RuleViolation::NotNull(*column)));
         }
         let checks = self.checks.iter();
-        let checks = checks.map(|(name, condition)| (Broken::Check(name), condition));
+        let checks = checks.map(|(name, condition)| (RuleViolation::Check(name), condition));
         first_violated(checks, row, ctx)
     }
 }
 
 /// The first of these conditions that is FALSE. NULL does not violate one.
 fn first_violated<'r>(
-    mut conditions: impl ExactSizeIterator<Item = (Broken<'r>, &'r ScalarExpr)>,
+    mut conditions: impl ExactSizeIterator<Item = (RuleViolation<'r>, &'r ScalarExpr)>,
     row: &Row,
     ctx: &EvalCtx,
-) -> Result<Option<Broken<'r>>, SqlError> {
+) -> Result<Option<RuleViolation<'r>>, SqlError> {
     if conditions.len() == 0 {
         return Ok(None);
     }

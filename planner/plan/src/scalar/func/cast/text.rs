@@ -108,5 +108,5 @@ fn from_text<'a>(
     if let SqlType::Numeric(_) = ty {
         effort(steps::from_text(text.len()))?;
     }
-    Ok(parse_datum_by(rules, ty, text, &ctx.format, arena)?)
+    parse_datum_by(rules, ty, text, &ctx.format, arena)
 }

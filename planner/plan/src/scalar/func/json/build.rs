@@ -88,7 +88,7 @@ pub(super) static TABLE: &[FuncDef] = &[
             for value in a {
                 put(*value, writer)?;
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .erring()
@@ -104,7 +104,7 @@ pub(super) static TABLE: &[FuncDef] = &[
                 writer.key(key)?;
                 put(pair[1], writer)?;
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .erring()
@@ -146,7 +146,7 @@ pub(super) static TABLE: &[FuncDef] = &[
             for value in a[0].unwrap_array().iter() {
                 write_jsonb(ctx, value, Shape::of(a[1]), writer)?;
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .by_session()
@@ -165,7 +165,7 @@ pub(super) static TABLE: &[FuncDef] = &[
                 writer.key(&name)?;
                 write_jsonb(ctx, value, Shape::of(a[1]), writer)?;
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .by_session()
@@ -196,7 +196,7 @@ pub(super) static TABLE: &[FuncDef] = &[
                     None => writer.null(),
                 }
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .since(Level(1)),
@@ -468,7 +468,7 @@ fn put_dimension<'a>(
     for _ in 0..*length {
         put_dimension(ctx, inner, elements, shape, writer)?;
     }
-    Ok(writer.end()?)
+    writer.end()
 }
 
 /// What `json_object` makes members of: an array of keys and values by turns, one of pairs, or one of keys and one of values.

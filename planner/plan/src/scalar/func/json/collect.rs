@@ -42,7 +42,7 @@ pub(super) static TABLE: &[FuncDef] = &[
                 let value = row.last().copied().unwrap_or(Datum::Null);
                 write_jsonb(ctx, value, Shape::of(a[2]), writer)?;
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .nullable()
@@ -82,7 +82,7 @@ pub(super) static TABLE: &[FuncDef] = &[
                 writer.key(key)?;
                 put(value, writer)?;
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .nullable()

@@ -18,7 +18,7 @@ pub(super) static TABLE: &[FuncDef] = &[
                     writer.key(key)?;
                     writer.value(value)?;
                 }
-                return Ok(writer.end()?);
+                return writer.end();
             }
             writer.begin_array()?;
             for side in [left, right] {
@@ -29,7 +29,7 @@ pub(super) static TABLE: &[FuncDef] = &[
                     _ => writer.value(side)?,
                 }
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .since(Level(1)),
@@ -63,7 +63,7 @@ pub(super) static TABLE: &[FuncDef] = &[
                     writer.value(value)?;
                 }
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .since(Level(1)),
@@ -150,7 +150,7 @@ writer.begin_array()?
 } else {
 writer.begin_object()?
 }
-                Ok(writer.end()?)
+                writer.end()
             })?,
             value => value,
         };
@@ -405,7 +405,7 @@ fn put_chain(
     writer: &mut JsonbWriter,
 ) -> Result<(), SqlError> {
     let Some((step, rest)) = path.split_first() else {
-        return Ok(writer.value(new)?);
+        return writer.value(new);
     };
     let step = step.unwrap_or_default();
     match subscript(step) {
@@ -419,7 +419,7 @@ fn put_chain(
         }
     }
     put_chain(rest, new, writer)?;
-    Ok(writer.end()?)
+    writer.end()
 }
 
 /// Fills the places before an element.

@@ -39,7 +39,7 @@ pub(super) static TABLE: &[FuncDef] = &[
             for value in found {
                 writer.value(value.unwrap_jsonb())?;
             }
-            Ok(writer.end()?)
+            writer.end()
         })
     })
     .since(Level(1)),
@@ -102,7 +102,7 @@ pub(super) fn query<'a>(
     }
     let values = found.into_iter();
     values
-        .map(|item| make(arena, |writer| Ok(writer.value(item.to_jsonb(&scratch)?)?)))
+        .map(|item| make(arena, |writer| writer.value(item.to_jsonb(&scratch)?)))
         .collect()
 }
 
@@ -116,7 +116,7 @@ fn matches<'a>(
     if args.len() < 3 {
         args.push(make(arena, |writer| {
             writer.begin_object()?;
-            Ok(writer.end()?)
+            writer.end()
         })?);
     }
     args.push(Datum::Bool(silent));

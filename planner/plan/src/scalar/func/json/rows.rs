@@ -349,7 +349,7 @@ fn scalar<'a>(
             None => return Ok(Datum::Null),
         },
     };
-    Ok(parse_datum(ty, arena.push_str(&text), &ctx.format, arena)?)
+    parse_datum(ty, arena.push_str(&text), &ctx.format, arena)
 }
 
 /// An array that is made of JSON arrays inside of each other.

@@ -87,7 +87,7 @@ impl<'e> Item<'e> {
             Item::Json(value) => Ok(value),
             Item::Moment(moment) => {
                 let text = moment.text();
-                let value = make(arena, |writer| Ok(writer.string(&text)?))?;
+                let value = make(arena, |writer| writer.string(&text))?;
                 Ok(value.unwrap_jsonb())
             }
         }
@@ -654,7 +654,7 @@ impl<'e> Run<'e> {
                         JsonValue::Object(_) => "object",
                     },
                 };
-                let name = make(self.arena, |writer| Ok(writer.string(name)?));
+                let name = make(self.arena, |writer| writer.string(name));
                 self.made(path, name, found)
             }
             Method::Size => {
@@ -743,7 +743,7 @@ impl<'e> Run<'e> {
                 writer.string(key)?;
                 writer.key("value")?;
                 writer.value(member)?;
-                Ok(writer.end()?)
+                writer.end()
             });
             any |= self.made(path, entry, found.as_deref_mut())?;
             if any && found.is_none() {

@@ -10,17 +10,17 @@ use plan::scalar::EvalCtx;
 use repr::{Datum, Diff, Row, RowArena, SqlError, SqlType};
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct DrawnDefault {
+pub struct RandomDefault {
     /// Of the table.
     pub column: usize,
     /// Over one column, the number of the row (int8).
     pub value: ScalarExpr,
 }
 
-impl DrawnDefault {
-    pub(crate) fn new(column: usize, value: HirScalar) -> Result<DrawnDefault, SqlError> {
+impl RandomDefault {
+    pub(crate) fn new(column: usize, value: HirScalar) -> Result<RandomDefault, SqlError> {
         let value = over_row_number(value)?;
-        Ok(DrawnDefault { column, value })
+        Ok(RandomDefault { column, value })
     }
 }
 
@@ -30,9 +30,9 @@ pub(crate) fn over_row_number(default: HirScalar) -> Result<ScalarExpr, SqlError
 }
 
 /// Each of the rows by itself, with its own values of these defaults.
-pub fn with_drawn(
+pub fn with_random_defaults(
     rows: Vec<(Row, Diff)>,
-    defaults: &[DrawnDefault],
+    defaults: &[RandomDefault],
     ctx: &EvalCtx,
 ) -> impl Iterator<Item = Result<Row, SqlError>> {
     let each = rows.into_iter().flat_map(|(row, count)| {
@@ -45,7 +45,7 @@ pub fn with_drawn(
 fn completed(
     row: &Row,
     number: i64,
-    defaults: &[DrawnDefault],
+    defaults: &[RandomDefault],
     ctx: &EvalCtx,
 ) -> Result<Row, SqlError> {
     let (number, arena) = ([Datum::Int64(number)], RowArena::new());

@@ -22,7 +22,7 @@ use session::statement::output::{Output, RowSet};
 use session::statement::params::Params;
 use session::statement::prepared::Source;
 use session::transaction::{Block as Transaction, controls_transaction};
-use session::{Session, guard};
+use session::{Session, limits};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use syntax::ast::{Block, BlockStatement, Command, Destination, Handler, Statement, Target};
@@ -277,7 +277,7 @@ async fn run_statement_with(
         variables,
         ..Source::new(parsed.statement, &parsed.text, declared)
     };
-    let guard = guard::statement_limits(session);
+    let guard = limits::statement_limits(session);
     let prepared = guard
         .run(pin!(prepare_statement(session, source, false)))
         .await;

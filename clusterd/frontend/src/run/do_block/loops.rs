@@ -2,9 +2,8 @@
 
 use super::variables::Slot;
 use super::{Flow, Frame};
-use crate::run::block::{
-    self, assign_row, run_command, run_each, run_statement, value_of, variables,
-};
+use crate::run::do_block;
+use crate::run::do_block::{assign_row, run_command, run_each, run_statement, value_of, variables};
 use repr::error::Result;
 use repr::{Datum, Row, SqlError, SqlState, SqlType};
 use session::Session;
@@ -21,7 +20,7 @@ pub(super) async fn run_loop(session: &mut Session, of: &Loop, frame: &mut Frame
             }
         },
         LoopKind::While(condition) => loop {
-            if !block::holds(session, condition, frame).await? {
+            if !do_block::holds(session, condition, frame).await? {
                 break Ok(Flow::Next);
             }
             if let Some(flow) = run_iteration(session, of, frame).await? {

@@ -1,7 +1,7 @@
 //! RAISE.
 
 use super::Frame;
-use crate::run::block::text_value;
+use crate::run::do_block::text_value;
 use repr::error::Result;
 use repr::{Notice, SqlError, SqlState};
 use session::Session;

@@ -14,7 +14,7 @@ pub const PAIRS: GlobalId = FIRST;
 /// The rows that a data-modifying WITH query returns. `number` counts such queries of the statement.
 pub(super) fn returned_by(number: usize) -> Result<GlobalId, SqlError> {
     let id = GlobalId(FIRST.0 + 1 + number as u64);
-    if is_given(id) {
+    if is_session_relation(id) {
         Ok(id)
     } else {
         Err(SqlError::too_complex())
@@ -22,7 +22,7 @@ pub(super) fn returned_by(number: usize) -> Result<GlobalId, SqlError> {
 }
 
 /// Whether the rows of this relation come from the session.
-pub fn is_given(id: GlobalId) -> bool {
+pub fn is_session_relation(id: GlobalId) -> bool {
     id >= FIRST && id.is_system()
 }
 
@@ -32,8 +32,8 @@ mod tests {
 
     #[test]
     fn no_built_in_relation_has_such_an_id() {
-        assert!(is_given(PAIRS));
-        assert!(crate::builtin::all().iter().all(|r| !is_given(r.id)));
+        assert!(is_session_relation(PAIRS));
+        assert!(crate::builtin::all().iter().all(|r| !is_session_relation(r.id)));
         assert!(returned_by(0).is_ok_and(|id| id != PAIRS));
         assert!(returned_by(1000).is_err());
     }

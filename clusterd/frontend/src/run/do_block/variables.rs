@@ -1,7 +1,7 @@
 //! Variables of PL/pgSQL: what they are, and how they get values.
 
 use super::Frame;
-use crate::run::block::{run_statement, run_statement_with, value_of};
+use crate::run::do_block::{run_statement, run_statement_with, value_of};
 use executor::prepare;
 use executor::transaction::snapshot::known_point;
 use planner::Variable;

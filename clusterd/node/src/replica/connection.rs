@@ -7,7 +7,7 @@
 //! replaced.
 
 use super::memory::Standings;
-use compute::{ReplicaHandle, Standing};
+use compute::{ReplicaHandle, BuildPolicy};
 use parking_lot::Mutex;
 use protocol::{Command, Epoch, Numbered, Response};
 use repr::GlobalId;
@@ -172,7 +172,7 @@ impl Session {
                 Command::Hello
                 | Command::AllowCompaction { .. }
                 | Command::CancelPeek { .. }
-                | Command::InitializationComplete => Standing::Free,
+                | Command::InitializationComplete => BuildPolicy::Free,
             };
             // Under the lock, so that workers never see commands of two sessions interleaved.
             self.handle.send_as(numbered, standing);
