@@ -1,15 +1,16 @@
 //! Refuses nodes whose clocks differ too much, before they are in one environment.
 //!
-//! Timestamps never go back. If the clocks with which an environment begins are an hour ahead, its time is ahead as
-//! well, and runs at half speed for two hours once they are set right. Later a majority of the clocks decides, so a new
-//! node's clock has to be right in case others are wrong.
+//! Timestamps never go back. If the clocks with which an environment begins are an hour ahead, its
+//! time is ahead as well, and runs at half speed for two hours once they are set right. Later a
+//! majority of the clocks decides, so a new node's clock has to be right in case others are wrong.
 
 use std::time::Duration;
 
 /// Accepted difference between two clocks, including the time that a message takes.
 const APART_MAX: Duration = Duration::from_secs(10);
 
-/// How far one clock is ahead of another, if that is too far. Both in microseconds since the Unix epoch.
+/// How far one clock is ahead of another, if that is too far. Both in microseconds since the Unix
+/// epoch.
 pub(crate) fn too_far_ahead(clock_us: u64, other_us: u64) -> Option<Ahead> {
     let ahead = Ahead {
         by: Duration::from_micros(clock_us.abs_diff(other_us)),

@@ -31,19 +31,20 @@ pub struct Identity {
     pub node: u64,
     /// Counts disaster recoveries of the environment.
     pub generation: u64,
-    /// The environment has been formed. From then on writes may have been acknowledged, and a directory without a log
-    /// has lost them. Missing in files of older releases.
+    /// The environment has been formed. From then on writes may have been acknowledged, and a
+    /// directory without a log has lost them. Missing in files of older releases.
     #[serde(default)]
     pub formed: bool,
-    /// The node's key and certificate are in `mesh/`. Missing in files of releases that knew only one node.
+    /// The node's key and certificate are in `mesh/`. Missing in files of releases that knew only
+    /// one node.
     #[serde(default)]
     pub certified: bool,
-    /// This node was recovered alone after the loss of the others, and has not told ENV yet that they are gone for
-    /// good.
+    /// This node was recovered alone after the loss of the others, and has not told ENV yet that
+    /// they are gone for good.
     #[serde(default)]
     pub recovered: bool,
-    /// Random, from the last disaster recovery: if two nodes were each recovered alone, they are two environments. 0
-    /// before the first recovery, and in files of older releases.
+    /// Random, from the last disaster recovery: if two nodes were each recovered alone, they are
+    /// two environments. 0 before the first recovery, and in files of older releases.
     #[serde(default)]
     pub recovery: u64,
 }
@@ -85,7 +86,8 @@ impl ClaimedDir {
     /// Locks the directory, which is created if it is missing.
     ///
     /// # Errors
-    /// If it cannot be used, is in use, holds something else, or is damaged. Nothing is changed then.
+    /// If it cannot be used, is in use, holds something else, or is damaged. Nothing is changed
+    /// then.
     pub fn claim(host: &Host, path: &Path) -> Result<ClaimedDir, OpenError> {
         let io = |source| OpenError::Io {
             path: path.to_owned(),
@@ -163,7 +165,8 @@ impl ClaimedDir {
         host: &Host,
         identity: Identity,
     ) -> Result<(), OpenError> {
-        // First: once an environment has been formed, a directory without a count of starts counts as damaged.
+        // First: once an environment has been formed, a directory without a count of starts counts
+        // as damaged.
         count_start(host, &self.path, &identity, false)?;
         let formed = Identity {
             formed: true,
@@ -199,7 +202,8 @@ impl ClaimedDir {
 }
 
 impl Identity {
-    /// The identity of a node of an environment that is not formed yet. The node's key and certificate are in place.
+    /// The identity of a node of an environment that is not formed yet. The node's key and
+    /// certificate are in place.
     pub(crate) fn certified(environment: u128, node: NodeId, generation: Generation) -> Identity {
         Identity {
             format: FORMAT,
@@ -225,17 +229,19 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Opens the directory. If it is empty or missing, creates an environment of its own: [`Member::open`] without the
-    /// keys.
+    /// Opens the directory. If it is empty or missing, creates an environment of its own:
+    /// [`Member::open`] without the keys.
     ///
     /// # Errors
-    /// If it cannot be used, is in use, holds something else, or is damaged. Nothing is changed then.
+    /// If it cannot be used, is in use, holds something else, or is damaged. Nothing is changed
+    /// then.
     pub fn open(host: &Host, path: &Path) -> Result<DataDir, OpenError> {
         Ok(Member::open(host, path, "")?.data_dir)
     }
 
-    /// Notes, durably, that the environment has been formed. Must precede the first acknowledged write: if the
-    /// directory loses its log afterwards, it is refused instead of being formed again.
+    /// Notes, durably, that the environment has been formed. Must precede the first acknowledged
+    /// write: if the directory loses its log afterwards, it is refused instead of being formed
+    /// again.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -250,8 +256,8 @@ impl DataDir {
         self.replace_identity(host, formed)
     }
 
-    /// Notes, durably, that this node was recovered alone: in a new generation, whose nodes refuse those of older ones
-    /// and of every other recovery.
+    /// Notes, durably, that this node was recovered alone: in a new generation, whose nodes refuse
+    /// those of older ones and of every other recovery.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -278,8 +284,9 @@ impl DataDir {
         self.replace_identity(host, known)
     }
 
-    /// Notes, durably, that the log is at this feature level, as the directory's format. Older releases refuse such a
-    /// directory. Otherwise they would reject the entry that raised the level, and misread what follows it.
+    /// Notes, durably, that the log is at this feature level, as the directory's format. Older
+    /// releases refuse such a directory. Otherwise they would reject the entry that raised the
+    /// level, and misread what follows it.
     ///
     /// # Errors
     /// If it cannot be written.
@@ -373,8 +380,8 @@ fn count_start(
         source,
     })?;
     let before = match (known, exists) {
-        // Starting from 1 again would make new writes look like repetitions of old ones, whose tokens have the same
-        // numbers.
+        // Starting from 1 again would make new writes look like repetitions of old ones, whose
+        // tokens have the same numbers.
         (true, false) if identity.formed || has_directories(dir) => {
             let reason = "it is missing, but there is a log".to_owned();
             return Err(OpenError::Damaged {
@@ -389,9 +396,9 @@ fn count_start(
     };
     let count = match before {
         0 => 1,
-        // If the disk was set back to an older copy, numbers must not repeat: the tokens of writes carry them, and the
-        // other nodes have seen the later ones. So the count keeps up with the clock's seconds. A slow clock does no
-        // harm, since there are fewer starts than seconds.
+        // If the disk was set back to an older copy, numbers must not repeat: the tokens of writes
+        // carry them, and the other nodes have seen the later ones. So the count keeps up with the
+        // clock's seconds. A slow clock does no harm, since there are fewer starts than seconds.
         before => (before + 1).max(host.clock.wall_us() / 1_000_000),
     };
     write_toml(host, dir, STARTS, &Starts { count })?;
@@ -496,7 +503,8 @@ mod tests {
     #[tokio::test]
     async fn a_formed_directory_without_its_log_is_refused_and_left_alone() {
         let (host, dir) = (host(), tempfile::tempdir().unwrap());
-        // A crash after the identity was made, with or without the first files of a log: nothing was acknowledged.
+        // A crash after the identity was made, with or without the first files of a log: nothing
+        // was acknowledged.
         drop(DataDir::open(&host, dir.path()).unwrap());
         let wal = dir.path().join(WAL);
         std::fs::create_dir(&wal).unwrap();

@@ -2,7 +2,7 @@
 
 use crate::data_dir::ClaimedDir;
 use crate::hex;
-use crate::join::{Invitation, JoinFailed, SAY_EVERY, PrintHook, label, settle};
+use crate::join::{Invitation, JoinFailed, PrintHook, SAY_EVERY, label, settle};
 use crate::keys::{KeyFiles, Promise, Record};
 use crate::token::Secret;
 use crate::wire::{self, Admitted, Authenticated, BootstrapRequest, Candidate, Reply};
@@ -17,8 +17,8 @@ use std::time::Duration;
 /// Pause between two rounds over all addresses.
 const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
-/// Runs until a node of the environment has admitted this one. `authority`: hash of the certificate of the
-/// environment's authority.
+/// Runs until a node of the environment has admitted this one. `authority`: hash of the certificate
+/// of the environment's authority.
 pub(crate) async fn enter(
     host: &Host,
     dir: &mut ClaimedDir,
@@ -134,8 +134,8 @@ impl JoiningNode<'_> {
         }
     }
 
-    /// All nodes that the user's names stand for, each with its name for the user. Errors of lookups are added to
-    /// `troubles`.
+    /// All nodes that the user's names stand for, each with its name for the user. Errors of
+    /// lookups are added to `troubles`.
     async fn places(
         &self,
         invitation: &Invitation,

@@ -62,7 +62,8 @@ fn write_text(host: &Host, dir: &Path, name: &str, text: &str) -> Result<(), Ope
     })
 }
 
-/// Writes PEM text after a line with its checksum. Readers of PEM skip what comes before the first block.
+/// Writes PEM text after a line with its checksum. Readers of PEM skip what comes before the first
+/// block.
 pub(crate) fn write_pem(host: &Host, dir: &Path, name: &str, pem: &str) -> Result<(), OpenError> {
     write_text(host, dir, name, &format!("{}\n{pem}", checksum_line(pem)))
 }

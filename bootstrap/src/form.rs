@@ -1,10 +1,11 @@
-//! Forms an environment with other founders: [`crate::formation`] decides, this communicates and writes.
+//! Forms an environment with other founders: [`crate::formation`] decides, this communicates and
+//! writes.
 
 use crate::apart::too_far_ahead;
 use crate::data_dir::ClaimedDir;
 use crate::formation::{Formation, Step};
 use crate::hex;
-use crate::join::{Invitation, JoinFailed, SAY_EVERY, PrintHook, label, settle};
+use crate::join::{Invitation, JoinFailed, PrintHook, SAY_EVERY, label, settle};
 use crate::keys::{KeyFiles, Promise, PromisedFounder, Record};
 use crate::member;
 use crate::token::Secret;
@@ -254,7 +255,8 @@ impl FormationContext {
         note(&mut self.state().troubles, address, asked);
     }
 
-    /// Sends one request to the node at `at`, which the user knows as `address`. `Err` is a message for the user.
+    /// Sends one request to the node at `at`, which the user knows as `address`. `Err` is a message
+    /// for the user.
     async fn ask(
         &self,
         listener: &JoinListener,
@@ -383,8 +385,8 @@ impl Drop for Resolved {
     }
 }
 
-/// Sends requests to all nodes that a name stands for: it may be one name for all founders, and more of them may
-/// appear.
+/// Sends requests to all nodes that a name stands for: it may be one name for all founders, and
+/// more of them may appear.
 async fn keep_looking(context: Arc<FormationContext>, listener: Arc<JoinListener>, name: String) {
     let mut resolved = Resolved {
         context: context.clone(),

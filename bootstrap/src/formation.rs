@@ -1,10 +1,11 @@
 //! Decides when founders may form an environment. It uses no clock, network or disk.
 //!
-//! Each founder collects the other founders that it has met; all of them have proven to know the token. Once it has met
-//! exactly as many as are expected, and each of them reports to have met the same ones, it *agrees* to this set:
-//! durably, and for good. The founder with the smallest key creates the environment when all others have reported that
-//! they agree to its set. Since each node agrees to one set only, two sets that become environments share no node: if a
-//! partition splits the founders, no node ends up in two environments.
+//! Each founder collects the other founders that it has met; all of them have proven to know the
+//! token. Once it has met exactly as many as are expected, and each of them reports to have met the
+//! same ones, it *agrees* to this set: durably, and for good. The founder with the smallest key
+//! creates the environment when all others have reported that they agree to its set. Since each
+//! node agrees to one set only, two sets that become environments share no node: if a partition
+//! splits the founders, no node ends up in two environments.
 
 use crate::apart::Ahead;
 use crate::wire::{Founder, Meeting};
@@ -14,7 +15,8 @@ use std::time::Duration;
 
 /// A founder that was silent for longer counts as gone, as long as nothing is agreed.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(5);
-/// Founders that are remembered. Beyond that the oldest are forgotten, since there are too many anyway.
+/// Founders that are remembered. Beyond that the oldest are forgotten, since there are too many
+/// anyway.
 const MET_MAX: usize = 64;
 
 type Key = Vec<u8>;
@@ -106,8 +108,8 @@ impl Formation {
         }
     }
 
-    /// Takes in what a founder with the token has sent. `ahead`: how far its clock is ahead of this node's, if that is
-    /// too far.
+    /// Takes in what a founder with the token has sent. `ahead`: how far its clock is ahead of this
+    /// node's, if that is too far.
     pub(crate) fn record_meeting(&mut self, now: Instant, said: Meeting, ahead: Option<Ahead>) {
         let address = &said.me.address;
         // A node whose disk was emptied comes back with another key.
@@ -242,8 +244,8 @@ impl Formation {
         None
     }
 
-    /// A set with this node to which another founder has agreed. It did so because this node had reported to have met
-    /// just this set.
+    /// A set with this node to which another founder has agreed. It did so because this node had
+    /// reported to have met just this set.
     fn agreed_with_me(&self, now: Instant) -> Option<Vec<Founder>> {
         let has_me = |met: &[Founder]| keys(met).any(|key| *key == self.me.public_key);
         let mut said = self.live(now).map(|(_, other)| &other.said);
@@ -253,7 +255,8 @@ impl Formation {
         Some(said.met.clone())
     }
 
-    /// If this node's clock is far from those of most others, it is the one that has to be set right.
+    /// If this node's clock is far from those of most others, it is the one that has to be set
+    /// right.
     fn wrong_clock(&self, now: Instant) -> Option<Failure> {
         let apart: Vec<(Ahead, Founder)> = self
             .live(now)
@@ -280,7 +283,8 @@ impl Formation {
         })
     }
 
-    /// The set that this node has agreed to. Before that, the founders that are present, itself included; by key.
+    /// The set that this node has agreed to. Before that, the founders that are present, itself
+    /// included; by key.
     fn members(&self, now: Instant) -> Vec<Founder> {
         if let Some(agreed) = &self.agreed {
             // A founder that was restarted may have another address.

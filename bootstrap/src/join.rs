@@ -1,4 +1,5 @@
-//! A start with `--join`: how an empty data directory becomes that of a member, with the help of other nodes.
+//! A start with `--join`: how an empty data directory becomes that of a member, with the help of
+//! other nodes.
 
 use crate::data_dir::{ClaimedDir, Identity};
 use crate::enter;
@@ -89,9 +90,10 @@ impl From<Failure> for JoinFailed {
 }
 
 impl Member {
-    /// Opens the directory. If it has no identity, the node forms an environment with others, joins one, or gets one of
-    /// its own, as `invitation` says; this waits until the others are there. `socket` is the bound mesh port, which the
-    /// transport may use afterwards. If the directory has an identity, that stays as it is.
+    /// Opens the directory. If it has no identity, the node forms an environment with others, joins
+    /// one, or gets one of its own, as `invitation` says; this waits until the others are there.
+    /// `socket` is the bound mesh port, which the transport may use afterwards. If the directory
+    /// has an identity, that stays as it is.
     ///
     /// # Errors
     /// If the directory cannot be used, or the others have refused the node for good.
@@ -147,7 +149,8 @@ pub(crate) fn label(name: &str, at: SocketAddr) -> String {
     }
 }
 
-/// Stores the identity that the node at `address` has sent for this node, if its certificate is valid.
+/// Stores the identity that the node at `address` has sent for this node, if its certificate is
+/// valid.
 pub(crate) fn settle(
     host: &Host,
     dir: &mut ClaimedDir,

@@ -22,7 +22,8 @@ use tokio::sync::Semaphore;
 
 /// Admissions at a time: each is a request to ENV.
 const ADMISSIONS_MAX: usize = 8;
-/// Requests for admission that one address may send at once. A node that has to wait sends two a second.
+/// Requests for admission that one address may send at once. A node that has to wait sends two a
+/// second.
 const ADMISSION_BURST: u32 = 16;
 const ADMISSION_EVERY: Duration = Duration::from_millis(250);
 /// Requests of founders that one address may send at once. Each founder sends four a second.
@@ -31,8 +32,8 @@ const MEETING_EVERY: Duration = Duration::from_millis(16);
 
 /// Decides which nodes are admitted to the environment. ENV does, by its log.
 pub trait Admission: Send + Sync {
-    /// Admits the applicant if it knows a valid token. An applicant whose key was admitted before gets the same answer
-    /// again.
+    /// Admits the applicant if it knows a valid token. An applicant whose key was admitted before
+    /// gets the same answer again.
     fn admit(&self, applicant: Applicant) -> BoxFuture<'static, Result<Admitted, Refused>>;
 
     /// The environment's clock, in microseconds since the Unix epoch.

@@ -1,4 +1,5 @@
-//! The folder `mesh/` of a data directory: the node's key, its certificate, and the peers that it was told of.
+//! The folder `mesh/` of a data directory: the node's key, its certificate, and the peers that it
+//! was told of.
 
 use crate::error::OpenError;
 use crate::files::{read_pem, read_toml, write_pem, write_toml};
@@ -25,7 +26,8 @@ pub struct Peer {
     /// The address of its mesh at that time.
     pub address: String,
     pub public_key: Vec<u8>,
-    /// Founders have the certificates (DER) of all founders, so that each can give another its certificate again.
+    /// Founders have the certificates (DER) of all founders, so that each can give another its
+    /// certificate again.
     pub certificate: Option<Vec<u8>>,
 }
 
@@ -37,8 +39,8 @@ pub struct Peers {
     pub nodes: BTreeMap<NodeId, Peer>,
 }
 
-/// What a node has promised on its way into an environment. The file is kept, so that the founders can give each other
-/// their certificates again.
+/// What a node has promised on its way into an environment. The file is kept, so that the founders
+/// can give each other their certificates again.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Record {
@@ -110,8 +112,8 @@ impl KeyFiles {
         write_pem(host, &self.dir, CA_KEY, &authority.key_pem())
     }
 
-    /// Writes all that a certified node has, except for the authority's private key. The identity is written after
-    /// this.
+    /// Writes all that a certified node has, except for the authority's private key. The identity
+    /// is written after this.
     pub(crate) fn certify(
         &self,
         host: &Host,

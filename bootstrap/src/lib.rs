@@ -1,20 +1,25 @@
-//! Forms an environment, joins one, and opens the directory in which a node keeps its identity and keys.
+//! Forms an environment, joins one, and opens the directory in which a node keeps its identity and
+//! keys.
 //!
-//! What this is: the data directory ([`DataDir`]): the node's identity, a lock against a second process, and a count of
-//! its starts; in its folder `mesh/` the node's key, its certificate, and the peers that it was told of when it was
-//! admitted ([`Member`]); the environment's keys for secrets ([`KeyRing`]); the [`Token`]s that operators pass from one machine to another; and both sides of using one:
-//! [`Member::join`] at the joining node, [`MemberJoinHandler`] at the members. What this is not: the log and the
-//! snapshots inside the directory belong to crate `raft`; which nodes there are today, and their addresses, is in ENV's
-//! state; whether a join token admits a node is decided by an implementation of [`Admission`].
+//! What this is: the data directory ([`DataDir`]): the node's identity, a lock against a second
+//! process, and a count of its starts; in its folder `mesh/` the node's key, its certificate, and
+//! the peers that it was told of when it was admitted ([`Member`]); the environment's keys for
+//! secrets ([`KeyRing`]); the [`Token`]s that operators pass from one machine to another; and both
+//! sides of using one: [`Member::join`] at the joining node, [`MemberJoinHandler`] at the members.
+//! What this is not: the log and the snapshots inside the directory belong to crate `raft`; which
+//! nodes there are today, and their addresses, is in ENV's state; whether a join token admits a
+//! node is decided by an implementation of [`Admission`].
 //!
-//! The life of one start: [`ClaimedDir::claim`] takes the lock and reads the node's identity. If there is none, the
-//! node becomes node 1 of an environment of its own; or, with a bootstrap token, one of the founders of a new one
-//! (`form` communicates, `formation` decides); or, with a join token, a later node (`enter`). Then its keys are read
-//! and the start is counted. A directory that holds anything else is refused.
+//! The life of one start: [`ClaimedDir::claim`] takes the lock and reads the node's identity. If
+//! there is none, the node becomes node 1 of an environment of its own; or, with a bootstrap token,
+//! one of the founders of a new one (`form` communicates, `formation` decides); or, with a join
+//! token, a later node (`enter`). Then its keys are read and the start is counted. A directory that
+//! holds anything else is refused.
 //!
-//! Caveats: `identity.toml` is written last, so a directory that has one has everything else too. Without it, files in
-//! `mesh/` are from an unfinished start, and `mesh/joining.toml` says what the node has promised to others by then. A
-//! promise is kept: founders that have agreed on each other form an environment together or none.
+//! Caveats: `identity.toml` is written last, so a directory that has one has everything else too.
+//! Without it, files in `mesh/` are from an unfinished start, and `mesh/joining.toml` says what the
+//! node has promised to others by then. A promise is kept: founders that have agreed on each other
+//! form an environment together or none.
 
 #![forbid(unsafe_code)]
 

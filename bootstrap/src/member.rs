@@ -16,10 +16,11 @@ pub struct Member {
     pub data_dir: DataDir,
     /// The certificate and key that it shows to its peers.
     pub credentials: Credentials,
-    /// The nodes of the environment when it was admitted, itself included. Their current addresses are in ENV's state.
+    /// The nodes of the environment when it was admitted, itself included. Their current addresses
+    /// are in ENV's state.
     pub peers: Peers,
-    /// The voters to found ENV with, if this node is one of them and has not noted yet that the environment is formed. Each of them may found it: they all
-    /// write the same first entry.
+    /// The voters to found ENV with, if this node is one of them and has not noted yet that the
+    /// environment is formed. Each of them may found it: they all write the same first entry.
     pub found_with: Option<BTreeMap<NodeId, String>>,
     /// The private key of the environment's authority, if this node still has to give it to ENV.
     /// [`Member::forget_authority`] comes after that.
@@ -27,8 +28,8 @@ pub struct Member {
 }
 
 impl Member {
-    /// Opens the directory. If it is empty or missing, the node becomes node 1 of a new environment; `address` is that
-    /// of its mesh.
+    /// Opens the directory. If it is empty or missing, the node becomes node 1 of a new
+    /// environment; `address` is that of its mesh.
     ///
     /// # Errors
     /// If it cannot be used, is in use, holds something else, or is damaged.
@@ -91,8 +92,8 @@ impl Member {
     }
 }
 
-/// The number of voters in ENV for this many nodes. It is odd, because one more voter would not help to survive another
-/// failure, and five at most.
+/// The number of voters in ENV for this many nodes. It is odd, because one more voter would not
+/// help to survive another failure, and five at most.
 pub fn env_voters(nodes: usize) -> usize {
     match nodes {
         0..=2 => 1,
@@ -101,8 +102,9 @@ pub fn env_voters(nodes: usize) -> usize {
     }
 }
 
-/// Writes the data directories of the founders of a new environment in one go, as if they had formed it by themselves.
-/// `founders`: directory and mesh address of node 1, of node 2, and so on. For nodes on one machine.
+/// Writes the data directories of the founders of a new environment in one go, as if they had
+/// formed it by themselves. `founders`: directory and mesh address of node 1, of node 2, and so on.
+/// For nodes on one machine.
 ///
 /// # Errors
 /// If a directory is not empty or cannot be written.
@@ -214,7 +216,8 @@ fn certify_old(
     make_alone(host, dir, environment, identity.node_id(), address)
 }
 
-/// Writes a founder's certificate and identity to its disk. Node 1 also gets the authority's private key.
+/// Writes a founder's certificate and identity to its disk. Node 1 also gets the authority's
+/// private key.
 fn admit(
     host: &Host,
     dir: &mut ClaimedDir,

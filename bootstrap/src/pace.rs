@@ -1,4 +1,5 @@
-//! Rate limit for unauthenticated requests: each costs the check of a proof, and some cost a round trip to ENV.
+//! Rate limit for unauthenticated requests: each costs the check of a proof, and some cost a round
+//! trip to ENV.
 
 use host::Instant;
 use std::collections::BTreeMap;

@@ -16,8 +16,8 @@ const FIRST: NodeId = NodeId(1);
 /// A new file system has this at its root.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// The directory of a restore in progress. Until [`RestoredDir::settle`] it has no identity, and is refused as a data
-/// directory as soon as there is anything in it.
+/// The directory of a restore in progress. Until [`RestoredDir::settle`] it has no identity, and is
+/// refused as a data directory as soon as there is anything in it.
 pub struct RestoredDir {
     dir: ClaimedDir,
     environment: EnvironmentId,
@@ -114,8 +114,8 @@ impl RestoredDir {
         self.dir.snapshots()
     }
 
-    /// Creates the environment's authority and the node's certificate, and writes the node's identity, durably and
-    /// last. The log and the snapshot of ENV must be complete.
+    /// Creates the environment's authority and the node's certificate, and writes the node's
+    /// identity, durably and last. The log and the snapshot of ENV must be complete.
     ///
     /// # Errors
     /// If a file cannot be written.
@@ -182,7 +182,8 @@ mod tests {
         let member = Member::open(&host, &path, "").unwrap();
         let identity = member.data_dir.identity();
         assert_eq!(identity.environment_id(), environment.0);
-        // Nothing is founded over the state that is there, and ENV still has to get the authority's key.
+        // Nothing is founded over the state that is there, and ENV still has to get the authority's
+        // key.
         assert!(identity.formed && member.found_with.is_none() && member.authority.is_some());
         drop(member);
         let again = RestoredDir::claim(&host, &path);

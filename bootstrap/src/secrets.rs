@@ -1,5 +1,5 @@
-//! The keys for secrets that a node has. They are in a file of their own, so that log, snapshots and backups can contain
-//! secrets.
+//! The keys for secrets that a node has. They are in a file of their own, so that log, snapshots
+//! and backups can contain secrets.
 
 use crate::error::OpenError;
 use crate::files::{read_toml, write_toml};

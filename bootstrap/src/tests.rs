@@ -227,8 +227,8 @@ async fn crashes_on_the_way_do_not_make_a_second_environment() {
     }
 }
 
-/// The error of a founder that comes back with an empty disk; `None` if it becomes a member. `founded` is called before
-/// that.
+/// The error of a founder that comes back with an empty disk; `None` if it becomes a member.
+/// `founded` is called before that.
 async fn told_with_an_emptied_disk(founded: impl FnOnce()) -> Option<String> {
     let dir = tempfile::tempdir().unwrap();
     let token = token();
@@ -285,8 +285,8 @@ async fn one_founder_too_many_is_named() {
     let places = ["a", "b", "c", "d"].map(|name| Place::new(dir.path(), name));
     let [a, b, c, d] = &places;
     let line = |place: &Place| place.invitation(&[a, b, c, d], &token, Some(3));
-    // Nodes that are refused end. Three that had agreed before the fourth came become members, or wait for one that was
-    // refused too early.
+    // Nodes that are refused end. Three that had agreed before the fourth came become members, or
+    // wait for one that was refused too early.
     let refused = async |place: &Place| match place.start(line(place)).await {
         Err(error) => error,
         Ok(_running) => std::future::pending().await,
@@ -356,8 +356,8 @@ async fn whoever_has_agreed_does_not_start_otherwise() {
     let places = ["a", "b"].map(|name| Place::new(dir.path(), name));
     let [a, b] = &places;
     let line = |place: &Place| place.invitation(&[a, b], &token, Some(2));
-    // The one with the larger key stops after it has agreed: the other one is stopped before it creates the
-    // environment.
+    // The one with the larger key stops after it has agreed: the other one is stopped before it
+    // creates the environment.
     let agreed = |place: &Place| place.disk.join("mesh/joining.toml").exists();
     let mut first = Box::pin(a.start(line(a)));
     let mut second = Box::pin(b.start(line(b)));
@@ -702,7 +702,8 @@ impl Clock for Hasty {
     }
 }
 
-/// H21: a clock that is an hour ahead has to be set right first. The attempt spoils neither the token nor the disk.
+/// H21: a clock that is an hour ahead has to be set right first. The attempt spoils neither the
+/// token nor the disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_an_hour_ahead_is_not_let_in() {
     logged::listen();

@@ -10,7 +10,8 @@ const BOOTSTRAP: &str = "bootstrap_";
 const JOIN: &str = "join_";
 const SECRET_BYTES: usize = 16;
 const HASH_BYTES: usize = 32;
-/// At the end of a token, so that a lost or changed character is noticed when it is parsed, and not by another node.
+/// At the end of a token, so that a lost or changed character is noticed when it is parsed, and not
+/// by another node.
 const CHECKSUM_BYTES: usize = 4;
 
 /// 128 random bits, shown once.
@@ -43,8 +44,8 @@ pub enum Token {
     Bootstrap(Secret),
     /// Admits one node to an existing environment.
     Join {
-        /// SHA-256 of the certificate of the environment's authority: tells the joining node which other nodes to
-        /// trust.
+        /// SHA-256 of the certificate of the environment's authority: tells the joining node which
+        /// other nodes to trust.
         authority: [u8; HASH_BYTES],
         secret: Secret,
     },
@@ -56,8 +57,8 @@ impl Token {
         Token::Bootstrap(Secret::random(host))
     }
 
-    /// A new token that admits a node to the environment whose authority has this certificate (DER). The environment
-    /// stores [`Secret::hash`].
+    /// A new token that admits a node to the environment whose authority has this certificate
+    /// (DER). The environment stores [`Secret::hash`].
     pub fn join(host: &Host, authority_certificate: &[u8]) -> (Token, [u8; HASH_BYTES]) {
         let secret = Secret::random(host);
         let hash = secret.hash();

@@ -1,8 +1,9 @@
 //! The messages of the join endpoint (`mesh::join`).
 //!
-//! Founders send each other `BootstrapRequest::Meet`: which others each has met, and whether it has agreed already. A node with a
-//! one-time token sends `BootstrapRequest::Authority` and then `BootstrapRequest::Join`. A [`Authenticated`] proves that its sender knows the token. Enums
-//! are append-only.
+//! Founders send each other `BootstrapRequest::Meet`: which others each has met, and whether it has
+//! agreed already. A node with a one-time token sends `BootstrapRequest::Authority` and then
+//! `BootstrapRequest::Join`. A [`Authenticated`] proves that its sender knows the token. Enums are
+//! append-only.
 
 use crate::keys::{Peer, Peers};
 use mesh::Generation;
@@ -23,7 +24,8 @@ pub(crate) enum BootstrapRequest {
     Meet(Authenticated),
     /// Which authority certifies nodes here? The answer is [`Reply::Authority`].
     Authority,
-    /// A [`Candidate`], from a node with a join token. The answer is [`Reply::Admitted`] or [`Reply::Refused`].
+    /// A [`Candidate`], from a node with a join token. The answer is [`Reply::Admitted`] or
+    /// [`Reply::Refused`].
     Join(Authenticated),
 }
 
@@ -96,7 +98,8 @@ pub struct Admitted {
     /// Of the environment's last disaster recovery; see [`Generation`].
     pub recovery: u64,
     pub node: NodeId,
-    /// The authority's certificate (DER). While one authority replaces another, those of both, one after the other.
+    /// The authority's certificate (DER). While one authority replaces another, those of both, one
+    /// after the other.
     pub authority: Vec<u8>,
     /// The node's own (DER).
     pub certificate: Vec<u8>,

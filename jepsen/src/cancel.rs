@@ -1,7 +1,8 @@
-//! Statements that wait for another node end when their client says so, when their time is over, or when nobody is left to answer.
+//! Statements that wait for another node end when their client says so, when their time is over, or
+//! when nobody is left to answer.
 //!
-//! A CancelRequest goes to whatever node the balancer picks; statements wait for a paused leader, or without a majority. Each check names what must come
-//! within which time.
+//! A CancelRequest goes to whatever node the balancer picks; statements wait for a paused leader,
+//! or without a majority. Each check names what must come within which time.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -109,7 +110,8 @@ fn cancel_elsewhere(mesh: &Mesh, home: usize, other: usize) -> Result<()> {
     Ok(())
 }
 
-/// Cancels a statement through the node at `asked` until it ends: a cancel that comes before it has begun cancels nothing. How long that took, from the first cancel on.
+/// Cancels a statement through the node at `asked` until it ends: a cancel that comes before it has
+/// begun cancels nothing. How long that took, from the first cancel on.
 fn cancel_through(mesh: &Mesh, asked: usize, key: &[u8], running: Running) -> Result<Ended> {
     let begun = Instant::now();
     while !running.is_finished() {
@@ -149,7 +151,8 @@ fn wrong_secret(mesh: &Mesh, home: usize, other: usize) -> Result<()> {
     Ok(())
 }
 
-/// ENV's leader stands still: a time limit holds where the statement is, and without one the election ends the wait.
+/// ENV's leader stands still: a time limit holds where the statement is, and without one the
+/// election ends the wait.
 fn leader_paused(mesh: &Mesh, leader: usize) -> Result<()> {
     let home = (leader + 1) % mesh.count();
     let mut limited = Session::open(mesh.node(home).sql_addr())?;
@@ -175,7 +178,8 @@ fn leader_paused(mesh: &Mesh, leader: usize) -> Result<()> {
     checked
 }
 
-/// The one node that has a view stands still: a read that was forwarded to it ends when it is cancelled through a third node.
+/// The one node that has a view stands still: a read that was forwarded to it ends when it is
+/// cancelled through a third node.
 async fn forwarded_cancelled(mesh: &Mesh, home: usize) -> Result<()> {
     let roles = mesh.roles(home, None).await?;
     let mut places = 0..mesh.count();
@@ -366,7 +370,8 @@ fn join(running: Running) -> Result<(Ended, Session)> {
         .map_err(|_| anyhow::anyhow!("a session's thread panicked"))?
 }
 
-/// A CancelRequest as any client sends it: on a connection of its own, to whatever node answers there.
+/// A CancelRequest as any client sends it: on a connection of its own, to whatever node answers
+/// there.
 fn cancel(addr: SocketAddr, key: &[u8]) -> Result<()> {
     const CODE: u32 = 80_877_102;
     let mut packet = (key.len() as u32 + 8).to_be_bytes().to_vec();

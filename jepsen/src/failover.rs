@@ -1,8 +1,9 @@
 //! How long clients wait when a node dies, or is stopped, while others work.
 //!
-//! Per round one node is killed under load: ENV's leader, the CLUSTER's leader, or a node that is both. Probes on the surviving gateways ask every few
-//! milliseconds; a round's figure is that of the probe that waited longest. Reads must only be late. A write may end with an honest "unknown"; what was
-//! acknowledged is there, once. No survivor builds a dataflow.
+//! Per round one node is killed under load: ENV's leader, the CLUSTER's leader, or a node that is
+//! both. Probes on the surviving gateways ask every few milliseconds; a round's figure is that of
+//! the probe that waited longest. Reads must only be late. A write may end with an honest
+//! "unknown"; what was acknowledged is there, once. No survivor builds a dataflow.
 
 pub mod probe;
 pub mod report;
@@ -87,7 +88,8 @@ pub struct Options {
     quiet_minutes: Option<f64>,
     #[command(flatten)]
     clients: Clients,
-    /// Report figures that miss their limits, and do not fail for them. For machines that are busy with something else.
+    /// Report figures that miss their limits, and do not fail for them. For machines that are busy
+    /// with something else.
     #[arg(long)]
     lenient: bool,
     #[arg(long)]
@@ -236,7 +238,8 @@ async fn find(mesh: &mut Mesh, victim: Victim) -> Result<usize> {
             Victim::Both if env == cluster => return Ok(env),
             Victim::Env | Victim::Cluster | Victim::Both => {}
         }
-        // Whoever takes over: in time it is, or is not, the other leader. By turns: not all nodes vote in a CLUSTER's group, and the most patient one never leads ENV.
+        // Whoever takes over: in time it is, or is not, the other leader. By turns: not all nodes
+        // vote in a CLUSTER's group, and the most patient one never leads ENV.
         let leader = if step % 2 == 0 { env } else { cluster };
         tokio::task::block_in_place(|| mesh.node_mut(leader).kill9());
         settled_without(mesh, leader).await?;

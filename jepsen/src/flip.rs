@@ -1,8 +1,9 @@
 //! Single flipped bits in durable files.
 //!
-//! A server writes through every path and is killed. Then, over copies of its directory, one bit below the end of what was written is flipped in one
-//! file, and the server is started: it must refuse and name file and offset, or serve exactly the data that was there. Every file gets its share, the
-//! newest bytes of each file (the last batch) get more.
+//! A server writes through every path and is killed. Then, over copies of its directory, one bit
+//! below the end of what was written is flipped in one file, and the server is started: it must
+//! refuse and name file and offset, or serve exactly the data that was there. Every file gets its
+//! share, the newest bytes of each file (the last batch) get more.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -89,7 +90,8 @@ pub async fn run(options: &Options) -> Result<()> {
         |l, a| l.arg(a),
     );
     let right = write(&launch, options, &mut rng).await?;
-    // The log and the snapshots are what must never be trusted blindly; they lie in directories of their own.
+    // The log and the snapshots are what must never be trusted blindly; they lie in directories of
+    // their own.
     let all = files::written_files(&original)?;
     let written: Vec<Written> = all
         .iter()
@@ -271,7 +273,8 @@ fn empty_files(root: &Path, dir: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A file, a byte below its written end, a bit. Files take turns with choices by size; a third of the flips go to the newest bytes.
+/// A file, a byte below its written end, a bit. Files take turns with choices by size; a third of
+/// the flips go to the newest bytes.
 fn choose<'a>(written: &'a [Written], n: usize, rng: &mut StdRng) -> (&'a Written, u64, u8) {
     let total: u64 = written.iter().map(|f| f.bytes).sum();
     let mut at = rng.random_range(0..total);

@@ -1,8 +1,9 @@
 //! SIGKILL at random moments under write load.
 //!
-//! Several sessions write through every path: single rows, rows of several megabytes, multi-row statements, COPY, read-modify-write transactions, transfers, DDL.
-//! The server is killed, every third time in the middle of a write to its log, and started again over its directory. What it shows is compared with what it had
-//! answered:
+//! Several sessions write through every path: single rows, rows of several megabytes, multi-row
+//! statements, COPY, read-modify-write transactions, transfers, DDL. The server is killed, every
+//! third time in the middle of a write to its log, and started again over its directory. What it
+//! shows is compared with what it had answered:
 //! - acknowledged: there, exactly once, complete;
 //! - refused, or never committed: not there;
 //! - unknown (the connection broke at the commit): there completely, or not at all;
@@ -69,7 +70,8 @@ pub struct Options {
     load_ms_max: u64,
     #[arg(long)]
     seed: Option<u64>,
-    /// The server is a PostgreSQL, whose views are not maintained: do not compare them. For testing this checker.
+    /// The server is a PostgreSQL, whose views are not maintained: do not compare them. For testing
+    /// this checker.
     #[arg(long)]
     plain: bool,
 }
@@ -82,7 +84,8 @@ struct Totals {
     unknown: usize,
     unknown_applied: usize,
     longest_start: Duration,
-    /// Starts that cut off a torn batch, and those where more than [`CUT_BYTES_MIN`] of it had been written.
+    /// Starts that cut off a torn batch, and those where more than [`CUT_BYTES_MIN`] of it had been
+    /// written.
     cuts: usize,
     large_cuts: usize,
 }

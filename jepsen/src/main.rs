@@ -1,11 +1,14 @@
 //! The fault injector and the checkers that anyone can run against their own server.
 //!
-//! What this is: a SQL client that breaks things and then checks what a correct server must still show. `kill9` kills the process under load,
-//! `flip` damages its files, `writeback` lets its disk fail, `random` compares its ways of answering; `mesh`, `failover` and `cancel` do the same to several nodes;
-//! `upgrade` brings them to another release while they serve; `source` breaks them while they follow a PostgreSQL server.
-//! What this is not: a part of the server; it links none of it.
+//! What this is: a SQL client that breaks things and then checks what a correct server must still
+//! show. `kill9` kills the process under load, `flip` damages its files, `writeback` lets its disk
+//! fail, `random` compares its ways of answering; `mesh`, `failover` and `cancel` do the same to
+//! several nodes; `upgrade` brings them to another release while they serve; `source` breaks them
+//! while they follow a PostgreSQL server. What this is not: a part of the server; it links none of
+//! it.
 //!
-//! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if everything was checked and held.
+//! Every run prints its seed and the arguments that replay it, and ends with exit status 0 only if
+//! everything was checked and held.
 
 mod cancel;
 mod failover;
@@ -30,21 +33,27 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// SIGKILL at random moments under write load; nothing acknowledged may be lost, doubled or halved.
+    /// SIGKILL at random moments under write load; nothing acknowledged may be lost, doubled or
+    /// halved.
     Kill9(kill9::Options),
-    /// Single flipped bits in durable files; each is refused with file and offset, or the data is exactly right.
+    /// Single flipped bits in durable files; each is refused with file and offset, or the data is
+    /// exactly right.
     Flip(flip::Options),
-    /// Failed syncs, then losses of power; nothing that was acknowledged or read may have been in memory only.
+    /// Failed syncs, then losses of power; nothing that was acknowledged or read may have been in
+    /// memory only.
     Writeback(writeback::Options),
-    /// Statements that wait for another node end when they are cancelled, when their time is over, or when nobody answers.
+    /// Statements that wait for another node end when they are cancelled, when their time is over,
+    /// or when nobody answers.
     Cancel(cancel::Options),
     /// How long clients of other nodes wait when a leader dies or stops.
     Failover(failover::Options),
-    /// Several nodes under faults, clients that change nodes with every operation, histories judged.
+    /// Several nodes under faults, clients that change nodes with every operation, histories
+    /// judged.
     Mesh(mesh::Options),
     /// Nodes of one release are replaced one by one by those of the next, under load.
     Upgrade(upgrade::Options),
-    /// Nodes fail while they follow a PostgreSQL server: nothing may be lost, repeated or seen in halves.
+    /// Nodes fail while they follow a PostgreSQL server: nothing may be lost, repeated or seen in
+    /// halves.
     Source(source::Options),
     /// Random queries: the view, the interpreter and PostgreSQL must agree.
     Random(random::Options),

@@ -1,7 +1,8 @@
 //! Several nodes as one database, faults, and clients that go to another node with every operation.
 //!
-//! All workloads run at the same time; what each client asked and was answered is judged as it comes, or at the end as one history. Between faults
-//! every node must answer again; at the end every node must show all that was acknowledged, and hold nothing for statements that have ended.
+//! All workloads run at the same time; what each client asked and was answered is judged as it
+//! comes, or at the end as one history. Between faults every node must answer again; at the end
+//! every node must show all that was acknowledged, and hold nothing for statements that have ended.
 
 mod append;
 mod bank;
@@ -64,7 +65,8 @@ pub struct Options {
     /// Nodes with a majority must answer again within this after a fault, in milliseconds.
     #[arg(long, default_value_t = 2000)]
     recover_ms_max: u64,
-    /// Where the nodes' data and a history that does not hold are kept; a temporary directory if not given.
+    /// Where the nodes' data and a history that does not hold are kept; a temporary directory if
+    /// not given.
     #[arg(long)]
     dir: Option<PathBuf>,
     #[arg(long)]
@@ -84,7 +86,8 @@ impl Options {
 enum Network {
     /// This machine's loopback; a wrapper in each node loses what is cut.
     Loopback,
-    /// A network namespace for each node on one bridge; the kernel's packet filter drops what is cut. Needs root, iproute2 and nftables: without them the run fails.
+    /// A network namespace for each node on one bridge; the kernel's packet filter drops what is
+    /// cut. Needs root, iproute2 and nftables: without them the run fails.
     Namespaces,
     /// Namespaces, or loopback with a warning where the machine does not permit them.
     TryNamespaces,

@@ -1,12 +1,15 @@
 //! Random queries over random tables and random changes: every answer several ways.
 //!
-//! Each query becomes a materialized view (the dataflow). After every change its rows are compared with the one-shot answer of the interpreter
-//! (`SET clusterd.execution = 'interpreter'`), now and then with the one-shot answers of the server's own choice and of a dataflow, and with PostgreSQL if there is one.
-//! Changes include ALTER TABLE. In the end each query is asked AS OF an earlier time, and must give the answer of that time.
-//! A difference is replayed with ever fewer statements, and the shortest script that still shows it is printed with the seed.
+//! Each query becomes a materialized view (the dataflow). After every change its rows are compared
+//! with the one-shot answer of the interpreter (`SET clusterd.execution = 'interpreter'`), now and
+//! then with the one-shot answers of the server's own choice and of a dataflow, and with PostgreSQL
+//! if there is one. Changes include ALTER TABLE. In the end each query is asked AS OF an earlier
+//! time, and must give the answer of that time. A difference is replayed with ever fewer
+//! statements, and the shortest script that still shows it is printed with the seed.
 //!
-//! Errors: the view and the interpreter must both fail or both answer. PostgreSQL may evaluate in another order, so a query that can fail at all
-//! counts as agreeing with it when either side fails.
+//! Errors: the view and the interpreter must both fail or both answer. PostgreSQL may evaluate in
+//! another order, so a query that can fail at all counts as agreeing with it when either side
+//! fails.
 
 mod dice;
 mod expr;
@@ -38,7 +41,8 @@ pub struct Options {
     /// The server binary; it is started on an empty directory. Or use --subject.
     #[arg(long, conflicts_with = "subject")]
     binary: Option<PathBuf>,
-    /// A running server under test, as user@host:port/dbname. Its tables t0, t1, .. and the views over them are dropped.
+    /// A running server under test, as user@host:port/dbname. Its tables t0, t1, .. and the views
+    /// over them are dropped.
     #[arg(long)]
     subject: Option<String>,
     /// A PostgreSQL 15 to compare with, as user@host:port/dbname, in the C locale.
@@ -51,7 +55,8 @@ pub struct Options {
     changes: usize,
     #[arg(long)]
     seed: Option<u64>,
-    /// The subject is a PostgreSQL: no views are made and no execution is chosen. For testing this checker.
+    /// The subject is a PostgreSQL: no views are made and no execution is chosen. For testing this
+    /// checker.
     #[arg(long)]
     plain: bool,
 }
@@ -182,7 +187,8 @@ async fn ask(sql: &Sql, query: &str) -> Result<Outcome> {
     }
 }
 
-/// Whether two SQLSTATEs of one change agree. If its rows violate several constraints, either may be reported.
+/// Whether two SQLSTATEs of one change agree. If its rows violate several constraints, either may
+/// be reported.
 fn ends_alike(left: &str, right: &str) -> bool {
     let violates_constraint = |state: &str| state.starts_with("23");
     left == right || (violates_constraint(left) && violates_constraint(right))
@@ -473,7 +479,8 @@ impl Sides {
         outcome
     }
 
-    /// Drops statements from the history as long as the sides still differ on the query; the script that is left.
+    /// Drops statements from the history as long as the sides still differ on the query; the script
+    /// that is left.
     async fn shorten(&mut self, mut history: History, query: &Query) -> Result<String> {
         if !self.differs(&history, query).await {
             return Ok(format!(
@@ -513,7 +520,8 @@ impl Sides {
         }
     }
 
-    /// Whether a replay of this history ends in a difference on the query. A replay that fails shows nothing.
+    /// Whether a replay of this history ends in a difference on the query. A replay that fails
+    /// shows nothing.
     async fn differs(&mut self, history: &History, query: &Query) -> bool {
         if self
             .build(history, std::slice::from_ref(query))

@@ -1,7 +1,9 @@
-//! Three nodes follow a PostgreSQL server that is written to. The node of the runner, the leaders of the source's and the view's CLUSTER and ENV's leader are killed, frozen and cut
-//! off, while the source copies and while it streams.
+//! Three nodes follow a PostgreSQL server that is written to. The node of the runner, the leaders
+//! of the source's and the view's CLUSTER and ENV's leader are killed, frozen and cut off, while
+//! the source copies and while it streams.
 //!
-//! No reader may see half an upstream transaction, or fewer transactions than before. After each fault the source has to go on, and at the end both sides are equal on every node.
+//! No reader may see half an upstream transaction, or fewer transactions than before. After each
+//! fault the source has to go on, and at the end both sides are equal on every node.
 
 use std::cell::Cell;
 use std::path::PathBuf;
@@ -25,7 +27,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const PACE: Duration = Duration::from_millis(5);
 
-/// Each transaction moves money from `a` to `b`, and notes the amount in `moves`. `notes` has large values, which an UPDATE does not send.
+/// Each transaction moves money from `a` to `b`, and notes the amount in `moves`. `notes` has large
+/// values, which an UPDATE does not send.
 const UPSTREAM: &str = "create table a (id int primary key, n int); create table b (id int primary key, n int);
   create table moves (id serial primary key, n int); create table notes (id int primary key, n int, note text);
   alter table notes alter note set storage external;
@@ -44,7 +47,8 @@ pub struct Options {
     /// How many faults.
     #[arg(long, default_value_t = 200)]
     rounds: usize,
-    /// After a fault during the stream, a new upstream transaction has to be in the view within this time.
+    /// After a fault during the stream, a new upstream transaction has to be in the view within
+    /// this time.
     #[arg(long, default_value_t = 3000)]
     takeover_ms_max: u64,
     #[arg(long)]

@@ -1,7 +1,10 @@
-//! An environment is brought to another release node by node, while clients of the other nodes read and write.
+//! An environment is brought to another release node by node, while clients of the other nodes read
+//! and write.
 //!
-//! No statement of a client whose own node stays may fail, nothing acknowledged may be lost, and at the end every node uses the newest features. The first node goes back
-//! to the old release once; after the upgrade that must be refused. Without `--from` the nodes begin as ones of this binary that are held at an older feature level.
+//! No statement of a client whose own node stays may fail, nothing acknowledged may be lost, and at
+//! the end every node uses the newest features. The first node goes back to the old release once;
+//! after the upgrade that must be refused. Without `--from` the nodes begin as ones of this binary
+//! that are held at an older feature level.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,7 +35,8 @@ pub struct Options {
     /// The release to come from.
     #[arg(long)]
     from: Option<PathBuf>,
-    /// Holds the nodes at this feature level before the upgrade. Default: 0, and with --from the newest level of that release.
+    /// Holds the nodes at this feature level before the upgrade. Default: 0, and with --from the
+    /// newest level of that release.
     #[arg(long)]
     level: Option<u32>,
     #[arg(long, default_value_t = 3)]

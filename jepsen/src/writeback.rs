@@ -1,13 +1,18 @@
 //! A disk that refuses writes for a while, and a loss of power after that.
 //!
-//! Pages of a file that cannot be written stay in memory and count as written: the sync fails, but they can be read, the next sync succeeds, and the disk never gets them. The server ends
-//! when a sync of its log fails; the next start finds such pages at the end of the log, and must have them on disk before anybody relies on them. Each round, on a real ext4:
-//! 1. Sessions write. The disk begins to refuse what the log has not written to yet, and they go on until the server ends by itself.
+//! Pages of a file that cannot be written stay in memory and count as written: the sync fails, but
+//! they can be read, the next sync succeeds, and the disk never gets them. The server ends when a
+//! sync of its log fails; the next start finds such pages at the end of the log, and must have them
+//! on disk before anybody relies on them. Each round, on a real ext4:
+//! 1. Sessions write. The disk begins to refuse what the log has not written to yet, and they go on
+//!    until the server ends by itself.
 //! 2. The disk works again, and the server is started. What it shows now was read, and must stay.
-//! 3. Sessions write again, or nobody does. The server is killed, and the machine loses power: what is in memory only is gone.
+//! 3. Sessions write again, or nobody does. The server is killed, and the machine loses power: what
+//!    is in memory only is gone.
 //! 4. The server is started over what the disk has.
 //!
-//! After both starts every row that was acknowledged or read must be there once and complete, and one of unknown outcome once or not at all. A run in which no start has served a row that the
+//! After both starts every row that was acknowledged or read must be there once and complete, and
+//! one of unknown outcome once or not at all. A run in which no start has served a row that the
 //! disk did not have shows nothing, and fails.
 
 mod disk;
@@ -152,7 +157,8 @@ impl Check {
         Ok(())
     }
 
-    /// Lets the disk refuse writes until the server has ended; the pages of its log that are in memory only then.
+    /// Lets the disk refuse writes until the server has ended; the pages of its log that are in
+    /// memory only then.
     async fn fail_a_sync(&mut self) -> Result<Vec<u8>> {
         // What is written meanwhile could be taken for something that never was.
         ensure!(self.server.pause(), "the server does not stand still");
@@ -172,7 +178,8 @@ impl Check {
         Ok(pages)
     }
 
-    /// Kills the server after some time of load, or of silence: what the start has read is the end of the log then. Returns how long sessions wrote.
+    /// Kills the server after some time of load, or of silence: what the start has read is the end
+    /// of the log then. Returns how long sessions wrote.
     async fn write_until_killed(&mut self) -> Result<Duration> {
         let Check {
             server, rows, rng, ..

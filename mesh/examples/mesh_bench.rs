@@ -1,6 +1,8 @@
-//! How fast two endpoints answer each other over loopback: `cargo run --release -p mesh --example mesh_bench --features examples`.
+//! How fast two endpoints answer each other over loopback: `cargo run --release -p mesh --example
+//! mesh_bench --features examples`.
 //!
-//! Client, server and the measurement share the machine, so the figures are for all the work of a round trip.
+//! Client, server and the measurement share the machine, so the figures are for all the work of a
+//! round trip.
 
 #![allow(clippy::disallowed_methods, reason = "a measurement is not simulated")]
 

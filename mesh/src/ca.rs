@@ -1,8 +1,9 @@
 //! The environment's own certificate authority, and the keys and certificates of nodes.
 //!
-//! The founder of the environment creates an [`Authority`]. Each node creates a [`NodeKey`], and the authority issues a
-//! certificate for its public half. Private keys of nodes are never sent. Certificates do not expire: a node leaves by
-//! being removed, and no clock decides which node is accepted.
+//! The founder of the environment creates an [`Authority`]. Each node creates a [`NodeKey`], and
+//! the authority issues a certificate for its public half. Private keys of nodes are never sent.
+//! Certificates do not expire: a node leaves by being removed, and no clock decides which node is
+//! accepted.
 
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
@@ -81,8 +82,8 @@ impl Authority {
         &self.certificate
     }
 
-    /// Issues a certificate (DER) of `name` for the holder of `public_key`. The caller has checked that the holder may
-    /// have it.
+    /// Issues a certificate (DER) of `name` for the holder of `public_key`. The caller has checked
+    /// that the holder may have it.
     ///
     /// # Errors
     /// If `public_key` is not a valid key.
@@ -129,8 +130,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// `authority` and `certificate` are DER. There are several authorities while one replaces another: their certificates
-    /// follow each other.
+    /// `authority` and `certificate` are DER. There are several authorities while one replaces
+    /// another: their certificates follow each other.
     pub fn new(authority: &[u8], certificate: &[u8], key: &NodeKey) -> Credentials {
         let authorities = split_certificates(authority);
         let key = PrivatePkcs8KeyDer::from(key.0.serialize_der());
@@ -221,7 +222,8 @@ pub(crate) fn read_verified(certificate: &CertificateDer<'_>) -> Result<Certifie
     })
 }
 
-/// Checks that this is a node's public key: a point on the curve, so that a certificate for it can be used.
+/// Checks that this is a node's public key: a point on the curve, so that a certificate for it can
+/// be used.
 ///
 /// # Errors
 /// If it is not.
@@ -323,7 +325,8 @@ struct NodePublicKey([u8; PUBLIC_KEY_BYTES]);
 impl NodePublicKey {
     fn new(bytes: &[u8]) -> Result<NodePublicKey, CaError> {
         let bytes: [u8; PUBLIC_KEY_BYTES] = bytes.try_into().map_err(|_| CaError::PublicKey)?;
-        // The tag of an uncompressed point. [`check_public_key`] checks that the point is on the curve.
+        // The tag of an uncompressed point. [`check_public_key`] checks that the point is on the
+        // curve.
         match bytes[0] {
             4 => Ok(NodePublicKey(bytes)),
             _ => Err(CaError::PublicKey),

@@ -1,18 +1,21 @@
 //! Relays messages through a third node while a direct link is down.
 //!
-//! What this is: a transport around another one. While a peer answers other nodes but not this one, one of those relays
-//! the messages to it. So a network that is broken between some nodes only, in one direction or both, works again after
-//! a moment for everything above: Raft, reads, subscriptions. The relay names the original sender; every node of the
-//! environment is trusted with that, as it is with the log.
+//! What this is: a transport around another one. While a peer answers other nodes but not this one,
+//! one of those relays the messages to it. So a network that is broken between some nodes only, in
+//! one direction or both, works again after a moment for everything above: Raft, reads,
+//! subscriptions. The relay names the original sender; every node of the environment is trusted
+//! with that, as it is with the log.
 //!
-//! The life of a detour: after a call without an answer, this node probes the peer ([`Router::probe`]): it pings it
-//! directly on each lane, and where that fails, through all other nodes at once. The first node through which an answer
-//! comes relays what is sent on that lane, until the peer answers directly again. A node that receives a relayed
-//! message probes its sender, too.
+//! The life of a detour: after a call without an answer, this node probes the peer
+//! ([`Router::probe`]): it pings it directly on each lane, and where that fails, through all other
+//! nodes at once. The first node through which an answer comes relays what is sent on that lane,
+//! until the peer answers directly again. A node that receives a relayed message probes its sender,
+//! too.
 //!
-//! What this is not: it sends nothing twice, and does not reroute what is in flight: a call over a link that breaks
-//! fails as it would without detours. There is at most one relay between two nodes. A stream that was opened through a
-//! relay stays there until it ends, even if the direct link is back.
+//! What this is not: it sends nothing twice, and does not reroute what is in flight: a call over a
+//! link that breaks fails as it would without detours. There is at most one relay between two
+//! nodes. A stream that was opened through a relay stays there until it ends, even if the direct
+//! link is back.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
@@ -183,7 +186,8 @@ impl Router {
             } else {
                 self.patience
             };
-            // Pauses after a successful probe, too: callers that give up early must not cause one ping after the other.
+            // Pauses after a successful probe, too: callers that give up early must not cause one
+            // ping after the other.
             self.host.clock.sleep(pause).await;
             let is_whole = ways.iter().all(|way| *way == Route::Direct);
             if is_whole && self.stop_probing(peer) {

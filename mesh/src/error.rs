@@ -6,7 +6,8 @@ use repr::NodeId;
 /// Whether a message that failed may have had an effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Delivery {
-    /// The receiver's handler never saw the message, or refused it: it may be sent again, to any node.
+    /// The receiver's handler never saw the message, or refused it: it may be sent again, to any
+    /// node.
     Never,
     /// The handler may have run: send the message again only if doing it twice is safe.
     Unknown,
@@ -15,11 +16,12 @@ pub enum Delivery {
 /// Why a call, a message or the opening of a stream failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// There is no connection, and the last attempt to connect failed. Attempts go on in the background.
+    /// There is no connection, and the last attempt to connect failed. Attempts go on in the
+    /// background.
     #[error("node {to} cannot be reached: {reason}")]
     Unreachable { to: NodeId, reason: String },
-    /// One side refused the other in the handshake: another environment, version, generation, or a removed node.
-    /// Retrying soon does not help.
+    /// One side refused the other in the handshake: another environment, version, generation, or a
+    /// removed node. Retrying soon does not help.
     #[error("node {to} and this node refuse each other: {reason}")]
     Rejected { to: NodeId, reason: String },
     /// This side's queue for the lane is full.
@@ -60,8 +62,8 @@ impl CallError {
     }
 }
 
-/// Why the receiver did not answer. That is not for refusals by the application: a handler that understood its request
-/// answers with bytes, even if the answer is "not the leader".
+/// Why the receiver did not answer. That is not for refusals by the application: a handler that
+/// understood its request answers with bytes, even if the answer is "not the leader".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// The receiver has no handler for this kind on this lane: another version, or not started yet.

@@ -1,14 +1,16 @@
 //! A transport that injects faults.
 //!
-//! [`FaultTransport`] wraps another transport, and delays, drops and duplicates messages as its [`Faults`] say. These
-//! may be changed at any time from anywhere, also by text commands ([`Faults::execute`]), so that a running process can
-//! be controlled. Each node decides for both of its directions: cutting what comes from a peer and what goes to it are
-//! separate rules, which makes one-way partitions.
+//! [`FaultTransport`] wraps another transport, and delays, drops and duplicates messages as its
+//! [`Faults`] say. These may be changed at any time from anywhere, also by text commands
+//! ([`Faults::execute`]), so that a running process can be controlled. Each node decides for both
+//! of its directions: cutting what comes from a peer and what goes to it are separate rules, which
+//! makes one-way partitions.
 //!
-//! The effects are those of QUIC: a dropped one-way message vanishes; a dropped part of a call or a stream is
-//! retransmitted, and late; a lasting cut ends both like the loss of a connection. (A cut that only the other side has
-//! set is not noticed here: calls end at their deadline.) Random delays reorder messages, also between lanes. A stream
-//! keeps its order. Messages of a node to itself have no faults.
+//! The effects are those of QUIC: a dropped one-way message vanishes; a dropped part of a call or a
+//! stream is retransmitted, and late; a lasting cut ends both like the loss of a connection. (A cut
+//! that only the other side has set is not noticed here: calls end at their deadline.) Random
+//! delays reorder messages, also between lanes. A stream keeps its order. Messages of a node to
+//! itself have no faults.
 
 mod rules;
 mod stream;
@@ -29,7 +31,8 @@ use crate::{
 use rules::FaultEffect;
 pub use rules::{Direction, Fault, FaultCommandError, Faults, Scope};
 
-/// After a cut of this length, everything that needs a connection fails, as with QUIC's idle timeout.
+/// After a cut of this length, everything that needs a connection fails, as with QUIC's idle
+/// timeout.
 const SILENCE: Duration = Duration::from_millis(750);
 /// Delay until a dropped part of a call or a stream is retransmitted.
 const SENT_AGAIN_AFTER: Duration = Duration::from_millis(50);
@@ -93,7 +96,8 @@ impl Seam {
         self.delay(fate.delay).await;
     }
 
-    /// Waits until a message gets through that is retransmitted when it is dropped. Returns its other faults.
+    /// Waits until a message gets through that is retransmitted when it is dropped. Returns its
+    /// other faults.
     async fn arrive(&self, direction: Direction, peer: NodeId, lane: Lane) -> FaultEffect {
         loop {
             let fate = self.fate(direction, peer, lane);

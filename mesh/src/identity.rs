@@ -22,8 +22,8 @@ impl fmt::Debug for EnvironmentId {
     }
 }
 
-/// A node of an environment: what a certificate is issued to. As text it is the URI `clusterd://<environment>/<node>`, the subject alternative
-/// name of the certificate.
+/// A node of an environment: what a certificate is issued to. As text it is the URI
+/// `clusterd://<environment>/<node>`, the subject alternative name of the certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeName {
     pub environment: EnvironmentId,
@@ -48,8 +48,9 @@ impl fmt::Display for NodeName {
     }
 }
 
-/// How often an environment was recovered after the loss of a majority, and by which recovery. Two recoveries of the
-/// same environment have the same number, but make two environments: the nonce tells them apart.
+/// How often an environment was recovered after the loss of a majority, and by which recovery. Two
+/// recoveries of the same environment have the same number, but make two environments: the nonce
+/// tells them apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Generation {
     pub number: u64,
@@ -82,8 +83,8 @@ pub struct Identity {
     pub generation: Generation,
     /// Counts the starts of the node. A higher one ends connections of a lower one.
     pub incarnation: u64,
-    /// Random for each process: tells apart two processes with the same node id and incarnation, as after a data
-    /// directory was copied.
+    /// Random for each process: tells apart two processes with the same node id and incarnation, as
+    /// after a data directory was copied.
     pub process: u64,
 }
 

@@ -1,13 +1,14 @@
 //! The join endpoint, for nodes that have no certificate of the environment yet.
 //!
-//! It has its own ALPN on the mesh's UDP port. Its clients are unauthenticated, and reach nothing but one
-//! [`JoinHandler`], with a few short requests. The two sides prove to each other that they know a secret by a
+//! It has its own ALPN on the mesh's UDP port. Its clients are unauthenticated, and reach nothing
+//! but one [`JoinHandler`], with a few short requests. The two sides prove to each other that they
+//! know a secret by a
 //! [`Binding`]: a keyed hash over key material that TLS derives for this one connection. So a man in the middle, who
 //! has two connections, cannot relay a proof, and a recorded one is worthless.
 //!
-//! Before a node has a certificate it listens with a [`JoinListener`]; afterwards its [`crate::QuicTransport`] serves
-//! the join endpoint, too. Both sides check the protocol version first: only the magic and the version can be read by
-//! nodes of every version.
+//! Before a node has a certificate it listens with a [`JoinListener`]; afterwards its
+//! [`crate::QuicTransport`] serves the join endpoint, too. Both sides check the protocol version
+//! first: only the magic and the version can be read by nodes of every version.
 
 mod dial;
 mod endpoint;
@@ -27,7 +28,8 @@ pub use listen::JoinListener;
 
 /// Limit on one request or answer.
 pub const JOIN_BYTES_MAX: usize = 256 << 10;
-/// Unauthenticated clients that are connected at a time. With one more, an idle one is disconnected.
+/// Unauthenticated clients that are connected at a time. With one more, an idle one is
+/// disconnected.
 pub const UNAUTHENTICATED_MAX: usize = 64;
 /// Requests on one connection.
 pub(crate) const REQUESTS_MAX: usize = 8;
@@ -38,7 +40,8 @@ const ASK_WITHIN: Duration = Duration::from_secs(5);
 /// Idle timeout of a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Key material that TLS derives for one connection: the same on both ends, and on no other connection.
+/// Key material that TLS derives for one connection: the same on both ends, and on no other
+/// connection.
 #[derive(Clone, Copy)]
 pub struct Binding([u8; 32]);
 

@@ -1,21 +1,25 @@
 //! The mesh: how the nodes of an environment reach each other.
 //!
-//! What this is: [`Transport`], through which everything between nodes travels (calls with one answer, one-way
-//! messages, streams), and its implementations: [`QuicTransport`] for real networks, [`SimTransport`] for simulations,
-//! [`FaultTransport`] around either, which injects faults, and [`DetourTransport`] around all of it, which relays
-//! messages through a third node while a direct link is down. Also the environment's certificate authority ([`ca`]), encryption with a key that all nodes have ([`seal`]),
-//! and the join endpoint for nodes that have no certificate of it yet ([`join`]). What this is not: it does not know
-//! what a message means (crate `protocol` has the types, their senders the meaning), who leads what, or who is a
-//! member: it is told addresses and removals.
+//! What this is: [`Transport`], through which everything between nodes travels (calls with one
+//! answer, one-way messages, streams), and its implementations: [`QuicTransport`] for real
+//! networks, [`SimTransport`] for simulations, [`FaultTransport`] around either, which injects
+//! faults, and [`DetourTransport`] around all of it, which relays messages through a third node
+//! while a direct link is down. Also the environment's certificate authority ([`ca`]), encryption
+//! with a key that all nodes have ([`seal`]), and the join endpoint for nodes that have no
+//! certificate of it yet ([`join`]). What this is not: it does not know what a message means (crate
+//! `protocol` has the types, their senders the meaning), who leads what, or who is a member: it is
+//! told addresses and removals.
 //!
-//! The life of one call over QUIC: [`Transport::call`] looks up the link to the peer's lane, which connects if there is
-//! no connection, and puts the frame into the lane's queue. The link's task wakes up and writes all that is queued. The
-//! peer's session splits the bytes into frames and passes each to the handler of its lane and kind. Answers are queued
-//! in the session and sent back, and the link finds the waiting caller by the call's number. At the deadline the caller
+//! The life of one call over QUIC: [`Transport::call`] looks up the link to the peer's lane, which
+//! connects if there is no connection, and puts the frame into the lane's queue. The link's task
+//! wakes up and writes all that is queued. The peer's session splits the bytes into frames and
+//! passes each to the handler of its lane and kind. Answers are queued in the session and sent
+//! back, and the link finds the waiting caller by the call's number. At the deadline the caller
 //! stops waiting, and the peer drops the handler's future.
 //!
-//! Caveats: calls and messages are not ordered; streams are. A call without an answer may have been carried out, see
-//! [`CallError::delivery`]. There is no 0-RTT and no retry in here: only a sender can send something twice.
+//! Caveats: calls and messages are not ordered; streams are. A call without an answer may have been
+//! carried out, see [`CallError::delivery`]. There is no 0-RTT and no retry in here: only a sender
+//! can send something twice.
 
 #![forbid(unsafe_code)]
 

@@ -7,8 +7,8 @@ use crate::LinkStats;
 /// Labels of every metric here.
 const LABELS: &[&str] = &["peer", "lane"];
 
-/// Updates the process's metrics from the transport, of which a process has one. To be called before the metrics are
-/// read.
+/// Updates the process's metrics from the transport, of which a process has one. To be called
+/// before the metrics are read.
 pub fn publish(links: &[LinkStats]) {
     let connected = gauge_vec(
         "clusterd_mesh_connected",

@@ -1,8 +1,9 @@
 //! Places for connections whose other side has proven nothing yet.
 //!
-//! Anybody can open such connections and leave them idle. Their number is limited, and a new one always gets a place:
-//! if there is none left, the address that has the most gives up its oldest idle one. So idle connections from one
-//! address do not keep out a node at another, and hardly one at the same.
+//! Anybody can open such connections and leave them idle. Their number is limited, and a new one
+//! always gets a place: if there is none left, the address that has the most gives up its oldest
+//! idle one. So idle connections from one address do not keep out a node at another, and hardly one
+//! at the same.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -104,7 +105,8 @@ impl PreAuthPermit {
         self.lost.notified().await;
     }
 
-    /// Keeps the place while the connection is served, which must not take long. False: it is lost already.
+    /// Keeps the place while the connection is served, which must not take long. False: it is lost
+    /// already.
     pub(crate) fn set_busy(&self, is_busy: bool) -> bool {
         let mut inner = self.strangers.lock();
         let place = inner.places.get_mut(&self.number);

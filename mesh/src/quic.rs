@@ -1,13 +1,14 @@
 //! The transport over QUIC.
 //!
-//! Each node has one UDP socket. A lane to a peer is one QUIC connection, made by the side that sends the requests
-//! (`link`) and accepted by the side that answers them (`serve`). So the four lanes share no congestion window, no flow
-//! control and no buffer, and the two directions fail independently. On a connection, small messages are frames on one
-//! long-lived stream (`frame`, `queue`), and all that are queued are written at once. Large messages, and streams of
-//! the transport, are QUIC streams (`pump`).
+//! Each node has one UDP socket. A lane to a peer is one QUIC connection, made by the side that
+//! sends the requests (`link`) and accepted by the side that answers them (`serve`). So the four
+//! lanes share no congestion window, no flow control and no buffer, and the two directions fail
+//! independently. On a connection, small messages are frames on one long-lived stream (`frame`,
+//! `queue`), and all that are queued are written at once. Large messages, and streams of the
+//! transport, are QUIC streams (`pump`).
 //!
-//! A peer is authenticated by a certificate of the environment's authority (`tls`). Then both sides exchange and check
-//! their identities (`hello`).
+//! A peer is authenticated by a certificate of the environment's authority (`tls`). Then both sides
+//! exchange and check their identities (`hello`).
 
 mod config;
 mod frame;
@@ -40,9 +41,9 @@ use tokio::sync::watch;
 use crate::ca::Credentials;
 use crate::join::{JoinEndpoint, JoinHandler};
 use crate::local::{self, SharedRegistry};
+use crate::pre_auth::PreAuthLimiter;
 use crate::reach::{self, Families};
 use crate::registry::Registry;
-use crate::pre_auth::PreAuthLimiter;
 use crate::{CallError, CallHandler, Caller, LinkStats, Message, Stream, StreamHandler, Transport};
 
 pub(crate) use config::limit_pre_auth;
@@ -104,7 +105,8 @@ pub struct QuicTransport {
 }
 
 impl QuicTransport {
-    /// Binds the socket and listens. Handlers should be registered right after: until then peers are refused with "nothing handles".
+    /// Binds the socket and listens. Handlers should be registered right after: until then peers
+    /// are refused with "nothing handles".
     ///
     /// # Errors
     /// If the address is in use, or the credentials do not fit each other or the identity.
@@ -163,18 +165,20 @@ impl QuicTransport {
         Ok(QuicTransport { shared })
     }
 
-    /// Sets the handler of the join endpoint. Until then, nodes that want to join are told to try again.
+    /// Sets the handler of the join endpoint. Until then, nodes that want to join are told to try
+    /// again.
     pub fn serve_joins(&self, handler: Arc<dyn JoinHandler>) {
         self.shared.join_endpoint.open(handler);
     }
 
-    /// Sets the public keys with which the nodes of the environment were admitted. A node that shows a certificate for
-    /// another key is refused, and so is one that is not among them.
+    /// Sets the public keys with which the nodes of the environment were admitted. A node that
+    /// shows a certificate for another key is refused, and so is one that is not among them.
     pub fn set_admitted(&self, keys: AdmittedKeys) {
         self.shared.peers.admitted.set(keys);
     }
 
-    /// Shows another certificate of this node on new connections, and trusts other authorities. Connections stay.
+    /// Shows another certificate of this node on new connections, and trusts other authorities.
+    /// Connections stay.
     ///
     /// # Errors
     /// If the credentials do not fit each other or the identity.
@@ -186,13 +190,14 @@ impl QuicTransport {
         Ok(())
     }
 
-    /// Speaks this level's version of the protocol from now on: nodes of releases that lack the level are refused.
+    /// Speaks this level's version of the protocol from now on: nodes of releases that lack the
+    /// level are refused.
     pub fn use_level(&self, level: Level) {
         self.shared.config.versions.use_level(level);
     }
 
-    /// The text with which a peer refused this node because it was removed from the environment; `None` until one has.
-    /// All other peers will refuse it, too.
+    /// The text with which a peer refused this node because it was removed from the environment;
+    /// `None` until one has. All other peers will refuse it, too.
     pub fn removal(&self) -> watch::Receiver<Option<String>> {
         self.shared.removal.subscribe()
     }
@@ -229,14 +234,16 @@ fn configs(
     Ok((server, client))
 }
 
-/// The key for stateless resets stays the same over restarts. So when a node has restarted, the first packet that a
-/// peer sends to the old process is answered by a reset, and the peer learns of the restart.
+/// The key for stateless resets stays the same over restarts. So when a node has restarted, the
+/// first packet that a peer sends to the old process is answered by a reset, and the peer learns of
+/// the restart.
 fn endpoint_config(config: &QuicConfig, host: &Host) -> EndpointConfig {
     let secret = hmac::Key::new(hmac::HMAC_SHA256, config.credentials.key.secret_der());
     let reset = hmac::sign(&secret, b"clusterd mesh: stateless reset");
     let mut endpoint =
         EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, reset.as_ref())));
-    // quinn's default generator would not recognise connection ids of the old process, and send no reset.
+    // quinn's default generator would not recognise connection ids of the old process, and send no
+    // reset.
     let rng = host.rng.clone();
     endpoint.cid_generator(move || Box::new(RandomIds(rng.clone())));
     endpoint

@@ -6,7 +6,8 @@ use std::net::{SocketAddr, UdpSocket};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::lookup_host;
 
-/// Limit on the addresses that are tried for one name. One name may stand for all nodes of an environment.
+/// Limit on the addresses that are tried for one name. One name may stand for all nodes of an
+/// environment.
 const ADDRESSES_MAX: usize = 32;
 
 /// Binds the mesh port. `[::]` receives IPv4 as well, whatever the system's default is.

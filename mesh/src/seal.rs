@@ -45,8 +45,8 @@ impl SecretsKey {
         sha256(&[b"clusterd secrets key", &self.0[..]].concat())
     }
 
-    /// Encrypts `plain`. `purpose` has to be the same when it is decrypted, so that one secret cannot take the place of
-    /// another. The same input gives other bytes each time.
+    /// Encrypts `plain`. `purpose` has to be the same when it is decrypted, so that one secret
+    /// cannot take the place of another. The same input gives other bytes each time.
     ///
     /// # Errors
     /// If `plain` is longer than the cipher allows.

@@ -1,12 +1,13 @@
 //! The transport inside one process, for simulations.
 //!
-//! Time and randomness come from the [`Host`] alone: with a [`JumpClock`](host::sim::JumpClock), a seeded generator and
-//! one thread, a run is a function of the seed. The network itself is reliable: it delivers everything once, after a
-//! latency drawn anew for each message, so messages overtake each other. Other faults come from
-//! [`FaultTransport`](crate::FaultTransport), and from [`SimNet::crash`].
+//! Time and randomness come from the [`Host`] alone: with a [`JumpClock`](host::sim::JumpClock), a
+//! seeded generator and one thread, a run is a function of the seed. The network itself is
+//! reliable: it delivers everything once, after a latency drawn anew for each message, so messages
+//! overtake each other. Other faults come from [`FaultTransport`](crate::FaultTransport), and from
+//! [`SimNet::crash`].
 //!
-//! Caveat: a handler runs inside the future of its call; it stops when the caller drops that, when its node crashes, or
-//! at its deadline.
+//! Caveat: a handler runs inside the future of its call; it stops when the caller drops that, when
+//! its node crashes, or at its deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -90,8 +91,8 @@ impl SimNet {
         }
     }
 
-    /// Ends `node` without notice: its handlers stop, and its peers get no more answers. The caller has to stop the
-    /// tasks of the node itself.
+    /// Ends `node` without notice: its handlers stop, and its peers get no more answers. The caller
+    /// has to stop the tasks of the node itself.
     pub fn crash(&self, node: NodeId) {
         if let Some(life) = self.inner.lock().nodes.remove(&node) {
             life.end("it crashed");

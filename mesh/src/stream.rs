@@ -1,7 +1,8 @@
 //! Streams of frames between a caller and a handler.
 //!
-//! Each direction is a queue in memory with a flow control window. What carries the stream (a QUIC stream, the
-//! simulated network, a move inside the process) puts frames in at one end and takes them out at the other.
+//! Each direction is a queue in memory with a flow control window. What carries the stream (a QUIC
+//! stream, the simulated network, a move inside the process) puts frames in at one end and takes
+//! them out at the other.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ pub const STREAM_WINDOW_BYTES: usize = 1 << 20;
 /// Counted for each frame besides its bytes, so that the number of empty frames is limited as well.
 const FRAME_OVERHEAD_BYTES: usize = 64;
 
-/// Both directions of a stream, as one side sees them. Take it apart to use the halves in different tasks.
+/// Both directions of a stream, as one side sees them. Take it apart to use the halves in different
+/// tasks.
 #[derive(Debug)]
 pub struct Stream {
     pub sender: StreamSender,
@@ -76,7 +78,8 @@ pub(crate) fn pipe() -> (StreamSender, StreamReceiver) {
     (sender, receiver)
 }
 
-/// The sending half. Dropping it without [`StreamSender::finish`] makes the receiver see [`StreamError::Lost`].
+/// The sending half. Dropping it without [`StreamSender::finish`] makes the receiver see
+/// [`StreamError::Lost`].
 #[derive(Debug)]
 pub struct StreamSender {
     queue: mpsc::UnboundedSender<Item>,
@@ -116,7 +119,8 @@ impl StreamSender {
         let _ = self.put(Item::End);
     }
 
-    /// Ends the direction with a reason, which the receiver reads after everything that was sent before.
+    /// Ends the direction with a reason, which the receiver reads after everything that was sent
+    /// before.
     pub fn refuse(self, refusal: Refusal) {
         let _ = self.put(Item::Failed(StreamError::Refused(refusal)));
     }

@@ -15,7 +15,8 @@ use crate::{CallError, LinkStats, Refusal, Stream};
 pub struct Message {
     pub lane: Lane,
     pub kind: Kind,
-    /// Opaque to the transport. Encode it with `repr::codec`, so that it carries a version. Clones share the bytes.
+    /// Opaque to the transport. Encode it with `repr::codec`, so that it carries a version. Clones
+    /// share the bytes.
     pub body: Bytes,
 }
 
@@ -26,8 +27,8 @@ impl Message {
     }
 }
 
-/// The sender of a request. Its node id is proven by the peer's certificate. If the request was relayed, the relaying
-/// node vouches for it.
+/// The sender of a request. Its node id is proven by the peer's certificate. If the request was
+/// relayed, the relaying node vouches for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Caller {
     pub node: NodeId,
@@ -42,23 +43,25 @@ pub struct Request {
     pub lane: Lane,
     pub kind: Kind,
     pub body: Bytes,
-    /// When the caller stops waiting, by this node's clock; `None` for one-way messages and streams. The handler's
-    /// future is dropped then, or when the caller cancels or its connection ends.
+    /// When the caller stops waiting, by this node's clock; `None` for one-way messages and
+    /// streams. The handler's future is dropped then, or when the caller cancels or its connection
+    /// ends.
     pub deadline: Option<Instant>,
 }
 
 /// Answers calls, and receives one-way messages, whose answers are dropped.
 ///
-/// The future is first polled by the task that reads messages. It must not block there, and long work should begin with
-/// an await. It may be dropped at any await. A message arrives more than once only if its sender sent it more than
-/// once.
+/// The future is first polled by the task that reads messages. It must not block there, and long
+/// work should begin with an await. It may be dropped at any await. A message arrives more than
+/// once only if its sender sent it more than once.
 pub trait CallHandler: Send + Sync + 'static {
     fn call(&self, request: Request) -> BoxFuture<'static, Result<Bytes, Refusal>>;
 }
 
 /// Serves streams that peers open.
 pub trait StreamHandler: Send + Sync + 'static {
-    /// `request.body` is what the stream was opened with. The stream ends when both halves are dropped.
+    /// `request.body` is what the stream was opened with. The stream ends when both halves are
+    /// dropped.
     fn open(&self, request: Request, stream: Stream) -> BoxFuture<'static, ()>;
 }
 
@@ -80,20 +83,22 @@ where
     }
 }
 
-/// The connection to the other nodes of the environment. A message to this node itself is handled here and never leaves
-/// the process.
+/// The connection to the other nodes of the environment. A message to this node itself is handled
+/// here and never leaves the process.
 ///
-/// Calls and one-way messages are delivered at most once, and in no particular order, not even on one lane: use a
-/// stream where order matters. Queues are bounded: when one is full, sending fails at once.
+/// Calls and one-way messages are delivered at most once, and in no particular order, not even on
+/// one lane: use a stream where order matters. Queues are bounded: when one is full, sending fails
+/// at once.
 pub trait Transport: Send + Sync + 'static {
     /// This node.
     fn node(&self) -> NodeId;
 
-    /// Sends a request and waits for its answer, at most `timeout`. Dropping the future cancels the request.
+    /// Sends a request and waits for its answer, at most `timeout`. Dropping the future cancels the
+    /// request.
     ///
     /// # Errors
-    /// Fails at once while the peer is known to be unreachable; waits for a connection only during the first attempt to
-    /// connect. [`CallError::delivery`] says whether the peer may have acted.
+    /// Fails at once while the peer is known to be unreachable; waits for a connection only during
+    /// the first attempt to connect. [`CallError::delivery`] says whether the peer may have acted.
     fn call(
         &self,
         to: NodeId,
@@ -107,9 +112,10 @@ pub trait Transport: Send + Sync + 'static {
     /// As [`Transport::call`], except that it is not known what the peer did.
     fn send(&self, to: NodeId, message: Message) -> Result<(), CallError>;
 
-    /// Opens a stream of frames in both directions, ordered and with backpressure. It ends when either side ends it.
-    /// `timeout` covers the wait for a connection and for the limit on open streams, and sending `message`; not what
-    /// comes after. Dropping the future gives the stream up. If the peer refuses the stream, reading from it fails.
+    /// Opens a stream of frames in both directions, ordered and with backpressure. It ends when
+    /// either side ends it. `timeout` covers the wait for a connection and for the limit on open
+    /// streams, and sending `message`; not what comes after. Dropping the future gives the stream
+    /// up. If the peer refuses the stream, reading from it fails.
     fn open(
         &self,
         to: NodeId,
@@ -123,25 +129,27 @@ pub trait Transport: Send + Sync + 'static {
     /// Sets the handler for streams of this kind on this lane, in place of an earlier one.
     fn serve_streams(&self, lane: Lane, kind: Kind, handler: Arc<dyn StreamHandler>);
 
-    /// Sets the address of `node`: `host:port`. The name is resolved at each connection, which is also when a change
-    /// takes effect.
+    /// Sets the address of `node`: `host:port`. The name is resolved at each connection, which is
+    /// also when a change takes effect.
     fn set_peer(&self, node: NodeId, address: &str);
 
-    /// `node` was removed from the environment: its connections are closed, and it is refused from now on. Node ids are
-    /// never used again, so there is no way back.
+    /// `node` was removed from the environment: its connections are closed, and it is refused from
+    /// now on. Node ids are never used again, so there is no way back.
     fn remove_peer(&self, node: NodeId);
 
-    /// Whether another node may relay requests of this start of a node: checks them as if the node itself had
-    /// connected.
+    /// Whether another node may relay requests of this start of a node: checks them as if the node
+    /// itself had connected.
     ///
     /// # Errors
-    /// A message for the user, if the node was removed, or if a start of it is known that is newer or still connected.
+    /// A message for the user, if the node was removed, or if a start of it is known that is newer
+    /// or still connected.
     fn admits(&self, from: Caller) -> Result<(), String>;
 
     /// Counters of each peer and lane that was ever used.
     fn stats(&self) -> Vec<LinkStats>;
 
-    /// Closes all connections, and tells the peers `reason`. Everything outstanding fails with [`CallError::Closed`].
+    /// Closes all connections, and tells the peers `reason`. Everything outstanding fails with
+    /// [`CallError::Closed`].
     fn close(&self, reason: &str) -> BoxFuture<'static, ()>;
 }
 

@@ -1,8 +1,8 @@
 //! Versions of the protocol between nodes: one for each feature level.
 //!
-//! A node understands the versions of all releases that it can be upgraded from. It speaks the version of the
-//! environment's feature level ([`Level`]), which all members know. Releases that are too old for that level do not know
-//! its version, and refuse the node with an error message.
+//! A node understands the versions of all releases that it can be upgraded from. It speaks the
+//! version of the environment's feature level ([`Level`]), which all members know. Releases that
+//! are too old for that level do not know its version, and refuse the node with an error message.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -53,14 +53,15 @@ impl Versions {
         version.clamp(*self.known.start(), self.newest())
     }
 
-    /// Speaks the version of this level from now on, on new connections. The version never goes down.
+    /// Speaks the version of this level from now on, on new connections. The version never goes
+    /// down.
     pub fn use_level(&self, level: Level) {
         let version = self.of_level(level);
         self.spoken.fetch_max(version, Ordering::AcqRel);
     }
 
-    /// The version to try after a join endpoint has refused this one. After the oldest comes the newest again: the
-    /// other side may have been upgraded meanwhile.
+    /// The version to try after a join endpoint has refused this one. After the oldest comes the
+    /// newest again: the other side may have been upgraded meanwhile.
     pub(crate) fn after_refusal(&self, refused: u16) -> u16 {
         if refused > *self.known.start() {
             refused - 1

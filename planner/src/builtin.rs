@@ -13,7 +13,8 @@ use repr::{GlobalId, RelationDesc, SqlType};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-/// A relation of `pg_catalog`, `information_schema` or this system's own schemas. Its rows are made from the catalog when it is read.
+/// A relation of `pg_catalog`, `information_schema` or this system's own schemas. Its rows are made
+/// from the catalog when it is read.
 #[derive(Debug)]
 pub struct BuiltinRelation {
     /// Fixed; PostgreSQL's OID where PostgreSQL has the relation and fixes it.

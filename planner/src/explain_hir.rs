@@ -1,7 +1,9 @@
-//! EXPLAIN RAW PLAN: the HIR as indented text, one operator per line, as the other stages are printed.
+//! EXPLAIN RAW PLAN: the HIR as indented text, one operator per line, as the other stages are
+//! printed.
 //!
-//! A column of the operator's own input is `#2{name}`; `#^2{name}` is one of the row of the enclosing query, with one `^` for each
-//! query between. Subqueries are numbered and printed under the operator that holds them.
+//! A column of the operator's own input is `#2{name}`; `#^2{name}` is one of the row of the
+//! enclosing query, with one `^` for each query between. Subqueries are numbered and printed under
+//! the operator that holds them.
 
 use crate::hir::{ColumnRef, Hir, HirScalar, JoinKind};
 use plan::explain::{

@@ -1,7 +1,8 @@
 //! The functions and operators of SQL: their signatures, and which one a call means.
 //!
-//! A signature is a line of a table: name, argument types, result type, and the name of the [`plan::Func`] behind it. Choosing among
-//! overloads follows PostgreSQL's rules (its manual's chapter 10).
+//! A signature is a line of a table: name, argument types, result type, and the name of the
+//! [`plan::Func`] behind it. Choosing among overloads follows PostgreSQL's rules (its manual's
+//! chapter 10).
 
 mod aggregate;
 pub mod json;
@@ -141,7 +142,8 @@ pub fn argument_types(name: &str, types: &[SqlType]) -> Option<Vec<SqlType>> {
     }
 }
 
-/// Whether nothing tells the element type of an array. Functions that take elements too make do with text, and so does `array_cat`.
+/// Whether nothing tells the element type of an array. Functions that take elements too make do
+/// with text, and so does `array_cat`.
 fn lacks_element(signature: &Signature, types: &[SqlType]) -> bool {
     let arrays = || (signature.args.iter().zip(types)).filter(|(a, _)| **a == SqlType::AnyArray);
     let makes_do = signature.args.contains(&SqlType::AnyElement) || signature.name == "array_cat";

@@ -1,7 +1,8 @@
 //! The relational tree in which subqueries are still scalars.
 //!
-//! A [`Hir`] is read in the scope of zero or more enclosing rows: a column reference of level 0 is a column of the operator's own
-//! input, one of level `n` a column of the row of the `n`-th enclosing query. [`crate::lower`] removes levels and subqueries.
+//! A [`Hir`] is read in the scope of zero or more enclosing rows: a column reference of level 0 is
+//! a column of the operator's own input, one of level `n` a column of the row of the `n`-th
+//! enclosing query. [`crate::lower`] removes levels and subqueries.
 
 use plan::budget::checkpoint;
 use plan::mir::ColumnOrder;
@@ -141,10 +142,12 @@ pub enum Hir {
         right: Box<Hir>,
         on: Vec<HirScalar>,
         kind: JoinKind,
-        /// The right side is read in the scope of a row of the left side: its level 1 are the left side's columns.
+        /// The right side is read in the scope of a row of the left side: its level 1 are the left
+        /// side's columns.
         lateral: bool,
     },
-    /// Output: the group key, then the aggregates. Without a key there is one row even over no input.
+    /// Output: the group key, then the aggregates. Without a key there is one row even over no
+    /// input.
     Reduce {
         input: Box<Hir>,
         group_key: Vec<HirScalar>,
@@ -172,7 +175,8 @@ pub enum Hir {
     Union {
         inputs: Vec<Hir>,
     },
-    /// A recursive WITH query: see [`plan::Mir::Recursive`]. In `step`, [`Hir::Working`] reads the rows found last.
+    /// A recursive WITH query: see [`plan::Mir::Recursive`]. In `step`, [`Hir::Working`] reads the
+    /// rows found last.
     Recursive {
         id: u64,
         base: Box<Hir>,
@@ -290,13 +294,14 @@ impl HirScalar {
         }
     }
 
-    /// Calls `f` on every column reference, with its level as seen from this scalar (levels inside subqueries are reduced by
-    /// their depth; references to a subquery's own columns are left out).
+    /// Calls `f` on every column reference, with its level as seen from this scalar (levels inside
+    /// subqueries are reduced by their depth; references to a subquery's own columns are left out).
     pub fn visit_columns(&self, f: &mut dyn FnMut(ColumnRef)) {
         visit_scalar(self, 0, f);
     }
 
-    /// Rewrites every column reference that leaves `depth` levels; see [`HirScalar::visit_columns`].
+    /// Rewrites every column reference that leaves `depth` levels; see
+    /// [`HirScalar::visit_columns`].
     pub fn map_columns(&mut self, f: &mut dyn FnMut(ColumnRef) -> ColumnRef) {
         map_scalar(self, 0, f);
     }
@@ -322,7 +327,8 @@ impl HirScalar {
         Some(raised)
     }
 
-    /// The direct parts, also the scalars of a subquery's operators, with the number of levels by which each is deeper.
+    /// The direct parts, also the scalars of a subquery's operators, with the number of levels by
+    /// which each is deeper.
     pub fn nested_mut(&mut self) -> Vec<(&mut HirScalar, usize)> {
         let relation = match self {
             HirScalar::Exists(relation) | HirScalar::Subquery(relation, _) => relation,
@@ -388,7 +394,8 @@ impl HirScalar {
             HirScalar::Unmaterializable(value) => value.typ(),
             HirScalar::Call { func, args, ty } => {
                 let args: Vec<ColumnType> = args.iter().map(|a| a.typ(scopes)).collect();
-                // The nullability rules are those of the lowered call over columns of the same types.
+                // The nullability rules are those of the lowered call over columns of the same
+                // types.
                 let columns = (0..args.len()).map(plan::ScalarExpr::Column).collect();
                 plan::ScalarExpr::call(*func, columns, ty.clone()).typ(&args)
             }
@@ -485,7 +492,8 @@ impl Hir {
         }
     }
 
-    /// The columns of enclosing rows that the relation reads; level 1 is the row it is evaluated for.
+    /// The columns of enclosing rows that the relation reads; level 1 is the row it is evaluated
+    /// for.
     pub fn outer_columns(&self) -> BTreeSet<ColumnRef> {
         let mut found = BTreeSet::new();
         visit_relation(self, 0, &mut |c| {
@@ -648,7 +656,8 @@ impl Hir {
         }
     }
 
-    /// Visits the relation and those in it, subqueries of scalars excepted, with the number of levels by which each is deeper.
+    /// Visits the relation and those in it, subqueries of scalars excepted, with the number of
+    /// levels by which each is deeper.
     pub fn visit_mut(&mut self, depth: usize, f: &mut dyn FnMut(&mut Hir, usize)) {
         f(self, depth);
         for (child, deeper) in self.parts_mut().0 {
@@ -656,8 +665,8 @@ impl Hir {
         }
     }
 
-    /// Rewrites every reference to columns of enclosing rows; the level seen by `f` is relative to this relation (1 is the
-    /// innermost enclosing row).
+    /// Rewrites every reference to columns of enclosing rows; the level seen by `f` is relative to
+    /// this relation (1 is the innermost enclosing row).
     pub fn map_outer_columns(&mut self, f: &mut dyn FnMut(ColumnRef) -> ColumnRef) {
         map_relation(self, 0, &mut |c| if c.level > 0 { f(c) } else { c });
     }
@@ -683,7 +692,8 @@ fn visit_scalar(scalar: &HirScalar, depth: usize, f: &mut dyn FnMut(ColumnRef)) 
     }
 }
 
-/// The relation's own columns are level `depth` of `f`'s caller minus `depth`: references of level below `depth` stay inside.
+/// The relation's own columns are level `depth` of `f`'s caller minus `depth`: references of level
+/// below `depth` stay inside.
 fn visit_relation(relation: &Hir, depth: usize, f: &mut dyn FnMut(ColumnRef)) {
     for scalar in relation.scalars() {
         visit_scalar(scalar, depth, f);

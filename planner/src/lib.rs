@@ -1,10 +1,17 @@
 //! From parsed statements to plans.
 //!
-//! What this is: name resolution ([`names`], [`scope`]), PostgreSQL's typing rules ([`types`], [`func`]), the planning of queries ([`query`]) and statements ([`statement`]), privilege checks, and decorrelation ([`lower`]).
+//! What this is: name resolution ([`names`], [`scope`]), PostgreSQL's typing rules ([`types`],
+//! [`func`]), the planning of queries ([`query`]) and statements ([`statement`]), privilege checks,
+//! and decorrelation ([`lower`]).
 //!
-//! What this is not: no parsing (crate `syntax`), no optimization (crate `optimizer`), no execution, no I/O, no clock and no randomness. The same catalog version, session view and statement give the same plan.
+//! What this is not: no parsing (crate `syntax`), no optimization (crate `optimizer`), no
+//! execution, no I/O, no clock and no randomness. The same catalog version, session view and
+//! statement give the same plan.
 //!
-//! The life of one query: [`plan_statement`] takes a parsed statement and a [`SessionView`]. It resolves names and types into the HIR ([`hir`]), a relational tree whose scalars may hold subqueries, and lowers that to [`plan::Mir`], which has none. It checks the role's privileges and returns a [`Plan`] for the session to carry out.
+//! The life of one query: [`plan_statement`] takes a parsed statement and a [`SessionView`]. It
+//! resolves names and types into the HIR ([`hir`]), a relational tree whose scalars may hold
+//! subqueries, and lowers that to [`plan::Mir`], which has none. It checks the role's privileges
+//! and returns a [`Plan`] for the session to carry out.
 
 #![forbid(unsafe_code)]
 

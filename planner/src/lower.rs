@@ -1,6 +1,9 @@
 //! Decorrelation: lowers the HIR to [`Mir`], in which subqueries and lateral references are joins.
 //!
-//! A dataflow cannot run a subquery once per row. So a relation that reads columns of enclosing rows is computed for all of them at once. Its lowering takes the distinct values of those columns, the *outer keys* (`Outer`). It returns, for each key, the key's columns followed by the relation's own. The enclosing operator joins that back by key.
+//! A dataflow cannot run a subquery once per row. So a relation that reads columns of enclosing
+//! rows is computed for all of them at once. Its lowering takes the distinct values of those
+//! columns, the *outer keys* (`Outer`). It returns, for each key, the key's columns followed by the
+//! relation's own. The enclosing operator joins that back by key.
 //!
 //! ```text
 //! SELECT c.id, (SELECT count(*) FROM o WHERE o.customer = c.id) FROM c
@@ -17,19 +20,27 @@
 //!
 //! # Why it is right
 //!
-//! Every operator keeps one invariant: the rows that begin with a key are the relation's result for that key. A leaf is crossed with the keys. Reduce, Distinct, TopK and Window add the keys to their groups. A join of two correlated sides equates their keys. The keys are distinct, so joining back does not multiply the enclosing rows.
+//! Every operator keeps one invariant: the rows that begin with a key are the relation's result for
+//! that key. A leaf is crossed with the keys. Reduce, Distinct, TopK and Window add the keys to
+//! their groups. A join of two correlated sides equates their keys. The keys are distinct, so
+//! joining back does not multiply the enclosing rows.
 //!
 //! Three cases need care:
 //!
-//! * An aggregate without GROUP BY has a row even for empty input. Keys without a group get a row of defaults: 0 for count, otherwise NULL.
+//! * An aggregate without GROUP BY has a row even for empty input. Keys without a group get a row
+//!   of defaults: 0 for count, otherwise NULL.
 //! * NULL is a key like any other, but joins never match it. Nullable keys are wrapped in records.
-//! * A subquery can distinguish equal values, such as 1.0 and 1.00. For such types the key is the value's bytes, its *identity*.
+//! * A subquery can distinguish equal values, such as 1.0 and 1.00. For such types the key is the
+//!   value's bytes, its *identity*.
 //!
 //! # Limits
 //!
-//! A join is computed before the expression that reads it. A subquery that can fail must therefore not be computed for rows that a CASE would skip; see the module `guard`.
+//! A join is computed before the expression that reads it. A subquery that can fail must therefore
+//! not be computed for rows that a CASE would skip; see the module `guard`.
 //!
-//! Two shortcuts keep common plans small. A relation that reads no enclosing row is computed once. An `EXISTS` or `IN` in a filter whose only correlation is a list of equalities becomes a plain semijoin.
+//! Two shortcuts keep common plans small. A relation that reads no enclosing row is computed once.
+//! An `EXISTS` or `IN` in a filter whose only correlation is a list of equalities becomes a plain
+//! semijoin.
 
 mod correlation;
 mod exists;
@@ -121,7 +132,8 @@ struct Lower {
     next_id: u64,
     /// WITH queries in scope: the binding of the HIR to the binding of the plan.
     ctes: BTreeMap<u64, (u64, Vec<ColumnType>)>,
-    /// What is lowered is more than a scalar over a row that the session has: it may be evaluated in any order.
+    /// What is lowered is more than a scalar over a row that the session has: it may be evaluated
+    /// in any order.
     of_relation: bool,
     /// Recursive ones whose step is being lowered.
     working: BTreeMap<u64, recursive::WorkingTable>,
@@ -349,8 +361,8 @@ impl Lower {
         let predicates = predicates.into_iter().flat_map(exists::conditions);
         let (nested, plain): (Vec<_>, Vec<_>) = predicates.partition(HirScalar::has_subquery);
         input = self.filter_by(input, plain, outer)?;
-        // Each subquery is computed for the rows that those before it have kept. Semijoins come first unless they can fail: one before them may be
-        // their guard.
+        // Each subquery is computed for the rows that those before it have kept. Semijoins come
+        // first unless they can fail: one before them may be their guard.
         let tests = nested.into_iter().map(exists::as_exists);
         let (early, late): (Vec<_>, Vec<_>) =
             tests.partition(|test| matches!(test, Ok((relation, _)) if !guard::can_fail(relation)));
@@ -507,10 +519,12 @@ impl Lowered {
     }
 }
 
-/// The groups of a query with their aggregates; `types` are those of both, the first `outer` keys are the outer query's.
+/// The groups of a query with their aggregates; `types` are those of both, the first `outer` keys
+/// are the outer query's.
 ///
-/// A group shows its keys in their canonical form, but intervals as they are: '30 days' and '1 mon' are equal, and move a date to different
-/// days. So are values of `char` without a length, whose canonical form has no trailing blanks. Of several in one group the least by its bytes is shown.
+/// A group shows its keys in their canonical form, but intervals as they are: '30 days' and '1 mon'
+/// are equal, and move a date to different days. So are values of `char` without a length, whose
+/// canonical form has no trailing blanks. Of several in one group the least by its bytes is shown.
 fn grouped(
     input: Mir,
     keys: Vec<ScalarExpr>,
@@ -550,8 +564,9 @@ pub(crate) fn has_interval(ty: &SqlType) -> bool {
     }
 }
 
-/// Columns such that rows with equal values in `columns` are identical in them: the columns themselves, or their canonical forms at the end of each row. `columns` are the
-/// relation's own; before them are `outer` keys of the outer query.
+/// Columns such that rows with equal values in `columns` are identical in them: the columns
+/// themselves, or their canonical forms at the end of each row. `columns` are the relation's own;
+/// before them are `outer` keys of the outer query.
 fn by_equality(input: Lowered, columns: Vec<usize>, outer: usize) -> (Lowered, Vec<usize>) {
     let width = input.types.len();
     let mut forms = vec![];
@@ -655,7 +670,8 @@ fn canonical(expr: ScalarExpr, ty: &SqlType) -> ScalarExpr {
     }
 }
 
-/// A value's bytes, which tell apart what is equal and not the same (1.0 and 1.00, '1 mon' and '30 days'), NULL included.
+/// A value's bytes, which tell apart what is equal and not the same (1.0 and 1.00, '1 mon' and '30
+/// days'), NULL included.
 fn identity(expr: ScalarExpr) -> ScalarExpr {
     ScalarExpr::call(Func::get("identity"), vec![expr], SqlType::Bytea)
 }
@@ -685,8 +701,8 @@ fn same_key(
         .collect()
 }
 
-/// Types that hold for the values of both: nullable wherever one is, and without a modifier where they differ, which decides whether equal
-/// values are identical.
+/// Types that hold for the values of both: nullable wherever one is, and without a modifier where
+/// they differ, which decides whether equal values are identical.
 fn widen(types: &mut Vec<ColumnType>, more: &[ColumnType]) {
     if types.is_empty() {
         *types = more.to_vec();

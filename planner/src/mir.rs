@@ -1,4 +1,5 @@
-//! Helpers over [`plan::Mir`] that decorrelation and the optimizer share: expressions, feature levels, visitors.
+//! Helpers over [`plan::Mir`] that decorrelation and the optimizer share: expressions, feature
+//! levels, visitors.
 
 pub mod expr;
 pub mod level;

@@ -27,7 +27,8 @@ pub fn is_system_schema(name: &str) -> bool {
 }
 
 impl<'a> SessionView<'a> {
-    /// The schemas that unqualified names are looked up in, in order; those that do not exist are left out.
+    /// The schemas that unqualified names are looked up in, in order; those that do not exist are
+    /// left out.
     pub fn effective_path(&self) -> Vec<PathEntry<'a>> {
         search_entries(
             self.catalog,
@@ -84,7 +85,8 @@ impl<'a> SessionView<'a> {
         }
     }
 
-    /// The names of the schemas of the search path that exist; those searched without being listed only on request.
+    /// The names of the schemas of the search path that exist; those searched without being listed
+    /// only on request.
     pub fn current_schemas(&self, include_implicit: bool) -> Vec<String> {
         let listed = |name: &str| self.search_path.iter().any(|s| s == name);
         self.effective_path()
@@ -261,7 +263,8 @@ impl<'a> SessionView<'a> {
         }
     }
 
-    /// The user's relation that a name without one resembles, in the schemas that are searched for it.
+    /// The user's relation that a name without one resembles, in the schemas that are searched for
+    /// it.
     fn similar_relation(&self, name: &Name) -> Option<String> {
         let schemas: Vec<SchemaId> = match &name.schema {
             Some(schema) => vec![self.usable_schema(schema).ok()?.id],
@@ -302,7 +305,8 @@ pub enum PathEntry<'a> {
     Temporary(&'a Arc<Schema>),
 }
 
-/// The schemas that a search path means for a user of a database; those that do not exist, or that the user may not use, are left out.
+/// The schemas that a search path means for a user of a database; those that do not exist, or that
+/// the user may not use, are left out.
 pub fn search_entries<'a>(
     catalog: &'a Catalog,
     database: &str,
@@ -408,8 +412,8 @@ pub fn item_desc(item: &Item) -> Option<RelationDesc> {
     match &item.kind {
         ItemKind::Table(table) => {
             for key in &table.keys {
-                // A UNIQUE constraint lets NULLs repeat. Plans of views are kept, so they cannot rely
-                // on a UNIQUE index, which can be dropped.
+                // A UNIQUE constraint lets NULLs repeat. Plans of views are kept, so they cannot
+                // rely on a UNIQUE index, which can be dropped.
                 let is_permanent = key.kind.is_constraint() && !key.kind.is_deferrable();
                 if is_permanent && key.columns.iter().all(|c| !columns[*c].nullable) {
                     desc = desc.with_key(key.columns.clone());

@@ -1,8 +1,10 @@
 //! Statements as planned: names resolved, types checked, ready for the session to carry out.
 //!
-//! A plan holds everything that the catalog decides; what depends on stored rows, on the transaction or on the connection is left to the caller.
+//! A plan holds everything that the catalog decides; what depends on stored rows, on the
+//! transaction or on the connection is left to the caller.
 //!
-//! [`Plan`] is nested by kind: queries, writes, DDL, session and transaction control, and administration.
+//! [`Plan`] is nested by kind: queries, writes, DDL, session and transaction control, and
+//! administration.
 
 mod admin;
 mod control;
@@ -40,7 +42,8 @@ pub enum Plan {
 }
 
 impl Plan {
-    /// The relations that a query or a statement that changes rows reads; none for other statements.
+    /// The relations that a query or a statement that changes rows reads; none for other
+    /// statements.
     pub fn reads(&self) -> BTreeSet<GlobalId> {
         match self {
             Plan::Query(QueryPlan::Select(select)) => select.mir.depends_on(),
@@ -71,7 +74,8 @@ impl Plan {
         }
     }
 
-    /// The columns of the answer, if the statement returns rows. Rows of FETCH and EXECUTE are known to the session only.
+    /// The columns of the answer, if the statement returns rows. Rows of FETCH and EXECUTE are
+    /// known to the session only.
     pub fn desc(&self) -> Option<RelationDesc> {
         match self {
             Plan::Query(query) => match query {

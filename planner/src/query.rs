@@ -63,7 +63,8 @@ pub struct QueryContext<'a> {
     /// The WITH queries of the whole statement, and which of them were read.
     statement: Option<&'a StatementCtes>,
     read_ctes: RefCell<BTreeSet<usize>>,
-    /// The order of the rows of the FROM items that are being planned is observed: see `order::input`.
+    /// The order of the rows of the FROM items that are being planned is observed: see
+    /// `order::input`.
     keeps_order: Cell<bool>,
     /// The statement takes the first rows of its query, or writes them in their order.
     root_keeps_order: Cell<bool>,
@@ -131,10 +132,12 @@ pub(crate) struct Env<'e> {
 enum Nearest {
     /// The rows that a subquery or a LATERAL item is evaluated for.
     Visible,
-    /// Items of the FROM clause that is being planned, to the left of the next one: LATERAL items see them. A clause has several such
-    /// scopes where joins are nested; together they are one namespace.
+    /// Items of the FROM clause that is being planned, to the left of the next one: LATERAL items
+    /// see them. A clause has several such scopes where joins are nested; together they are one
+    /// namespace.
     Beside,
-    /// The same, for what does not see them: an item that is not LATERAL, or the condition of a join.
+    /// The same, for what does not see them: an item that is not LATERAL, or the condition of a
+    /// join.
     Hidden,
 }
 
@@ -200,7 +203,8 @@ pub(crate) struct Ctx<'e> {
     /// The clause, for messages: `WHERE`.
     clause: &'static str,
     aggregates: bool,
-    /// An aggregate was planned here. The expressions need not show it: `pg_typeof(max(a))` is a constant.
+    /// An aggregate was planned here. The expressions need not show it: `pg_typeof(max(a))` is a
+    /// constant.
     aggregated: Cell<bool>,
     table_functions: bool,
     windows: Windows<'e>,
@@ -290,8 +294,9 @@ impl<'a> QueryContext<'a> {
         }
     }
 
-    /// Plans a text of the catalog. Release 0.1.0 refused less than PostgreSQL does, and what it stored has to stay readable: names that are ambiguous
-    /// now mean the first column found, and constants without a type are text.
+    /// Plans a text of the catalog. Release 0.1.0 refused less than PostgreSQL does, and what it
+    /// stored has to stay readable: names that are ambiguous now mean the first column found, and
+    /// constants without a type are text.
     pub fn of_stored(session: &'a SessionView<'a>) -> QueryContext<'a> {
         QueryContext {
             stored: true,
@@ -299,7 +304,8 @@ impl<'a> QueryContext<'a> {
         }
     }
 
-    /// Plans something that the catalog will keep as text: [`crate::statement`] makes it independent of the session.
+    /// Plans something that the catalog will keep as text: [`crate::statement`] makes it
+    /// independent of the session.
     pub fn of_definition(session: &'a SessionView<'a>) -> QueryContext<'a> {
         QueryContext {
             rewritten: Some(RefCell::default()),
@@ -329,7 +335,8 @@ impl<'a> QueryContext<'a> {
         self.random_calls.get() > 0
     }
 
-    /// Goes on where another planner of the same statement is: each call of `random()` has a number of its own.
+    /// Goes on where another planner of the same statement is: each call of `random()` has a number
+    /// of its own.
     pub fn count_calls_from(&self, other: &QueryContext<'_>) {
         self.random_calls.set(other.random_calls.get());
         self.sequence_use.set(other.sequence_use.get());
@@ -372,7 +379,8 @@ impl<'a> QueryContext<'a> {
 
 /// Plans a query that stands alone.
 pub fn root(qcx: &QueryContext<'_>, query: &Query) -> Result<PlannedQuery, SqlError> {
-    // Rows of functions are not numbered for this LIMIT: it ends their computation early, and gets them as they come.
+    // Rows of functions are not numbered for this LIMIT: it ends their computation early, and gets
+    // them as they come.
     qcx.root_keeps_order.set(order::input::is_cut(query));
     let planned = plan_query(qcx, query, Env::root(), false)?;
     concrete_outputs(qcx, planned)
@@ -703,8 +711,8 @@ fn concrete_outputs(
     Ok(planned)
 }
 
-/// Replaces columns of unknown type by columns of type `to`, in the expressions that make them where those can be found (so that
-/// parameters get their type), else by a cast on top.
+/// Replaces columns of unknown type by columns of type `to`, in the expressions that make them
+/// where those can be found (so that parameters get their type), else by a cast on top.
 pub(crate) fn retype(
     qcx: &QueryContext<'_>,
     hir: Hir,
@@ -806,7 +814,8 @@ impl PlannedQuery {
         }
     }
 
-    /// The plan and the finishing of a query that answers a client, with limit and offset where they are not constants.
+    /// The plan and the finishing of a query that answers a client, with limit and offset where
+    /// they are not constants.
     pub fn into_parts(mut self) -> Result<QueryParts, SqlError> {
         let counts = self.limit.iter().chain(&self.offset);
         if counts.into_iter().any(HirScalar::has_subquery) {
@@ -904,7 +913,8 @@ pub(crate) fn ordered_relation(
     as_source(concrete_outputs(qcx, planned)?)
 }
 
-/// The source of an INSERT: columns of literals may still be of unknown type. The rows have further columns if these are needed for their order.
+/// The source of an INSERT: columns of literals may still be of unknown type. The rows have further
+/// columns if these are needed for their order.
 pub fn source_relation(
     qcx: &QueryContext<'_>,
     query: &Query,

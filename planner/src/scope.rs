@@ -78,7 +78,8 @@ pub struct Scope {
     pub columns: Vec<ScopeColumn>,
     /// (primary key columns, all columns of the table), by position.
     pub determined: Vec<(Vec<usize>, Vec<usize>)>,
-    /// Of FROM items whose rows an outer join may leave out: a column that is NULL only where it did.
+    /// Of FROM items whose rows an outer join may leave out: a column that is NULL only where it
+    /// did.
     pub witnesses: Vec<(Rc<RelationName>, usize)>,
     /// FROM items that are tables, which have system columns.
     pub tables: Vec<(Rc<RelationName>, GlobalId)>,
@@ -213,7 +214,8 @@ impl Scope {
         found.map_or_else(FieldNames::default, |(_, names)| names.clone())
     }
 
-    /// FROM items without a witness of whether they have a row, each with a column that can be it: one that is never NULL.
+    /// FROM items without a witness of whether they have a row, each with a column that can be it:
+    /// one that is never NULL.
     ///
     /// The value of a function alone is no row.
     pub fn without_witness(&self) -> Vec<(Rc<RelationName>, Option<usize>)> {
@@ -316,7 +318,8 @@ impl Scope {
         relations.any(|r| Some(r) != first)
     }
 
-    /// The text that means a column of this scope and, where possible, still means it when other relations get a column of its name; none if no text does.
+    /// The text that means a column of this scope and, where possible, still means it when other
+    /// relations get a column of its name; none if no text does.
     pub fn text_of(&self, index: usize, with_schema: bool) -> Option<String> {
         let column = &self.columns[index];
         let name = quote(&column.name);

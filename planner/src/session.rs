@@ -57,12 +57,14 @@ pub trait Settings {
         None
     }
 
-    /// Whether there is a session whose settings they are. Without one nobody knows which there will be.
+    /// Whether there is a session whose settings they are. Without one nobody knows which there
+    /// will be.
     fn are_known(&self) -> bool {
         true
     }
 
-    /// Remembers a change that the session makes when its statement has run; whether there is such a session.
+    /// Remembers a change that the session makes when its statement has run; whether there is such
+    /// a session.
     fn set_later(&self, _name: &str, _value: &str, _local: bool) -> Result<bool, SqlError> {
         Ok(false)
     }
@@ -91,8 +93,8 @@ impl<'a> SessionView<'a> {
         })
     }
 
-    /// The session for a text that the catalog keeps. Its names were looked up when it was stored, so
-    /// they need no USAGE on their schemas.
+    /// The session for a text that the catalog keeps. Its names were looked up when it was stored,
+    /// so they need no USAGE on their schemas.
     #[must_use]
     pub fn for_stored_text(&self) -> SessionView<'a> {
         SessionView {

@@ -1,6 +1,8 @@
-//! Plans statements. [`plan_statement`] and [`plan_with_needs`] are the entry points; the plans are in [`crate::plans`].
+//! Plans statements. [`plan_statement`] and [`plan_with_needs`] are the entry points; the plans are
+//! in [`crate::plans`].
 //!
-//! Each kind of statement is planned by a function over a `StatementContext`, in the module of its kind.
+//! Each kind of statement is planned by a function over a `StatementContext`, in the module of its
+//! kind.
 
 pub(crate) mod access;
 pub mod connector;
@@ -22,7 +24,7 @@ pub use connector::ingest::{
 pub use copy::place::{CopyPattern, CopyPlace};
 pub use ddl::cluster::bytes_of;
 pub use ddl::retain::can_retain;
-pub use ddl::rules::{RuleViolation, KeyPart, RowRules, default_value, key_parts};
+pub use ddl::rules::{KeyPart, RowRules, RuleViolation, default_value, key_parts};
 pub use ddl::sequence::{
     AlterSequencePlan, CalledColumn, CalledValue, RowRange, RowStep, RowSteps, SequenceCalls,
     check_restart,
@@ -32,9 +34,9 @@ pub use ddl::types::{AlterTypePlan, DomainRule, DomainScan, TypePlan, TypeStep, 
 pub use definition::stored::{
     plan_ordered_query, plan_stored_expr, plan_stored_query, stable_query,
 };
+pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use dml::random_defaults::{RandomDefault, with_random_defaults};
 pub use dml::session_relations::{PAIRS, is_session_relation};
-pub use dml::locked::{LockWait, LockedKey, LockedRows, LockedTable};
 pub use show::create_sql;
 
 use crate::params::ParamTypes;
@@ -111,7 +113,8 @@ pub(crate) struct StatementContext<'a> {
     overriding: Option<Overriding>,
     /// The WITH queries of the statement that this one is a part of.
     ctes: Option<&'a StatementCtes>,
-    /// WITH queries that call functions of locks run before the statement, each as a query of its own.
+    /// WITH queries that call functions of locks run before the statement, each as a query of its
+    /// own.
     apart: bool,
 }
 

@@ -1,8 +1,9 @@
 //! Runs the scripts in `scripts/`: SQL in, what the planner and the interpreter make of it out.
 //!
-//! Each line is `> statements`. Tables are kept as multisets of rows; every query is planned, lowered and interpreted without any rewrite,
-//! so that a script shows what the plan means. Tags: `[plan]` prints the plan, `[types]` the columns, `[params]` the parameters' types;
-//! `[tokyo]` runs in a session there, which writes the day before the month.
+//! Each line is `> statements`. Tables are kept as multisets of rows; every query is planned,
+//! lowered and interpreted without any rewrite, so that a script shows what the plan means. Tags:
+//! `[plan]` prints the plan, `[types]` the columns, `[params]` the parameters' types; `[tokyo]`
+//! runs in a session there, which writes the day before the month.
 
 use catalog::rules::Rule;
 use catalog::types::{TypeKind, Types};
@@ -554,7 +555,8 @@ impl Runner {
         }
     }
 
-    /// System relations are always interpreted, but after rewriting: that must not change the answer.
+    /// System relations are always interpreted, but after rewriting: that must not change the
+    /// answer.
     fn check_optimized(&self, mir: &Mir, rows: &[(Row, Diff)]) -> Result<(), SqlError> {
         let sorted = |rows: &[(Row, Diff)]| {
             let mut counts = BTreeMap::<Row, Diff>::new();
@@ -755,7 +757,8 @@ scripts!(
     composite_values_are_rows_with_names,
 );
 
-/// What reads a view relies on the types that it was stored with. Release 0.1.0 took `nullif(2, 2.5)` for an integer.
+/// What reads a view relies on the types that it was stored with. Release 0.1.0 took
+/// `nullif(2, 2.5)` for an integer.
 #[test]
 fn columns_of_stored_views_keep_their_types() {
     let mut runner = Runner::new();
@@ -906,7 +909,8 @@ fn conditions_may_have_thousands_of_terms() {
     }
 }
 
-/// Deep or long statements end in an error, not in a stack overflow: the stack is that of the server's threads (`host::STACK_BYTES`).
+/// Deep or long statements end in an error, not in a stack overflow: the stack is that of the
+/// server's threads (`host::STACK_BYTES`).
 #[test]
 fn recursion_bombs_are_refused() {
     let thread = std::thread::Builder::new().stack_size(16 << 20);

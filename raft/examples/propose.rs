@@ -1,4 +1,5 @@
-//! How many durable proposals a second a group of one voter makes on this disk, and how fast it is ready.
+//! How many durable proposals a second a group of one voter makes on this disk, and how fast it is
+//! ready.
 //!
 //! `cargo run --release -p raft --example propose --features examples -- [directory]`
 

@@ -1,11 +1,13 @@
 //! CheckQuorum for leaders, and when a follower last heard from its leader.
 //!
-//! A leader whose appends arrive while no answers come back (a one-way partition, a full receive queue) would keep its
-//! followers from ever electing another one: each append resets their election timeout. Raft's remedy is CheckQuorum
-//! (Ongaro, Consensus: Bridging Theory and Practice, section 6.2): a leader that has not heard from a quorum for an
-//! election timeout steps down. openraft does not implement it. Here such a leader stops sending appends for as long as
-//! an election takes, then tries again, by turns. A healthy group loses nothing: a leader that is cut off in both
-//! directions does not reach its followers anyway, and one that a quorum answers never pauses.
+//! A leader whose appends arrive while no answers come back (a one-way partition, a full receive
+//! queue) would keep its followers from ever electing another one: each append resets their
+//! election timeout. Raft's remedy is CheckQuorum (Ongaro, Consensus: Bridging Theory and Practice,
+//! section 6.2): a leader that has not heard from a quorum for an election timeout steps down.
+//! openraft does not implement it. Here such a leader stops sending appends for as long as an
+//! election takes, then tries again, by turns. A healthy group loses nothing: a leader that is cut
+//! off in both directions does not reach its followers anyway, and one that a quorum answers never
+//! pauses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,11 +16,13 @@ use std::time::Duration;
 
 use host::Instant;
 
-/// When the peers last answered this node as a leader, and when this node last heard from its own leader.
+/// When the peers last answered this node as a leader, and when this node last heard from its own
+/// leader.
 #[derive(Debug, Default)]
 pub(crate) struct CheckQuorum {
     heard: Mutex<QuorumContact>,
-    /// When this node last accepted a leader's append, in nanoseconds of the host's clock; 0: never.
+    /// When this node last accepted a leader's append, in nanoseconds of the host's clock; 0:
+    /// never.
     leader_nanos: AtomicU64,
 }
 
@@ -60,8 +64,8 @@ impl CheckQuorum {
         }
     }
 
-    /// Whether an append of `term` may be sent now. While no quorum answers, appends are sent for one `timeout` and
-    /// held back for the next, by turns.
+    /// Whether an append of `term` may be sent now. While no quorum answers, appends are sent for
+    /// one `timeout` and held back for the next, by turns.
     pub fn may_send(&self, own: u64, term: u64, now: Instant, timeout: Duration) -> bool {
         let mut heard = self.lock();
         let begun = match heard.begun {
@@ -88,7 +92,8 @@ impl CheckQuorum {
 }
 
 impl QuorumContact {
-    /// When a quorum, including this node, had last answered: now, if this node is one by itself. `None` if none has in this term.
+    /// When a quorum, including this node, had last answered: now, if this node is one by itself.
+    /// `None` if none has in this term.
     fn quorum_answered(&self, own: u64, now: Instant) -> Option<Instant> {
         let others = self.voters.iter().filter(|voter| **voter != own);
         let mut answers: Vec<Instant> = others

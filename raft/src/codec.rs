@@ -1,5 +1,6 @@
-//! Binary encoding of what openraft stores and sends. It is our own, so that a new version of openraft changes no
-//! format. Numbers are little-endian, lengths come before contents, an option or a kind takes one byte.
+//! Binary encoding of what openraft stores and sends. It is our own, so that a new version of
+//! openraft changes no format. Numbers are little-endian, lengths come before contents, an option
+//! or a kind takes one byte.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,8 +11,8 @@ use crate::types::{
 };
 use crate::wal::{LogPos, StoredVote};
 
-/// Limit on the nodes, and on the sets of voters, in a membership: far more than anybody runs, and far less than fills
-/// memory.
+/// Limit on the nodes, and on the sets of voters, in a membership: far more than anybody runs, and
+/// far less than fills memory.
 const COUNT_MAX: usize = 10_000;
 /// Limit on a member's address.
 const ADDR_BYTES_MAX: usize = 1_024;

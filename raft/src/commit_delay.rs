@@ -1,10 +1,11 @@
 //! Delays committed positions a little, so that followers get them with the next entry.
 //!
-//! Each append tells the follower the leader's committed position. When there is no entry to send, openraft sends a new
-//! position at once, in a request of its own: with one client that writes one row after the other, every entry then
-//! costs two requests per follower. So while entries follow each other closely, a position waits a moment for the next
-//! entry, which carries both (Raft paper, section 5.3). A reader on another node that needs the position does not wait:
-//! see [`CommitDelay::wants`].
+//! Each append tells the follower the leader's committed position. When there is no entry to send,
+//! openraft sends a new position at once, in a request of its own: with one client that writes one
+//! row after the other, every entry then costs two requests per follower. So while entries follow
+//! each other closely, a position waits a moment for the next entry, which carries both (Raft
+//! paper, section 5.3). A reader on another node that needs the position does not wait: see
+//! [`CommitDelay::wants`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -59,13 +60,14 @@ struct Requests<S> {
     commit_delay: Arc<CommitDelay>,
     /// The last committed index that the follower was told.
     told: u64,
-    /// When the last request with entries was sent, and whether it followed the one before it closely.
+    /// When the last request with entries was sent, and whether it followed the one before it
+    /// closely.
     entries: Option<Instant>,
     close: bool,
 }
 
-/// Drops requests without entries whose committed position the next request carries as well. The answer to that one
-/// also answers the dropped ones.
+/// Drops requests without entries whose committed position the next request carries as well. The
+/// answer to that one also answers the dropped ones.
 pub(crate) fn with_entries<S>(
     input: S,
     clock: Arc<dyn Clock>,
@@ -111,7 +113,8 @@ impl<S: Stream<Item = AppendEntriesRequest<Types>> + Unpin> Requests<S> {
         self.close && self.entries.is_some_and(|last| now.since(last) <= CLOSE)
     }
 
-    /// Holds back a request without entries until a newer request replaces it, a reader needs it, or time is up.
+    /// Holds back a request without entries until a newer request replaces it, a reader needs it,
+    /// or time is up.
     async fn hold(&mut self, request: AppendEntriesRequest<Types>) -> AppendEntriesRequest<Types> {
         let mut held = request;
         let due = self.clock.sleep(HELD_MAX);

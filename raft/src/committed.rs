@@ -1,14 +1,15 @@
 //! Guards entries that this node knows to be committed: no leader may replace them.
 //!
-//! In Raft no leader would, because every elected leader has all committed entries. It happens when the disks of enough
-//! nodes are set back to older copies, by a restored backup or a virtual machine's snapshot: they elect a leader that
-//! lacks later commits. openraft assumes that all entries up to the committed index equal the leader's, and then
-//! truncates the log below that index. So what a leader sends is compared with the local log here, before openraft sees
-//! it.
+//! In Raft no leader would, because every elected leader has all committed entries. It happens when
+//! the disks of enough nodes are set back to older copies, by a restored backup or a virtual
+//! machine's snapshot: they elect a leader that lacks later commits. openraft assumes that all
+//! entries up to the committed index equal the leader's, and then truncates the log below that
+//! index. So what a leader sends is compared with the local log here, before openraft sees it.
 //!
-//! Entries that are purged, here or at the leader, are compared by their terms ([`crate::terms`]), which snapshots of
-//! ENV's group carry. Caveats: snapshots from before all nodes ran 0.2.0 carry no terms, and two leaders of one term,
-//! which exist when votes were set back, cannot be told apart by it.
+//! Entries that are purged, here or at the leader, are compared by their terms ([`crate::terms`]),
+//! which snapshots of ENV's group carry. Caveats: snapshots from before all nodes ran 0.2.0 carry
+//! no terms, and two leaders of one term, which exist when votes were set back, cannot be told
+//! apart by it.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,11 +25,13 @@ use crate::types::{SnapshotMeta, Types, Vote, log_entry, log_pos, stored_vote};
 use crate::wal::{GroupState, LogPos, StoredVote, Wal};
 use crate::{GroupClass, GroupId};
 
-/// The committed position goes to disk with the next batch of the log, or by itself once nothing was committed for this
-/// long. Without the delay, a client that writes a few times a second would cause a second sync for each write.
+/// The committed position goes to disk with the next batch of the log, or by itself once nothing
+/// was committed for this long. Without the delay, a client that writes a few times a second would
+/// cause a second sync for each write.
 const QUIET: Duration = Duration::from_millis(250);
 
-/// Keeps ENV's committed position on disk, for the next start. A CLUSTER's group does not need it: it can be replaced.
+/// Keeps ENV's committed position on disk, for the next start. A CLUSTER's group does not need it:
+/// it can be replaced.
 pub(crate) async fn persist_committed(shared: Arc<Shared>, wal: Arc<Wal>) {
     let group = shared.config.group;
     let mut applied = shared.applied.subscribe();
@@ -40,7 +43,8 @@ pub(crate) async fn persist_committed(shared: Arc<Shared>, wal: Arc<Wal>) {
                 break;
             }
         }
-        // In a group of one there is no other leader to guard against. If the log has failed, the process ends anyway.
+        // In a group of one there is no other leader to guard against. If the log has failed, the
+        // process ends anyway.
         if !shared.alone.load(Ordering::Relaxed) && wal.write_committed(group).is_err() {
             return;
         }
@@ -59,8 +63,9 @@ pub(crate) struct LocalLog<'a> {
 impl<'a> LocalLog<'a> {
     pub fn new(wal: &'a Wal, shared: &'a Shared) -> LocalLog<'a> {
         let group = shared.config.group;
-        // After a restart the snapshot may be newer than the log's committed position. `applied` is read before the
-        // log's state, so that the state includes every entry that counts as applied.
+        // After a restart the snapshot may be newer than the log's committed position. `applied` is
+        // read before the log's state, so that the state includes every entry that counts as
+        // applied.
         let applied = *shared.applied.borrow();
         let state = wal.state(group);
         let committed = [state.committed, state.purged, applied];
@@ -94,7 +99,8 @@ impl<'a> LocalLog<'a> {
                 if self.differs(pos) {
                     self.is_committed(pos.index)
                 } else {
-                    // Same term, different entry: two leaders shared the term, which happens when votes were set back.
+                    // Same term, different entry: two leaders shared the term, which happens when
+                    // votes were set back.
                     self.has_another(entry)
                 }
             })
@@ -128,7 +134,8 @@ impl<'a> LocalLog<'a> {
         replaced.then_some(committed.index)
     }
 
-    /// Whether openraft will follow this leader. It refuses a deposed leader, whose log may well differ.
+    /// Whether openraft will follow this leader. It refuses a deposed leader, whose log may well
+    /// differ.
     fn follows(&self, leader: &Vote) -> bool {
         let StoredVote { term, node, .. } = stored_vote(leader);
         self.state.vote.is_none_or(|own| {

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::GroupId;
 
-/// Whether a group is ENV or a CLUSTER's. Decides its timeouts and the task names under which its busy time is metered.
+/// Whether a group is ENV or a CLUSTER's. Decides its timeouts and the task names under which its
+/// busy time is metered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GroupClass {
     /// ENV.
@@ -31,11 +32,12 @@ impl GroupClass {
     }
 }
 
-/// Election timeouts: how long followers wait for a heartbeat before they elect another leader. Nothing else depends on
-/// clocks.
+/// Election timeouts: how long followers wait for a heartbeat before they elect another leader.
+/// Nothing else depends on clocks.
 ///
-/// An openraft follower first waits for the maximum timeout, during which it grants no votes, and then for a randomized
-/// one. So at `Lan` an election begins 450 to 600 ms after the leader's last message.
+/// An openraft follower first waits for the maximum timeout, during which it grants no votes, and
+/// then for a randomized one. So at `Lan` an election begins 450 to 600 ms after the leader's last
+/// message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {
     /// One data centre: timeouts of 150 to 300 ms.
@@ -47,8 +49,8 @@ pub enum Election {
 }
 
 impl Election {
-    /// ENV's heartbeat interval, minimum and maximum election timeout, in milliseconds. [`GroupConfig::millis`] has
-    /// those of one group.
+    /// ENV's heartbeat interval, minimum and maximum election timeout, in milliseconds.
+    /// [`GroupConfig::millis`] has those of one group.
     fn millis(self) -> (u64, u64, u64) {
         match self {
             Election::Lan => (50, 150, 300),
@@ -74,22 +76,24 @@ pub struct GroupConfig {
     pub election: Election,
     /// Directory for this group's snapshots only; created if missing.
     pub snapshot_dir: PathBuf,
-    /// Minimum log between two snapshots. Beyond it, a snapshot is taken once the log since the last one reaches half
-    /// of that snapshot's size. So a restart takes at most about twice as long as reading the snapshot, and the bytes
-    /// written for snapshots stay in proportion to the log.
+    /// Minimum log between two snapshots. Beyond it, a snapshot is taken once the log since the
+    /// last one reaches half of that snapshot's size. So a restart takes at most about twice as
+    /// long as reading the snapshot, and the bytes written for snapshots stay in proportion to the
+    /// log.
     pub snapshot_log_bytes: u64,
     /// Maximum log between two snapshots, however large the last one was.
     pub snapshot_log_bytes_max: u64,
     /// Log kept below a snapshot, so that a follower that lags a little needs no snapshot.
     pub log_keep_bytes: u64,
-    /// While disk space is low, a snapshot is taken this often, to free the space of deleted data. A failed snapshot is
-    /// retried after the same time.
+    /// While disk space is low, a snapshot is taken this often, to free the space of deleted data.
+    /// A failed snapshot is retried after the same time.
     pub relieve_interval: Duration,
     /// Limit on the bytes of proposals in flight. Further proposals wait.
     pub inflight_bytes_max: u32,
 }
 
-/// Fixed cost of replaying an entry, expressed in bytes: many small entries take longer than one large one.
+/// Fixed cost of replaying an entry, expressed in bytes: many small entries take longer than one
+/// large one.
 const ENTRY_COST_BYTES: u64 = 1024;
 
 /// Cost of replaying an entry, expressed in bytes of payload.
@@ -119,16 +123,17 @@ impl GroupConfig {
         }
     }
 
-    /// The replay cost of the log, see [`replay_cost`], at which the next snapshot is due after one of
-    /// `snapshot_bytes`.
+    /// The replay cost of the log, see [`replay_cost`], at which the next snapshot is due after one
+    /// of `snapshot_bytes`.
     pub(crate) fn snapshot_due_at(&self, snapshot_bytes: u64) -> u64 {
         let most = self.snapshot_log_bytes_max.max(self.snapshot_log_bytes);
         (snapshot_bytes / 2).clamp(self.snapshot_log_bytes, most)
     }
 
-    /// This group's heartbeat interval, minimum and maximum election timeout, in milliseconds. A node is in the groups
-    /// of many CLUSTERs, most of them idle: they get half as many heartbeats, and timeouts that are longer by the
-    /// difference, so that their leaders may stall for as long as ENV's.
+    /// This group's heartbeat interval, minimum and maximum election timeout, in milliseconds. A
+    /// node is in the groups of many CLUSTERs, most of them idle: they get half as many heartbeats,
+    /// and timeouts that are longer by the difference, so that their leaders may stall for as long
+    /// as ENV's.
     pub(crate) fn millis(&self) -> (u64, u64, u64) {
         let (beat, least, most) = self.election.millis();
         match self.class {
@@ -137,9 +142,9 @@ impl GroupConfig {
         }
     }
 
-    /// CheckQuorum timeout: a leader without answers from a quorum sends appends for this long, then pauses for as
-    /// long. It is the longest time until a follower starts an election: openraft waits for the maximum election
-    /// timeout first, and then for a randomized one.
+    /// CheckQuorum timeout: a leader without answers from a quorum sends appends for this long,
+    /// then pauses for as long. It is the longest time until a follower starts an election:
+    /// openraft waits for the maximum election timeout first, and then for a randomized one.
     pub(crate) fn check_quorum_timeout(&self) -> Duration {
         let (_, _, most) = self.millis();
         Duration::from_millis(2 * most)
@@ -159,8 +164,8 @@ impl GroupConfig {
             max_payload_entries: 128,
             install_snapshot_timeout: 60_000,
             enable_pre_vote: Some(true),
-            // A restarted leader has to be elected again: its state is known to be current only once it has applied the
-            // no-op entry of its new term.
+            // A restarted leader has to be elected again: its state is known to be current only
+            // once it has applied the no-op entry of its new term.
             enable_leader_restore: Some(false),
             ..openraft::Config::default()
         };

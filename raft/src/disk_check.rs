@@ -1,13 +1,14 @@
 //! Before a member votes, it asks the others whether its disk was set back to an older copy.
 //!
-//! A node that starts on an older copy of its disk could vote a second time in a term, or help to elect a leader that
-//! lacks what this node had acknowledged. The other members remember what it had ([`crate::disks`]). It repeats in its
-//! own reports what they answer, so that the leader learns of it. A majority, this node included, has to answer;
-//! without one there is no new leader anyway.
+//! A node that starts on an older copy of its disk could vote a second time in a term, or help to
+//! elect a leader that lacks what this node had acknowledged. The other members remember what it
+//! had ([`crate::disks`]). It repeats in its own reports what they answer, so that the leader
+//! learns of it. A majority, this node included, has to answer; without one there is no new leader
+//! anyway.
 //!
-//! Caveats. If all members that remember are unreachable, the node votes without knowing what it lacks. It follows a
-//! leader before anybody has answered, since only the leader may know the current members: until then a deposed leader
-//! may count on this node.
+//! Caveats. If all members that remember are unreachable, the node votes without knowing what it
+//! lacks. It follows a leader before anybody has answered, since only the leader may know the
+//! current members: until then a deposed leader may count on this node.
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,7 +27,8 @@ use crate::peers::{Peers, RpcKind};
 use crate::rpc::{self, DiskReport};
 use crate::wal::{GroupState, Wal};
 
-/// Pause between two reports once this node may vote. What the others remember may be out of date by as much.
+/// Pause between two reports once this node may vote. What the others remember may be out of date
+/// by as much.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
 /// What other members have said about this node's own disk.
@@ -75,10 +77,12 @@ fn held(wal: &Wal, shared: &Shared) -> Option<Held> {
     Some(Held { term, last })
 }
 
-/// Handles a member's report about its disk. Returns what the disk is known to have held, if the report says less.
+/// Handles a member's report about its disk. Returns what the disk is known to have held, if the
+/// report says less.
 ///
-/// That alone proves nothing: the member may have acknowledged more while its report was on its way. The member checks
-/// by itself whether its disk lacks what is returned, and says so in its next report.
+/// That alone proves nothing: the member may have acknowledged more while its report was on its
+/// way. The member checks by itself whether its disk lacks what is returned, and says so in its
+/// next report.
 pub(crate) fn answer(shared: &Shared, report: &DiskReport) -> Option<Held> {
     let DiskReport {
         node,
@@ -114,7 +118,8 @@ pub(crate) async fn run(
     }
     let (heartbeat, timeout, _) = shared.config.millis();
     let heartbeat = Duration::from_millis(heartbeat);
-    // Longer than a heartbeat interval, so that members that stall can still answer. An election takes longer anyway.
+    // Longer than a heartbeat interval, so that members that stall can still answer. An election
+    // takes longer anyway.
     let timeout = Duration::from_millis(timeout);
     loop {
         let now = status.borrow_and_update().clone();
@@ -125,7 +130,8 @@ pub(crate) async fn run(
             told.confirmed |= agreed;
             told.confirmed
         };
-        // A node whose disk was set back reports again soon: only then do the others take its vote away.
+        // A node whose disk was set back reports again soon: only then do the others take its vote
+        // away.
         let pause = if confirmed && disk_check.may_vote(&wal, &shared) {
             REPORT_EVERY
         } else {
@@ -139,8 +145,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Sends one report to all voters. Returns whether a majority has answered. Waits for every voter all the same: the
-/// slowest may be the only one that remembers.
+/// Sends one report to all voters. Returns whether a majority has answered. Waits for every voter
+/// all the same: the slowest may be the only one that remembers.
 async fn ask(
     shared: &Shared,
     wal: &Wal,

@@ -1,14 +1,16 @@
-//! What the other members' disks are known to have held, and which of them were set back to older copies.
+//! What the other members' disks are known to have held, and which of them were set back to older
+//! copies.
 //!
-//! Raft relies on what members have acknowledged: an entry is committed because a quorum has it on disk, and a term has
-//! one leader because no node votes twice in it. A disk that was set back to an older copy breaks that, and its own node
-//! cannot know it. The others can, because they remember what it had. Until such a member has been demoted to a
-//! learner, has caught up and was promoted again, it does not vote, stand for election, count for commits or confirm
-//! reads.
+//! Raft relies on what members have acknowledged: an entry is committed because a quorum has it on
+//! disk, and a term has one leader because no node votes twice in it. A disk that was set back to
+//! an older copy breaks that, and its own node cannot know it. The others can, because they
+//! remember what it had. Until such a member has been demoted to a learner, has caught up and was
+//! promoted again, it does not vote, stand for election, count for commits or confirm reads.
 //!
-//! The leader notices by itself when a follower lacks what it had acknowledged in the same term. Caveat: all this is
-//! kept in memory, so nothing is noticed when all nodes that knew have restarted meanwhile. Then [`crate::committed`]
-//! still keeps the entries of a member from being truncated.
+//! The leader notices by itself when a follower lacks what it had acknowledged in the same term.
+//! Caveat: all this is kept in memory, so nothing is noticed when all nodes that knew have
+//! restarted meanwhile. Then [`crate::committed`] still keeps the entries of a member from being
+//! truncated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -28,14 +30,14 @@ pub(crate) struct Held {
 }
 
 impl Held {
-    /// Whether a disk that holds this now has lost some of what it held before. Not if the term is later: that term's
-    /// leader may have truncated entries.
+    /// Whether a disk that holds this now has lost some of what it held before. Not if the term is
+    /// later: that term's leader may have truncated entries.
     pub fn lacks(self, before: Held) -> bool {
         self.term < before.term || self.term == before.term && self.last < before.last
     }
 
-    /// Whether a disk has got back what it had lost, or has what a later leader put in its place. A later term alone is
-    /// not enough.
+    /// Whether a disk has got back what it had lost, or has what a later leader put in its place. A
+    /// later term alone is not enough.
     pub fn has(self, lost: Held) -> bool {
         self.term >= lost.term && self.last >= lost.last
     }
@@ -108,8 +110,8 @@ impl Disks {
         }
     }
 
-    /// What it means that a follower reports to lack `entry`. `before`: what it had acknowledged in this term when the
-    /// request was sent.
+    /// What it means that a follower reports to lack `entry`. `before`: what it had acknowledged in
+    /// this term when the request was sent.
     pub fn conflict(
         &self,
         peer: u64,
@@ -151,12 +153,14 @@ impl Disks {
         self.found.notify_one();
     }
 
-    /// Whether a member may be sent entries. Not one that was set back and still has a vote: its answers would count.
+    /// Whether a member may be sent entries. Not one that was set back and still has a vote: its
+    /// answers would count.
     pub fn may_follow(&self, peer: u64) -> bool {
         self.lock().older.get(&peer) != Some(&Older::Found)
     }
 
-    /// Whether a member's disk was set back and has not caught up: its votes and confirmations do not count.
+    /// Whether a member's disk was set back and has not caught up: its votes and confirmations do
+    /// not count.
     pub fn is_older(&self, peer: u64) -> bool {
         self.lock().older.contains_key(&peer)
     }
@@ -166,8 +170,8 @@ impl Disks {
         self.lock().older.keys().copied().collect()
     }
 
-    /// Forgets nodes that are no longer members, and those that vote again because another leader has let them catch
-    /// up.
+    /// Forgets nodes that are no longer members, and those that vote again because another leader
+    /// has let them catch up.
     pub fn follow(&self, status: &GroupStatus) {
         let mut known = self.lock();
         let is_member = |peer: &u64| status.members.contains_key(peer);
@@ -190,7 +194,8 @@ impl Disks {
         waiting.map(|(peer, _)| *peer).collect()
     }
 
-    /// Lets a learner catch up: it is sent the log again, and has caught up when it has everything up to `last`.
+    /// Lets a learner catch up: it is sent the log again, and has caught up when it has everything
+    /// up to `last`.
     pub fn catches_up(&self, peer: u64, last: LogPos) {
         let mut known = self.lock();
         known.acknowledged.remove(&peer);

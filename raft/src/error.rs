@@ -74,7 +74,8 @@ pub enum ProposeError {
     /// The entry is too large. Nothing was proposed.
     #[error("a log entry of {bytes} bytes exceeds the limit of {limit}")]
     TooLarge { bytes: usize, limit: usize },
-    /// The entry may be committed later, or never. Retry only commands that the state machine recognises as repeated.
+    /// The entry may be committed later, or never. Retry only commands that the state machine
+    /// recognises as repeated.
     #[error("the outcome of the proposal is unknown: {reason}")]
     Unknown { reason: String },
     /// The group is shut down. Nothing was proposed.

@@ -14,11 +14,13 @@ use crate::terms::Terms;
 use crate::types::{Member, Membership, SnapshotMeta, StoredMembership, log_id};
 use crate::wal::{LogPos, StoredVote, Wal};
 
-/// The term in which the given state counts as committed. The group has had no other members, so it is the first one.
+/// The term in which the given state counts as committed. The group has had no other members, so it
+/// is the first one.
 const TERM: u64 = 1;
 
-/// Founds a group with `node` as its only member, on a node that has nothing of the group yet. `content` writes the
-/// state, which counts as the result of the entries up to `index`. The member elects itself at its first start.
+/// Founds a group with `node` as its only member, on a node that has nothing of the group yet.
+/// `content` writes the state, which counts as the result of the entries up to `index`. The member
+/// elects itself at its first start.
 ///
 /// # Errors
 /// If the snapshot or the log cannot be written.

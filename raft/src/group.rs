@@ -37,9 +37,11 @@ use crate::{
 
 /// Unit of the limit on proposals in flight.
 const PERMIT_BYTES: usize = 1024;
-/// On a full disk, a snapshot is taken only if it frees at least one part in this many of its own size.
+/// On a full disk, a snapshot is taken only if it frees at least one part in this many of its own
+/// size.
 const RELIEF_SHARE: u64 = 64;
-/// A member that lacks at most this many entries counts as caught up: under load some are always in flight.
+/// A member that lacks at most this many entries counts as caught up: under load some are always in
+/// flight.
 const LAG_ENTRIES_MAX: u64 = 256;
 /// Pause between attempts while the group has no leader.
 const LEADER_RETRY: Duration = Duration::from_millis(2);
@@ -53,7 +55,8 @@ pub struct GroupStatus {
     pub term: u64,
     /// The leader of that term, if known.
     pub leader: Option<u64>,
-    /// Whether this node leads, as far as it knows. That is not enough for reads, see [`RaftGroup::read_index`].
+    /// Whether this node leads, as far as it knows. That is not enough for reads, see
+    /// [`RaftGroup::read_index`].
     pub is_leader: bool,
     pub voters: BTreeSet<u64>,
     /// The voters are being changed: both the old and the new ones have to agree (joint consensus).
@@ -80,7 +83,8 @@ pub struct Proposed<R> {
     pub response: R,
 }
 
-/// A member of a group. Clones share it. It runs until [`RaftGroup::shutdown`], even if all handles are dropped.
+/// A member of a group. Clones share it. It runs until [`RaftGroup::shutdown`], even if all handles
+/// are dropped.
 pub struct RaftGroup<SM: StateMachine> {
     inner: Arc<Inner>,
     types: PhantomData<fn() -> SM>,
@@ -107,9 +111,9 @@ struct Inner {
 }
 
 impl<SM: StateMachine> RaftGroup<SM> {
-    /// Starts this node's membership: restores the newest snapshot into `state`, replays what is known to be committed,
-    /// and stands for election at once if there is no other voter. If the group was never founded, waits for
-    /// [`RaftGroup::found`] or for a leader that adds this node.
+    /// Starts this node's membership: restores the newest snapshot into `state`, replays what is
+    /// known to be committed, and stands for election at once if there is no other voter. If the
+    /// group was never founded, waits for [`RaftGroup::found`] or for a leader that adds this node.
     ///
     /// Errors: the snapshot or the log is damaged or missing; the settings are wrong.
     pub async fn start(
@@ -150,7 +154,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
         })
     }
 
-    /// Founds the group with `members` as its voters, this node among them. Does nothing if the group exists already.
+    /// Founds the group with `members` as its voters, this node among them. Does nothing if the
+    /// group exists already.
     pub async fn found(&self, members: BTreeMap<u64, Member>) -> Result<(), GroupError> {
         match self.inner.raft.initialize(members).await {
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {
@@ -176,9 +181,9 @@ impl<SM: StateMachine> RaftGroup<SM> {
         added.map(drop).map_err(|e| self.inner.refused(&e))
     }
 
-    /// Makes `voters` the voters of the group. They must be members already; all other voters become learners. Waits
-    /// first until new voters have caught up with the log, because from the change on an absent voter counts against
-    /// the quorum. Leader only, one change at a time.
+    /// Makes `voters` the voters of the group. They must be members already; all other voters
+    /// become learners. Waits first until new voters have caught up with the log, because from the
+    /// change on an absent voter counts against the quorum. Leader only, one change at a time.
     pub async fn change_voters(&self, voters: BTreeSet<u64>) -> Result<(), GroupError> {
         let before = self.inner.status.borrow().voters.clone();
         let last = self.progress().last;
@@ -193,8 +198,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
         changed.map(drop).map_err(|e| self.inner.refused(&e))
     }
 
-    /// Removes a learner. Leader only, one change at a time. First waits until the node knows that it is a learner, unless
-    /// it does not answer: nobody tells a node that is no member.
+    /// Removes a learner. Leader only, one change at a time. First waits until the node knows that
+    /// it is a learner, unless it does not answer: nobody tells a node that is no member.
     pub async fn remove_member(&self, node: u64) -> Result<(), GroupError> {
         let mut metrics = self.inner.raft.metrics();
         let knows = async {
@@ -216,8 +221,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
 
     /// Proposes a command and waits until it is applied here. Leader only.
     ///
-    /// During an election this waits for the new leader, at most [`crate::Election::leader_wait`]. The bytes are shared
-    /// with the log, not copied.
+    /// During an election this waits for the new leader, at most [`crate::Election::leader_wait`].
+    /// The bytes are shared with the log, not copied.
     pub async fn propose(&self, payload: Bytes) -> Result<Proposed<SM::Response>, ProposeError> {
         let inner = &self.inner;
         inner.check_size(&payload)?;
@@ -232,8 +237,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
         }
     }
 
-    /// Proposes several commands, for adjacent positions in the log if possible. Returns the results in order; some may
-    /// fail and others not.
+    /// Proposes several commands, for adjacent positions in the log if possible. Returns the
+    /// results in order; some may fail and others not.
     pub async fn propose_all(
         &self,
         payloads: Vec<Bytes>,
@@ -257,17 +262,17 @@ impl<SM: StateMachine> RaftGroup<SM> {
         Ok(results.collect().await)
     }
 
-    /// Confirms with a quorum that this node leads, and waits until everything committed before this call began is
-    /// applied here: a read of the state is then linearizable. Never relies on a lease. Returns the read's log
-    /// position.
+    /// Confirms with a quorum that this node leads, and waits until everything committed before
+    /// this call began is applied here: a read of the state is then linearizable. Never relies on a
+    /// lease. Returns the read's log position.
     pub async fn read_index(&self) -> Result<LogPos, ReadError> {
         let pos = self.read_position(None).await?;
         self.wait_applied(pos.index).await?;
         Ok(pos)
     }
 
-    /// The highest term in which this node has voted or followed a leader, for a [`Witness`]. 0 while this node may not
-    /// vote.
+    /// The highest term in which this node has voted or followed a leader, for a [`Witness`]. 0
+    /// while this node may not vote.
     pub fn voted_term(&self) -> u64 {
         let shared = &self.inner.shared;
         if shared.disk_check.may_vote(&self.inner.wal, shared) {
@@ -277,8 +282,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
         }
     }
 
-    /// From now on this node asks the other voters whether its disk was set back, and votes only once they have
-    /// answered. All members must support the request.
+    /// From now on this node asks the other voters whether its disk was set back, and votes only
+    /// once they have answered. All members must support the request.
     pub fn check_disks(&self) {
         let disk_check = &self.inner.shared.disk_check;
         if !disk_check.open.swap(true, Ordering::SeqCst) {
@@ -286,8 +291,9 @@ impl<SM: StateMachine> RaftGroup<SM> {
         }
     }
 
-    /// Like [`RaftGroup::read_index`], but does not wait for the position to be applied: for a read on another member,
-    /// which waits there. `witness`: that member's own confirmation of this leader, which saves a request to it.
+    /// Like [`RaftGroup::read_index`], but does not wait for the position to be applied: for a read
+    /// on another member, which waits there. `witness`: that member's own confirmation of this
+    /// leader, which saves a request to it.
     pub async fn read_position(&self, witness: Option<Witness>) -> Result<LogPos, ReadError> {
         let inner = &self.inner;
         let now = inner.shared.host.clock.now();
@@ -388,8 +394,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
         sent.map_err(|fatal| stopped(self.inner.group(), &fatal))
     }
 
-    /// Whether this node leads, as far as it knows, and a quorum has confirmed that within about an election timeout. A
-    /// hint, for deciding when to give up.
+    /// Whether this node leads, as far as it knows, and a quorum has confirmed that within about an
+    /// election timeout. A hint, for deciding when to give up.
     pub fn has_quorum(&self) -> bool {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -420,7 +426,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
         voters.filter(|node| *node != own).max_by_key(matched)
     }
 
-    /// Whether a member has caught up with the log, but for entries in flight. Known only while this node leads.
+    /// Whether a member has caught up with the log, but for entries in flight. Known only while
+    /// this node leads.
     pub fn is_level(&self, node: u64) -> bool {
         let last = self.progress().last.unwrap_or(0);
         let matched = self.matched(node);
@@ -446,8 +453,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
         changed.map(|id| id.index())
     }
 
-    /// Members whose disks were set back to older copies, as far as this node knows. They must have no vote for as long
-    /// as they are listed here.
+    /// Members whose disks were set back to older copies, as far as this node knows. They must have
+    /// no vote for as long as they are listed here.
     pub fn older_disks(&self) -> BTreeSet<u64> {
         self.inner.shared.disks.older()
     }
@@ -463,8 +470,8 @@ impl<SM: StateMachine> RaftGroup<SM> {
         *self.inner.shared.snapshot.borrow()
     }
 
-    /// Resolves when a leader turns out to have different entries where this node has committed ones: the group has
-    /// lost entries. From then on this member refuses what such a leader sends.
+    /// Resolves when a leader turns out to have different entries where this node has committed
+    /// ones: the group has lost entries. From then on this member refuses what such a leader sends.
     pub async fn has_lost_entries(&self) {
         let mut replaced = self.inner.shared.replaced.subscribe();
         // Cannot fail: the sender lives as long as this handle.
@@ -486,11 +493,11 @@ impl<SM: StateMachine> RaftGroup<SM> {
     }
 }
 
-/// Removes what is stored of a group that no longer exists. This node's member must be shut down, see
-/// [`RaftGroup::shutdown`].
+/// Removes what is stored of a group that no longer exists. This node's member must be shut down,
+/// see [`RaftGroup::shutdown`].
 ///
-/// Snapshots are removed first: after a crash in between, the group is still in the log ([`Wal::groups`]), so that the
-/// caller knows to remove it again.
+/// Snapshots are removed first: after a crash in between, the group is still in the log
+/// ([`Wal::groups`]), so that the caller knows to remove it again.
 pub fn remove_group(
     host: &Host,
     wal: &Wal,
@@ -688,8 +695,8 @@ impl Inner {
         self.shared.host.clock.now() + self.shared.config.election.leader_wait()
     }
 
-    /// Right after founding or an election openraft may not yet know that this node leads, and answers "not leader"
-    /// without naming one. Nothing was proposed then, so trying again is safe.
+    /// Right after founding or an election openraft may not yet know that this node leads, and
+    /// answers "not leader" without naming one. Nothing was proposed then, so trying again is safe.
     async fn retry_write(
         &self,
         error: ClientWriteError<Types>,

@@ -1,10 +1,10 @@
 //! Sends heartbeats, and runs openraft's timer only while it is needed.
 //!
-//! openraft's timer checks about five times per heartbeat interval, in every group, whether a heartbeat or an election
-//! is due. A node is in many groups, most of them idle, and each check wakes tasks that find nothing to do. So the
-//! timer is off:
-//! * on a leader: heartbeats are triggered here. All groups of a process send theirs at the same moments, and share
-//!   wake-ups and packets;
+//! openraft's timer checks about five times per heartbeat interval, in every group, whether a
+//! heartbeat or an election is due. A node is in many groups, most of them idle, and each check
+//! wakes tasks that find nothing to do. So the timer is off:
+//! * on a leader: heartbeats are triggered here. All groups of a process send theirs at the same
+//!   moments, and share wake-ups and packets;
 //! * on a follower, until the minimum election timeout has passed since the leader's last append.
 //!
 //! Who may stand for election, and when exactly, remains openraft's decision.

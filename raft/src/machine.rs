@@ -44,31 +44,34 @@ const READERS_GONE: Duration = Duration::from_millis(50);
 /// A committed command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Committed {
-    /// Its position in the log. Indexes increase, but not always by one: some entries are not commands.
+    /// Its position in the log. Indexes increase, but not always by one: some entries are not
+    /// commands.
     pub pos: LogPos,
     /// The bytes that were proposed.
     pub payload: Bytes,
 }
 
-/// A replicated state machine. All members apply the same commands in the same order, so every method must be
-/// deterministic. None may block.
+/// A replicated state machine. All members apply the same commands in the same order, so every
+/// method must be deterministic. None may block.
 pub trait StateMachine: Send + 'static {
-    /// The response to a command. It reaches the proposer without being encoded; other nodes drop it.
+    /// The response to a command. It reaches the proposer without being encoded; other nodes drop
+    /// it.
     type Response: Send + 'static;
 
-    /// Applies consecutive committed commands and returns a response to each. Several come in one call, so that the new
-    /// state has to be published only once. The responses are sent after this returns. A panic ends the process.
+    /// Applies consecutive committed commands and returns a response to each. Several come in one
+    /// call, so that the new state has to be published only once. The responses are sent after this
+    /// returns. A panic ends the process.
     fn apply(&mut self, run: &[Committed]) -> Vec<Self::Response>;
 
     /// The current state, by cloning pointers: no command is applied during this call.
     fn snapshot(&self) -> Box<dyn SnapshotWriter>;
 
-    /// Estimated size of a snapshot in bytes, rather too high than too low; 0 if disk space does not matter. Called
-    /// about once a second; no command is applied meanwhile.
+    /// Estimated size of a snapshot in bytes, rather too high than too low; 0 if disk space does
+    /// not matter. Called about once a second; no command is applied meanwhile.
     fn snapshot_bytes(&self) -> u64;
 
-    /// Replaces the state by that of a snapshot. `snapshot` returns the bytes as they were written; each block has been
-    /// checked. After an error the state is undefined, and the node stops.
+    /// Replaces the state by that of a snapshot. `snapshot` returns the bytes as they were written;
+    /// each block has been checked. After an error the state is undefined, and the node stops.
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()>;
 }
 
@@ -154,7 +157,8 @@ pub(crate) struct Shared {
     pub disk_check: DiskCheck,
     /// The committed position that followers need at once.
     pub commit_delay: Arc<CommitDelay>,
-    /// A leader has different entries where this node has committed ones, see [`crate::committed`]. It is refused.
+    /// A leader has different entries where this node has committed ones, see [`crate::committed`].
+    /// It is refused.
     pub replaced: watch::Sender<bool>,
     /// The group has been shut down.
     pub stopped: AtomicBool,
@@ -207,9 +211,10 @@ impl Shared {
         *self.terms.lock() = terms;
     }
 
-    /// Whether the thread that appends a lone entry also writes and syncs it, which saves waking the log's thread. On a
-    /// follower it does: its leader waits for the entry, and there is nothing else to do. On a leader it does unless
-    /// there are readers, who might have to wait for a slow sync.
+    /// Whether the thread that appends a lone entry also writes and syncs it, which saves waking
+    /// the log's thread. On a follower it does: its leader waits for the entry, and there is
+    /// nothing else to do. On a leader it does unless there are readers, who might have to wait for
+    /// a slow sync.
     pub fn may_write(&self) -> Inline {
         if self.follows.load(Ordering::Relaxed) {
             return Inline::Now;
@@ -225,8 +230,8 @@ impl Shared {
         }
     }
 
-    /// Refuses a leader that would replace a committed entry. ENV has the only durable state, so its process ends; a
-    /// CLUSTER gets a new group.
+    /// Refuses a leader that would replace a committed entry. ENV has the only durable state, so
+    /// its process ends; a CLUSTER gets a new group.
     pub fn keep_committed(&self, leader: u64, index: u64) -> GroupError {
         let group = self.config.group.0;
         let error = GroupError::CommittedReplaced {
@@ -290,7 +295,8 @@ struct Inner {
 }
 
 impl Machine {
-    /// Opens the state machine with its newest snapshot. Errors: the snapshot is damaged or cannot be restored.
+    /// Opens the state machine with its newest snapshot. Errors: the snapshot is damaged or cannot
+    /// be restored.
     pub fn open(shared: Arc<Shared>, state: impl StateMachine) -> Result<Machine, SnapshotError> {
         let mut inner = Inner {
             state: Box::new(state),
@@ -360,7 +366,8 @@ impl Machine {
             .last
             .is_none_or(|last| last.index() + 1 == first.index);
         if self.strict && !(follows && consecutive) {
-            // If a committed entry were skipped, this node's state would differ from the others' for ever.
+            // If a committed entry were skipped, this node's state would differ from the others'
+            // for ever.
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 "committed entries are missing",
@@ -504,7 +511,8 @@ impl Run {
     }
 }
 
-/// Answers the proposer of an entry that is not a command. It need not wait for a new state to be published.
+/// Answers the proposer of an entry that is not a command. It need not wait for a new state to be
+/// published.
 fn respond_empty(responder: Option<ApplyResponder<Types>>) {
     if let Some(responder) = responder {
         responder.send(Response::none());

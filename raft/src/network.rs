@@ -38,8 +38,8 @@ use crate::{GroupId, Member};
 
 /// Bytes of a snapshot in one request.
 const PIECE_BYTES: usize = 1 << 20;
-/// An append gets one more millisecond per this many bytes: a large one that timed out and was sent again would never
-/// arrive.
+/// An append gets one more millisecond per this many bytes: a large one that timed out and was sent
+/// again would never arrive.
 const APPEND_BYTES_PER_MS: u64 = 4 << 10;
 /// Timeout for the last piece of a snapshot: the receiver restores its state before it answers.
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(600);
@@ -81,7 +81,8 @@ pub(crate) struct Client {
     group: GroupId,
     target: u64,
     member: Member,
-    /// The last entry that the target is known to have, as a follower of this vote's leader, see [`Client::learn`].
+    /// The last entry that the target is known to have, as a follower of this vote's leader, see
+    /// [`Client::learn`].
     has: Option<(Vote, LogPos)>,
     /// When the last request was sent that the target has answered.
     heard: Instant,
@@ -122,11 +123,12 @@ impl Client {
         }
     }
 
-    /// A follower that has more entries than it was sent names its last one. If this node has that entry too, both logs
-    /// are equal up to there (log matching, Raft paper, section 5.3).
+    /// A follower that has more entries than it was sent names its last one. If this node has that
+    /// entry too, both logs are equal up to there (log matching, Raft paper, section 5.3).
     ///
-    /// A new openraft leader needs a dozen steps to find the last entry that it shares with a follower, and nothing is
-    /// committed meanwhile. With this, only the first step costs a round trip.
+    /// A new openraft leader needs a dozen steps to find the last entry that it shares with a
+    /// follower, and nothing is committed meanwhile. With this, only the first step costs a round
+    /// trip.
     fn learn(
         &mut self,
         leader: Vote,
@@ -147,8 +149,8 @@ impl Client {
         AppendEntriesResponse::Success
     }
 
-    /// Whether the target follows the leader of `term`. It can say so while its disk is slow, when appends get no answer
-    /// in time.
+    /// Whether the target follows the leader of `term`. It can say so while its disk is slow, when
+    /// appends get no answer in time.
     async fn follows(&self, term: u64) -> bool {
         let (heartbeat, _, _) = self.shared.config.millis();
         let timeout = Duration::from_millis(heartbeat);
@@ -162,8 +164,8 @@ impl Client {
         self.shared.disks.acknowledges(self.target, held);
     }
 
-    /// openraft assumes that followers keep what they have acknowledged. A conflict that shows the opposite is withheld
-    /// from it until it has been told to expect one, see [`crate::disks`].
+    /// openraft assumes that followers keep what they have acknowledged. A conflict that shows the
+    /// opposite is withheld from it until it has been told to expect one, see [`crate::disks`].
     fn check_conflict(
         &self,
         term: u64,
@@ -178,9 +180,10 @@ impl Client {
         }
     }
 
-    /// Whether the target has told this leader before that it has these entries, so that they need not be sent.
-    /// openraft takes each answer as proof that the target still follows this leader, and readers rely on that (hazard
-    /// H1). So the target must have answered a request that was sent after the last reader came.
+    /// Whether the target has told this leader before that it has these entries, so that they need
+    /// not be sent. openraft takes each answer as proof that the target still follows this leader,
+    /// and readers rely on that (hazard H1). So the target must have answered a request that was
+    /// sent after the last reader came.
     fn is_known(&self, request: &AppendEntriesRequest<Types>) -> bool {
         let read = self.shared.read_nanos.load(Ordering::SeqCst);
         if self.heard.as_nanos() <= read {
@@ -482,9 +485,9 @@ impl Server {
         }
     }
 
-    /// After disks were set back, votes are forgotten and a term may get two leaders. Neither vote is higher than the
-    /// other, so the leader that asks would go on without this node. It is told of a later term instead, in which the
-    /// group elects again.
+    /// After disks were set back, votes are forgotten and a term may get two leaders. Neither vote
+    /// is higher than the other, so the leader that asks would go on without this node. It is told
+    /// of a later term instead, in which the group elects again.
     fn next_term(&self, leader: StoredVote, own: Vote) -> Vote {
         let known = stored_vote(&own);
         if known.committed && known.term == leader.term && known.node != leader.node {
@@ -494,8 +497,8 @@ impl Server {
         }
     }
 
-    /// The answer once the entries up to `sent` are in the log. If the log has more, it names the last one, see
-    /// [`Client::learn`].
+    /// The answer once the entries up to `sent` are in the log. If the log has more, it names the
+    /// last one, see [`Client::learn`].
     fn appended(&self, leader: StoredVote, sent: LogPos) -> AppendEntriesResponse<Types> {
         match self.wal.last_durable(self.shared.config.group, leader) {
             Some(last) if last.index > sent.index => {
@@ -620,8 +623,9 @@ mod tests {
     use host::Host;
     use host::sim::SimDisk;
 
-    /// H1: openraft takes every answer as proof that the target still follows this leader. An answer that is made up
-    /// here must follow a real one to a request sent after the last reader came.
+    /// H1: openraft takes every answer as proof that the target still follows this leader. An
+    /// answer that is made up here must follow a real one to a request sent after the last reader
+    /// came.
     #[tokio::test]
     async fn what_a_follower_is_known_to_have_confirms_no_reader() {
         let host = Host {

@@ -19,15 +19,17 @@ pub enum PeerError {
     /// No answer in time.
     #[error("peer did not answer in time")]
     Timeout,
-    /// The peer cannot serve the request: it is not a member, is shut down, or cannot read the request.
+    /// The peer cannot serve the request: it is not a member, is shut down, or cannot read the
+    /// request.
     #[error("peer refused: {0}")]
     Refused(String),
 }
 
-/// Carries requests to peers. An implementation gives up after `timeout`, delivers a request at most once, and may
-/// lose, delay and reorder requests.
+/// Carries requests to peers. An implementation gives up after `timeout`, delivers a request at
+/// most once, and may lose, delay and reorder requests.
 pub trait Peers: Send + Sync + 'static {
-    /// Sends a request to node `to`, which the group's membership describes by `member`, and waits for its answer.
+    /// Sends a request to node `to`, which the group's membership describes by `member`, and waits
+    /// for its answer.
     fn call(
         &self,
         to: u64,
@@ -67,7 +69,8 @@ pub trait Responder: Send + Sync {
     fn respond(&self, kind: RpcKind, body: Bytes) -> BoxFuture<'static, Result<Bytes, PeerError>>;
 }
 
-/// Members in one process that call each other directly. Links can be cut in each direction. For tests and demos.
+/// Members in one process that call each other directly. Links can be cut in each direction. For
+/// tests and demos.
 #[derive(Clone, Default)]
 pub struct LocalPeers {
     inner: Arc<Mutex<Local>>,
@@ -95,7 +98,8 @@ impl LocalPeers {
         self.lock().members.remove(&(node, group));
     }
 
-    /// Cuts or restores the link for requests from `from` to `to`. Answers to requests of `to` still get through.
+    /// Cuts or restores the link for requests from `from` to `to`. Answers to requests of `to`
+    /// still get through.
     pub fn cut(&self, from: u64, to: u64, cut: bool) {
         let mut local = self.lock();
         if cut {

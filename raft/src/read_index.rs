@@ -1,22 +1,25 @@
 //! Read positions: how a leader confirms for its readers that it still leads.
 //!
-//! A reader may be given position p if everything that anybody could have seen before the reader asked is at or below
-//! p. The leader has to find out two things for this, both *after* the reader asked (hazards H1 and H2 in
-//! docs/internals/hazards.md):
-//! - **No later term had a leader by then.** Each voter reports the highest term in which it has voted. If a quorum,
-//!   including this node, has not voted in a later term, then no later leader was elected before the first of them was
-//!   asked. Whatever a later leader commits comes after the reader's question.
-//! - **Which entries others may know to be committed.** A leader first commits an entry of its own term, and with it
-//!   all earlier ones. From then on others learn that an entry is committed only when this node tells a follower or
-//!   applies the entry. [`ReadIndex::note_committed`] notes the position before either happens.
+//! A reader may be given position p if everything that anybody could have seen before the reader
+//! asked is at or below p. The leader has to find out two things for this, both *after* the reader
+//! asked (hazards H1 and H2 in docs/internals/hazards.md):
+//! - **No later term had a leader by then.** Each voter reports the highest term in which it has
+//!   voted. If a quorum, including this node, has not voted in a later term, then no later leader
+//!   was elected before the first of them was asked. Whatever a later leader commits comes after
+//!   the reader's question.
+//! - **Which entries others may know to be committed.** A leader first commits an entry of its own
+//!   term, and with it all earlier ones. From then on others learn that an entry is committed only
+//!   when this node tells a follower or applies the entry. [`ReadIndex::note_committed`] notes the
+//!   position before either happens.
 //!
-//! This is ReadIndex (Ongaro, Consensus: Bridging Theory and Practice, section 6.4) with a request that asks only for
-//! the term. openraft sends heartbeats instead, which at each node pass through the core task that also drives the log.
-//! That remains the fallback when there is no quick answer: no committed entry of this term yet, no quorum, or another
-//! leader.
+//! This is ReadIndex (Ongaro, Consensus: Bridging Theory and Practice, section 6.4) with a request
+//! that asks only for the term. openraft sends heartbeats instead, which at each node pass through
+//! the core task that also drives the log. That remains the fallback when there is no quick answer:
+//! no committed entry of this term yet, no quorum, or another leader.
 //!
-//! A voter that asks for a read position sends its own voted term along, see [`Witness`]. That counts as its answer,
-//! because it was taken after its readers asked. In a group of three, this voter and the leader are a quorum.
+//! A voter that asks for a read position sends its own voted term along, see [`Witness`]. That
+//! counts as its answer, because it was taken after its readers asked. In a group of three, this
+//! voter and the leader are a quorum.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -42,7 +45,8 @@ const HEDGE: Duration = Duration::from_millis(2);
 /// One in this many rounds asks all voters, to find the quickest one.
 const ALL_EVERY: u64 = 64;
 
-/// This node's voted term, committed position and membership, noted before others can learn of them.
+/// This node's voted term, committed position and membership, noted before others can learn of
+/// them.
 #[derive(Debug, Default)]
 pub(crate) struct ReadIndex {
     /// The highest term in which this node has voted or followed a leader, or is about to.
@@ -67,8 +71,8 @@ impl ReadIndex {
         self.term.load(Ordering::SeqCst)
     }
 
-    /// Notes that an entry is committed. To be called before anybody can learn of it, also from this node's state
-    /// machine.
+    /// Notes that an entry is committed. To be called before anybody can learn of it, also from
+    /// this node's state machine.
     pub fn note_committed(&self, pos: LogPos) {
         let mut committed = self.lock();
         if committed.is_none_or(|known| known.index < pos.index) {
@@ -99,7 +103,8 @@ impl ReadIndex {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Witness {
     pub node: u64,
-    /// The voter's [`crate::RaftGroup::voted_term`], taken after the last of its readers had arrived.
+    /// The voter's [`crate::RaftGroup::voted_term`], taken after the last of its readers had
+    /// arrived.
     pub term: u64,
 }
 
@@ -112,7 +117,8 @@ struct Lead {
 }
 
 impl Lead {
-    /// Whether `agreed` is a quorum of the voters. While the voters change: of both the old and the new ones.
+    /// Whether `agreed` is a quorum of the voters. While the voters change: of both the old and the
+    /// new ones.
     fn is_quorum(&self, agreed: &BTreeSet<u64>) -> bool {
         let configs = self.membership.membership().get_joint_config();
         configs.iter().all(|voters| is_majority(voters, agreed))
@@ -131,7 +137,8 @@ pub(crate) struct Confirmer {
 }
 
 impl Confirmer {
-    /// The read position, if this node leads and a quorum confirms it quickly. `None`: no quick answer, ask openraft.
+    /// The read position, if this node leads and a quorum confirms it quickly. `None`: no quick
+    /// answer, ask openraft.
     pub async fn confirm(&self, witness: Option<Witness>) -> Option<LogPos> {
         let lead = self.lead()?;
         let mut agreed = BTreeSet::from([self.shared.config.node]);
@@ -151,7 +158,8 @@ impl Confirmer {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let (own, vote) = (self.shared.config.node, metrics.vote.leader_id());
-        // openraft's metrics may lag. They are current if their term and membership are those noted here in advance.
+        // openraft's metrics may lag. They are current if their term and membership are those noted
+        // here in advance.
         let leads = metrics.state == ServerState::Leader
             && vote.voted_for == own
             && vote.term == readers.term();
@@ -169,7 +177,8 @@ impl Confirmer {
         })
     }
 
-    /// Asks voters for their voted term, until those that confirm this leader's term are a quorum, `agreed` included.
+    /// Asks voters for their voted term, until those that confirm this leader's term are a quorum,
+    /// `agreed` included.
     async fn round(&self, lead: &Lead, mut agreed: BTreeSet<u64>) -> bool {
         let mut others = self.others(lead, &agreed);
         let mut ask_now = self.needed(lead, &agreed, others.len());
@@ -220,8 +229,8 @@ impl Confirmer {
         others
     }
 
-    /// How many of the `others` to ask first: as many as a quorum needs, but now and then, and while the voters change,
-    /// all.
+    /// How many of the `others` to ask first: as many as a quorum needs, but now and then, and
+    /// while the voters change, all.
     fn needed(&self, lead: &Lead, agreed: &BTreeSet<u64>, others: usize) -> usize {
         let round = self
             .shared

@@ -1,5 +1,5 @@
-//! Sends the log again to members whose disks were set back, once they are learners. Demoting them is up to the owner
-//! of the group, see [`crate::RaftGroup::older_disks`].
+//! Sends the log again to members whose disks were set back, once they are learners. Demoting them
+//! is up to the owner of the group, see [`crate::RaftGroup::older_disks`].
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -44,7 +44,8 @@ pub(crate) async fn run(
             if now.voters.contains(&node) {
                 continue;
             }
-            // Only the leader knows what the member had acknowledged. A new leader starts over with every member.
+            // Only the leader knows what the member had acknowledged. A new leader starts over with
+            // every member.
             if now.is_leader && !may_revert(&raft, node).await {
                 shared.host.clock.sleep(RETRY).await;
                 shared.disks.found.notify_one();
@@ -59,7 +60,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Lets openraft accept, once, that a member lacks what it had acknowledged. False if this node no longer leads.
+/// Lets openraft accept, once, that a member lacks what it had acknowledged. False if this node no
+/// longer leads.
 async fn may_revert(raft: &Raft<Types, Machine>, node: u64) -> bool {
     let allowed = raft.trigger().allow_next_revert(&node, true).await;
     matches!(allowed, Ok(Ok(())))

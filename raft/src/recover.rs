@@ -1,8 +1,8 @@
 //! Recovery from the loss of a majority: one surviving member becomes the only member.
 //!
-//! Entries that others acknowledged and this member never received are lost. Entries that it received become committed,
-//! also those that no quorum had. The caller has to make sure that the other members never come back, and that only one
-//! member is recovered this way.
+//! Entries that others acknowledged and this member never received are lost. Entries that it
+//! received become committed, also those that no quorum had. The caller has to make sure that the
+//! other members never come back, and that only one member is recovered this way.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,8 +16,8 @@ use crate::{GroupId, codec};
 pub struct SurvivingLog {
     /// The highest term it has seen.
     pub term: u64,
-    /// Its last entry. Of several surviving members, the one whose last entry has the highest term, then index, has the
-    /// most.
+    /// Its last entry. Of several surviving members, the one whose last entry has the highest term,
+    /// then index, has the most.
     pub last: Option<LogPos>,
     /// The last entry that it knew to be committed. Later ones may have been committed, too.
     pub committed: Option<LogPos>,
@@ -49,8 +49,8 @@ pub fn remains(wal: &Wal, group: GroupId) -> io::Result<SurvivingLog> {
     })
 }
 
-/// Makes `node` the only member of the group, by appending a membership entry. The group must not be running; it elects
-/// itself at its next start. Returns the position of the new entry.
+/// Makes `node` the only member of the group, by appending a membership entry. The group must not
+/// be running; it elects itself at its next start. Returns the position of the new entry.
 ///
 /// # Errors
 /// If this node has no log of the group, or the log cannot be written.

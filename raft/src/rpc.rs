@@ -1,7 +1,7 @@
 //! Encoding of Raft's requests and answers.
 //!
-//! A request is an [`RpcKind`] and a body; its answer is a body of the same kind. The transport sees opaque bytes. A
-//! body that cannot be decoded is an error of the peer, never a panic.
+//! A request is an [`RpcKind`] and a body; its answer is a body of the same kind. The transport
+//! sees opaque bytes. A body that cannot be decoded is an error of the peer, never a panic.
 
 use bytes::Bytes;
 use openraft::raft::{
@@ -35,7 +35,8 @@ pub enum RpcKind {
     Snapshot,
     /// The leader asks for the highest term in which the receiver has voted. The body is empty.
     VotedTerm,
-    /// A voter reports what its disk holds, and asks whether it held more before. Release 0.1.0 does not support it.
+    /// A voter reports what its disk holds, and asks whether it held more before. Release 0.1.0
+    /// does not support it.
     DiskReport,
 }
 
@@ -253,7 +254,8 @@ pub(crate) fn decode_transferred(bytes: &Bytes) -> Option<TransferLeaderResponse
     r.end(response)
 }
 
-/// A piece of a snapshot file. Pieces come in order; the first has offset 0, the last ends at `file_bytes`.
+/// A piece of a snapshot file. Pieces come in order; the first has offset 0, the last ends at
+/// `file_bytes`.
 #[derive(Debug)]
 pub(crate) struct SnapshotPiece {
     pub vote: Vote,

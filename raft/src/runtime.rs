@@ -1,5 +1,5 @@
-//! tokio as openraft's runtime, with the busy time of its tasks metered. Time and randomness can be simulated, see
-//! [`time`].
+//! tokio as openraft's runtime, with the busy time of its tasks metered. Time and randomness can be
+//! simulated, see [`time`].
 
 mod time;
 
@@ -21,8 +21,8 @@ pub use time::simulate_this_thread;
 use time::{Elapsed, GroupInstant, GroupRng, Sleep, Timeout};
 
 thread_local! {
-    /// The class of the group that is being started on this thread. openraft spawns its core and apply tasks
-    /// synchronously, so they find it here.
+    /// The class of the group that is being started on this thread. openraft spawns its core and
+    /// apply tasks synchronously, so they find it here.
     static STARTING: Cell<Option<GroupClass>> = const { Cell::new(None) };
     /// A future that will run in the core task of the group that is being started.
     static BESIDE_CORE: Cell<Option<BoxFuture<'static, ()>>> = const { Cell::new(None) };
@@ -59,7 +59,8 @@ enum Role {
     Other,
 }
 
-/// Polls `beside` first whenever `main` is polled, so that messages from `beside` to `main` need no wake-up.
+/// Polls `beside` first whenever `main` is polled, so that messages from `beside` to `main` need no
+/// wake-up.
 fn beside<M: Future + Unpin>(
     beside: Option<BoxFuture<'static, ()>>,
     main: M,

@@ -1,11 +1,13 @@
-//! Snapshot files: a header block with what the snapshot covers, data blocks, an end block; each with its CRC.
+//! Snapshot files: a header block with what the snapshot covers, data blocks, an end block; each
+//! with its CRC.
 //!
 //! ```text
 //! block  magic 4 | payload bytes 4 | number 4 | kind 4 | crc 4 | payload
 //! ```
-//! The CRC covers the fields before it and the payload, the number counts blocks from zero, the end block tells how
-//! many bytes the data blocks hold, and the file ends with it: so every byte of the file is checked. A file gets its
-//! name `<index>.snap` only after it is durable, so a file of that name is whole or damaged, never unfinished.
+//! The CRC covers the fields before it and the payload, the number counts blocks from zero, the end
+//! block tells how many bytes the data blocks hold, and the file ends with it: so every byte of the
+//! file is checked. A file gets its name `<index>.snap` only after it is durable, so a file of that
+//! name is whole or damaged, never unfinished.
 
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -26,14 +28,16 @@ const VERSION_WITH_TERMS: u32 = 2;
 const HEADER_BYTES: usize = 20;
 /// Payload of a data block.
 const BLOCK_BYTES: usize = 256 << 10;
-/// Limit on the payload of any block. That of the header block is bounded by the limits of a membership.
+/// Limit on the payload of any block. That of the header block is bounded by the limits of a
+/// membership.
 const PAYLOAD_BYTES_MAX: usize = 16 << 20;
 
 const KIND_HEADER: u32 = 1;
 const KIND_DATA: u32 = 2;
 const KIND_END: u32 = 3;
 
-/// A finished snapshot file, open for reading. It stays readable after it was removed from the directory.
+/// A finished snapshot file, open for reading. It stays readable after it was removed from the
+/// directory.
 #[derive(Clone)]
 pub(crate) struct SnapshotFile {
     pub path: PathBuf,
@@ -65,8 +69,8 @@ impl SnapshotDir {
                 snapshots.remove(&name)?;
             }
         }
-        // The log may be purged up to a snapshot found here. An earlier process may have died before the file's name
-        // was durable.
+        // The log may be purged up to a snapshot found here. An earlier process may have died
+        // before the file's name was durable.
         snapshots
             .disk
             .sync_dir(dir)
@@ -105,7 +109,8 @@ impl SnapshotDir {
             .map_err(|e| SnapshotError::io("remove", path, e))
     }
 
-    /// The newest snapshot, with its header block checked. Names are hexadecimal of fixed width, so they sort.
+    /// The newest snapshot, with its header block checked. Names are hexadecimal of fixed width, so
+    /// they sort.
     pub fn newest(&self) -> Result<Option<SnapshotFile>, SnapshotError> {
         let names = self.names()?;
         let Some(name) = names.iter().rfind(|name| name.ends_with(".snap")) else {
@@ -135,8 +140,8 @@ impl SnapshotDir {
         })
     }
 
-    /// Writes a snapshot; `content` produces the data. When this returns, the snapshot is durable and the only one.
-    /// Release 0.1.0 can read it if `terms` is empty.
+    /// Writes a snapshot; `content` produces the data. When this returns, the snapshot is durable
+    /// and the only one. Release 0.1.0 can read it if `terms` is empty.
     pub fn write(
         &self,
         meta: &SnapshotMeta,
@@ -178,8 +183,8 @@ impl SnapshotDir {
         self.dir.join(format!("incoming-{number:016x}.tmp"))
     }
 
-    /// Makes a snapshot from elsewhere this group's own: renames the file if it was received into this directory,
-    /// copies it otherwise.
+    /// Makes a snapshot from elsewhere this group's own: renames the file if it was received into
+    /// this directory, copies it otherwise.
     pub fn adopt(&self, snapshot: &SnapshotFile) -> Result<SnapshotFile, SnapshotError> {
         let SnapshotFile {
             path,
@@ -219,7 +224,8 @@ impl SnapshotDir {
         Ok(published)
     }
 
-    /// Removes all but the newest snapshot. That may be one that was received from the leader meanwhile.
+    /// Removes all but the newest snapshot. That may be one that was received from the leader
+    /// meanwhile.
     pub fn remove_older(&self) -> Result<(), SnapshotError> {
         let mut names = self.names()?;
         names.retain(|name| name.ends_with(".snap"));
@@ -302,7 +308,8 @@ fn decode_header(bytes: &Bytes) -> Option<(SnapshotMeta, Terms)> {
 }
 
 impl SnapshotFile {
-    /// The data, checked block by block as it is read. The rest of the file is checked by [`SnapshotReader::finish`].
+    /// The data, checked block by block as it is read. The rest of the file is checked by
+    /// [`SnapshotReader::finish`].
     pub fn read(&self) -> Result<SnapshotReader, SnapshotError> {
         let mut blocks = self.blocks();
         blocks.header()?;
@@ -339,7 +346,8 @@ impl SnapshotFile {
     ) -> Result<(), SnapshotError> {
         let mut reader = self.read()?;
         let restored = restore(&mut reader);
-        // Damage explains a failure to restore, so it is reported first. The rest of the file is checked for it, too.
+        // Damage explains a failure to restore, so it is reported first. The rest of the file is
+        // checked for it, too.
         reader.finish()?;
         restored.map_err(|source| SnapshotError::Restore {
             path: self.path.clone(),

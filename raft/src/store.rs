@@ -19,12 +19,12 @@ use crate::wal::{EntryKind, Wal};
 /// How much of the log is read at once for the apply task: bounds memory after a restart.
 const READ_BYTES_MAX: u64 = 4 << 20;
 
-/// How much of the log a follower is sent at once, except for a single larger entry: it has to arrive and be written
-/// within little more than a heartbeat interval.
+/// How much of the log a follower is sent at once, except for a single larger entry: it has to
+/// arrive and be written within little more than a heartbeat interval.
 const SEND_BYTES_MAX: u64 = 256 << 10;
 
-/// Appends up to this size may be written by the core task itself, see [`Shared::may_write`]. With many clients at
-/// once, entries are larger.
+/// Appends up to this size may be written by the core task itself, see [`Shared::may_write`]. With
+/// many clients at once, entries are larger.
 const INLINE_BYTES_MAX: usize = 1 << 10;
 
 /// See the module. Cloning shares the log.
@@ -56,7 +56,8 @@ impl GroupStore {
         })
     }
 
-    /// Reads the next part of `range`, and returns it with the rest of the range. The range may reach beyond the log.
+    /// Reads the next part of `range`, and returns it with the rest of the range. The range may
+    /// reach beyond the log.
     fn next_piece(&self, range: Range<u64>) -> Option<(Vec<io::Result<Entry>>, Range<u64>)> {
         if range.is_empty() {
             return None;
@@ -145,8 +146,8 @@ impl RaftLogStorage<Types> for GroupStore {
         if vote.committed
             && before.is_some_and(|old| (old.term, old.node) == (vote.term, vote.node))
         {
-            // No sync: a leader that was just elected and its followers would each have to wait for it. After a crash
-            // the vote is only granted, not committed, which breaks no promise.
+            // No sync: a leader that was just elected and its followers would each have to wait for
+            // it. After a crash the vote is only granted, not committed, which breaks no promise.
             return self.wal.vote_granted(self.group, vote);
         }
         let (done, durable) = tokio::sync::oneshot::channel();
@@ -184,8 +185,8 @@ impl RaftLogStorage<Types> for GroupStore {
             self.shared.read_index.membership(membership.pos.index);
         }
         let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
-        // Other entries are rare and belong to elections. If the core task wrote them, openraft would learn of it out
-        // of order with votes, and warn.
+        // Other entries are rare and belong to elections. If the core task wrote them, openraft
+        // would learn of it out of order with votes, and warn.
         let commands = entries.iter().all(|entry| entry.kind == EntryKind::Normal);
         let done = Box::new(move |result| callback.io_completed(result));
         let inline = if bytes <= INLINE_BYTES_MAX && commands {

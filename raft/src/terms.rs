@@ -1,5 +1,5 @@
-//! The term of each applied entry, remembered for longer than the entry itself: shows whether two logs share their
-//! history.
+//! The term of each applied entry, remembered for longer than the entry itself: shows whether two
+//! logs share their history.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

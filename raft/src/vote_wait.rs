@@ -1,10 +1,11 @@
 //! Gives an election the time that slow disks need.
 //!
-//! A vote counts once it is on the voter's disk. openraft waits for votes for the minimum election timeout, and the
-//! next candidate soon asks again, in a new term. If each sync takes longer than that, because another process writes
-//! gigabytes or a network volume stalls, the group never gets a leader. So the second election in a row without a
-//! leader waits twice as long for votes as the first, the third twice as long as the second, and so on. Until that time
-//! is over, nobody who voted starts another election.
+//! A vote counts once it is on the voter's disk. openraft waits for votes for the minimum election
+//! timeout, and the next candidate soon asks again, in a new term. If each sync takes longer than
+//! that, because another process writes gigabytes or a network volume stalls, the group never gets
+//! a leader. So the second election in a row without a leader waits twice as long for votes as the
+//! first, the third twice as long as the second, and so on. Until that time is over, nobody who
+//! voted starts another election.
 
 use std::pin::pin;
 use std::sync::Arc;

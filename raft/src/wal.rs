@@ -1,20 +1,23 @@
 //! One write-ahead log for all groups of a process.
 //!
-//! Appends, votes, truncations and purges of all groups are queued as records. The writer writes everything queued as
-//! one batch, syncs once, and calls the callbacks in order (group commit). Segments of a fixed size are made in
-//! advance; two are kept in reserve, so that a node with a full disk can still vote and delete data
-//! ([`Wal::disk_low`]).
+//! Appends, votes, truncations and purges of all groups are queued as records. The writer writes
+//! everything queued as one batch, syncs once, and calls the callbacks in order (group commit).
+//! Segments of a fixed size are made in advance; two are kept in reserve, so that a node with a
+//! full disk can still vote and delete data ([`Wal::disk_low`]).
 //!
-//! A segment is removed once it holds no live entry. A quiet group's few live entries are copied forward when the log
-//! grows beyond [`WalConfig::segments_max`]; a busy group frees its own by snapshot and purge. Each segment begins with
-//! the small state of all groups (vote, committed, purged), so only entries ever keep a segment.
+//! A segment is removed once it holds no live entry. A quiet group's few live entries are copied
+//! forward when the log grows beyond [`WalConfig::segments_max`]; a busy group frees its own by
+//! snapshot and purge. Each segment begins with the small state of all groups (vote, committed,
+//! purged), so only entries ever keep a segment.
 //!
-//! At start-up (see `scan`) a torn last batch is cut off; anything else that is not as it was written is refused with
-//! file and offset. The last whole batch is written again before anything relies on it, see `tail`.
+//! At start-up (see `scan`) a torn last batch is cut off; anything else that is not as it was
+//! written is refused with file and offset. The last whole batch is written again before anything
+//! relies on it, see `tail`.
 //!
-//! Caveats: an error of write or sync ends the log for good, and the owner's fatal hook is expected to end the process:
-//! after a failed sync nobody knows what the disk holds. Dead entries in a sealed segment, and its unused end, are not
-//! read again while the process runs; changes there are found at the next start, or do not matter.
+//! Caveats: an error of write or sync ends the log for good, and the owner's fatal hook is expected
+//! to end the process: after a failed sync nobody knows what the disk holds. Dead entries in a
+//! sealed segment, and its unused end, are not read again while the process runs; changes there are
+//! found at the next start, or do not matter.
 
 mod error;
 mod format;
@@ -52,7 +55,8 @@ use segment::{Segment, Spares};
 use snapshot_space::SnapshotSpaces;
 use tail::Tail;
 
-/// A batch is closed when its records reach this size, or an eighth of a segment. A single request may exceed it.
+/// A batch is closed when its records reach this size, or an eighth of a segment. A single request
+/// may exceed it.
 const BATCH_BYTES_MAX: usize = 2 << 20;
 /// The cache is not searched for purged entries while it has fewer entries than this.
 const CACHE_SWEEP_MIN: usize = 1024;
@@ -63,7 +67,8 @@ const SMALL_RECORD_BYTES: usize = 64;
 /// How often the free space is checked, and a failed preallocation retried.
 const SPACE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Called once a request is durable, or has failed for good; on the thread that wrote, so it must not block.
+/// Called once a request is durable, or has failed for good; on the thread that wrote, so it must
+/// not block.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Settings of the log.
@@ -77,13 +82,16 @@ pub struct WalConfig {
     pub spare_segments: usize,
     /// Above this many written segments, live entries of the oldest are copied forward.
     pub segments_max: usize,
-    /// Recent entries kept in memory, all groups together: for the apply tasks, and for followers that lag a little.
+    /// Recent entries kept in memory, all groups together: for the apply tasks, and for followers
+    /// that lag a little.
     pub cache_bytes_max: u64,
-    /// The same for entries that are read at start-up, until the next batch: all of them are about to be applied.
+    /// The same for entries that are read at start-up, until the next batch: all of them are about
+    /// to be applied.
     pub replay_bytes_max: u64,
     /// The disk counts as low when less than this is free, or less than the next snapshots need.
     pub free_bytes_min: u64,
-    /// This log is known to hold acknowledged data: if it is missing, opening fails instead of starting an empty one.
+    /// This log is known to hold acknowledged data: if it is missing, opening fails instead of
+    /// starting an empty one.
     pub expected: bool,
     pub written_by: WrittenBy,
 }
@@ -93,8 +101,8 @@ pub struct WalConfig {
 pub enum WrittenBy {
     /// Dedicated threads.
     Threads,
-    /// A task, for simulations on one thread. Each time it is woken, it waits for the given time, which stands for the
-    /// disk's, and writes all that is queued.
+    /// A task, for simulations on one thread. Each time it is woken, it waits for the given time,
+    /// which stands for the disk's, and writes all that is queued.
     Task(Duration),
 }
 
@@ -114,7 +122,8 @@ impl WalConfig {
         }
     }
 
-    /// The largest payload of an entry: a batch with it and the groups' small state must fit into a segment.
+    /// The largest payload of an entry: a batch with it and the groups' small state must fit into a
+    /// segment.
     pub fn entry_bytes_max(&self) -> usize {
         let room = format::stream_capacity(self.segment_bytes) / 4;
         room.saturating_sub(ENTRY_RECORD_OVERHEAD + format::BATCH_OVERHEAD)
@@ -171,7 +180,8 @@ struct State {
     lazy_committed: BTreeMap<GroupId, LogPos>,
     /// Segments that may be read.
     segments: BTreeMap<u64, Segment>,
-    /// Cached entries that are also on disk, in the order they were written. Some may have been purged since.
+    /// Cached entries that are also on disk, in the order they were written. Some may have been
+    /// purged since.
     cache: VecDeque<(GroupId, LogPos)>,
     /// At this length, `cache` is searched for purged entries.
     cache_sweep_at: usize,
@@ -203,8 +213,8 @@ impl State {
 }
 
 impl State {
-    /// Removes purged entries from `cache`. While snapshots keep the log short nothing is evicted, and they would
-    /// accumulate.
+    /// Removes purged entries from `cache`. While snapshots keep the log short nothing is evicted,
+    /// and they would accumulate.
     fn sweep_cache(&mut self) {
         if self.cache.len() < self.cache_sweep_at {
             return;
@@ -288,7 +298,8 @@ impl WalMetrics {
 }
 
 impl Wal {
-    /// Opens the log in `config.dir`, or starts an empty one. Reads the whole log. Errors: damage, see [`WalError`].
+    /// Opens the log in `config.dir`, or starts an empty one. Reads the whole log. Errors: damage,
+    /// see [`WalError`].
     pub fn open(host: &Host, config: WalConfig, fatal: FatalHook) -> Result<Arc<Wal>, WalError> {
         let disk = host.disk.clone();
         disk.create_dir_all(&config.dir)
@@ -415,8 +426,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Whether the disk is too full to add data: answer such statements with 53100. Votes, deletions, truncations,
-    /// membership changes and snapshots may go on; the reserve is for them.
+    /// Whether the disk is too full to add data: answer such statements with 53100. Votes,
+    /// deletions, truncations, membership changes and snapshots may go on; the reserve is for them.
     pub fn disk_low(&self) -> bool {
         self.shared.disk_low.load(Ordering::Relaxed)
     }
@@ -451,8 +462,8 @@ impl Wal {
             .unwrap_or_default()
     }
 
-    /// The group's last entry that would survive a crash. `None` if the group no longer follows the leader of `vote`:
-    /// another leader may have changed the log.
+    /// The group's last entry that would survive a crash. `None` if the group no longer follows the
+    /// leader of `vote`: another leader may have changed the log.
     pub(crate) fn last_durable(&self, group: GroupId, vote: StoredVote) -> Option<LogPos> {
         let state = self.shared.lock();
         let log = state.groups.get(&group)?;
@@ -467,8 +478,9 @@ impl Wal {
         state.groups.get(&group).is_some_and(|log| log.has(pos))
     }
 
-    /// Appends entries that follow the group's last one. They can be read at once; `done` is called when they are
-    /// durable. Errors: the log has failed, the entries do not follow, an entry is too large.
+    /// Appends entries that follow the group's last one. They can be read at once; `done` is called
+    /// when they are durable. Errors: the log has failed, the entries do not follow, an entry is
+    /// too large.
     pub(crate) fn append(
         &self,
         group: GroupId,
@@ -480,8 +492,9 @@ impl Wal {
         Ok(())
     }
 
-    /// Like [`Wal::append`], for a caller that would only wait. If nobody else writes and syncs have been quick, the
-    /// caller's thread writes and syncs, and calls `done`, before this returns.
+    /// Like [`Wal::append`], for a caller that would only wait. If nobody else writes and syncs
+    /// have been quick, the caller's thread writes and syncs, and calls `done`, before this
+    /// returns.
     pub(crate) fn append_now(
         &self,
         group: GroupId,
@@ -493,8 +506,9 @@ impl Wal {
         Ok(())
     }
 
-    /// Like [`Wal::append_now`], for a caller that has to pass the entries on first. Its thread writes them once it has
-    /// nothing else to do for the single request that it works for, see [`host::inline_polling`].
+    /// Like [`Wal::append_now`], for a caller that has to pass the entries on first. Its thread
+    /// writes them once it has nothing else to do for the single request that it works for, see
+    /// [`host::inline_polling`].
     pub(crate) fn append_at_last(
         &self,
         group: GroupId,
@@ -565,8 +579,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Stores a vote whose term and node are durable already, now that a quorum has granted it. It goes to disk with
-    /// the next batch, and so before any entry of the term.
+    /// Stores a vote whose term and node are durable already, now that a quorum has granted it. It
+    /// goes to disk with the next batch, and so before any entry of the term.
     pub(crate) fn vote_granted(&self, group: GroupId, vote: StoredVote) -> io::Result<()> {
         let mut state = self.shared.usable()?;
         state.groups.entry(group).or_default().vote = Some(vote);
@@ -576,7 +590,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Drops the entries after index `after`, or all for `None`. Durable before anything that is appended later.
+    /// Drops the entries after index `after`, or all for `None`. Durable before anything that is
+    /// appended later.
     pub(crate) fn truncate_after(&self, group: GroupId, after: Option<u64>) -> io::Result<()> {
         let mut state = self.shared.usable()?;
         let freed = state.groups.entry(group).or_default().truncate_after(after);
@@ -623,8 +638,8 @@ impl Wal {
         Ok(())
     }
 
-    /// The entries of `range` that the log has, until their records reach `bytes_max`, but at least one if there is
-    /// any. Errors: the file cannot be read, or has changed.
+    /// The entries of `range` that the log has, until their records reach `bytes_max`, but at least
+    /// one if there is any. Errors: the file cannot be read, or has changed.
     pub(crate) fn read(
         &self,
         group: GroupId,
@@ -657,7 +672,8 @@ impl Wal {
         found
     }
 
-    /// The lowest index from which entries can be kept, if those up to `upto` shall take at most `bytes`.
+    /// The lowest index from which entries can be kept, if those up to `upto` shall take at most
+    /// `bytes`.
     pub(crate) fn keep_from(&self, group: GroupId, upto: u64, bytes: u64) -> u64 {
         self.shared
             .lock()
@@ -729,7 +745,8 @@ impl Shared {
         self.work.notify_one();
     }
 
-    /// Reads the entry unless it is in memory. Errors: the file cannot be read, or has changed since the start.
+    /// Reads the entry unless it is in memory. Errors: the file cannot be read, or has changed
+    /// since the start.
     fn resolve(&self, pinned: Pinned) -> io::Result<LogEntry> {
         let (pos, place, segment) = match pinned {
             Pinned::Cached(entry) => return Ok(entry),
@@ -751,7 +768,8 @@ impl Shared {
         }
     }
 
-    /// After a batch: notes where its entries are, evicts entries from the cache, and gives up the dead segments.
+    /// After a batch: notes where its entries are, evicts entries from the cache, and gives up the
+    /// dead segments.
     fn finish(&self, placed: impl Iterator<Item = (GroupId, LogPos, Place)>, dead: &[u64]) {
         let mut state = self.lock();
         for (group, pos, place) in placed {
@@ -800,8 +818,8 @@ impl Shared {
         self.spares_changed.notify_all();
     }
 
-    /// The next segment to write, with space for a batch of `needed` bytes. Waits while one is being made. Errors: the
-    /// disk has no space for one.
+    /// The next segment to write, with space for a batch of `needed` bytes. Waits while one is
+    /// being made. Errors: the disk has no space for one.
     fn take_spare(&self, needed: usize) -> Result<Segment, WalError> {
         let mut spares = self.lock_spares();
         loop {
@@ -832,7 +850,8 @@ impl Shared {
         }
     }
 
-    /// Removes dead segments, refills the reserve, and checks the free space, until the log is closed.
+    /// Removes dead segments, refills the reserve, and checks the free space, until the log is
+    /// closed.
     fn make_spares(&self) {
         let mut spares = self.lock_spares();
         loop {
@@ -887,7 +906,8 @@ impl Shared {
         Segment::create(&*self.disk, &self.config.dir, number, file_bytes)
     }
 
-    /// Removes a segment durably before the next one is removed, so that no crash leaves a gap in the numbers.
+    /// Removes a segment durably before the next one is removed, so that no crash leaves a gap in
+    /// the numbers.
     fn remove_segment(&self, number: u64) {
         let path = segment::path(&self.config.dir, number);
         let removed = self

@@ -16,7 +16,8 @@ use crate::node::{binary, column, patient, run};
 use crate::small_disk::namespace;
 use crate::wait::{PATIENCE, said, soon, until};
 
-/// Inserts one number after another, at whichever node takes them, until it is told to stop. The numbers up to the returned one were acknowledged.
+/// Inserts one number after another, at whichever node takes them, until it is told to stop. The
+/// numbers up to the returned one were acknowledged.
 async fn write(targets: Vec<Target>, stop: Arc<AtomicBool>) -> u64 {
     let (mut session, mut at, mut next) = (None::<Sql>, 0, 1);
     while !stop.load(Ordering::Relaxed) {
@@ -149,7 +150,8 @@ fn hosts<const N: usize>(last: [u8; N]) -> [Ipv4Addr; N] {
     last.map(|last| Ipv4Addr::new(127, 0, 0, last))
 }
 
-/// Writes the file of hosts that nodes see from their next start on: `pods` is the name of all of these.
+/// Writes the file of hosts that nodes see from their next start on: `pods` is the name of all of
+/// these.
 fn name_pods(dir: &Path, hosts: &[Ipv4Addr]) {
     let lines = hosts.iter().map(|host| format!("{host} pods\n"));
     let lines: String = lines.collect();
@@ -208,7 +210,8 @@ fn one_name_may_stand_for_all_founders_and_for_all_nodes_later() {
     });
 }
 
-/// Names keep old addresses for a while. They come first here: trying only some of the addresses would find nobody.
+/// Names keep old addresses for a while. They come first here: trying only some of the addresses
+/// would find nobody.
 #[test]
 fn nodes_that_all_move_behind_one_name_find_each_other_there() {
     run(async {

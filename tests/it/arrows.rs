@@ -13,8 +13,15 @@ const PAGE: &str = "docs/internals/architecture.md";
 const HEAVY: &[(&str, &[&str])] = &[
     ("openraft", &["raft"]),
     ("quinn", &["mesh"]),
-    // Connections between nodes, those of clients, and those to other systems. Tests of the binary are clients.
-    ("rustls", &["mesh", "tls", "frontend", "clusterd", "connect", "kafka", "mysql", "objects", "servers"]),
+    // Connections between nodes, those of clients, and those to other systems. Tests of the binary
+    // are clients.
+    (
+        "rustls",
+        &[
+            "mesh", "tls", "frontend", "clusterd", "connect", "kafka", "mysql", "objects",
+            "servers",
+        ],
+    ),
     // Tests produce messages.
     ("rdkafka", &["kafka", "servers"]),
     ("mysql_async", &["mysql"]),
@@ -32,7 +39,19 @@ const HEAVY: &[(&str, &[&str])] = &[
 ];
 
 /// Crates that must not see these at all, because they decide and never act.
-const PURE: &[&str] = &["repr", "plan", "once", "catalog", "syntax", "planner", "optimizer", "state", "protocol", "controller", "system_catalog"];
+const PURE: &[&str] = &[
+    "repr",
+    "plan",
+    "once",
+    "catalog",
+    "syntax",
+    "planner",
+    "optimizer",
+    "state",
+    "protocol",
+    "controller",
+    "system_catalog",
+];
 const IMPURE: &[&str] = &[
     "tokio",
     "rand",
@@ -105,8 +124,16 @@ fn packages() -> BTreeMap<String, Package> {
 fn table(header: &str) -> Vec<Vec<String>> {
     let text = std::fs::read_to_string(root().join(PAGE)).expect(PAGE);
     let (_, rest) = text.split_once(header).expect(header);
-    let rows = rest.lines().skip(2).take_while(|line| line.starts_with('|'));
-    let cells = |row: &str| row.trim_matches('|').split('|').map(|cell| cell.trim().to_owned()).collect();
+    let rows = rest
+        .lines()
+        .skip(2)
+        .take_while(|line| line.starts_with('|'));
+    let cells = |row: &str| {
+        row.trim_matches('|')
+            .split('|')
+            .map(|cell| cell.trim().to_owned())
+            .collect()
+    };
     rows.map(cells).collect()
 }
 
@@ -131,31 +158,53 @@ fn crates() -> Vec<Crate> {
             may_use: names(&cells[2]).map(str::to_owned).collect(),
         }
     };
-    table("| crate (folder) | job | may use |").into_iter().map(parse).collect()
+    table("| crate (folder) | job | may use |")
+        .into_iter()
+        .map(parse)
+        .collect()
 }
 
 #[test]
 fn crates_use_each_other_as_in_the_table() {
     let packages = packages();
-    let in_table: BTreeMap<String, BTreeSet<String>> = crates().into_iter().map(|row| (row.name, row.may_use)).collect();
+    let in_table: BTreeMap<String, BTreeSet<String>> = crates()
+        .into_iter()
+        .map(|row| (row.name, row.may_use))
+        .collect();
     let ours = |(name, package): (&String, &Package)| {
-        let used = package.normal.iter().filter(|used| packages.contains_key(*used));
+        let used = package
+            .normal
+            .iter()
+            .filter(|used| packages.contains_key(*used));
         (name.clone(), used.cloned().collect())
     };
     let in_workspace: BTreeMap<String, BTreeSet<String>> = packages.iter().map(ours).collect();
-    assert_eq!(in_table, in_workspace, "{PAGE} (left) and the workspace (right) differ");
+    assert_eq!(
+        in_table, in_workspace,
+        "{PAGE} (left) and the workspace (right) differ"
+    );
 }
 
 #[test]
 fn crates_and_folders_use_only_those_before_them() {
     const FOLDERS: [&str; 5] = ["planner", "raft", "mesh", "bootstrap", "clusterd"];
     let (mut above, mut last) = (BTreeSet::new(), 0);
-    for Crate { name, folder, may_use } in crates() {
-        assert!(root().join(&folder).join("Cargo.toml").is_file(), "{folder}");
+    for Crate {
+        name,
+        folder,
+        may_use,
+    } in crates()
+    {
+        assert!(
+            root().join(&folder).join("Cargo.toml").is_file(),
+            "{folder}"
+        );
         let below: Vec<_> = may_use.difference(&above).collect();
         assert!(below.is_empty(), "{name} uses {below:?}, which follow it");
         // Tests and checkers come last.
-        let place = FOLDERS.iter().position(|top| folder.split('/').next() == Some(top));
+        let place = FOLDERS
+            .iter()
+            .position(|top| folder.split('/').next() == Some(top));
         let place = place.unwrap_or(FOLDERS.len());
         assert!(place >= last, "{folder} follows a crate of a later folder");
         last = place;
@@ -188,8 +237,6 @@ fn heavy_externals_stay_at_home() {
     assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
-
-
 /// The source files in a folder and those below it.
 fn sources(folder: &Path) -> Vec<PathBuf> {
     let mut files = vec![];
@@ -204,13 +251,8 @@ fn sources(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-
-
-
-
-
-
-/// A pure crate's `clippy.toml` is what keeps clocks, files and threads out of it; without the file clippy would allow them.
+/// A pure crate's `clippy.toml` is what keeps clocks, files and threads out of it; without the file
+/// clippy would allow them.
 #[test]
 fn guarded_crates_have_their_clippy_bans() {
     let folders = [
@@ -223,7 +265,8 @@ fn guarded_crates_have_their_clippy_bans() {
         "mesh",
         "clusterd/controller",
         "clusterd/storage",
-        "clusterd/connect", "clusterd/system_catalog",
+        "clusterd/connect",
+        "clusterd/system_catalog",
     ];
     for folder in folders {
         let path = root().join(folder).join("clippy.toml");
@@ -237,10 +280,6 @@ fn guarded_crates_have_their_clippy_bans() {
     }
 }
 
-
-
-
-
 /// The modules of its crate that a file names, outside of comments: those after `crate::`.
 fn modules_named(text: &str) -> BTreeSet<&str> {
     let is_in_name = |c: char| c.is_ascii_alphanumeric() || c == '_';
@@ -250,10 +289,19 @@ fn modules_named(text: &str) -> BTreeSet<&str> {
         let rest = &text[at + prefix.len()..];
         let paths = match rest.strip_prefix('{') {
             _ if line.contains("//") => continue,
-            Some(list) => list.split(';').next().unwrap_or_default().split(',').collect(),
+            Some(list) => list
+                .split(';')
+                .next()
+                .unwrap_or_default()
+                .split(',')
+                .collect(),
             None => vec![rest],
         };
-        named.extend(paths.iter().filter_map(|path| path.trim_start().split(|c| !is_in_name(c)).next()));
+        named.extend(
+            paths
+                .iter()
+                .filter_map(|path| path.trim_start().split(|c| !is_in_name(c)).next()),
+        );
     }
     named
 }
@@ -264,13 +312,20 @@ fn modules_use_only_those_before_them() {
     let crates = crates();
     let mut wrong = vec![];
     for cells in table("| crate | modules |") {
-        let row = crates.iter().find(|row| row.name == cells[0]).expect("a crate");
+        let row = crates
+            .iter()
+            .find(|row| row.name == cells[0])
+            .expect("a crate");
         let folder = root().join(&row.folder).join("src");
         let order: Vec<&str> = names(&cells[1]).collect();
         let place = |module: &str| {
             let named = order.iter().position(|named| *named == module);
             let exists = folder.join(format!("{module}.rs")).is_file();
-            assert!(exists || named.is_none(), "{} has no module {module}", row.name);
+            assert!(
+                exists || named.is_none(),
+                "{} has no module {module}",
+                row.name
+            );
             exists.then(|| named.unwrap_or(order.len() - 1))
         };
         for path in sources(&folder) {
@@ -282,20 +337,34 @@ fn modules_use_only_those_before_them() {
             }
             let text = std::fs::read_to_string(&path).expect("a source file");
             // In the file of a module itself, `super` is the root of the crate.
-            let text = if file.iter().count() == 1 { text.replace("super::", "crate::") } else { text };
-            let later = modules_named(&text).into_iter().filter(|used| place(used) > place(module));
+            let text = if file.iter().count() == 1 {
+                text.replace("super::", "crate::")
+            } else {
+                text
+            };
+            let later = modules_named(&text)
+                .into_iter()
+                .filter(|used| place(used) > place(module));
             wrong.extend(later.map(|used| format!("{}: {module} -> {used}", path.display())));
         }
     }
-    assert!(wrong.is_empty(), "uses that {PAGE} does not allow: {wrong:#?}");
+    assert!(
+        wrong.is_empty(),
+        "uses that {PAGE} does not allow: {wrong:#?}"
+    );
 }
 
 #[test]
 fn the_files_that_the_page_names_exist() {
     let text = std::fs::read_to_string(root().join(PAGE)).expect(PAGE);
     let quoted = text.split('`').skip(1).step_by(2);
-    let paths: Vec<&str> = quoted.filter(|text| text.contains("/src/") && !text.contains(' ')).collect();
+    let paths: Vec<&str> = quoted
+        .filter(|text| text.contains("/src/") && !text.contains(' '))
+        .collect();
     assert!(paths.len() > 100, "{paths:?}");
-    let missing: Vec<_> = paths.iter().filter(|path| !root().join(path).exists()).collect();
+    let missing: Vec<_> = paths
+        .iter()
+        .filter(|path| !root().join(path).exists())
+        .collect();
     assert!(missing.is_empty(), "{missing:#?}");
 }

@@ -1,4 +1,5 @@
-//! `clusterd backup` and `clusterd restore`: what was acknowledged comes back as of one moment, in an environment of its own.
+//! `clusterd backup` and `clusterd restore`: what was acknowledged comes back as of one moment, in
+//! an environment of its own.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -46,7 +47,8 @@ async fn number(sql: &Sql, query: &str) -> u64 {
     number.unwrap_or_else(|_| panic!("{query}: {found}"))
 }
 
-/// Writes 1, 2, 3 and so on to two tables, each number in one transaction, until a file is there; the last one.
+/// Writes 1, 2, 3 and so on to two tables, each number in one transaction, until a file is there;
+/// the last one.
 async fn write_until(sql: &Sql, there: &Path) -> u64 {
     for n in 1.. {
         let both =
@@ -277,7 +279,8 @@ fn a_damaged_backup_or_a_used_directory_changes_nothing() {
     });
 }
 
-/// Starts a backup whose reader stops after the first part. The state that it holds has been taken by then; the rest is more than what pipes and sockets hold.
+/// Starts a backup whose reader stops after the first part. The state that it holds has been taken
+/// by then; the rest is more than what pipes and sockets hold.
 fn begin(addr: &str) -> (Child, Vec<u8>) {
     let mut backup = Command::new(binary())
         .args(["backup", "--sql-addr", addr, "--out", "-"])

@@ -295,7 +295,8 @@ fn dropped_database_takes_its_objects_along_and_stays_away() {
     });
 }
 
-/// A view that its CLUSTER's memory does not hold is back when there is room again, without a restart.
+/// A view that its CLUSTER's memory does not hold is back when there is room again, without a
+/// restart.
 #[test]
 fn stopped_view_returns_when_there_is_room() {
     run(async {
@@ -317,7 +318,8 @@ fn stopped_view_returns_when_there_is_room() {
         .await;
         assert_eq!(sql.state(read).await, "53200");
         sql.run("delete from t where k > 10").await.expect("delete");
-        // The rows are gone for good once history before the delete is forgotten; until then it may be stopped again. Memory is looked at every half second.
+        // The rows are gone for good once history before the delete is forgotten; until then it may
+        // be stopped again. Memory is looked at every half second.
         let mut back = None;
         until("it is back", async || {
             let is_back = sql.state(read).await == "00000";

@@ -270,7 +270,8 @@ fn pg_stat_activity_tells_what_sessions_do() {
     });
 }
 
-/// Waits until no other session runs a statement; what the clients of those have not read does not count.
+/// Waits until no other session runs a statement; what the clients of those have not read does not
+/// count.
 async fn nobody_runs(sql: &Sql) {
     let active =
         "select count(*) from pg_stat_activity where state = 'active' and pid <> pg_backend_pid()";

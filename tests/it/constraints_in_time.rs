@@ -1,4 +1,5 @@
-//! Constraints and labels change over time: reads of other times, subscriptions and retained history.
+//! Constraints and labels change over time: reads of other times, subscriptions and retained
+//! history.
 
 use harness::Sql;
 

@@ -1,4 +1,5 @@
-//! COPY in binary format: what drivers send and read, and what PostgreSQL says about data that is none.
+//! COPY in binary format: what drivers send and read, and what PostgreSQL says about data that is
+//! none.
 
 use crate::node::{Node, column, run};
 use futures::{StreamExt, pin_mut};

@@ -48,7 +48,8 @@ impl Client {
         (said, String::from_utf8_lossy(&row.body[6..]).into_owned())
     }
 
-    /// `expected`: parts of what the server says, with ` .. ` between them. Empty if it says nothing.
+    /// `expected`: parts of what the server says, with ` .. ` between them. Empty if it says
+    /// nothing.
     fn expect(&mut self, options: &str, data: impl AsRef<[u8]>, expected: &str, rows: &str) {
         let (said, loaded) = self.copy(options, data.as_ref());
         let data = String::from_utf8_lossy(data.as_ref());

@@ -274,7 +274,8 @@ fn a_directory_of_parquet_files_may_have_an_empty_marker() {
         let export = "copy (select 1 as a) to 'job/part-0.parquet' (format parquet)";
         assert_eq!(copied(&sql, export).await, 1);
         assert_eq!(copied(&sql, "copy t from 'job' (format parquet)").await, 1);
-        // An underscore hides no file with an extension. Integers that are no durations of Arrow count seconds.
+        // An underscore hides no file with an extension. Integers that are no durations of Arrow
+        // count seconds.
         let export = "copy (select 90::bigint as a) to 'job/_more.parquet' (format parquet)";
         assert_eq!(copied(&sql, export).await, 1);
         sql.run("create table i (a interval)")

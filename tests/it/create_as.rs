@@ -94,7 +94,8 @@ fn tables_are_made_from_queries() {
     });
 }
 
-/// The table and its rows are one transaction, also with more rows than fit into one log entry, and after a crash.
+/// The table and its rows are one transaction, also with more rows than fit into one log entry, and
+/// after a crash.
 #[test]
 fn table_and_rows_come_and_go_together() {
     run(async {

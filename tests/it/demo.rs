@@ -60,7 +60,8 @@ impl Demo {
 
     /// Ends it as Ctrl-C does. None: it did not end.
     fn interrupt(&mut self) -> Option<ExitStatus> {
-        // SAFETY: kill(2) takes plain integers; the pid is that of our own child, which was not waited for.
+        // SAFETY: kill(2) takes plain integers; the pid is that of our own child, which was not
+        // waited for.
         unsafe { libc::kill(self.process.id() as libc::pid_t, libc::SIGINT) };
         loop {
             match self.lines.recv_timeout(ENDS_WITHIN) {
@@ -115,7 +116,8 @@ fn the_demo_shows_three_nodes_and_leaves_nothing_behind() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");
         let errors = tempfile::tempfile().expect("a file");
-        // Between the ports of other cases (below 30000) and those of outgoing connections (from 32768 on): the demo takes the next ones, too.
+        // Between the ports of other cases (below 30000) and those of outgoing connections (from
+        // 32768 on): the demo takes the next ones, too.
         let first = 30_000 + (std::process::id() % 90) as u16 * 30;
         let ports = [first, first + 10, first + 20];
         let mut command = Command::new(binary());

@@ -93,7 +93,8 @@ fn access_can_be_taken_away_on_a_full_disk() {
     });
 }
 
-/// Waits until a statement is no longer refused: the space comes back once a snapshot has let go of the old log and of what was deleted.
+/// Waits until a statement is no longer refused: the space comes back once a snapshot has let go of
+/// the old log and of what was deleted.
 async fn room_for(sql: &Sql, statement: &str) {
     let deadline = std::time::Instant::now() + Duration::from_secs(60);
     while sql.state(statement).await != "00000" {

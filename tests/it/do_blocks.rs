@@ -1,4 +1,5 @@
-//! DO: what migrations write to make something unless it is there. PostgreSQL 15 gives the same answers.
+//! DO: what migrations write to make something unless it is there. PostgreSQL 15 gives the same
+//! answers.
 
 use crate::node::{Node, run};
 use crate::savepoints::play;

@@ -1,4 +1,5 @@
-//! What an acknowledgement promises: it survives SIGKILL, once, with everything that was acknowledged together.
+//! What an acknowledgement promises: it survives SIGKILL, once, with everything that was
+//! acknowledged together.
 
 use std::path::Path;
 
@@ -76,7 +77,8 @@ async fn until_made_ahead(data_dir: &Path) {
     .await;
 }
 
-/// The process dies in the middle of a large write to the log, and leaves a hole where the rest would have been.
+/// The process dies in the middle of a large write to the log, and leaves a hole where the rest
+/// would have been.
 #[test]
 fn a_write_that_was_cut_short_is_cut_off() {
     let mut node = Node::start();
@@ -111,7 +113,8 @@ fn a_write_that_was_cut_short_is_cut_off() {
     assert!(cut > 0, "no write to the log was cut short");
 }
 
-/// A value that takes more than the usual size of a log entry. One that the log took and nobody could read ended the server at every start.
+/// A value that takes more than the usual size of a log entry. One that the log took and nobody
+/// could read ended the server at every start.
 #[test]
 fn a_large_value_survives_sigkill() {
     let mut node = Node::start();

@@ -1,4 +1,5 @@
-//! Errors as data: a view serves the error of a bad row until the row is gone; statements fail with Postgres's codes.
+//! Errors as data: a view serves the error of a bad row until the row is gone; statements fail with
+//! Postgres's codes.
 
 use harness::Sql;
 

@@ -1,4 +1,5 @@
-//! The leader of a CLUSTER dies by kill -9 while clients of the other nodes read what it maintains: they see no error, and nothing is built anew.
+//! The leader of a CLUSTER dies by kill -9 while clients of the other nodes read what it maintains:
+//! they see no error, and nothing is built anew.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -158,8 +159,9 @@ fn readers_and_subscribers_of_other_nodes_do_not_notice_that_a_leader_dies() {
     });
 }
 
-/// The patience of a request is for elections that can end. Without anybody to vote, a client hears so after about the time that one takes (1 s with `--election dev`,
-/// where a request's patience is 8 s), whoever led before.
+/// The patience of a request is for elections that can end. Without anybody to vote, a client hears
+/// so after about the time that one takes (1 s with `--election dev`, where a request's patience is
+/// 8 s), whoever led before.
 #[test]
 fn a_node_that_is_left_alone_says_so_soon() {
     run(async {
@@ -188,7 +190,8 @@ fn a_node_that_is_left_alone_says_so_soon() {
     });
 }
 
-/// It had its read point when the others were there, and needs the leader of its CLUSTER, who is one of them.
+/// It had its read point when the others were there, and needs the leader of its CLUSTER, who is
+/// one of them.
 #[test]
 fn a_query_that_runs_when_its_node_is_left_alone_ends_as_soon_as_a_new_one() {
     run(async {
@@ -229,7 +232,8 @@ fn a_query_that_runs_when_its_node_is_left_alone_ends_as_soon_as_a_new_one() {
     });
 }
 
-/// A read point needs a majority: who asks for one where there is none waits, to no purpose, longer than the search for the CLUSTER's leader takes.
+/// A read point needs a majority: who asks for one where there is none waits, to no purpose, longer
+/// than the search for the CLUSTER's leader takes.
 #[test]
 fn a_query_that_does_without_its_cluster_asks_for_no_read_point() {
     run(async {

@@ -1,4 +1,5 @@
-//! How several processes become one environment, how later ones come in, and who is kept out: seen from outside.
+//! How several processes become one environment, how later ones come in, and who is kept out: seen
+//! from outside.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -98,7 +99,8 @@ fn the_same_line_on_three_nodes_is_one_environment() {
     });
 }
 
-/// Founders meet on the mesh port before they have certificates, and some have theirs earlier than others.
+/// Founders meet on the mesh port before they have certificates, and some have theirs earlier than
+/// others.
 #[test]
 fn founders_log_no_trouble_with_certificates() {
     run(async {
@@ -164,7 +166,8 @@ fn whoever_comes_later_needs_a_token_of_its_own() {
             "copy it again",
         );
 
-        // One that is good, once. Only a follower is asked: ENV's log decides, wherever its leader is.
+        // One that is good, once. Only a follower is asked: ENV's log decides, wherever its leader
+        // is.
         let newcomer_at = newcomer(new("fourth"), &members[2..], &token);
         let mut fourth = newcomer_at
             .start()
@@ -181,7 +184,8 @@ fn whoever_comes_later_needs_a_token_of_its_own() {
         );
         said_by_one(&mesh, &[refusal, "the join token was used by n4"]).await;
 
-        // A disk that was emptied is nobody's: with its old token it is refused, with a new one it is a new node.
+        // A disk that was emptied is nobody's: with its old token it is refused, with a new one it
+        // is a new node.
         fourth.kill9();
         std::fs::remove_dir_all(fourth.data_dir()).expect("an empty disk");
         let mut emptied = fourth.spawn_again().expect("a process");
@@ -191,7 +195,8 @@ fn whoever_comes_later_needs_a_token_of_its_own() {
         let fifth = fifth.start().unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(nodes(&fifth, "select max(id) from mz_nodes").await, "5");
 
-        // The directory of another environment at the address of a member is not taken for that member.
+        // The directory of another environment at the address of a member is not taken for that
+        // member.
         mesh.node_mut(2).kill9();
         let impostor = Launch::new(binary(), new("impostor")).mesh_addr(members[2]);
         let _impostor = impostor.start().expect("a lone node");

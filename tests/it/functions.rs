@@ -17,7 +17,8 @@ fn the_documentation_lists_the_table_of_functions() {
     );
 }
 
-/// Aggregates and functions of the session are planned by code of their own, which has to agree with the table.
+/// Aggregates and functions of the session are planned by code of their own, which has to agree
+/// with the table.
 #[test]
 fn listed_signatures_can_be_called() {
     let node = Node::start();

@@ -1,5 +1,5 @@
-//! Damaged statements and COPY data get an answer or an error, and the node stays within its memory.
-//! The parsers that run without a node are fuzzed in their crates.
+//! Damaged statements and COPY data get an answer or an error, and the node stays within its
+//! memory. The parsers that run without a node are fuzzed in their crates.
 
 use std::time::Duration;
 

@@ -264,7 +264,8 @@ fn databases_with_equal_types_come_and_go() {
     });
 }
 
-/// What others have fails with 0A000 and says what to use. What nobody has fails as in PostgreSQL, and names what it resembles.
+/// What others have fails with 0A000 and says what to use. What nobody has fails as in PostgreSQL,
+/// and names what it resembles.
 #[test]
 fn refusals_say_what_to_write_instead() {
     let node = Node::start();

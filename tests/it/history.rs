@@ -8,7 +8,8 @@ use crate::node::{Node, column, refusal, run};
 use crate::rights::all;
 use crate::wait::{PATIENCE, soon, until};
 
-/// `t` retains history, and its index does not. `u` has it only for the view, `w` only for the index.
+/// `t` retains history, and its index does not. `u` has it only for the view, `w` only for the
+/// index.
 const SETUP: [&str; 11] = [
     "create table t (k int primary key, v text) with (retain history for '1h')",
     "create index t_v on t (v)",

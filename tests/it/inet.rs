@@ -1,4 +1,5 @@
-//! The types inet and cidr on the wire, on disk and beside older nodes. `tests/sql/network_addresses.slt` has their answers.
+//! The types inet and cidr on the wire, on disk and beside older nodes.
+//! `tests/sql/network_addresses.slt` has their answers.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,5 @@
-//! Workers of job queues that take advisory locks: GoodJob and Que. Each job is done by one of them, and none is left.
+//! Workers of job queues that take advisory locks: GoodJob and Que. Each job is done by one of
+//! them, and none is left.
 //!
 //! `tests/sql/queue_*.slt` has the statements of more queues, for one session.
 

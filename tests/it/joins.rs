@@ -1,6 +1,8 @@
-//! Outer joins whose ON has more than equalities, over keys that compare equal without being the same: numerics of another scale, integers against numerics,
-//! NULLs, duplicates; and LATERAL joins whose LIMIT or OFFSET depends on the left row. Three ways give the same rows: the dataflow, kept up over changes; the dataflow of one query; the interpreter. What they give
-//! is what PostgreSQL 15 gives.
+//! Outer joins whose ON has more than equalities, over keys that compare equal without being the
+//! same: numerics of another scale, integers against numerics, NULLs, duplicates; and LATERAL joins
+//! whose LIMIT or OFFSET depends on the left row. Three ways give the same rows: the dataflow, kept
+//! up over changes; the dataflow of one query; the interpreter. What they give is what PostgreSQL
+//! 15 gives.
 
 use harness::Sql;
 
@@ -19,7 +21,8 @@ const CHANGES: &[&str] = &[
     "insert into l values (4, null, 3), (7, 3, 3)",
 ];
 
-/// A query, and the rows that PostgreSQL 15 gives for it before and after all changes, sorted by bytes.
+/// A query, and the rows that PostgreSQL 15 gives for it before and after all changes, sorted by
+/// bytes.
 struct Case {
     query: &'static str,
     before: &'static [&'static str],

@@ -153,7 +153,8 @@ fn a_new_authority_waits_for_open_tokens_and_a_removed_node_is_still_told() {
     });
 }
 
-/// A node that was off when keys were replaced gets them when it is back. Until then it is waited for.
+/// A node that was off when keys were replaced gets them when it is back. Until then it is waited
+/// for.
 #[test]
 fn a_node_that_was_off_gets_new_keys_and_certificates() {
     run(async {

@@ -1,4 +1,5 @@
-//! Statements that are too long, too deep or too wide end in an error of their own session, never in the end of the server.
+//! Statements that are too long, too deep or too wide end in an error of their own session, never
+//! in the end of the server.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +10,8 @@ use harness::wire::{Raw, cstr, frame};
 use crate::mesh::{form, sessions};
 use crate::node::{Node, column, run};
 
-/// What a bomb may come to: the answer, "too complex" / "too big", a syntax error, or out of memory for the statement.
+/// What a bomb may come to: the answer, "too complex" / "too big", a syntax error, or out of memory
+/// for the statement.
 const GRACEFUL: [&str; 6] = ["00000", "54000", "54001", "54011", "53200", "42601"];
 
 #[test]
@@ -289,7 +291,8 @@ fn large_tables_are_changed_as_a_whole() {
     });
 }
 
-/// A node whose queries may hold 200 MB, with a table of so many rows of 100 KB each, and another one.
+/// A node whose queries may hold 200 MB, with a table of so many rows of 100 KB each, and another
+/// one.
 async fn large_table(rows: u32) -> (Node, Sql) {
     let node = Node::start_with(|launch| launch.args(&["--memory-limit", "800MB"]));
     let setup = "create table t (k int primary key, g int, v text);

@@ -1,4 +1,5 @@
-//! Advisory locks, locked rows and notifications: sessions on one node and on several coordinate as on one PostgreSQL server.
+//! Advisory locks, locked rows and notifications: sessions on one node and on several coordinate as
+//! on one PostgreSQL server.
 
 use std::time::Duration;
 
@@ -139,7 +140,8 @@ fn advisory_locks_are_held_by_one_session_at_a_time() {
     });
 }
 
-/// Migrations of several servers that start together: the second one finds what the first one has made.
+/// Migrations of several servers that start together: the second one finds what the first one has
+/// made.
 #[test]
 fn a_block_sees_what_was_committed_before_it_got_its_lock() {
     run(async {
@@ -225,7 +227,8 @@ fn waiting_for_a_lock_can_end_early() {
     });
 }
 
-/// Takes jobs until there are none, in one of the ways in which people do it. Nothing is run again after an error.
+/// Takes jobs until there are none, in one of the ways in which people do it. Nothing is run again
+/// after an error.
 async fn work(sql: &Sql, way: usize) -> Vec<String> {
     let next = "select id from jobs where state = 'new' order by id limit 1 for update skip locked";
     let mut done = vec![];

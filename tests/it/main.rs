@@ -1,5 +1,6 @@
-//! The server binary from outside: start-up, durability, the wire, transactions, views, limits. Each test runs its own process on its own
-//! data directory. [`arrows`] alone looks at the workspace instead: which crate may use which.
+//! The server binary from outside: start-up, durability, the wire, transactions, views, limits.
+//! Each test runs its own process on its own data directory. [`arrows`] alone looks at the
+//! workspace instead: which crate may use which.
 
 #![allow(
     clippy::disallowed_methods,

@@ -13,7 +13,8 @@ use crate::command::{join_token, printed};
 use crate::node::{binary, column, run};
 use crate::wait::{PATIENCE, said, soon_at, until};
 
-/// An environment that one node has made, and the others have joined: ids count from 1 in the order of the list.
+/// An environment that one node has made, and the others have joined: ids count from 1 in the order
+/// of the list.
 fn grown(dir: &Path, count: usize) -> Vec<Server> {
     let place =
         |n: usize| -> (PathBuf, SocketAddr) { (dir.join(format!("n{n}")), free_udp_addr()) };

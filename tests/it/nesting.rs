@@ -1,5 +1,5 @@
-//! Nests and repeats every construct of the grammar (`tests/data/constructs.txt`). Whatever the size,
-//! a statement gets an answer or the error of a limit, and the node stays within its memory.
+//! Nests and repeats every construct of the grammar (`tests/data/constructs.txt`). Whatever the
+//! size, a statement gets an answer or the error of a limit, and the node stays within its memory.
 
 use std::time::{Duration, Instant};
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use harness::{Launch, Server, Sql, Watchdog};
 use tempfile::TempDir;
 
-/// No case may take longer; a server that hangs fails its test instead of stopping the run. The largest cases take two
-/// minutes of a slow processor in a debug build, and share it with others.
+/// No case may take longer; a server that hangs fails its test instead of stopping the run. The
+/// largest cases take two minutes of a slow processor in a debug build, and share it with others.
 const CASE_LIMIT: Duration = Duration::from_secs(600);
 /// Nor may it keep its thread for so much longer.
 const HANG_LIMIT: Duration = Duration::from_secs(60);
@@ -18,8 +18,9 @@ pub fn binary() -> PathBuf {
     PathBuf::from(crate::BINARY)
 }
 
-/// For nodes of a mesh whose elections are not what a test is about: machines that run tests stall for longer than a leader may be silent by default, and a change of leaders
-/// may end any statement with 57P03 or 08007.
+/// For nodes of a mesh whose elections are not what a test is about: machines that run tests stall
+/// for longer than a leader may be silent by default, and a change of leaders may end any statement
+/// with 57P03 or 08007.
 pub fn patient(launch: Launch) -> Launch {
     launch.args(&["--election", "dev"])
 }
@@ -49,7 +50,8 @@ impl Node {
         self.server.target().connect().await.expect("a session")
     }
 
-    /// A session after these statements, each a transaction of its own. No literal in them holds a semicolon.
+    /// A session after these statements, each a transaction of its own. No literal in them holds a
+    /// semicolon.
     pub async fn sql_after(&self, setup: &str) -> Sql {
         let sql = self.sql().await;
         for statement in setup.split(';') {

@@ -1,4 +1,5 @@
-//! Numerics of more than 38 digits: in tables, keys and maintained views, over changes and restarts.
+//! Numerics of more than 38 digits: in tables, keys and maintained views, over changes and
+//! restarts.
 
 use crate::node::{Node, column, run};
 use crate::wait::until;

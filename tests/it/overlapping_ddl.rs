@@ -1,4 +1,5 @@
-//! A block and another session change the catalog and rows at the same time. No stored row may break a rule afterwards.
+//! A block and another session change the catalog and rows at the same time. No stored row may
+//! break a rule afterwards.
 
 use crate::node::{Node, all, run};
 

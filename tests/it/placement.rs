@@ -1,4 +1,5 @@
-//! Several nodes: where CLUSTERs run, and what becomes of it when nodes are drained, removed and join.
+//! Several nodes: where CLUSTERs run, and what becomes of it when nodes are drained, removed and
+//! join.
 
 use std::path::Path;
 

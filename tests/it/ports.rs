@@ -1,4 +1,5 @@
-//! The two ports of a node against too many clients, silent ones, vanished ones, and those that come under another name.
+//! The two ports of a node against too many clients, silent ones, vanished ones, and those that
+//! come under another name.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

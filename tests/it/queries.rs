@@ -1,4 +1,5 @@
-//! Queries that run once over tables that are large enough for several threads and for indexes: the reference evaluator gives the same.
+//! Queries that run once over tables that are large enough for several threads and for indexes: the
+//! reference evaluator gives the same.
 
 use harness::Sql;
 

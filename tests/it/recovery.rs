@@ -72,7 +72,8 @@ fn one_node_goes_on_after_the_majority_is_lost() {
             .await
             .expect("a write");
 
-        // The lost turn up with their old directories, a majority of them: they must not acknowledge anything, and end.
+        // The lost turn up with their old directories, a majority of them: they must not
+        // acknowledge anything, and end.
         for lost in [0, 2] {
             mesh.spawn(lost).expect("the binary runs");
         }

@@ -1,4 +1,5 @@
-//! WITH RECURSIVE and functions that return rows, as clients see them: answers of every evaluator, limits, and what maintained views refuse.
+//! WITH RECURSIVE and functions that return rows, as clients see them: answers of every evaluator,
+//! limits, and what maintained views refuse.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Data directories that older releases wrote open whole, on one node and on three; tests/data/make.sh has made them. Views that were stored by older releases get the results of
+//! Data directories that older releases wrote open whole, on one node and on three;
+//! tests/data/make.sh has made them. Views that were stored by older releases get the results of
 //! this one.
 
 use std::fs::File;
@@ -90,7 +91,8 @@ pub fn level(server: &Server) -> u32 {
     level.expect(&metrics).parse().expect("a number")
 }
 
-/// The addresses are in the data: one at a time on a machine has them, `tests/data/make.sh` included.
+/// The addresses are in the data: one at a time on a machine has them, `tests/data/make.sh`
+/// included.
 fn take_addresses() -> File {
     let path = std::env::temp_dir().join("clusterd-127.0.47.lock");
     let file = File::create(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -221,7 +223,8 @@ fn the_rules_of_release_0_2_0_hold_in_its_data_directory() {
     });
 }
 
-/// The constraints, sequences and privileges of `tests/data/0.2.0/setup.sql`, and its views follow writes.
+/// The constraints, sequences and privileges of `tests/data/0.2.0/setup.sql`, and its views follow
+/// writes.
 async fn rules_hold(sql: &Sql) {
     for (statement, state) in [
         ("insert into people (name) values ('')", "23514"),
@@ -278,8 +281,9 @@ fn views_that_release_0_2_0_has_planned_wrongly_become_right() {
     });
 }
 
-/// At level 0 plans name the functions of release 0.1.0, which took CET for a region with summer time and sums of more than 38 digits for errors. Once the level has risen, the
-/// plans are made again; until then the old ones answer.
+/// At level 0 plans name the functions of release 0.1.0, which took CET for a region with summer
+/// time and sums of more than 38 digits for errors. Once the level has risen, the plans are made
+/// again; until then the old ones answer.
 #[test]
 fn views_that_were_stored_at_an_older_level_become_right_while_they_are_read() {
     run(async {

@@ -897,8 +897,8 @@ fn roles_learn_and_change_nothing_by_the_way() {
     });
 }
 
-/// What Terraform's PostgreSQL provider sends to make, read and remove roles, databases, schemas and
-/// privileges.
+/// What Terraform's PostgreSQL provider sends to make, read and remove roles, databases, schemas
+/// and privileges.
 #[test]
 fn an_infrastructure_tool_makes_and_removes_roles_and_privileges() {
     run(async {

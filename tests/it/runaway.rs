@@ -1,11 +1,13 @@
-//! What would take for ever, or all memory, ends at its limit and leaves the others of its CLUSTER their turn.
+//! What would take for ever, or all memory, ends at its limit and leaves the others of its CLUSTER
+//! their turn.
 
 use std::time::{Duration, Instant};
 
 use crate::node::{Node, column, refusal, run};
 use crate::wait::{soon, until};
 
-/// Far below what the work that must stop would take, and far above what a read takes on a busy machine.
+/// Far below what the work that must stop would take, and far above what a read takes on a busy
+/// machine.
 const PROMPT: Duration = Duration::from_secs(5);
 /// The square of the table's rows is gigabytes.
 const GROWTH_MAX: u64 = 512 << 20;
@@ -182,7 +184,8 @@ fn tables_at_the_memory_limit_refuse_rows_until_some_are_deleted() {
     });
 }
 
-/// Nobody has set a limit: CLUSTERs get theirs from the node. What never fits is not tried for ever, and not again by the next process.
+/// Nobody has set a limit: CLUSTERs get theirs from the node. What never fits is not tried for
+/// ever, and not again by the next process.
 #[test]
 fn a_view_that_never_fits_ends_no_node_and_stays_off() {
     const LIMIT_MB: u64 = 400;

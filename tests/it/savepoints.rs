@@ -1,5 +1,5 @@
-//! SAVEPOINT, RELEASE and ROLLBACK TO: what they undo, what stays, and what a transaction that goes on after an error may rely on.
-//! PostgreSQL 15 gives the same answers to all scripts of [`play`].
+//! SAVEPOINT, RELEASE and ROLLBACK TO: what they undo, what stays, and what a transaction that goes
+//! on after an error may rely on. PostgreSQL 15 gives the same answers to all scripts of [`play`].
 
 use harness::Sql;
 use harness::server::http_post_json;
@@ -7,7 +7,8 @@ use harness::wire::{Message, Raw, cstr, frame};
 
 use crate::node::{Node, column, refusal, run};
 
-/// Runs the statements of a script, one on each line. ` -- ` separates a statement from its rows, or from the SQLSTATE of its error.
+/// Runs the statements of a script, one on each line. ` -- ` separates a statement from its rows,
+/// or from the SQLSTATE of its error.
 pub async fn play(sql: &Sql, script: &str) {
     let lines = script.lines().map(str::trim);
     for line in lines.filter(|line| !line.is_empty()) {
@@ -287,7 +288,8 @@ fn portals_opened_before_a_savepoint_survive_a_rollback_to_it() {
     );
 }
 
-/// What the client has learned from statements that were undone or have failed may decide what it writes later.
+/// What the client has learned from statements that were undone or have failed may decide what it
+/// writes later.
 #[test]
 fn answers_of_undone_and_failed_statements_must_hold_at_commit() {
     run(async {
@@ -298,7 +300,8 @@ fn answers_of_undone_and_failed_statements_must_hold_at_commit() {
             )
             .await;
         let b = node.sql().await;
-        // The part that is undone, what another session does before COMMIT, and what COMMIT answers.
+        // The part that is undone, what another session does before COMMIT, and what COMMIT
+        // answers.
         for (undone, change, wanted) in [
             (
                 "select v from t where k = 1",
@@ -419,7 +422,8 @@ fn answers_of_undone_and_failed_statements_must_hold_at_commit() {
     });
 }
 
-/// Others change the catalog before COMMIT, so all statements are planned again, undone ones at their place.
+/// Others change the catalog before COMMIT, so all statements are planned again, undone ones at
+/// their place.
 #[test]
 fn a_block_with_undone_ddl_is_planned_again() {
     run(async {
@@ -589,7 +593,8 @@ fn modes_of_a_transaction_cannot_be_relaxed_after_a_savepoint() {
     });
 }
 
-/// A block may become READ ONLY after it has written, and then read what decides whether it commits.
+/// A block may become READ ONLY after it has written, and then read what decides whether it
+/// commits.
 #[test]
 fn reads_are_checked_although_the_block_is_read_only_by_now() {
     run(async {

@@ -1,7 +1,8 @@
 //! A node whose disk is soon full.
 //!
-//! The disk is a small tmpfs in a mount namespace of the server alone, which needs root or unprivileged user namespaces. Where neither is
-//! allowed the case cannot run: it says so on the terminal, and fails if `CLUSTERD_CI` is set.
+//! The disk is a small tmpfs in a mount namespace of the server alone, which needs root or
+//! unprivileged user namespaces. Where neither is allowed the case cannot run: it says so on the
+//! terminal, and fails if `CLUSTERD_CI` is set.
 
 use std::io::Write as _;
 use std::process::Command;

@@ -1,4 +1,5 @@
-//! The sqllogictest files of `tests/sql`, each on a node of its own. `SLT=join` runs only those with that word in their name.
+//! The sqllogictest files of `tests/sql`, each on a node of its own. `SLT=join` runs only those
+//! with that word in their name.
 
 use std::path::{Path, PathBuf};
 

@@ -194,7 +194,8 @@ fn foreign_directory_is_refused_and_left_alone() {
     );
 }
 
-/// Acknowledged rows were in the log: a directory that has lost it must not become an empty environment of the same name.
+/// Acknowledged rows were in the log: a directory that has lost it must not become an empty
+/// environment of the same name.
 #[test]
 fn used_directory_without_its_log_is_refused_and_left_alone() {
     let mut node = Node::start();
@@ -276,8 +277,9 @@ fn data_directory_that_is_a_file_is_refused() {
     );
 }
 
-/// A flipped bit in the middle of each durable file: the start is refused with file and offset, or every row is still there. At least one
-/// flip has to be refused, or the files hold nothing that matters.
+/// A flipped bit in the middle of each durable file: the start is refused with file and offset, or
+/// every row is still there. At least one flip has to be refused, or the files hold nothing that
+/// matters.
 #[test]
 fn damaged_files_are_refused_with_file_and_offset() {
     let mut node = Node::start();
@@ -330,7 +332,8 @@ fn damaged_files_are_refused_with_file_and_offset() {
                     output.contains(&name),
                     "the refusal does not name {name}:\n{output}"
                 );
-                // Log and snapshots lie in directories of their own; the small text files beside them have lines.
+                // Log and snapshots lie in directories of their own; the small text files beside
+                // them have lines.
                 let has_offsets = file.path.components().count() > 1;
                 assert!(
                     !has_offsets || output.contains("offset") || output.contains("at byte"),
@@ -380,7 +383,8 @@ fn a_node_that_drains_says_so_and_serves_until_it_is_asked_again() {
     assert!(status.success(), "{status}\n{}", node.server.output());
 }
 
-/// A statement that computes, and does not wait for anything, ends like others when the server stops.
+/// A statement that computes, and does not wait for anything, ends like others when the server
+/// stops.
 #[test]
 fn sigterm_ends_a_computation() {
     let mut node = Node::start();

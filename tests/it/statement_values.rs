@@ -1,5 +1,5 @@
-//! Values that belong to the statement, not to rows: the time, the user, the time of the read. Wherever they are written they are those of the
-//! statement that runs.
+//! Values that belong to the statement, not to rows: the time, the user, the time of the read.
+//! Wherever they are written they are those of the statement that runs.
 
 use futures::SinkExt;
 use harness::Sql;
@@ -260,7 +260,8 @@ fn mz_now_is_the_time_of_the_read() {
 fn milliseconds_are_taken_for_what_they_are() {
     run(async {
         let node = Node::start();
-        // Functions that are newer than the first release are used once the node has said that it knows them.
+        // Functions that are newer than the first release are used once the node has said that it
+        // knows them.
         let computed =
             "select x::mz_timestamp from generate_series(1700000000000, 1700000000000) x";
         soon(&node.sql().await, computed, "1700000000000000").await;

@@ -70,7 +70,8 @@ fn changes_and_first_rows_do_not_wait_while_others_write() {
     });
 }
 
-/// What remains of changes, each a line of COPY without its time: the rows with how often they are there.
+/// What remains of changes, each a line of COPY without its time: the rows with how often they are
+/// there.
 fn sum_up<'a>(changes: impl IntoIterator<Item = &'a (u64, i64, String)>) -> BTreeMap<String, i64> {
     let mut rows = BTreeMap::new();
     for (_, diff, row) in changes {
@@ -80,7 +81,8 @@ fn sum_up<'a>(changes: impl IntoIterator<Item = &'a (u64, i64, String)>) -> BTre
     rows
 }
 
-/// Some begin with a scan of the table, some with the rows of a view, some with what a dataflow computes.
+/// Some begin with a scan of the table, some with the rows of a view, some with what a dataflow
+/// computes.
 #[test]
 fn whatever_a_subscription_begins_with_it_adds_up() {
     run(async {
@@ -158,7 +160,8 @@ fn whatever_a_subscription_begins_with_it_adds_up() {
     });
 }
 
-/// Answers of tables are read as they are sent: clients that do not take them cost next to nothing, and can still be ended.
+/// Answers of tables are read as they are sent: clients that do not take them cost next to nothing,
+/// and can still be ended.
 #[test]
 fn clients_that_do_not_read_take_no_memory() {
     const TABLE_BYTES: u64 = 30 << 20;

@@ -1,4 +1,5 @@
-//! TLS on the SQL and HTTP ports: who can verify a node, who is refused, and how certificates are replaced.
+//! TLS on the SQL and HTTP ports: who can verify a node, who is refused, and how certificates are
+//! replaced.
 
 pub(crate) mod client;
 pub(crate) mod files;

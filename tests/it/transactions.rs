@@ -1,4 +1,5 @@
-//! Interactive transactions: own writes, one snapshot, conflicts, uniqueness, DDL with DML, and no lost update.
+//! Interactive transactions: own writes, one snapshot, conflicts, uniqueness, DDL with DML, and no
+//! lost update.
 
 use tokio_postgres::types::Type;
 
@@ -191,8 +192,8 @@ fn concurrent_increments_are_all_counted() {
     });
 }
 
-/// Many clients take from the same row until nothing is left: statements that share a transaction then change nothing. What their clients do
-/// next is kept like any other write.
+/// Many clients take from the same row until nothing is left: statements that share a transaction
+/// then change nothing. What their clients do next is kept like any other write.
 #[test]
 fn writes_after_a_statement_that_found_nothing_to_change_are_kept() {
     run(async {
@@ -540,7 +541,8 @@ fn modes_of_a_transaction_end_with_it() {
     });
 }
 
-/// What a name means is read from the catalog: such a transaction is serialized with DDL, whether the name is folded, looked up for each row, or a parameter.
+/// What a name means is read from the catalog: such a transaction is serialized with DDL, whether
+/// the name is folded, looked up for each row, or a parameter.
 #[test]
 fn chained_transaction_takes_over_the_modes_and_needs_one_before_it() {
     run(async {
@@ -665,7 +667,8 @@ fn blocks_that_change_different_objects_do_not_conflict() {
     });
 }
 
-/// A block that changes the catalog commits if others have changed it only where that makes no difference to any of its statements.
+/// A block that changes the catalog commits if others have changed it only where that makes no
+/// difference to any of its statements.
 #[test]
 fn names_that_a_block_has_used_must_mean_the_same_when_it_commits() {
     run(async {
@@ -817,7 +820,8 @@ fn modes_are_not_reset_after_the_first_query() {
     });
 }
 
-/// Each planted bug makes the test of its hazard fail, in a process of its own whose servers have the bug.
+/// Each planted bug makes the test of its hazard fail, in a process of its own whose servers have
+/// the bug.
 #[cfg(debug_assertions)]
 #[ignore = "a bug on purpose, for the whole process: see the crate `planted`"]
 #[test]

@@ -1,4 +1,5 @@
-//! INSERT ... ON CONFLICT: what is written and returned, what is refused, and that concurrent statements lose nothing.
+//! INSERT ... ON CONFLICT: what is written and returned, what is refused, and that concurrent
+//! statements lose nothing.
 
 use crate::node::{Node, column, refusal, run};
 
@@ -155,7 +156,8 @@ fn refused_statements_change_nothing() {
     });
 }
 
-/// In a block, in prepared statements with parameters of unknown type, over HTTP's way of running scripts, in EXPLAIN, and through views.
+/// In a block, in prepared statements with parameters of unknown type, over HTTP's way of running
+/// scripts, in EXPLAIN, and through views.
 #[test]
 fn upserts_work_wherever_statements_do() {
     run(async {

@@ -1,4 +1,5 @@
-//! Enums, composite types and domains: in tables, keys, maintained views and parameters, through changes and restarts, and as clients read them.
+//! Enums, composite types and domains: in tables, keys, maintained views and parameters, through
+//! changes and restarts, and as clients read them.
 
 use std::error::Error;
 

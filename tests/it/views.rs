@@ -1,4 +1,5 @@
-//! Maintained views are right at once: after each write the next statement, on any session, sees it.
+//! Maintained views are right at once: after each write the next statement, on any session, sees
+//! it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,7 +52,8 @@ fn metrics_tell_when_all_replicas_are_hydrated() {
     });
 }
 
-/// The limit of its CLUSTER keeps the index from being built, so that it stays so for as long as is needed to look.
+/// The limit of its CLUSTER keeps the index from being built, so that it stays so for as long as is
+/// needed to look.
 #[test]
 fn a_query_does_without_an_index_until_that_is_built() {
     run(async {
@@ -311,7 +313,8 @@ fn subscribe_reports_each_change_once() {
     });
 }
 
-/// A statement that takes longer than history is kept for starts again at a new read point, and does not tell the client.
+/// A statement that takes longer than history is kept for starts again at a new read point, and
+/// does not tell the client.
 #[test]
 fn select_that_outlives_its_snapshot_is_tried_again() {
     run(async {

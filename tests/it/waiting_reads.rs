@@ -1,4 +1,5 @@
-//! Reads that wait for a view: whoever gives up takes the read back, at the lead and at every replica.
+//! Reads that wait for a view: whoever gives up takes the read back, at the lead and at every
+//! replica.
 
 use harness::Sql;
 use harness::wire::{Raw, cstr, frame};

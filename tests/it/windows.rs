@@ -71,7 +71,8 @@ async fn rows(sql: &Sql, query: &str) -> String {
     rows.join(" ")
 }
 
-/// The maintained rows, those of the interpreter, of the server's own choice and of a dataflow for one query are the same.
+/// The maintained rows, those of the interpreter, of the server's own choice and of a dataflow for
+/// one query are the same.
 async fn compare(sql: &Sql, after: &str) -> Vec<String> {
     let mut all = vec![];
     for (i, (view, ..)) in VIEWS.iter().enumerate() {

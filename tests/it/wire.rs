@@ -1,4 +1,5 @@
-//! The wire: what no driver would send. Lengths are checked before anything is allocated; the server outlives all of it.
+//! The wire: what no driver would send. Lengths are checked before anything is allocated; the
+//! server outlives all of it.
 
 use std::time::Duration;
 
@@ -522,7 +523,8 @@ fn parameter_that_names_an_object_is_looked_up_when_the_statement_runs() {
     assert_eq!(outline(&rows.expect("rows")).0, "TDDCZ");
 }
 
-/// An INSERT that reads nothing needs no read point; one whose values come from the catalog does, as the local catalog may be behind.
+/// An INSERT that reads nothing needs no read point; one whose values come from the catalog does,
+/// as the local catalog may be behind.
 #[test]
 fn insert_of_looked_up_values_takes_a_read_point() {
     let node = Node::start();
@@ -553,7 +555,8 @@ fn insert_of_looked_up_values_takes_a_read_point() {
         assert_eq!(outline(&raw.until(b'Z').expect("an answer")).0, "1Z");
         let before = rounds();
         for _ in 0..5 {
-            // At once: without its Sync in sight the statement may be one of several, which share a read point.
+            // At once: without its Sync in sight the statement may be one of several, which share a
+            // read point.
             let messages = [
                 frame(b'B', &bind_body("", name, &[value])),
                 frame(b'E', &[0; 5]),
@@ -718,7 +721,8 @@ fn statement_that_must_be_alone_does_not_wait_for_its_sync() {
     }
 }
 
-/// Whatever a client closes before its Sync, and however its bytes are cut: an Execute alone is run again when others were faster.
+/// Whatever a client closes before its Sync, and however its bytes are cut: an Execute alone is run
+/// again when others were faster.
 #[test]
 fn a_single_execute_is_run_again_wherever_its_sync_arrives() {
     const EACH: usize = 50;

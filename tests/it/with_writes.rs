@@ -1,4 +1,5 @@
-//! WITH before statements that change rows, and WITH queries that change rows: all parts see the state before the statement.
+//! WITH before statements that change rows, and WITH queries that change rows: all parts see the
+//! state before the statement.
 
 use crate::node::{Node, column, refusal, run};
 
@@ -68,7 +69,8 @@ fn rows_move_between_tables_in_one_statement() {
     });
 }
 
-/// As PostgreSQL does: a row is changed once, and keys that one part takes or frees are taken or free for the others.
+/// As PostgreSQL does: a row is changed once, and keys that one part takes or frees are taken or
+/// free for the others.
 #[test]
 fn parts_that_want_the_same_row_do_not_both_get_it() {
     run(async {

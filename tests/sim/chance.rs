@@ -1,7 +1,9 @@
 //! The randomness that std and tokio take from the system behind everybody's back.
 //!
-//! The order in which tokio wakes those who wait for a `watch`, and the branch at which an unbiased `select!` begins, are drawn from a generator that is seeded by std's `RandomState` and
-//! a counter of runtimes in the process. `RandomState` asks the C library; here it asks this. So in a process that makes one runtime, both are always the same.
+//! The order in which tokio wakes those who wait for a `watch`, and the branch at which an unbiased
+//! `select!` begins, are drawn from a generator that is seeded by std's `RandomState` and a counter
+//! of runtimes in the process. `RandomState` asks the C library; here it asks this. So in a process
+//! that makes one runtime, both are always the same.
 
 /// Fills `buffer` with bytes that are the same in every process.
 ///

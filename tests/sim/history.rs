@@ -1,7 +1,8 @@
 //! What clients did and were told, and whether one order of all of it explains that.
 //!
-//! Each write inserts a number that nobody else inserts, so a read shows exactly which writes it has seen. Whatever was acknowledged, or read, before an operation began must lie before
-//! it: that is a least timestamp, which the operation takes along from its beginning.
+//! Each write inserts a number that nobody else inserts, so a read shows exactly which writes it
+//! has seen. Whatever was acknowledged, or read, before an operation began must lie before it: that
+//! is a least timestamp, which the operation takes along from its beginning.
 
 use repr::Timestamp;
 use std::collections::{BTreeMap, BTreeSet};

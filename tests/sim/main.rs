@@ -1,11 +1,17 @@
-//! Deterministic simulations of an environment: one script per hazard of docs/internals/hazards.md in `scripts`, each run under one seed, and under more by `.ci/run seeds`.
+//! Deterministic simulations of an environment: one script per hazard of docs/internals/hazards.md
+//! in `scripts`, each run under one seed, and under more by `.ci/run seeds`.
 //!
-//! All nodes live on one thread, whole: SQL, Raft groups, controllers, replicas and their dataflows. Time, chance, disks and the network are simulated, for openraft, too
-//! (`raft::simulate_this_thread`), so a run is a function of its seed: `same_seed_same_run` compares two traces of all messages. Each run is a process of its own (`run_alone`), because tokio
-//! draws, too, and says from what only once in a process: see `chance`. What it does not cover: a simulated disk syncs in one step, torn batches are the business of the log's tests; a node
-//! that is cut off goes on computing, one that stands still (SIGSTOP) is only tested with real processes.
+//! All nodes live on one thread, whole: SQL, Raft groups, controllers, replicas and their
+//! dataflows. Time, chance, disks and the network are simulated, for openraft, too
+//! (`raft::simulate_this_thread`), so a run is a function of its seed: `same_seed_same_run`
+//! compares two traces of all messages. Each run is a process of its own (`run_alone`), because
+//! tokio draws, too, and says from what only once in a process: see `chance`. What it does not
+//! cover: a simulated disk syncs in one step, torn batches are the business of the log's tests; a
+//! node that is cut off goes on computing, one that stands still (SIGSTOP) is only tested with real
+//! processes.
 //!
-//! A failure says how to replay it: `SIM_SEED=7 cargo test -p clusterd --test sim -- h01`. `SIM_TRACE=1` prints every message, `SIM_SEEDS=100` looks at more seeds, and
+//! A failure says how to replay it: `SIM_SEED=7 cargo test -p clusterd --test sim -- h01`.
+//! `SIM_TRACE=1` prints every message, `SIM_SEEDS=100` looks at more seeds, and
 //! `UPDATE_GOLDENFILES=1` accepts what a script prints.
 
 #![allow(
@@ -51,7 +57,8 @@ fn seeds(default: u64) -> RangeInclusive<u64> {
     }
 }
 
-/// What a script prints under a seed, and the hash of what happened. `bug`: one of the planted ones.
+/// What a script prints under a seed, and the hash of what happened. `bug`: one of the planted
+/// ones.
 fn run(name: &str, seed: u64, bug: Option<&str>) -> Result<(String, String), String> {
     let told = |error: std::io::Error| error.to_string();
     let answer = tempfile::NamedTempFile::new().map_err(told)?;

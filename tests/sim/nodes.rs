@@ -1,4 +1,5 @@
-//! The simulated nodes: each all of `server`, without its ports, on a simulated disk, network and clock.
+//! The simulated nodes: each all of `server`, without its ports, on a simulated disk, network and
+//! clock.
 
 use crate::history::History;
 use crate::world::{LifeSpawn, Trace, Traced};
@@ -35,7 +36,8 @@ pub type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// The true time when a simulation begins.
 const BEGIN_US: u64 = 1_700_000_000_000_000;
-/// What waits for this long, waits for ever. A request whose answer is lost waits for a minute, unless another leader is known before.
+/// What waits for this long, waits for ever. A request whose answer is lost waits for a minute,
+/// unless another leader is known before.
 const DEADLINE: Duration = Duration::from_secs(150);
 /// How often a condition is looked at.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
@@ -482,7 +484,8 @@ impl Sim {
         .await
     }
 
-    /// Waits until all running nodes have applied the same, and says whether their states are equal.
+    /// Waits until all running nodes have applied the same, and says whether their states are
+    /// equal.
     pub async fn converge(&self) -> Result<()> {
         let applied = || {
             let running = self.running();

@@ -1,7 +1,8 @@
 //! The language of the scripts.
 //!
-//! Output must not depend on the seed: nodes are named by what they are (`name old leader`), and only what is promised is printed. Whatever the history of all operations does not
-//! explain is printed where it is found, so a script that shows none has passed for every seed.
+//! Output must not depend on the seed: nodes are named by what they are (`name old leader`), and
+//! only what is promised is printed. Whatever the history of all operations does not explain is
+//! printed where it is found, so a script that shows none has passed for every seed.
 
 use crate::nodes::{Life, Result, Sim};
 use crate::{client, load, sql};
@@ -106,7 +107,8 @@ fn duration(text: Option<&str>) -> Result<Duration> {
 }
 
 impl Script {
-    /// A node by number, by a name given to it, `leader` (ENV's), `controller` (the leader of the first CLUSTER), or `replica` (where its first replica is).
+    /// A node by number, by a name given to it, `leader` (ENV's), `controller` (the leader of the
+    /// first CLUSTER), or `replica` (where its first replica is).
     fn id(&self, text: Option<&str>) -> Result<u64> {
         let text = text.ok_or("a node is missing")?;
         let found = match text {
@@ -171,7 +173,8 @@ impl Script {
                 let life = self.sim.life(self.id(args.next_pos())?)?;
                 return Ok(client::read_local(&self.sim.shared, &life));
             }
-            // session NAME NODE: opens one. sql SESSION | NODE "STATEMENTS" [as=NAME], where {mark} stands for the time of `mark`.
+            // session NAME NODE: opens one. sql SESSION | NODE "STATEMENTS" [as=NAME], where {mark}
+            // stands for the time of `mark`.
             "session" => {
                 let name = args.next_pos().ok_or("a name is missing")?.to_owned();
                 let life = self.sim.life(self.id(args.next_pos())?)?;
@@ -218,7 +221,8 @@ impl Script {
                 let session: Session = txn.ok_or("no such write")?.token.session;
                 return self.propose(Command::EndSession { session }).await;
             }
-            // wait NAME [allowed="ANSWER|ANSWER"]: until it has ended; which of these it said depends on the seed. peek NAME: whether it has.
+            // wait NAME [allowed="ANSWER|ANSWER"]: until it has ended; which of these it said
+            // depends on the seed. peek NAME: whether it has.
             "wait" => {
                 let answer = self.wait(args.next_pos().unwrap_or_default()).await?;
                 let allowed = args.take_key("allowed").unwrap_or_default();
@@ -269,7 +273,8 @@ impl Script {
                 let id = self.id(args.next_pos())?;
                 self.sim.start(id, None).await?;
             }
-            // copy NODE: of its disk, as it is now. set-back NODE: the copy takes the place of the disk of a node that has crashed.
+            // copy NODE: of its disk, as it is now. set-back NODE: the copy takes the place of the
+            // disk of a node that has crashed.
             "copy" => {
                 let id = self.id(args.next_pos())?;
                 self.sim.copy(id)?;
@@ -346,7 +351,8 @@ impl Script {
                     .values()
                     .for_each(|node| node.clock.suspend(time));
             }
-            // time: how the last timestamp compares with the true time; at rest it is a second behind. forgets: whether history is forgotten at least at half speed since `mark`.
+            // time: how the last timestamp compares with the true time; at rest it is a second
+            // behind. forgets: whether history is forgotten at least at half speed since `mark`.
             "time" => return self.time(),
             "forgets" => {
                 let passed = self.sim.shared.clock.now().since(self.mark.0);
@@ -391,7 +397,8 @@ impl Script {
                 let duration = duration(args.next_pos())?;
                 self.sim.shared.clock.sleep(duration).await;
             }
-            // misplan VIEW OTHER: a release has stored the plan of another materialized view for this one.
+            // misplan VIEW OTHER: a release has stored the plan of another materialized view for
+            // this one.
             "misplan" => {
                 let life = self.sim.life(self.id(Some("leader"))?)?;
                 let [view, other] = [args.next_pos(), args.next_pos()];
@@ -400,7 +407,8 @@ impl Script {
             }
             // built: dataflows that replicas were told to build since it was last asked.
             "built" => return Ok(sql::built_since().to_string()),
-            // until leader [not=NODE] | controller [not=NODE] | replicas N | same | group [members=N] [voters=N] | clusters voters=N | replanned | forgotten
+            // until leader [not=NODE] | controller [not=NODE] | replicas N | same | group
+            // [members=N] [voters=N] | clusters voters=N | replanned | forgotten
             "until" => self.until(args).await?,
             // lease NODE open | close; leases: how many gateways have one.
             "lease" => {
@@ -416,7 +424,8 @@ impl Script {
                 let count = life.env.storage().view().leases().len();
                 return Ok(count.to_string());
             }
-            // mark, then moved: by how many seconds timestamps have moved, beyond the time that has passed since.
+            // mark, then moved: by how many seconds timestamps have moved, beyond the time that has
+            // passed since.
             "mark" => self.mark = (self.sim.shared.clock.now(), self.last_ts()?),
             "moved" => {
                 let passed = self.sim.shared.clock.now().since(self.mark.0);

@@ -49,7 +49,8 @@ fn the_smallest_key_founds_once_all_have_agreed() {
         "waiting for 1 of 3 founders; here are n1:1, n3:1"
     );
     meet_all(&mut nodes, start());
-    // After one round, the first node that met all others does not know yet that they have met each other, too.
+    // After one round, the first node that met all others does not know yet that they have met each
+    // other, too.
     meet_all(&mut nodes, start());
     agree_all(&mut nodes, start());
     // No node knows yet that the others have agreed.
@@ -158,8 +159,8 @@ fn whoever_is_silent_is_gone_unless_it_has_agreed() {
     assert!(matches!(nodes[0].step(later), Step::Found(_)));
 }
 
-/// Any starts, links and crashes: the environments that are created share no node. If there are just as many nodes as
-/// expected and the links are restored, one is created.
+/// Any starts, links and crashes: the environments that are created share no node. If there are
+/// just as many nodes as expected and the links are restored, one is created.
 #[test]
 fn split_starts_never_make_two_environments_of_one_node() {
     for seed in 0..500 {

@@ -1,6 +1,8 @@
-//! The command line of clusterd: [`run`] starts a node (crate `server`) or runs one of the other commands.
+//! The command line of clusterd: [`run`] starts a node (crate `server`) or runs one of the other
+//! commands.
 //!
-//! The life of a start: the flags become a `config::Config`, the server starts, the banner is printed, and the process waits for a signal to stop.
+//! The life of a start: the flags become a `config::Config`, the server starts, the banner is
+//! printed, and the process waits for a signal to stop.
 //!
 //! What this is not: no flags of a node (crate `config`), and no logic of a running node.
 //!

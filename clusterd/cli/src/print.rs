@@ -1,4 +1,5 @@
-//! The printing macros of the standard library, replaced by ones that do not panic: see [`host::print`].
+//! The printing macros of the standard library, replaced by ones that do not panic: see
+//! [`host::print`].
 
 macro_rules! print {
     ($($text:tt)*) => { host::print::out(format_args!($($text)*)) };

@@ -33,7 +33,8 @@ pub struct RestoreArgs {
     /// A copy of secrets.key from a node of the old environment. A backup with secrets needs it.
     #[arg(long)]
     pub secrets_key: Option<PathBuf>,
-    /// Restore secrets without their values, because the key is lost. ALTER SECRET gives them new ones.
+    /// Restore secrets without their values, because the key is lost. ALTER SECRET gives them new
+    /// ones.
     #[arg(long, conflicts_with = "secrets_key")]
     pub without_secrets: bool,
 }

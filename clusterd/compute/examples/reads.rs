@@ -1,8 +1,9 @@
 //! Measures how long reads of a small view wait while the same worker is busy.
 //!
-//! `reads [join|careless|index|distinct|update]`: without an argument, all of them in turn. A lookup is sent
-//! every two milliseconds. Prints the CPU time of the worker's steps, during which it answers no
-//! reads, and the latency of lookups, which also depends on other load on the machine.
+//! `reads [join|careless|index|distinct|update]`: without an argument, all of them in turn. A
+//! lookup is sent every two milliseconds. Prints the CPU time of the worker's steps, during which
+//! it answers no reads, and the latency of lookups, which also depends on other load on the
+//! machine.
 
 #[path = "../tests/support/engine.rs"]
 mod engine;

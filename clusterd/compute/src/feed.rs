@@ -48,7 +48,8 @@ pub trait TableScan {
 #[derive(Clone)]
 pub struct TableWrite {
     pub shard: ShardId,
-    /// History before this time is lost: nothing that depends on the shard may be read before it any more.
+    /// History before this time is lost: nothing that depends on the shard may be read before it
+    /// any more.
     pub lost_before: Option<Timestamp>,
     pub updates: Arc<dyn TableUpdates>,
 }
@@ -58,8 +59,8 @@ pub trait TableUpdates: Send + Sync {
     /// Number of rows; each has one update or more.
     fn rows(&self) -> usize;
 
-    /// Visits the updates from time `from` on of a range of rows, of which it shows the first `arity`
-    /// columns. At earlier times the table may have had fewer.
+    /// Visits the updates from time `from` on of a range of rows, of which it shows the first
+    /// `arity` columns. At earlier times the table may have had fewer.
     fn visit(
         &self,
         rows: Range<usize>,

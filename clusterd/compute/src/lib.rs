@@ -59,5 +59,5 @@ pub use feed::{
     FeedError, TableChanges, TableFeed, TableScan, TableSnapshot, TableUpdates, TableWrite,
 };
 pub use peek::Reply;
-pub use replica::{Replica, ReplicaConfig, ReplicaHandle, ResponseSink, BuildPolicy};
+pub use replica::{BuildPolicy, Replica, ReplicaConfig, ReplicaHandle, ResponseSink};
 pub use worker::is_temporary;

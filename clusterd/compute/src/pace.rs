@@ -1,8 +1,16 @@
 //! Cooperative scheduling of one worker's operators, so that none blocks the others.
 //!
-//! A worker does everything on one thread: it maintains all views, builds new ones, runs queries and answers reads. One operator may have minutes of work, so each works in small pieces and asks [`Slice::may_continue`] before the next one.
+//! A worker does everything on one thread: it maintains all views, builds new ones, runs queries
+//! and answers reads. One operator may have minutes of work, so each works in small pieces and asks
+//! [`Slice::may_continue`] before the next one.
 //!
-//! Small work is done at once: in each step of timely, an operator without a backlog may do one piece, and more until the step has taken `STEP`. An operator that has work left then has a *backlog*, and continues only in its *turn*, a time slice that lasts until the end of the worker's round. There is one turn per step, and it goes round-robin to the dataflows that have a backlog. Within a dataflow the operator furthest from the inputs goes first, so that its input is consumed before more is produced; the inputs go last. Freeing discarded memory gets a turn after the last dataflow.
+//! Small work is done at once: in each step of timely, an operator without a backlog may do one
+//! piece, and more until the step has taken `STEP`. An operator that has work left then has a
+//! *backlog*, and continues only in its *turn*, a time slice that lasts until the end of the
+//! worker's round. There is one turn per step, and it goes round-robin to the dataflows that have a
+//! backlog. Within a dataflow the operator furthest from the inputs goes first, so that its input
+//! is consumed before more is produced; the inputs go last. Freeing discarded memory gets a turn
+//! after the last dataflow.
 //!
 //! ```text
 //! backlogs: operators 1 and 2 of dataflow 1, operator 1 of dataflow 2
@@ -15,9 +23,14 @@
 //! 5     dataflow 1, operator 1
 //! ```
 //!
-//! Reads have priority. A turn ends early when a read arrives, and turns are short while a read waits for its view to catch up with the tables, which takes several steps. A turn may always last `TURN_MIN`, so no dataflow starves.
+//! Reads have priority. A turn ends early when a read arrives, and turns are short while a read
+//! waits for its view to catch up with the tables, which takes several steps. A turn may always
+//! last `TURN_MIN`, so no dataflow starves.
 //!
-//! Scheduling changes when work is done, not its result: an operator holds a capability for the work that it has left, so its output frontier does not pass that work. Nothing is preempted. An operator must not block or do unbounded work in one piece, and must report with [`SchedulerHandle::end`] whether it has work left; otherwise it gets no turn for it.
+//! Scheduling changes when work is done, not its result: an operator holds a capability for the
+//! work that it has left, so its output frontier does not pass that work. Nothing is preempted. An
+//! operator must not block or do unbounded work in one piece, and must report with
+//! [`SchedulerHandle::end`] whether it has work left; otherwise it gets no turn for it.
 
 use crate::mailbox::Mailbox;
 use host::{Clock, Instant};
@@ -301,8 +314,8 @@ impl SchedulerHandle {
         }
     }
 
-    /// A handle for background work of the operator. It rotates with all dataflows and does not delay
-    /// the other operators of its own dataflow.
+    /// A handle for background work of the operator. It rotates with all dataflows and does not
+    /// delay the other operators of its own dataflow.
     pub fn background(&self) -> SchedulerHandle {
         SchedulerHandle {
             pace: self.pace.clone(),

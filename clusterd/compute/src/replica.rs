@@ -259,7 +259,8 @@ impl ReplicaHandle {
         }
     }
 
-    /// Reads an arrangement. `reply` is called exactly once, on a worker's thread, and must not block.
+    /// Reads an arrangement. `reply` is called exactly once, on a worker's thread, and must not
+    /// block.
     pub fn peek(&self, peek: Peek, reply: Reply) {
         if let [mailbox] = &**self.inner.mailboxes {
             // The only worker; the peek wakes it and so makes it process all orders.

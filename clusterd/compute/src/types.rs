@@ -1,7 +1,8 @@
 //! The concrete types that all dataflows use.
 //!
-//! One data type (a packed [`Row`]), one time, one difference, one arrangement. Each further type through an arrangement or a join costs
-//! seconds of compile time, so new ones need a reason. Errors are rows too ([`crate::error_row`]).
+//! One data type (a packed [`Row`]), one time, one difference, one arrangement. Each further type
+//! through an arrangement or a join costs seconds of compile time, so new ones need a reason.
+//! Errors are rows too ([`crate::error_row`]).
 
 use crate::batch::SortedBatch;
 pub use crate::diff::WideDiff;

@@ -1,6 +1,7 @@
 //! The loop of one worker thread: takes orders and table changes, steps timely, and answers peeks.
 //!
-//! The loop runs in rounds of a few milliseconds. Each part of a round does a limited amount of work (see `pace`), so a peek does not wait for a long computation that it does not depend on.
+//! The loop runs in rounds of a few milliseconds. Each part of a round does a limited amount of
+//! work (see `pace`), so a peek does not wait for a long computation that it does not depend on.
 //!
 //! ```text
 //! 1. take orders: commands and table changes
@@ -12,9 +13,14 @@
 //! 7. report frontiers, and sleep if there is nothing to do
 //! ```
 //!
-//! For example, a peek at time 7 of a view whose upper is 7 is not ready in part 2. If the table changes at 7 pass through the dataflow in part 4, it is answered in part 6; otherwise in a later round.
+//! For example, a peek at time 7 of a view whose upper is 7 is not ready in part 2. If the table
+//! changes at 7 pass through the dataflow in part 4, it is answered in part 6; otherwise in a later
+//! round.
 //!
-//! Orders are processed in the order in which they were sent. That matters because all workers must build the same dataflows in the same order. The worker sleeps only if no operator has a backlog, no scan is running, no memory is waiting to be freed, and the mailbox is empty. Nothing in a round may block: that would stop all dataflows and reads of this worker.
+//! Orders are processed in the order in which they were sent. That matters because all workers must
+//! build the same dataflows in the same order. The worker sleeps only if no operator has a backlog,
+//! no scan is running, no memory is waiting to be freed, and the mailbox is empty. Nothing in a
+//! round may block: that would stop all dataflows and reads of this worker.
 
 mod commands;
 mod last;

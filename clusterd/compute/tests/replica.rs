@@ -5,7 +5,7 @@ mod engine;
 #[path = "support/lir.rs"]
 mod lir;
 
-use compute::{ReplicaConfig, BuildPolicy};
+use compute::{BuildPolicy, ReplicaConfig};
 use engine::{Answer, Engine};
 use lir::*;
 use plan::lir::{Export, ExportKind};

@@ -1,8 +1,10 @@
 //! The configuration of one process: flags > environment > file > defaults, validated once.
 //!
-//! At start-up, the command line is parsed into [`StartArgs`], merged with the file, and validated into a [`Config`], which is passed down.
+//! At start-up, the command line is parsed into [`StartArgs`], merged with the file, and validated
+//! into a [`Config`], which is passed down.
 //!
-//! What this is not: no subcommands (crate `cli`), and no settings of SQL sessions (crate `session`).
+//! What this is not: no subcommands (crate `cli`), and no settings of SQL sessions (crate
+//! `session`).
 
 #![forbid(unsafe_code)]
 
@@ -16,7 +18,8 @@ use std::path::{Path, PathBuf};
 use tls::issue;
 
 /// The default of `--log-filter`. `raft_inner` logs an error when openraft is called while its node
-/// stops, so it is off; a core task that ends by itself is reported by crate `raft`, with the reason.
+/// stops, so it is off; a core task that ends by itself is reported by crate `raft`, with the
+/// reason.
 const LOG_FILTER: &str = "info,openraft=error,openraft::raft::raft_inner=off";
 
 /// Every flag also exists as an environment variable (`CLUSTERD_DATA_DIR`) and as a key of the TOML
@@ -63,8 +66,8 @@ pub struct StartArgs {
     #[arg(long, env = "CLUSTERD_JOIN_TOKEN_FILE")]
     pub join_token_file: Option<PathBuf>,
     /// Certificate of the SQL and HTTP ports in PEM form, followed by those of intermediate
-    /// authorities. Read again when it changes. By default, the node uses one that it has issued with
-    /// the environment's authority, which `clusterd ca export` prints.
+    /// authorities. Read again when it changes. By default, the node uses one that it has issued
+    /// with the environment's authority, which `clusterd ca export` prints.
     #[arg(long, env = "CLUSTERD_TLS_CERT")]
     pub tls_cert: Option<PathBuf>,
     /// The private key of --tls-cert in PEM form.
@@ -78,9 +81,9 @@ pub struct StartArgs {
     /// commas. It always has the machine's host name, localhost and the addresses of the ports.
     #[arg(long, env = "CLUSTERD_TLS_NAMES", value_delimiter = ',')]
     pub tls_names: Option<Vec<String>>,
-    /// Networks of load balancers that send a header of the PROXY protocol, version 2, with the client's
-    /// address, on the SQL and HTTP ports: 10.0.0.0/8, separated by commas. Connections from there are
-    /// refused without one.
+    /// Networks of load balancers that send a header of the PROXY protocol, version 2, with the
+    /// client's address, on the SQL and HTTP ports: 10.0.0.0/8, separated by commas. Connections
+    /// from there are refused without one.
     #[arg(long, env = "CLUSTERD_PROXY_PROTOCOL_FROM", value_delimiter = ',')]
     pub proxy_protocol_from: Option<Vec<Network>>,
     /// Directory of the Unix socket, or `none`. By default /var/run/postgresql and /tmp, where psql
@@ -109,12 +112,12 @@ pub struct StartArgs {
     /// balancer stops sending clients. A second SIGTERM ends the wait.
     #[arg(long, env = "CLUSTERD_DRAIN_SECONDS")]
     pub drain_seconds: Option<u32>,
-    /// Threads that decode what sources receive, 1 to 64. Each source uses one at a time. By default
-    /// a quarter of the processors.
+    /// Threads that decode what sources receive, 1 to 64. Each source uses one at a time. By
+    /// default a quarter of the processors.
     #[arg(long, env = "CLUSTERD_CONNECTOR_THREADS")]
     pub connector_threads: Option<u32>,
-    /// For how many seconds a node without contact to the others answers reads in `serializable` mode
-    /// to roles that are no superusers: it does not hear what is revoked. 30 by default.
+    /// For how many seconds a node without contact to the others answers reads in `serializable`
+    /// mode to roles that are no superusers: it does not hear what is revoked. 30 by default.
     #[arg(long, env = "CLUSTERD_STALE_RIGHTS_SECONDS")]
     pub stale_rights_seconds: Option<u32>,
     /// Filter of log lines, in the syntax of tracing's EnvFilter.
@@ -124,8 +127,8 @@ pub struct StartArgs {
     /// compatible with older releases, and nodes can be downgraded.
     #[arg(long, env = "CLUSTERD_HOLD_LEVEL")]
     pub hold_level: Option<u32>,
-    /// Accept clients from anywhere without TLS, and trust them until the role clusterd has a password:
-    /// anyone who can reach the node has full access.
+    /// Accept clients from anywhere without TLS, and trust them until the role clusterd has a
+    /// password: anyone who can reach the node has full access.
     #[arg(long, env = "CLUSTERD_INSECURE")]
     pub insecure: bool,
     /// Accept this node's clock although it is more than 30 days ahead of the environment's time

@@ -7,7 +7,8 @@ use crate::Error;
 /// Where one cloud gives out credentials over IPv6. It serves as a link-local address, but is none.
 const METADATA_V6: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
 
-/// Refuses addresses that are link-local or belong to this database. Every connection to another system asks it first.
+/// Refuses addresses that are link-local or belong to this database. Every connection to another
+/// system asks it first.
 #[derive(Clone, Debug, Default)]
 pub struct AddressFilter {
     /// Hosts and ports of this database's own nodes.
@@ -15,7 +16,8 @@ pub struct AddressFilter {
 }
 
 impl AddressFilter {
-    /// The addresses of a host. One that is forbidden forbids all: whoever controls the name could else choose.
+    /// The addresses of a host. One that is forbidden forbids all: whoever controls the name could
+    /// else choose.
     pub async fn addresses(&self, host: &str, port: u16) -> Result<Vec<SocketAddr>, Error> {
         let found = tokio::net::lookup_host((host, port)).await;
         let found = found.map_err(|source| Error::Resolve {
@@ -38,7 +40,8 @@ impl AddressFilter {
         }
     }
 
-    /// Whether an address may be used, for callers that cannot wait: nodes that are known by name are not recognized.
+    /// Whether an address may be used, for callers that cannot wait: nodes that are known by name
+    /// are not recognized.
     pub fn allows(&self, address: SocketAddr) -> bool {
         let literal =
             |(host, port): &(String, u16)| Some(SocketAddr::new(host.parse().ok()?, *port));
@@ -47,8 +50,9 @@ impl AddressFilter {
     }
 }
 
-/// Whether an address is link-local, is no single machine, or is one of `own`. Link-local addresses belong to the machine's surroundings: clouds give out credentials there.
-/// An unspecified address in `own` stands for this machine.
+/// Whether an address is link-local, is no single machine, or is one of `own`. Link-local addresses
+/// belong to the machine's surroundings: clouds give out credentials there. An unspecified address
+/// in `own` stands for this machine.
 fn is_forbidden(address: SocketAddr, own: &[SocketAddr]) -> bool {
     let ip = address.ip().to_canonical();
     let is_link_local = match ip {

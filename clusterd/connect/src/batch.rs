@@ -1,11 +1,15 @@
 //! The changes of several transactions as one set of rows to add and remove.
 //!
-//! An upstream server does not send everything: an UPDATE lacks large values that it has left unchanged, and the old rows of an UPDATE or a DELETE are only keys. The rest is what
-//! the database has stored, changed by what the batch has changed already. A batch keeps, for every key that it touches, what was there before and what is there now. In the end it
-//! asks for the stored rows and [commits](Batch::commit) the difference. So a row that was changed a thousand times costs one lookup and two rows.
+//! An upstream server does not send everything: an UPDATE lacks large values that it has left
+//! unchanged, and the old rows of an UPDATE or a DELETE are only keys. The rest is what the
+//! database has stored, changed by what the batch has changed already. A batch keeps, for every key
+//! that it touches, what was there before and what is there now. In the end it asks for the stored
+//! rows and [commits](Batch::commit) the difference. So a row that was changed a thousand times
+//! costs one lookup and two rows.
 //!
-//! New keys are looked up, too. An upstream transaction can drop the key of its table and add it again, and in between two rows may have one key. A later change could then mean
-//! either of them, so the table is given up.
+//! New keys are looked up, too. An upstream transaction can drop the key of its table and add it
+//! again, and in between two rows may have one key. A later change could then mean either of them,
+//! so the table is given up.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -28,7 +32,8 @@ pub enum Change {
 pub struct NewRow {
     pub key: Row,
     pub row: Row,
-    /// Columns that are null in `row` because the UPDATE has not changed them, ascending. None of the key.
+    /// Columns that are null in `row` because the UPDATE has not changed them, ascending. None of
+    /// the key.
     pub unchanged: Vec<usize>,
 }
 
@@ -103,7 +108,8 @@ impl Batch {
         self.bytes
     }
 
-    /// Adds a change of a committed transaction, in the order of commits. `name` gives the table's name for errors.
+    /// Adds a change of a committed transaction, in the order of commits. `name` gives the table's
+    /// name for errors.
     ///
     /// # Errors
     /// [`Error::Diverged`]. The batch may have half a transaction then, and must not be committed.

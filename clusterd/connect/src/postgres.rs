@@ -99,7 +99,8 @@ fn failure(source: &Source, claim: &Claim, error: Error) -> Failure {
     failure
 }
 
-/// Copies the tables that need it. If there are none, keeps the tables up to date for as long as the connection holds. `position` moves with every commit.
+/// Copies the tables that need it. If there are none, keeps the tables up to date for as long as
+/// the connection holds. `position` moves with every commit.
 async fn follow(
     surroundings: RunContext<'_>,
     claim: &mut Claim,
@@ -187,7 +188,8 @@ async fn first_copy(
         commit_copy(surroundings, readers, position).await
     };
     let copied = copied.await;
-    // The server would keep its log for nobody. But the commit of a deposed run may have happened, and needs the slot then.
+    // The server would keep its log for nobody. But the commit of a deposed run may have happened,
+    // and needs the slot then.
     if copied.as_ref().is_err_and(is_permanent)
         && let Err(error) = slot::drop_existing(connection, &source.slot).await
     {
@@ -200,7 +202,8 @@ async fn first_copy(
     copied.map(|()| position)
 }
 
-/// Adds the tables of `new` to those of `old`: takes a snapshot, brings the old tables to its position, and copies the new ones.
+/// Adds the tables of `new` to those of `old`: takes a snapshot, brings the old tables to its
+/// position, and copies the new ones.
 async fn later_copy(
     old: RunContext<'_>,
     new: RunContext<'_>,

@@ -1,4 +1,5 @@
-//! Keeps a connector running: claims it, lets it work, and begins again after an error that may pass.
+//! Keeps a connector running: claims it, lets it work, and begins again after an error that may
+//! pass.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,9 +14,11 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// A source or a sink of some kind.
 pub trait Connector: Send + Sync {
-    /// Connects, and works for as long as the connection holds. It keeps `claim` equal to what it has committed, also when it fails, because it is called again with it.
+    /// Connects, and works for as long as the connection holds. It keeps `claim` equal to what it
+    /// has committed, also when it fails, because it is called again with it.
     ///
-    /// The future may be dropped at any point. That must end everything that it does, without blocking the thread.
+    /// The future may be dropped at any point. That must end everything that it does, without
+    /// blocking the thread.
     fn follow<'a>(
         &'a self,
         run: Run<'a>,
@@ -51,9 +54,11 @@ pub enum Ended {
     Failed(Failure),
 }
 
-/// Runs a connector until another run takes over, or nothing but a person can help. Errors that may pass only interrupt it: `status` shows them.
+/// Runs a connector until another run takes over, or nothing but a person can help. Errors that may
+/// pass only interrupt it: `status` shows them.
 ///
-/// It is a single future: whoever drops it ends everything that it does, at any point. The next run continues exactly where the last commit was.
+/// It is a single future: whoever drops it ends everything that it does, at any point. The next run
+/// continues exactly where the last commit was.
 pub async fn run(
     connector: Arc<dyn Connector>,
     target: Arc<dyn Target>,

@@ -16,7 +16,8 @@ pub enum State {
     /// It connects and checks the upstream server.
     #[default]
     Starting,
-    /// It creates the replication slot. PostgreSQL first waits until all transactions have ended that were writing when this began.
+    /// It creates the replication slot. PostgreSQL first waits until all transactions have ended
+    /// that were writing when this began.
     CreatingSlot,
     /// It copies the tables.
     Copying,
@@ -48,9 +49,11 @@ pub struct Status {
     pub bytes: u64,
     /// PostgreSQL only: the tables have everything that was committed upstream before this place.
     pub applied: Lsn,
-    /// How much of the upstream server's log came after `applied` when it was last asked. It also counts changes of tables that the source does not have.
+    /// How much of the upstream server's log came after `applied` when it was last asked. It also
+    /// counts changes of tables that the source does not have.
     pub lag_bytes: u64,
-    /// Since when the tables may lack changes, in microseconds since the Unix epoch. `None`: they have what the upstream server had a second ago.
+    /// Since when the tables may lack changes, in microseconds since the Unix epoch. `None`: they
+    /// have what the upstream server had a second ago.
     pub behind_since_us: Option<u64>,
     /// When the upstream server last said where its log ends.
     pub measured_us: Option<u64>,

@@ -16,14 +16,16 @@ pub struct TableChanges {
     pub table: TableId,
     /// First the table is emptied. What was staged for it before is dropped.
     pub truncate: bool,
-    /// Rows with their multiplicity, 1 or -1. A table without a key may have a row several times. A removed row is exactly one that the table has.
+    /// Rows with their multiplicity, 1 or -1. A table without a key may have a row several times. A
+    /// removed row is exactly one that the table has.
     pub rows: Vec<(Row, Diff)>,
 }
 
 /// How far a source has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Claim {
-    /// The last committed position, in a form that only its connector knows; `None`: nothing was copied yet.
+    /// The last committed position, in a form that only its connector knows; `None`: nothing was
+    /// copied yet.
     pub position: Option<String>,
     /// The tables that have the rows of that position.
     pub copied: BTreeSet<TableId>,
@@ -33,15 +35,18 @@ pub struct Claim {
 
 /// Where changes go. Implemented by the database, and by a model in tests.
 ///
-/// A source writes its tables alone. Its runner calls `claim` once, then the other methods, one at a time; only calls of `stage` may overlap.
+/// A source writes its tables alone. Its runner calls `claim` once, then the other methods, one at
+/// a time; only calls of `stage` may overlap.
 pub trait Target: Send + Sync {
-    /// Takes over the source: from now on, all calls of earlier claims fail with [`TargetError::Deposed`]. Drops what they have staged.
+    /// Takes over the source: from now on, all calls of earlier claims fail with
+    /// [`TargetError::Deposed`]. Drops what they have staged.
     fn claim(&self) -> BoxFuture<'_, Result<Claim, TargetError>>;
 
     /// Succeeds only if nobody else had taken over the source before this call.
     fn verify_claim(&self) -> BoxFuture<'_, Result<(), TargetError>>;
 
-    /// The stored rows with these primary keys, in the same order, as of this source's last commit. Each key has the columns of the primary key in their order and is canonical
+    /// The stored rows with these primary keys, in the same order, as of this source's last commit.
+    /// Each key has the columns of the primary key in their order and is canonical
     /// ([`repr::Datum::key_canonical`]).
     fn lookup(
         &self,
@@ -49,14 +54,16 @@ pub trait Target: Send + Sync {
         keys: Vec<Row>,
     ) -> BoxFuture<'_, Result<Vec<Option<Row>>, TargetError>>;
 
-    /// Hands over changes ahead of the next commit, which includes them, before its own. Until then nobody sees them. This is how a first copy arrives, which is too large for one call.
+    /// Hands over changes ahead of the next commit, which includes them, before its own. Until then
+    /// nobody sees them. This is how a first copy arrives, which is too large for one call.
     fn stage(&self, changes: Vec<TableChanges>) -> BoxFuture<'_, Result<(), TargetError>>;
 
     /// Drops what was staged. No later commit includes it.
     fn unstage(&self) -> BoxFuture<'_, ()>;
 
-    /// Commits changes and the new position in one transaction. From now on the tables `copied` count as copied. After an error nothing of it was, nor will be, committed.
-    /// Only [`TargetError::Deposed`] may leave the outcome open: the next claim learns it.
+    /// Commits changes and the new position in one transaction. From now on the tables `copied`
+    /// count as copied. After an error nothing of it was, nor will be, committed. Only
+    /// [`TargetError::Deposed`] may leave the outcome open: the next claim learns it.
     fn commit(
         &self,
         changes: Vec<TableChanges>,

@@ -67,7 +67,8 @@ impl Controller {
     ///
     /// A dataflow that runs on no replica has no readers, so its limit is `limit_unread`, the last
     /// timestamp. Otherwise it would be rebuilt as of a time before the last writes, one of which
-    /// may have been the DELETE that makes it fit in memory. History that it retains is kept even then.
+    /// may have been the DELETE that makes it fit in memory. History that it retains is kept even
+    /// then.
     fn advance_frontiers(
         &mut self,
         limit: Timestamp,

@@ -96,7 +96,8 @@ impl HoldTable {
         })
     }
 
-    /// A map stays valid if a holder of its lock panics: each change is one insertion or assignment.
+    /// A map stays valid if a holder of its lock panics: each change is one insertion or
+    /// assignment.
     fn stripe(&self, id: GlobalId) -> MutexGuard<'_, BTreeMap<GlobalId, Export>> {
         self.stripes[(id.0 % STRIPES) as usize]
             .lock()

@@ -1,11 +1,11 @@
 //! The controller of one CLUSTER: the decisions of its Raft group's leader.
 //!
 //! What this is: a pure state machine. [`Controller::step`] takes an [`Event`] and appends
-//! [`Action`]s; a driver (in crate `node`) carries those out. What this is not: it has no sockets, no
-//! clock and no log. The group's replicated state is [`log::LogState`]; the driver applies it and
-//! reports committed entries to the controller. Peeks do not go through `step`: they need only a
-//! [`holds::Hold`] and [`routes::Route`]s, and [`asking::PeekAttempt`] decides which replicas to ask and
-//! which answer counts.
+//! [`Action`]s; a driver (in crate `node`) carries those out. What this is not: it has no sockets,
+//! no clock and no log. The group's replicated state is [`log::LogState`]; the driver applies it
+//! and reports committed entries to the controller. Peeks do not go through `step`: they need only
+//! a [`holds::Hold`] and [`routes::Route`]s, and [`asking::PeekAttempt`] decides which replicas to
+//! ask and which answer counts.
 //!
 //! The life of a dataflow: a catalog entry with a plan becomes known to the controller
 //! ([`Event::CatalogChanged`]). ENV holds its inputs at the timestamp that created it. Each replica
@@ -27,8 +27,8 @@
 //! pauses, and immediately when something else was dropped; see `retry`.
 //!
 //! In addition, [`placement`] decides for ENV's leader on which nodes replicas run and which nodes
-//! vote in each CLUSTER's group, and [`runners`] decides for a CLUSTER's leader which node runs which
-//! connector.
+//! vote in each CLUSTER's group, and [`runners`] decides for a CLUSTER's leader which node runs
+//! which connector.
 //!
 //! Caveats:
 //! * Commands are numbered from 1 per epoch and replica, across connections; commands lost with a
@@ -59,7 +59,7 @@ mod transient;
 #[cfg(test)]
 mod tests;
 
-pub use asking::{PeekAttempt, Next};
+pub use asking::{Next, PeekAttempt};
 pub use controller::{Config, Controller};
 pub use desired::Desired;
 pub use event::{Action, Event, ExportFrontier};

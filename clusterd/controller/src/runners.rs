@@ -1,9 +1,10 @@
 //! Which node runs which connector of a CLUSTER.
 //!
 //! A connector stays on its node as long as that is fit, because a move costs a new connection and
-//! may cost a copy. Otherwise it goes to the fit node with the fewest connectors. Nothing is stored:
-//! a new leader asks the nodes for the last orders, and repeats them in its own epoch. They could
-//! not stay as they are, because a node that does not answer may have a later one of the old epoch.
+//! may cost a copy. Otherwise it goes to the fit node with the fewest connectors. Nothing is
+//! stored: a new leader asks the nodes for the last orders, and repeats them in its own epoch. They
+//! could not stay as they are, because a node that does not answer may have a later one of the old
+//! epoch.
 //!
 //! Time is counted in ticks, so a leader that was frozen does not find all others silent.
 

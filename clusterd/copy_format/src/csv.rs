@@ -93,7 +93,8 @@ pub fn split(record: &str, delimiter: u8, quote: u8, escape: u8) -> Result<Vec<F
     split_as(record, delimiter, quote, escape, false)
 }
 
-/// As [`split`]. With `is_lenient`, spaces around a field do not count unless they are quoted, and a quote within unquoted text is a character.
+/// As [`split`]. With `is_lenient`, spaces around a field do not count unless they are quoted, and
+/// a quote within unquoted text is a character.
 pub fn split_as(
     record: &str,
     delimiter: u8,

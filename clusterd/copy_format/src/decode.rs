@@ -157,7 +157,7 @@ impl LineDecoder {
     pub fn push_values(&mut self, values: Result<Vec<json::Value<'_>>>) -> Result<()> {
         self.line += 1;
         self.decode_values(values)?;
-        Ok(self.pool.hold(&mut self.memory, self.bytes)?)
+        self.pool.hold(&mut self.memory, self.bytes)
     }
 
     /// Adds the current file to an error that is not about a line.
@@ -214,7 +214,7 @@ impl LineDecoder {
         self.buffer.drain(..start);
         self.drain(false)?;
         self.line += 1;
-        Err(self.locate(error.into(), None))
+        Err(self.locate(error, None))
     }
 
     fn drain(&mut self, complete: bool) -> Result<()> {
@@ -328,7 +328,7 @@ impl LineDecoder {
 
     fn text_of<'a>(&self, line: &'a [u8]) -> Result<&'a str> {
         text_of(line).map_err(|error| {
-            let mut error = SqlError::from(error);
+            let mut error = error;
             error.hint = hints::of_encoding(line, self.options.format).map(str::to_owned);
             self.locate(error, None)
         })

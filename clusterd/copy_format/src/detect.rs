@@ -203,7 +203,8 @@ impl Detector<'_> {
         field.is_empty() || (self.fits)(column, field)
     }
 
-    /// How many lines have a field for each column with this delimiter, and how many of them have only values of the columns' types.
+    /// How many lines have a field for each column with this delimiter, and how many of them have
+    /// only values of the columns' types.
     fn count_rows(&self, lines: &[Line<'_>], delimiter: u8) -> (usize, usize) {
         let width = self.columns.len();
         let (mut rows, mut typed) = (0, 0);
@@ -245,7 +246,8 @@ impl Detector<'_> {
     }
 }
 
-/// The first whole lines. A line break within quotes ends none, as in a cell of a header that wraps.
+/// The first whole lines. A line break within quotes ends none, as in a cell of a header that
+/// wraps.
 fn lines(data: &[u8], mut start: usize, quote: Option<u8>) -> Vec<Line<'_>> {
     let (sample, mut lines) = (&data[..data.len().min(SAMPLE_BYTES)], vec![]);
     while start < sample.len() && lines.len() < SAMPLE_LINES {
@@ -263,7 +265,8 @@ fn lines(data: &[u8], mut start: usize, quote: Option<u8>) -> Vec<Line<'_>> {
     lines
 }
 
-/// The delimiter is not known yet, and a title may have a single quote. So quotes count only in pairs, with nothing but a separator before and after.
+/// The delimiter is not known yet, and a title may have a single quote. So quotes count only in
+/// pairs, with nothing but a separator before and after.
 fn line_length(text: &[u8], quote: Option<u8>) -> Option<usize> {
     let is_separator = |byte: &u8| b",;\t|\r\n".contains(byte);
     let mut at = 0;

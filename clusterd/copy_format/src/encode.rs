@@ -68,7 +68,8 @@ impl RowEncoder {
         self.is_binary().into()
     }
 
-    /// Converts encoded lines to the requested character set. Rows in binary format have it already.
+    /// Converts encoded lines to the requested character set. Rows in binary format have it
+    /// already.
     ///
     /// # Errors
     /// 22P05 if the character set lacks a character.

@@ -1,6 +1,7 @@
 //! Files below `--files-dir`.
 //!
-//! A path is opened part by part, each relative to the open directory before it and without following links. So nobody can redirect it between a check and its use.
+//! A path is opened part by part, each relative to the open directory before it and without
+//! following links. So nobody can redirect it between a check and its use.
 
 use super::store::{Export, Input, Store};
 use bytes::Bytes;
@@ -126,7 +127,8 @@ impl Store for Files {
     }
 }
 
-/// The files of a directory that match, in the order of their names. Not hidden ones: exports that are being written are such, and `_SUCCESS` of Spark.
+/// The files of a directory that match, in the order of their names. Not hidden ones: exports that
+/// are being written are such, and `_SUCCESS` of Spark.
 fn list(dir: &File, path: &Path, place: &CopyPlace) -> Result<Vec<PathBuf>> {
     let failed = |error: rustix::io::Errno| failure("list", path, &error.into());
     let mut paths = vec![];

@@ -8,7 +8,8 @@ use std::collections::HashMap;
 
 pub(super) const BYTE_ORDER_MARK: &str = "\u{feff}";
 
-/// The fields of a line with this delimiter, without the spaces around them. Empty if it is malformed.
+/// The fields of a line with this delimiter, without the spaces around them. Empty if it is
+/// malformed.
 pub(super) fn fields(line: &str, delimiter: u8, options: &CopyOptions) -> Vec<String> {
     let line = line.trim_start_matches(BYTE_ORDER_MARK);
     if options.format == CopyFormat::Csv {

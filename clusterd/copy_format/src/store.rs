@@ -36,7 +36,8 @@ pub trait Input: Send + Sync {
     fn read(&self, range: Range<u64>) -> BoxFuture<'_, Result<Bytes>>;
 }
 
-/// Files that are being written. Readers see none of them before `finish`. Dropped before that, it removes them.
+/// Files that are being written. Readers see none of them before `finish`. Dropped before that, it
+/// removes them.
 pub trait Export: Send {
     fn write<'a>(&'a mut self, bytes: &'a [u8]) -> BoxFuture<'a, Result<()>>;
 

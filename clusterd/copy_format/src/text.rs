@@ -96,7 +96,8 @@ fn number(bytes: &[u8], mut at: usize, base: u32, digits: usize, out: &mut Vec<u
     at
 }
 
-/// From this length on, searching a value for special characters is faster than copying it byte by byte.
+/// From this length on, searching a value for special characters is faster than copying it byte by
+/// byte.
 const SEARCH_BYTES_MIN: usize = 64;
 
 /// Writes a value and escapes special characters.

@@ -12,7 +12,8 @@ use session::adapter::backup;
 use session::adapter::read_point::ReadPoint;
 use session::statement::output::Output;
 
-/// The future is boxed here, so that its code is generated in this crate and not in that of queries.
+/// The future is boxed here, so that its code is generated in this crate and not in that of
+/// queries.
 pub fn run_admin<'a>(
     session: &'a mut Session,
     plan: &'a AdminPlan,

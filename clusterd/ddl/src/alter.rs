@@ -308,8 +308,8 @@ fn table_op(
     })
 }
 
-/// Has those of these items planned again for which a new dataflow is being built: that plan may rely
-/// on what no longer holds, even if the one that serves does not.
+/// Has those of these items planned again for which a new dataflow is being built: that plan may
+/// rely on what no longer holds, even if the one that serves does not.
 fn restart_replans(catalog: &Catalog, items: &[Arc<Item>]) -> Option<CatalogOp> {
     let Replans { wanted, next, .. } = &*catalog.replans;
     let begun = items.iter().filter(|item| next.contains_key(&item.id));
@@ -346,7 +346,8 @@ fn widen_indexes(
     }))
 }
 
-/// Whether the foreign key consists of new columns that are NULL in all rows, so that no row can violate it.
+/// Whether the foreign key consists of new columns that are NULL in all rows, so that no row can
+/// violate it.
 fn is_null(plan: &AlterPlan, columns: &Columns, key: &ForeignKey, catalog: &Catalog) -> bool {
     let old = catalog.item(plan.id).and_then(|item| item.columns());
     let old = old.map_or(0, <[Column]>::len);

@@ -1,8 +1,12 @@
 //! DDL and administration: functions over a [`session::Session`].
 //!
-//! The life of a statement: [`run_ddl`] turns its plan into operations on the catalog, and adds them to the transaction. At the commit, the state machine checks them again and makes them durable. [`admin::run_admin`] runs the statements about nodes, keys and backups.
+//! The life of a statement: [`run_ddl`] turns its plan into operations on the catalog, and adds
+//! them to the transaction. At the commit, the state machine checks them again and makes them
+//! durable. [`admin::run_admin`] runs the statements about nodes, keys and backups.
 //!
-//! What this is not: no parsing or name resolution (crates `syntax` and `planner`), and no commit or retry (crate `frontend`). Nothing here is on the path of a query or a write, so this crate is not optimized in the `release` profile.
+//! What this is not: no parsing or name resolution (crates `syntax` and `planner`), and no commit
+//! or retry (crate `frontend`). Nothing here is on the path of a query or a write, so this crate is
+//! not optimized in the `release` profile.
 
 #![forbid(unsafe_code)]
 
@@ -58,7 +62,8 @@ use syntax::ast::ObjectKind;
 
 /// Runs a statement about objects of the catalog.
 ///
-/// The future is boxed here, so that its code is generated in this crate and not in that of queries.
+/// The future is boxed here, so that its code is generated in this crate and not in that of
+/// queries.
 pub fn run_ddl<'a>(
     session: &'a mut Session,
     plan: &'a DdlPlan,

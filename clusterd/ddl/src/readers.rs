@@ -71,7 +71,8 @@ pub(super) fn update_ops(
 }
 
 /// `new` is `old` after a change to what it reads, with a new plan. Gives it back its dataflow if
-/// the change makes no difference to what that has to do. `before` is the catalog without the change.
+/// the change makes no difference to what that has to do. `before` is the catalog without the
+/// change.
 pub(super) fn with_old_dataflow(
     before: &Catalog,
     old: &Item,
@@ -101,8 +102,8 @@ pub(super) fn with_old_dataflow(
     Ok(new)
 }
 
-/// What a dataflow does, encoded, whatever is known about the columns that it passes on: their types
-/// do not matter for that.
+/// What a dataflow does, encoded, whatever is known about the columns that it passes on: their
+/// types do not matter for that.
 fn work_of(plan: &Plan) -> Result<Vec<u8>> {
     let dataflow = Dataflow::from_bytes(&plan.bytes);
     let mut dataflow = dataflow.map_err(|e| SqlError::internal(e.to_string()))?;
@@ -119,7 +120,7 @@ fn work_of(plan: &Plan) -> Result<Vec<u8>> {
             ExportKind::Index { types, .. } | ExportKind::Subscribe { types, .. } => forget(types),
         }
     }
-    Ok(dataflow.to_bytes()?)
+    dataflow.to_bytes()
 }
 
 /// Whether the item's plan does something else than the one in the catalog.

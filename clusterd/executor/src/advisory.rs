@@ -11,7 +11,7 @@ use repr::{Notice, SqlError, SqlState};
 use session::Session;
 use session::transaction::failure::{Failure, LockRetry};
 use state::lock::{
-    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, IfLocked, Unlock,
+    AdvisoryKey, IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Unlock,
 };
 
 /// Answers a call of `pg_advisory_lock` or one of its relatives.
@@ -40,7 +40,8 @@ pub(crate) async fn advisory_lock(
     Ok(answer)
 }
 
-/// Releases the locks that earlier attempts at the statement took for rows that the last attempt did not have.
+/// Releases the locks that earlier attempts at the statement took for rows that the last attempt
+/// did not have.
 pub async fn release_unused_locks(session: &mut Session) -> Result<(), SqlError> {
     for (call, answer) in session.locks.take_void() {
         let SequenceCall::Lock(LockCall { function, key }) = call else {

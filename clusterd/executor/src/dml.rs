@@ -210,7 +210,7 @@ pub(super) fn draw_defaults(
     let ctx = session.context.eval_context(catalog);
     let count = rows.iter().map(|(_, count)| *count);
     let is_long = count.fold(0, Diff::saturating_add) > DRAWN_INLINE_MAX;
-    let drawn = with_random_defaults(rows, &defaults, &ctx).map(|row| row.map_err(SqlError::from));
+    let drawn = with_random_defaults(rows, &defaults, &ctx);
     let drawn = block_in_place_if(is_long, || gather(drawn, &session.cancel, &session.memory))?;
     Ok(drawn.into_iter().map(|row| (row, 1)).collect())
 }

@@ -1,6 +1,9 @@
 //! From the text of a statement to a plan.
 //!
-//! `Planner::plan` makes every plan: for a simple query (`frontend::script`, `frontend::run::cached`), for Parse or PREPARE ([`named`]), and again after the catalog has changed ([`current_plan`], `frontend::run::replay`). Before a plan runs, it passes `Planner::authorize` ([`authorize`]).
+//! `Planner::plan` makes every plan: for a simple query (`frontend::script`,
+//! `frontend::run::cached`), for Parse or PREPARE ([`named`]), and again after the catalog has
+//! changed ([`current_plan`], `frontend::run::replay`). Before a plan runs, it passes
+//! `Planner::authorize` ([`authorize`]).
 
 pub mod authorize;
 pub mod compile;
@@ -171,7 +174,7 @@ impl Planner<'_> {
             if self.session.cancel.is_stopping() {
                 SqlError::shutdown()
             } else {
-                error.into()
+                error
             }
         })
     }
@@ -221,7 +224,7 @@ impl Planner<'_> {
             planner::plan_statement(view, &source.statement, &mut none).map(drop)
         });
         match planned {
-            Err(error) => error.into(),
+            Err(error) => error,
             Ok(()) => SqlError::new(SqlState::UNDEFINED_PARAMETER, "there is no parameter $1"),
         }
     }
@@ -276,7 +279,7 @@ pub fn parse_held(session: &Session, sql: &str) -> Result<(Vec<Parsed>, Option<S
     let _running = session.cancel.running(timeout);
     let parse = || planner(session).measured(|| syntax::parse::parse(sql));
     let (parsed, memory) = block_in_place_if(long, parse)?;
-    let parsed = parsed.map_err(|error| secrecy::without_secrets(error.into(), sql))?;
+    let parsed = parsed.map_err(|error| secrecy::without_secrets(error, sql))?;
     Ok((parsed, memory))
 }
 

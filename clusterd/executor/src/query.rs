@@ -1011,9 +1011,7 @@ pub(crate) fn show_rows(
         threads: &session.adapter.helpers,
         time: Some(view.ts),
     };
-    Ok(host::block_in_place(|| {
-        once::show(mir, settled, &env, see)
-    })?)
+    host::block_in_place(|| once::show(mir, settled, &env, see))
 }
 
 /// Computes a plan on this node. With `wanted`, any rows of the result will do, if they are at
@@ -1072,7 +1070,7 @@ fn interpret(
     } else {
         host::block_in_place(evaluate)
     };
-    Ok(rows?)
+    rows
 }
 
 /// Whether an object affects the results of its readers. An index does not.

@@ -1,8 +1,9 @@
 //! `nextval` and the other functions of sequences, and where those of locks and notifications are
 //! called.
 //!
-//! A plan has no value in the columns that call them, and says how to compute it ([`SequenceCalls`]).
-//! Here the values are computed when the rows are there, for one row after another.
+//! A plan has no value in the columns that call them, and says how to compute it
+//! ([`SequenceCalls`]). Here the values are computed when the rows are there, for one row after
+//! another.
 
 use crate::advisory::{advisory_lock, unlock_all};
 use crate::notify;

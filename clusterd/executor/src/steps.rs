@@ -1,7 +1,7 @@
 //! Queries that call functions of locks in their conditions, or below LIMIT.
 //!
-//! The rows of such a query pass its last steps one after another ([`RowSteps`]). So each function is
-//! called once for each row that reaches it, and not any more when the answer is complete.
+//! The rows of such a query pass its last steps one after another ([`RowSteps`]). So each function
+//! is called once for each row that reaches it, and not any more when the answer is complete.
 
 use crate::query;
 use crate::sequence::{self, Calls, calls_at, catch_up};

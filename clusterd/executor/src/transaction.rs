@@ -2,9 +2,12 @@
 //!
 //! - Begin and end: [`block`], [`savepoint`], [`settings`].
 //! - Reads: [`snapshot`] chooses the read point.
-//! - Own changes: [`scratch`] collects writes and shows them to later statements, [`catalog_ops`] does so for DDL. [`references`] checks what the writes owe to foreign keys.
+//! - Own changes: [`scratch`] collects writes and shows them to later statements, [`catalog_ops`]
+//!   does so for DDL. [`references`] checks what the writes owe to foreign keys.
 //! - Locks: [`locks`] asks ENV for them and waits.
-//! - Commit: [`commit`] sends the transaction, [`stage`] and [`bulk`] send a large one in chunks, and [`rejection`] has the errors. [`temporary`] does what ON COMMIT says, `slots` drops the replication slots of dropped sources.
+//! - Commit: [`commit`] sends the transaction, [`stage`] and [`bulk`] send a large one in chunks,
+//!   and [`rejection`] has the errors. [`temporary`] does what ON COMMIT says, `slots` drops the
+//!   replication slots of dropped sources.
 
 pub mod block;
 pub mod bulk;

@@ -23,7 +23,9 @@ use crate::script::run_simple;
 use bytes::{Bytes, BytesMut};
 use executor::prepare::named::close_unnamed;
 use executor::prepare::parse_held;
-use executor::transaction::block::{abandon_pipeline, begin_pipeline, fail_transaction, is_between_transactions};
+use executor::transaction::block::{
+    abandon_pipeline, begin_pipeline, fail_transaction, is_between_transactions,
+};
 use executor::transaction::locks::settle_locks;
 use executor::transaction::rejection::with_domain;
 use frame::{Message, Target};
@@ -31,12 +33,15 @@ use host::{BoxFuture, Clock};
 use keepalive::Keepalive;
 use pgwire::messages::PgWireBackendMessage as Backend;
 use pgwire::messages::data::{NoData, ParameterDescription};
-use pgwire::messages::extendedquery::{BindComplete, CloseComplete, ParseComplete, PortalSuspended};
+use pgwire::messages::extendedquery::{
+    BindComplete, CloseComplete, ParseComplete, PortalSuspended,
+};
 use pgwire::messages::response::TransactionStatus;
-use pgwire::messages::startup::{Authentication, BackendKeyData, NegotiateProtocolVersion, SecretKey};
+use pgwire::messages::startup::{
+    Authentication, BackendKeyData, NegotiateProtocolVersion, SecretKey,
+};
 use repr::error::Result;
 use repr::{Network, SqlError, SqlState};
-use session::{Session, limits};
 use session::adapter::{Account, Adapter, SessionStart};
 use session::limits::{may_still_fail, start_clock};
 use session::login::places::SessionPlaces;
@@ -48,6 +53,7 @@ use session::statement::cursor::cannot_be_run;
 use session::statement::output::{Output, RowSet};
 use session::statement::portal::{self, Portal, close_portal, close_portals};
 use session::statement::prepared::Prepared;
+use session::{Session, limits};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -413,7 +419,7 @@ impl Connection {
                 Message::Execute { portal, rows_max } => self.execute(portal, rows_max).await?,
                 Message::Close(target, name) => self.close(target, &name)?,
                 Message::NotText { simple, error } => {
-                    self.extended_error(error.into())?;
+                    self.extended_error(error)?;
                     // After a Query the client waits for ReadyForQuery and sends no Sync.
                     if simple {
                         self.sync().await?;

@@ -1,8 +1,8 @@
 //! The PROXY protocol, version 2: a load balancer tells for whom it has opened a connection.
 //!
-//! Its header precedes everything else, also the TLS handshake. It is believed only from the addresses
-//! in `--proxy-protocol-from`, and required from them: otherwise a client that gets through without a
-//! header would have the load balancer's address.
+//! Its header precedes everything else, also the TLS handshake. It is believed only from the
+//! addresses in `--proxy-protocol-from`, and required from them: otherwise a client that gets
+//! through without a header would have the load balancer's address.
 
 use repr::Network;
 use std::io;
@@ -11,8 +11,8 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
 const VERSION: u8 = 2;
-/// Longest accepted part after the fixed one. Addresses take 36 bytes at most; the rest is additional
-/// information, which is ignored.
+/// Longest accepted part after the fixed one. Addresses take 36 bytes at most; the rest is
+/// additional information, which is ignored.
 const BYTES_MAX: usize = 2_048;
 
 const LOCAL: u8 = 0;

@@ -1,10 +1,10 @@
 //! Backup files: their format, and how their times and sizes are shown.
 //!
-//! The life of a backup: BACKUP TO STDOUT (`session::adapter::backup`) takes the state of its
-//! read point, which copies only pointers, and writes it in the backup [`format`](mod@format),
-//! section by section, as fast as the client reads. `clusterd backup` (crate `cli`) is such a
-//! client: it checks each section and stores the file. `clusterd restore` reads it back and creates the
-//! data directory of a new environment with that data.
+//! The life of a backup: BACKUP TO STDOUT (`session::adapter::backup`) takes the state of its read
+//! point, which copies only pointers, and writes it in the backup [`format`](mod@format), section
+//! by section, as fast as the client reads. `clusterd backup` (crate `cli`) is such a client: it
+//! checks each section and stores the file. `clusterd restore` reads it back and creates the data
+//! directory of a new environment with that data.
 //!
 //! [`state::State::for_backup`] decides what a backup contains: no keys, tokens or sessions. Anyone
 //! who has the file can read all rows.

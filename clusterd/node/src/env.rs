@@ -374,8 +374,8 @@ impl Env {
         self.check_space(grows, || adds_rows(&txn.writes))
     }
 
-    /// Whether this node has disk space for data that grows, and memory for new rows. Changes of the
-    /// catalog are never refused for lack of memory: many of them free some.
+    /// Whether this node has disk space for data that grows, and memory for new rows. Changes of
+    /// the catalog are never refused for lack of memory: many of them free some.
     ///
     /// Looks at the data only if something is short: every commit passes here.
     fn check_space(
@@ -500,7 +500,8 @@ fn grows(command: &Command, catalog: &Catalog) -> bool {
     }
 }
 
-/// Whether tables take more room afterwards. A DELETE does not, also where foreign keys have it change other rows.
+/// Whether tables take more room afterwards. A DELETE does not, also where foreign keys have it
+/// change other rows.
 fn adds_rows(writes: &[state::command::Write]) -> bool {
     let (mut inserted, mut rows, mut bytes) = (false, 0, 0);
     for (row, diff) in writes.iter().flat_map(|write| &write.updates) {

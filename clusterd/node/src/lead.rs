@@ -40,6 +40,7 @@ mod leadership;
 mod link;
 mod local_replica;
 mod member;
+mod memory_monitor;
 mod orders;
 mod queue;
 mod remote_read;
@@ -47,7 +48,6 @@ mod serve;
 mod site;
 mod subscription;
 mod wire;
-mod memory_monitor;
 
 use crate::env::Env;
 use crate::raft_peers::{Groups, MeshPeers};

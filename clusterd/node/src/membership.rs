@@ -2,8 +2,9 @@
 //!
 //! [`members`], [`placement`] and [`leases`] are duties of ENV's leader: the members of ENV's
 //! group, the placement of CLUSTERs, and the leases of dead gateways. [`neighbours`] tracks the
-//! health of the other nodes; [`keys`] tells the mesh which key each of them has; [`level`] enables the features of a new release once all nodes run
-//! it; [`seek`] finds nodes whose address has changed.
+//! health of the other nodes; [`keys`] tells the mesh which key each of them has; [`level`] enables
+//! the features of a new release once all nodes run it; [`seek`] finds nodes whose address has
+//! changed.
 
 pub mod keys;
 pub mod leases;

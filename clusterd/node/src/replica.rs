@@ -1,13 +1,14 @@
 //! The replicas placed on this node: their worker threads, the commits that they receive, and the
 //! leader that they follow ([`session`]).
 
+pub mod connection;
 pub mod feed;
 pub mod memory;
-pub mod connection;
 
 use anyhow::{Context, Result};
 use catalog::Cluster;
 use compute::{Replica, ReplicaConfig, ReplicaHandle};
+use connection::{NotAttached, Responses, Session, Sessions};
 use feed::Batches;
 use host::metrics::BusyMeter;
 use host::{Clock, Host, TaskHandle};
@@ -15,7 +16,6 @@ use memory::{NodeMemory, Running, Standings};
 use parking_lot::Mutex;
 use protocol::Epoch;
 use repr::{ClusterId, GlobalId};
-use connection::{NotAttached, Responses, Session, Sessions};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The certificate of the SQL and HTTP ports: from the files that the configuration names, or issued
-//! by this node with the environment's server authority.
+//! The certificate of the SQL and HTTP ports: from the files that the configuration names, or
+//! issued by this node with the environment's server authority.
 
 use anyhow::{Context, Result};
 use config::Config;
@@ -31,8 +31,8 @@ pub(super) fn open(config: &Config, host: &Host) -> Result<Tls> {
     tls.context("the TLS certificates of the SQL and HTTP ports cannot be used")
 }
 
-/// Waits a moment for the server authority of a new environment, or for its key on a new node: clients
-/// should be able to verify this node from the first connection on.
+/// Waits a moment for the server authority of a new environment, or for its key on a new node:
+/// clients should be able to verify this node from the first connection on.
 pub(super) async fn await_authority(env: &Env, keys: &KeyManager, host: &Host) {
     let until = host.clock.now() + AUTHORITY_WITHIN;
     let is_missing = |state: &State| {
@@ -44,8 +44,8 @@ pub(super) async fn await_authority(env: &Env, keys: &KeyManager, host: &Host) {
     }
 }
 
-/// Replaces the certificate by one of the server authority if it is temporary, old, or of an earlier
-/// authority.
+/// Replaces the certificate by one of the server authority if it is temporary, old, or of an
+/// earlier authority.
 pub(super) fn renew(tls: &Tls, env: &Env, keys: &KeyManager, host: &Host) {
     let (state, own) = (env.storage().view(), env.node());
     let issued = match keys.server_authority(&state) {

@@ -35,7 +35,8 @@ use target::Tables;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
-/// The pause after a runner was deposed, so that a node with an old order does not claim without end.
+/// The pause after a runner was deposed, so that a node with an old order does not claim without
+/// end.
 const START_AGAIN: Duration = Duration::from_millis(100);
 /// The pause before a runner ends that could not begin, and between attempts to drop a slot.
 const TRY_AGAIN: Duration = Duration::from_secs(10);

@@ -416,8 +416,8 @@ fn accepted(outcomes: Vec<Outcome>) -> Result<()> {
     Ok(())
 }
 
-/// The name of the user who runs the process. Services, containers and cron do not set USER; in some
-/// containers the system knows no name.
+/// The name of the user who runs the process. Services, containers and cron do not set USER; in
+/// some containers the system knows no name.
 fn os_user() -> Option<String> {
     let of_system = whoami::username().ok();
     let names = ["USER", "LOGNAME"].into_iter();

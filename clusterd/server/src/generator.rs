@@ -1,8 +1,9 @@
 //! Load generators: sources that produce their own rows. They write through ENV like any client.
 //!
 //! A generator runs where the leader of its CLUSTER orders it. Below feature level 1 there are no
-//! orders, and ENV's leader runs all. A node that is cut off from the CLUSTER's leader goes on beside
-//! its successor, which does no harm: a tick commits only if nobody else has written since its number was read.
+//! orders, and ENV's leader runs all. A node that is cut off from the CLUSTER's leader goes on
+//! beside its successor, which does no harm: a tick commits only if nobody else has written since
+//! its number was read.
 
 use catalog::session::Session;
 use catalog::{ItemKind, Origin, Source};

@@ -1,8 +1,8 @@
 //! How values are written to the log.
 //!
-//! Many come from others: names of tables, addresses of clients, errors of other nodes. Each stays in
-//! its line and is cut if it is long, so that nobody can forge a line, send commands to a terminal that
-//! shows the log, or fill the disk with one message.
+//! Many come from others: names of tables, addresses of clients, errors of other nodes. Each stays
+//! in its line and is cut if it is long, so that nobody can forge a line, send commands to a
+//! terminal that shows the log, or fill the disk with one message.
 
 mod filter;
 

@@ -27,7 +27,8 @@ pub(super) fn read(config: &Config) -> Result<Option<Verifier>> {
     Ok(Some(login::verifier_of(password).with_context(what)?))
 }
 
-/// Gives the first superuser this password unless it has one. Returns when it has one, or when the node stops.
+/// Gives the first superuser this password unless it has one. Returns when it has one, or when the
+/// node stops.
 pub(super) async fn set_first(adapter: Arc<Adapter>, password: Verifier) {
     loop {
         let catalog = Arc::clone(adapter.env.storage().view().catalog());
@@ -47,7 +48,8 @@ pub(super) async fn set_first(adapter: Arc<Adapter>, password: Verifier) {
                 role: Role::clone(role),
                 details: Arc::new(details),
             };
-            // Founders start together. Only one may succeed: another verifier would end the role's sessions.
+            // Founders start together. Only one may succeed: another verifier would end the role's
+            // sessions.
             let version = catalog.version;
             match adapter
                 .commit_own(vec![set], vec![Check::CatalogUnchanged { version }])

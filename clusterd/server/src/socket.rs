@@ -1,5 +1,5 @@
-//! The Unix sockets of a node: where psql connects without `-h`. The kernel tells which account is at
-//! the other end, so that its role needs no password.
+//! The Unix sockets of a node: where psql connects without `-h`. The kernel tells which account is
+//! at the other end, so that its role needs no password.
 
 use anyhow::{Context, Result};
 use session::adapter::Account;
@@ -26,7 +26,8 @@ pub(super) struct Socket {
 }
 
 impl Socket {
-    /// Listens in `dir`, or in those of the usual directories that allow it. `port` is part of the name.
+    /// Listens in `dir`, or in those of the usual directories that allow it. `port` is part of the
+    /// name.
     ///
     /// # Errors
     /// If `dir` does not allow it.
@@ -69,8 +70,9 @@ impl Socket {
 
     /// The next connection, and the number of its account.
     ///
-    /// Sessions only read and write their connections, which is the same for all stream sockets. So they
-    /// get this one as a `TcpStream`, and their hot path has one type less. It has no addresses.
+    /// Sessions only read and write their connections, which is the same for all stream sockets. So
+    /// they get this one as a `TcpStream`, and their hot path has one type less. It has no
+    /// addresses.
     pub async fn accept(&self) -> io::Result<(TcpStream, u32)> {
         let (stream, _) = self.listener.accept().await?;
         let uid = stream.peer_cred()?.uid();
@@ -105,8 +107,9 @@ fn name_of(uid: u32) -> Option<String> {
     let mut entry = MaybeUninit::<libc::passwd>::uninit();
     let mut texts: Vec<libc::c_char> = vec![0; ENTRY_BYTES_MAX];
     let mut found = std::ptr::null_mut();
-    // SAFETY: getpwuid_r(3) writes only to `entry`, `found` and at most `texts.len()` bytes of `texts`.
-    // If `found` is not null it points to `entry`, whose name is a terminated text in `texts`.
+    // SAFETY: getpwuid_r(3) writes only to `entry`, `found` and at most `texts.len()` bytes of
+    // `texts`. If `found` is not null it points to `entry`, whose name is a terminated text in
+    // `texts`.
     let name = unsafe {
         let (entry, size) = (entry.as_mut_ptr(), texts.len());
         libc::getpwuid_r(uid, entry, texts.as_mut_ptr(), size, &raw mut found);

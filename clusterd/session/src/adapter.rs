@@ -1,18 +1,21 @@
 //! What the sessions of a node share.
 //!
-//! There is no coordinator: each connection is a task that plans and runs its own statements. Each part of [`Adapter`] is either a queue whose load is measured, or a lock that is held for nanoseconds. No state here is authoritative: if a gateway dies, only unacknowledged work is lost.
+//! There is no coordinator: each connection is a task that plans and runs its own statements. Each
+//! part of [`Adapter`] is either a queue whose load is measured, or a lock that is held for
+//! nanoseconds. No state here is authoritative: if a gateway dies, only unacknowledged work is
+//! lost.
 
 pub mod backup;
 pub mod fair;
 pub(crate) mod helpers;
 pub mod lease;
-pub mod plan_cache;
-pub mod read_point;
-pub mod sequences;
-pub mod system_relations;
 pub mod notification_hub;
 mod own_commits;
+pub mod plan_cache;
+pub mod read_point;
 mod remote_queue;
+pub mod sequences;
+pub mod system_relations;
 
 use crate::ended::EndedSessions;
 use crate::login::failures::Failures;
@@ -31,13 +34,13 @@ use helpers::Helpers;
 use host::metrics::{Histogram, IntCounter, SECONDS_BUCKETS, counter, histogram};
 use host::{BoxFuture, Host};
 use lease::Leases;
-use notification_hub::NotificationHub;
 use mesh::{Message, Refusal, Request, Transport};
 use node::env::Env;
 use node::env::commit::Committer;
 use node::lead::Clusters;
 use node::membership::Neighbours;
 use node::membership::keys::KeyManager;
+use notification_hub::NotificationHub;
 use parking_lot::Mutex;
 use plan::memory::Pool;
 use plan_cache::PlanCache;
@@ -344,7 +347,10 @@ impl Adapter {
     }
 
     /// What it takes to reach the other systems that `state` names.
-    pub fn upstream_context<'a>(&'a self, state: &'a state::State) -> upstream::UpstreamContext<'a> {
+    pub fn upstream_context<'a>(
+        &'a self,
+        state: &'a state::State,
+    ) -> upstream::UpstreamContext<'a> {
         upstream::UpstreamContext {
             state,
             node: self.gateway.node,

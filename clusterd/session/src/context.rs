@@ -165,8 +165,8 @@ impl Context {
     /// tables they would mean others.
     ///
     /// # Errors
-    /// If this node has not applied their creation yet. A fatal error, which ends the session, if ENV
-    /// has dropped them because this node was silent for long.
+    /// If this node has not applied their creation yet. A fatal error, which ends the session, if
+    /// ENV has dropped them because this node was silent for long.
     pub fn check_temporary_schema(&self, state: &State) -> Result<()> {
         match self.temporary_schema {
             Some((schema, _)) if state.catalog().schemas.contains_key(&schema) => Ok(()),

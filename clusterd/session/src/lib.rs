@@ -1,18 +1,26 @@
-//! The state of SQL sessions: [`Session`] for one client, [`adapter::Adapter`] for what the sessions of a node share.
+//! The state of SQL sessions: [`Session`] for one client, [`adapter::Adapter`] for what the
+//! sessions of a node share.
 //!
-//! What this is: settings, rights, the open [`transaction`], prepared statements, portals and cursors ([`statement`]), and the [`login`] that creates a session. Code that needs only one of these parts is a method of that part.
+//! What this is: settings, rights, the open [`transaction`], prepared statements, portals and
+//! cursors ([`statement`]), and the [`login`] that creates a session. Code that needs only one of
+//! these parts is a method of that part.
 //!
-//! What this is not: nothing here plans or runs a statement. Statements are functions over a session, or over the parts of it that they need, in the crates `executor`, `ddl` and `frontend`.
+//! What this is not: nothing here plans or runs a statement. Statements are functions over a
+//! session, or over the parts of it that they need, in the crates `executor`, `ddl` and `frontend`.
 //!
-//! The life of a session: [`Session::start`] authenticates the client and adds the session to the [`registry`]. Each statement then reads and changes its parts. Dropping the session unregisters it.
+//! The life of a session: [`Session::start`] authenticates the client and adds the session to the
+//! [`registry`]. Each statement then reads and changes its parts. Dropping the session unregisters
+//! it.
 //!
-//! Each session runs its statements in its own task. Nothing else depends on its state: if the task ends at any point, only unacknowledged work is lost.
+//! Each session runs its statements in its own task. Nothing else depends on its state: if the task
+//! ends at any point, only unacknowledged work is lost.
 
 pub mod activity;
 pub mod adapter;
 pub mod audit;
 pub mod context;
 pub(crate) mod ended;
+pub mod limits;
 pub mod locks;
 pub mod login;
 pub mod messages;
@@ -24,11 +32,10 @@ pub mod settings;
 pub mod socket;
 pub mod statement;
 pub mod transaction;
-pub mod limits;
 
-use adapter::notification_hub::Inbox;
 use crate::adapter::{Adapter, SessionStart};
 use activity::Activity;
+use adapter::notification_hub::Inbox;
 use catalog::Subject;
 use catalog::grants::Privileges;
 use catalog::settings::SettingsOf;

@@ -1,19 +1,20 @@
 //! Authentication of clients.
 //!
-//! [`policy`] says what a client has to prove. A password is checked by SCRAM: with the client over the
-//! Postgres protocol (`sasl`), or with the text that it has sent over HTTP, where it may show a token
-//! instead. What counts is a read point, so a new password, rule or token holds on all nodes at once.
-//! The exception are nodes that cannot reach ENV's leader: what they know last counts there.
+//! [`policy`] says what a client has to prove. A password is checked by SCRAM: with the client over
+//! the Postgres protocol (`sasl`), or with the text that it has sent over HTTP, where it may show a
+//! token instead. What counts is a read point, so a new password, rule or token holds on all nodes
+//! at once. The exception are nodes that cannot reach ENV's leader: what they know last counts
+//! there.
 
 pub mod failures;
 pub mod places;
 pub mod policy;
+pub mod pre_auth;
 pub mod refused;
 mod sasl;
 mod scram;
 mod source;
 pub mod token;
-pub mod pre_auth;
 
 use crate::adapter::{Adapter, SessionStart};
 use catalog::Catalog;
@@ -91,10 +92,10 @@ impl Login {
 }
 
 impl Adapter {
-    /// Usually a new read point. If ENV's leader cannot be reached, the local state is used: otherwise
-    /// nobody could connect to the minority side of a partition, where reads in `serializable` mode
-    /// still work. A login is rejected only at a read point, because role or password may just have been
-    /// created on another node.
+    /// Usually a new read point. If ENV's leader cannot be reached, the local state is used:
+    /// otherwise nobody could connect to the minority side of a partition, where reads in
+    /// `serializable` mode still work. A login is rejected only at a read point, because role or
+    /// password may just have been created on another node.
     pub async fn login(&self) -> Result<Login> {
         match self.read_points.join().await {
             Ok(point) => Ok(Login::at(&point.state, None)),
@@ -128,8 +129,9 @@ impl Adapter {
         Ok(login)
     }
 
-    /// Checks an HTTP request by its head, so that unauthenticated clients are refused before their bodies are
-    /// read. A token gives `start` its role. `None`: it depends on the role and database in the body.
+    /// Checks an HTTP request by its head, so that unauthenticated clients are refused before their
+    /// bodies are read. A token gives `start` its role. `None`: it depends on the role and database
+    /// in the body.
     pub async fn admit_head(&self, start: &mut SessionStart) -> Result<Option<Login>> {
         let known = Arc::clone(self.env.storage().view().catalog());
         if start.token.is_none() && self.policy.may_trust(&known, start) {

@@ -1,8 +1,8 @@
 //! What a session knows of sequences: `currval`, `lastval`, and the numbers that its running
 //! statement has taken.
 //!
-//! A statement that runs again after a conflict uses the same numbers again, so that conflicts leave
-//! no gaps.
+//! A statement that runs again after a conflict uses the same numbers again, so that conflicts
+//! leave no gaps.
 
 use crate::adapter::sequences::Numbers;
 use catalog::Catalog;
@@ -221,7 +221,7 @@ mod tests {
         assert_eq!(session.next(id), Some(11));
         assert_eq!(
             session.last(&Catalog::default()).map_err(|e| e.sqlstate),
-            Err(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE.into())
+            Err(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE)
         );
     }
 }

@@ -213,7 +213,8 @@ impl CancelHandle {
     }
 
     /// For work that does not await. Fails if the statement was cancelled or has timed out, or if
-    /// the server is shutting down. Work that calls it does not stall the other tasks of its thread.
+    /// the server is shutting down. Work that calls it does not stall the other tasks of its
+    /// thread.
     pub fn check(&self) -> Result<()> {
         let now = self.clock.now();
         let (deadline, is_long) = {
@@ -555,7 +556,8 @@ impl Sessions {
         inside.for_each(|entry| entry.handle.stop());
     }
 
-    /// Lets a session that changes the password of its own role, or gives the first superuser one, go on.
+    /// Lets a session that changes the password of its own role, or gives the first superuser one,
+    /// go on.
     pub fn accept(&self, key: &SessionKey, password: Option<Verifier>) {
         if let Some(entry) = self.entries.lock().by_pid.get_mut(&key.pid) {
             entry.accepted.push(password);
@@ -565,8 +567,8 @@ impl Sessions {
         }
     }
 
-    /// Ends the sessions of roles that are gone, may no longer log in, or have another password, and
-    /// those whose token is gone.
+    /// Ends the sessions of roles that are gone, may no longer log in, or have another password,
+    /// and those whose token is gone.
     pub fn follow_roles(&self, catalog: &Catalog) {
         let registry = self.entries.lock();
         for entry in registry.by_pid.values() {

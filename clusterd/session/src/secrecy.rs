@@ -1,6 +1,7 @@
 //! Keeps passwords and the values of secrets out of system relations and error messages.
 //!
-//! It goes by the text, because a statement with a mistake has no syntax tree. In doubt it hides more.
+//! It goes by the text, because a statement with a mistake has no syntax tree. In doubt it hides
+//! more.
 
 use repr::{SqlError, SqlState};
 

@@ -600,7 +600,8 @@ pub struct Settings {
     hot: Hot,
     /// Which channels the session listens to is told like a setting.
     notification_hub: Option<(Arc<NotificationHub>, u64)>,
-    /// Changes that `set_config` has asked for in rows of the running query. Copies of the settings share them.
+    /// Changes that `set_config` has asked for in rows of the running query. Copies of the settings
+    /// share them.
     asked: Arc<Mutex<Vec<ChargedChange>>>,
     /// Counts the memory of values.
     account: Option<Arc<Account>>,
@@ -625,7 +626,8 @@ pub struct SavedSettings {
 }
 
 impl SavedSettings {
-    /// The memory that these take beside `earlier`. The first change after a savepoint copies the names; values are shared.
+    /// The memory that these take beside `earlier`. The first change after a savepoint copies the
+    /// names; values are shared.
     pub fn bytes_beside(&self, earlier: &SavedSettings) -> usize {
         let pairs = [
             (&self.current, &earlier.current),
@@ -1344,7 +1346,8 @@ fn check_time_zone(value: &str) -> Option<String> {
     repr::TimeZone::shown_setting(value).ok()
 }
 
-/// `ISO, MDY` and its variants. A style or an order that is not given is the current one; German dates begin with the day.
+/// `ISO, MDY` and its variants. A style or an order that is not given is the current one; German
+/// dates begin with the day.
 ///
 /// # Errors
 /// What is wrong with the value.

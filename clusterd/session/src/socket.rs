@@ -1,7 +1,7 @@
 //! Notices that a client has left while its statement computes.
 //!
-//! The task of a connection also runs its statements, and reads from the socket only when they wait.
-//! So a statement that computes asks the operating system itself, without consuming anything.
+//! The task of a connection also runs its statements, and reads from the socket only when they
+//! wait. So a statement that computes asks the operating system itself, without consuming anything.
 
 use std::os::fd::{AsRawFd, RawFd};
 use tokio::net::TcpStream;

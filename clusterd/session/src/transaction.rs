@@ -104,7 +104,8 @@ pub struct Transaction {
     pub notifications: Notifications,
     /// LISTEN and UNLISTEN, in their order.
     pub listening: Vec<Listening>,
-    /// Relations whose rows the running statement has computed: see [`planner::statement::is_session_relation`].
+    /// Relations whose rows the running statement has computed: see
+    /// [`planner::statement::is_session_relation`].
     pub given: BTreeMap<GlobalId, Arc<Vec<(Row, Diff)>>>,
     /// While the parts of a statement run: their changes, which none of them sees.
     pub pending: Option<Pending>,
@@ -230,8 +231,8 @@ impl Transaction {
     }
 
     /// Discards the writes to tables that this transaction has dropped, and the numbers of its
-    /// sequences. S applies DDL before writes, and would not find these tables. It still checks that
-    /// they existed and were unchanged.
+    /// sequences. S applies DDL before writes, and would not find these tables. It still checks
+    /// that they existed and were unchanged.
     pub fn forget_dropped(&mut self) {
         if let Some(scratch) = &self.scratch {
             self.sequences.forget_dropped(scratch.catalog());

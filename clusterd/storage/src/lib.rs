@@ -9,8 +9,9 @@
 //! wait-free), every [`Listener`] has the changes in its queue, in log order, and tasks that wait
 //! for the index ([`Storage::wait_applied`]) continue.
 //!
-//! The life of one read: [`Storage::view`] gives a state that never changes; [`State::readable`] says whether a shard can be read at a
-//! timestamp; [`snapshot`], [`lookup`] and [`history`] read it without locks and without copying batches.
+//! The life of one read: [`Storage::view`] gives a state that never changes; [`State::readable`]
+//! says whether a shard can be read at a timestamp; [`snapshot`], [`lookup`] and [`history`] read
+//! it without locks and without copying batches.
 //!
 //! Caveats:
 //! * A listener that does not drain its queue causes no leak: beyond a limit, the queue collapses
@@ -102,9 +103,12 @@ impl Storage {
             .send_if_modified(|now| std::mem::replace(now, applied) != applied);
     }
 
-    /// Sets the only receiver of signals. It is called by the thread that publishes, when the state is
-    /// visible and before anybody is told that the entry is applied. It must not block.
-    pub fn set_signal_handler(&self, signal_handler: impl Fn(Option<&Changes>) + Send + Sync + 'static) {
+    /// Sets the only receiver of signals. It is called by the thread that publishes, when the state
+    /// is visible and before anybody is told that the entry is applied. It must not block.
+    pub fn set_signal_handler(
+        &self,
+        signal_handler: impl Fn(Option<&Changes>) + Send + Sync + 'static,
+    ) {
         // There is one adapter per process.
         let _ = self.shared.signal_handler.set(Box::new(signal_handler));
     }

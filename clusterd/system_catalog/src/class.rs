@@ -77,7 +77,8 @@ pub(super) fn pg_class(ctx: &BuiltinCtx<'_>, table: &mut Table) {
                 Datum::Int16(i16::try_from(columns).unwrap_or(i16::MAX)),
             ),
             ("relchecks", Datum::Int16(checks)),
-            // PostgreSQL has triggers for foreign keys, and psql asks for those only if there are any.
+            // PostgreSQL has triggers for foreign keys, and psql asks for those only if there are
+            // any.
             ("relhastriggers", Datum::Bool(linked)),
             ("relhasrules", Datum::Bool(matches!(kind, "v" | "m"))),
             ("relispopulated", Datum::TRUE),
@@ -188,7 +189,8 @@ pub(super) fn pg_attribute(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-/// OIDs of defaults: objects of their own in PostgreSQL, parts of a table here. Numbered above all other objects.
+/// OIDs of defaults: objects of their own in PostgreSQL, parts of a table here. Numbered above all
+/// other objects.
 const FIRST_DEFAULT: u32 = 1 << 31;
 
 /// The default of a column, or the expression of a generated one.

@@ -1,4 +1,5 @@
-//! PostgreSQL's readable views of pg_class: pg_tables, pg_views, pg_matviews, pg_indexes, and those of pg_stat and pg_statio.
+//! PostgreSQL's readable views of pg_class: pg_tables, pg_views, pg_matviews, pg_indexes, and those
+//! of pg_stat and pg_statio.
 
 use super::BuiltinCtx;
 use super::class::{has_index, indexed};

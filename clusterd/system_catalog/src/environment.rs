@@ -28,8 +28,9 @@ pub(super) fn pg_namespace(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     }
 }
 
-/// The OID of a database. The first one has an id below those of users' objects, where PostgreSQL has databases that come with it, and programs leave those out: it is shown with a
-/// number that no object gets, since they count up from 16384.
+/// The OID of a database. The first one has an id below those of users' objects, where PostgreSQL
+/// has databases that come with it, and programs leave those out: it is shown with a number that no
+/// object gets, since they count up from 16384.
 pub fn database_oid(id: DatabaseId) -> u32 {
     if id.0 < FIRST_USER_ID {
         i32::MAX.unsigned_abs() - oid(id.0)

@@ -46,7 +46,8 @@ pub(super) fn pg_available_extension_versions(table: &mut Table) {
     }
 }
 
-/// The OID of `plpgsql`, which every PostgreSQL database has. It is one of initdb's, so no dump contains the extension.
+/// The OID of `plpgsql`, which every PostgreSQL database has. It is one of initdb's, so no dump
+/// contains the extension.
 const PLPGSQL: u32 = 13_000;
 
 pub(super) fn pg_extension(table: &mut Table) {
@@ -66,7 +67,8 @@ pub(super) fn pg_extension(table: &mut Table) {
     }
 }
 
-/// The schemas that PostgreSQL does not have, as members of an extension: pg_dump leaves members out.
+/// The schemas that PostgreSQL does not have, as members of an extension: pg_dump leaves members
+/// out.
 pub(super) fn members() -> Vec<Dependency> {
     let added = [MZ_CATALOG, MZ_INTERNAL];
     let schemas = || added.into_iter().filter_map(schema_oid);

@@ -30,7 +30,8 @@ pub struct CatalogFunctions {
     path: Vec<String>,
     /// The schema of the session's temporary objects.
     temporary: Option<String>,
-    /// mz_catalog is searched without being listed; then what it holds does not count as visible, so that `\d` lists users' objects.
+    /// mz_catalog is searched without being listed; then what it holds does not count as visible,
+    /// so that `\d` lists users' objects.
     hides_own: bool,
     settings: Option<Arc<dyn Settings + Send + Sync>>,
     keys: OnceLock<Keys>,
@@ -586,7 +587,8 @@ fn function_with_arguments(text: &str) -> Result<u32, SqlError> {
         ));
     };
     let name = unqualified(name)?;
-    // The functions that read and write values of types are listed without arguments, which only the system can pass.
+    // The functions that read and write values of types are listed without arguments, which only
+    // the system can pass.
     let internal = args.split(',').next().map(str::trim);
     if let Some("cstring" | "internal") = internal
         && let Some(function) =

@@ -9,7 +9,8 @@ use catalog::{Identity, Item, Subject, is_dropped};
 use planner::statement::dml::writable::WritableRelations;
 use repr::{Datum, NumericTypmod, SqlType};
 
-/// Relations that are not listed here describe objects that do not exist in this system; they are empty.
+/// Relations that are not listed here describe objects that do not exist in this system; they are
+/// empty.
 pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
     match name {
         "tables" => tables(ctx, table),
@@ -286,7 +287,8 @@ impl Measures {
                 scale: typmod.map(|NumericTypmod { scale, .. }| i32::from(scale)),
                 ..Measures::default()
             },
-            // A character has up to 4 bytes; without a limit of its own a string is limited by the size of a value.
+            // A character has up to 4 bytes; without a limit of its own a string is limited by the
+            // size of a value.
             SqlType::Varchar(length) | SqlType::Char(length) => {
                 let characters = length.and_then(|n| i32::try_from(n).ok());
                 let bytes = characters.map_or(1 << 30, |n| n.saturating_mul(4));

@@ -1,8 +1,13 @@
-//! The rows of `pg_catalog`, `information_schema` and the `mz_` schemas, and the functions that look into the catalog.
+//! The rows of `pg_catalog`, `information_schema` and the `mz_` schemas, and the functions that
+//! look into the catalog.
 //!
-//! What this is not: the columns of these relations are defined in `planner::builtin`, and their rows are not stored anywhere.
+//! What this is not: the columns of these relations are defined in `planner::builtin`, and their
+//! rows are not stored anywhere.
 //!
-//! The life of one read: the planner resolves a name to a built-in relation. When the query runs, [`rows`] computes that relation's rows from the catalog. Relations that only a session or a node can fill (`pg_settings`, `mz_frontiers`, most of `mz_internal`) are filled by their reader, with [`table::Table`].
+//! The life of one read: the planner resolves a name to a built-in relation. When the query runs,
+//! [`rows`] computes that relation's rows from the catalog. Relations that only a session or a node
+//! can fill (`pg_settings`, `mz_frontiers`, most of `mz_internal`) are filled by their reader, with
+//! [`table::Table`].
 
 #![forbid(unsafe_code)]
 
@@ -49,7 +54,8 @@ pub struct BuiltinCtx<'a> {
     pub reader: Option<&'a Rights>,
     /// The schemas whose objects are shown without them.
     pub search_path: &'a [String],
-    /// What is not of the catalog: nodes, placements, holds. Without it, relations about these are empty.
+    /// What is not of the catalog: nodes, placements, holds. Without it, relations about these are
+    /// empty.
     pub state: Option<&'a State>,
 }
 
@@ -78,7 +84,8 @@ fn of_session(name: &str) -> bool {
     )
 }
 
-/// The rows of a built-in relation. `None` if there is no such relation, or only a session can know its rows.
+/// The rows of a built-in relation. `None` if there is no such relation, or only a session can know
+/// its rows.
 pub fn rows(id: GlobalId, ctx: &BuiltinCtx<'_>) -> Option<Vec<Row>> {
     let relation = by_id(id)?;
     let mut table = Table::new(relation);
@@ -94,7 +101,8 @@ pub fn rows(id: GlobalId, ctx: &BuiltinCtx<'_>) -> Option<Vec<Row>> {
     Some(table.into_rows())
 }
 
-/// Relations that are not listed here describe objects that do not exist in this system; they are empty.
+/// Relations that are not listed here describe objects that do not exist in this system; they are
+/// empty.
 fn pg_catalog(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) {
     match name {
         "pg_class" => class::pg_class(ctx, table),

@@ -5,8 +5,8 @@ use super::table::{Table, array};
 use catalog::logins::ClientOrigin;
 use repr::{Datum, PgTimestamp, RowArena};
 
-/// The authentication rules, as the lines of `pg_hba.conf` that mean the same. A rule for the Unix socket
-/// and the network has the type `all`.
+/// The authentication rules, as the lines of `pg_hba.conf` that mean the same. A rule for the Unix
+/// socket and the network has the type `all`.
 pub(super) fn pg_hba_file_rules(ctx: &BuiltinCtx<'_>, table: &mut Table) {
     let catalog = ctx.catalog;
     for (number, rule) in &catalog.logins.rules {

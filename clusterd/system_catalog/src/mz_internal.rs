@@ -82,8 +82,9 @@ fn leases(state: &State, table: &mut Table) {
     }
 }
 
-/// Tokens are named by the start of their hash: neither they nor anything to make one from is known.
-/// Which keys and authorities each node has. All numbers are the same, unless one is being replaced.
+/// Tokens are named by the start of their hash: neither they nor anything to make one from is
+/// known. Which keys and authorities each node has. All numbers are the same, unless one is being
+/// replaced.
 fn node_keys(state: &State, table: &mut Table) {
     for (node, keys) in &state.keys().nodes {
         table.add(&[

@@ -80,7 +80,8 @@ impl<'a> IndexInfo<'a> {
 /// The schema that each database begins with.
 pub(super) const PUBLIC: &str = "public";
 
-/// The schema `public` belongs to the owner of the database unless that was changed: then pg_dump leaves the schema out.
+/// The schema `public` belongs to the owner of the database unless that was changed: then pg_dump
+/// leaves the schema out.
 fn shown_owner(schema: &Schema) -> u32 {
     if schema.name == PUBLIC && oid(schema.owner.0) == SYSTEM_OWNER {
         oid(DATABASE_OWNER.0)
@@ -366,7 +367,8 @@ impl<'a> Object<'a> {
                 | ItemKind::Source(_)
                 | ItemKind::Sink(_)
                 | ItemKind::Sequence(_) => {
-                    // Only a UNIQUE index uses hidden columns. One between others looks like a dropped one: pg_dump wants numbers without gaps.
+                    // Only a UNIQUE index uses hidden columns. One between others looks like a
+                    // dropped one: pg_dump wants numbers without gaps.
                     let all = item.columns().unwrap_or_default();
                     let last = all.iter().rposition(|column| !column.is_hidden());
                     let mut columns = relation_columns(catalog, item);

@@ -1,4 +1,5 @@
-//! Operators and casts as objects: pg_operator, pg_cast. Both are read off the rules by which expressions are typed.
+//! Operators and casts as objects: pg_operator, pg_cast. Both are read off the rules by which
+//! expressions are typed.
 
 use super::object::SYSTEM_OWNER;
 use super::table::Table;
@@ -56,8 +57,8 @@ pub(super) fn pg_operator(table: &mut Table) {
     }
 }
 
-/// Casts between types. That every value has a text form, and that arrays are cast by their elements, are rules without an object, as
-/// in PostgreSQL.
+/// Casts between types. That every value has a text form, and that arrays are cast by their
+/// elements, are rules without an object, as in PostgreSQL.
 pub(super) fn pg_cast(table: &mut Table) {
     let types: Vec<SqlType> = all_types().filter(is_castable).collect();
     let pairs = types

@@ -1,4 +1,5 @@
-//! Types without values in SQL: those of the rows of relations, and those that only PostgreSQL's own functions have.
+//! Types without values in SQL: those of the rows of relations, and those that only PostgreSQL's
+//! own functions have.
 
 use super::BuiltinCtx;
 use super::object::{Kind, Object, SYSTEM_OWNER};
@@ -8,7 +9,8 @@ use planner::builtin::schema_oid;
 use planner::session::PG_CATALOG;
 use repr::{Datum, SqlType};
 
-/// The type of a relation's rows has the relation's OID and this. Defaults of columns are numbered above.
+/// The type of a relation's rows has the relation's OID and this. Defaults of columns are numbered
+/// above.
 const FIRST: u32 = 1 << 30;
 
 /// Name, OID, length, alignment.

@@ -68,7 +68,8 @@ impl<'a> BuiltinCtx<'a> {
 }
 
 impl RuleConstraint<'_> {
-    /// As `pg_get_constraintdef` shows it. `is_visible` tells whether a table's name does without its schema.
+    /// As `pg_get_constraintdef` shows it. `is_visible` tells whether a table's name does without
+    /// its schema.
     pub fn definition(
         &self,
         ctx: &BuiltinCtx<'_>,

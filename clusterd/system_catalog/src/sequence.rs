@@ -1,4 +1,5 @@
-//! Sequences: pg_sequence, pg_sequences, information_schema.sequences, and what other relations say about the columns that they belong to.
+//! Sequences: pg_sequence, pg_sequences, information_schema.sequences, and what other relations say
+//! about the columns that they belong to.
 
 use super::BuiltinCtx;
 use super::class::StoredDefault;
@@ -20,7 +21,9 @@ impl<'a> BuiltinCtx<'a> {
         items.filter_map(|(schema, item)| Some((schema, item, item.sequence()?)))
     }
 
-    /// A stored default as PostgreSQL shows it: sequences and types have their names, with the schema where the search path does not lead to them, and a plain string has the type of its column. Clients tell constants from calls by that.
+    /// A stored default as PostgreSQL shows it: sequences and types have their names, with the
+    /// schema where the search path does not lead to them, and a plain string has the type of its
+    /// column. Clients tell constants from calls by that.
     pub(super) fn shown_default<'s>(&self, sql: &'s str, ty: &SqlType) -> Cow<'s, str> {
         let inside = sql.strip_prefix('\'').and_then(|s| s.strip_suffix('\''));
         if inside.is_some_and(|text| !text.replace("''", "").contains('\'')) {
@@ -63,7 +66,8 @@ impl<'a> BuiltinCtx<'a> {
     }
 }
 
-/// The type's name without a length. That of `character` would mean one character, and cut the constant.
+/// The type's name without a length. That of `character` would mean one character, and cut the
+/// constant.
 fn name_in_cast(ty: &SqlType) -> String {
     match ty {
         SqlType::Char(_) => "bpchar".to_owned(),

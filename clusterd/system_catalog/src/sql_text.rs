@@ -8,7 +8,8 @@ use planner::statement::ddl::table::key_words;
 use planner::statement::definition::declared::IndexForm;
 use syntax::name::quote;
 
-/// `CREATE INDEX`. Indexes here are arrangements; to clients they are what orders and finds by equality: btrees.
+/// `CREATE INDEX`. Indexes here are arrangements; to clients they are what orders and finds by
+/// equality: btrees.
 ///
 /// `pretty`: without parentheses that only a parser needs.
 pub(super) fn index_definition(

@@ -25,7 +25,8 @@ impl Table {
         self.relation.name
     }
 
-    /// Adds a row. Columns that are not named are NULL, or where NULL is not allowed what PostgreSQL calls nothing: zero, false, empty.
+    /// Adds a row. Columns that are not named are NULL, or where NULL is not allowed what
+    /// PostgreSQL calls nothing: zero, false, empty.
     ///
     /// # Panics
     /// If a column does not exist: names are constants of the program.

@@ -1,4 +1,5 @@
-//! Types and what PostgreSQL keeps beside them: pg_type, pg_opclass, pg_collation, pg_am, pg_language.
+//! Types and what PostgreSQL keeps beside them: pg_type, pg_opclass, pg_collation, pg_am,
+//! pg_language.
 
 use super::object::SYSTEM_OWNER;
 use super::table::Table;
@@ -131,7 +132,8 @@ pub(super) fn pg_type(table: &mut Table) {
     }
 }
 
-/// The operator class of an index key of this type; that of `text` and `int4` where PostgreSQL would use it by coercion.
+/// The operator class of an index key of this type; that of `text` and `int4` where PostgreSQL
+/// would use it by coercion.
 pub(super) fn operator_class(ty: &SqlType) -> u32 {
     if let SqlType::Enum(_) = ty {
         return ENUM_CLASS.0;

@@ -19,9 +19,9 @@ use tokio_rustls::{TlsConnector, client};
 pub struct Client(Option<Authorities>);
 
 impl Client {
-    /// `authority`: a PEM file. A node then has to show a certificate that one of its authorities has
-    /// signed for the name by which the node is addressed. Without a file every certificate is accepted,
-    /// but the login by password still fails if somebody else than the node holds it.
+    /// `authority`: a PEM file. A node then has to show a certificate that one of its authorities
+    /// has signed for the name by which the node is addressed. Without a file every certificate is
+    /// accepted, but the login by password still fails if somebody else than the node holds it.
     ///
     /// # Errors
     /// If the file cannot be used.

@@ -1,7 +1,7 @@
 //! Certificates that nodes make themselves.
 //!
-//! The environment has one server authority, whose key is in ENV's state, encrypted. So all nodes can
-//! issue certificates to themselves, and clients verify them with one file.
+//! The environment has one server authority, whose key is in ENV's state, encrypted. So all nodes
+//! can issue certificates to themselves, and clients verify them with one file.
 
 use super::TlsError;
 use super::files::Pair;
@@ -65,8 +65,8 @@ pub(super) fn self_signed(names: &[String], now: u64) -> Result<Pair, TlsError> 
     Ok(pair(certificate.der().clone(), &key))
 }
 
-/// Whether a certificate can be issued for this name: an IP address, a host name, or `*.` and a host
-/// name.
+/// Whether a certificate can be issued for this name: an IP address, a host name, or `*.` and a
+/// host name.
 pub fn is_name(name: &str) -> bool {
     let host = name.strip_prefix("*.").unwrap_or(name);
     name.parse::<IpAddr>().is_ok() || DnsName::try_from(host).is_ok()

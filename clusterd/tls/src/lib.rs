@@ -3,10 +3,11 @@
 //!
 //! The certificate comes from files, or the node issues it to itself with the key of the
 //! environment's server authority. Until that authority is known, the node shows a self-signed one,
-//! so that clients which do not verify it can always connect. [`Tls`] replaces the certificate while
-//! connections are open; each connection keeps the one that it began with.
+//! so that clients which do not verify it can always connect. [`Tls`] replaces the certificate
+//! while connections are open; each connection keeps the one that it began with.
 //!
-//! The life of a connection: a port passes the socket to [`Tls`], which runs the handshake with the current certificate and returns an [`Encrypted`] stream.
+//! The life of a connection: a port passes the socket to [`Tls`], which runs the handshake with the
+//! current certificate and returns an [`Encrypted`] stream.
 //!
 //! What this is not: nodes authenticate each other by certificates of another authority (crate
 //! `mesh`).
@@ -101,8 +102,8 @@ pub struct Tls {
 struct Inputs {
     key: Arc<CertifiedKey>,
     clients: Option<Arc<dyn ClientCertVerifier>>,
-    /// When `key` need not be replaced, in seconds since the Unix epoch. Empty if an issued one should
-    /// replace it.
+    /// When `key` need not be replaced, in seconds since the Unix epoch. Empty if an issued one
+    /// should replace it.
     good_at: Range<u64>,
     /// The certificate of the authority with which `key` was issued.
     issuer: Vec<u8>,
@@ -268,8 +269,8 @@ fn config(
     let key = SingleCertAndKey::from(Arc::clone(key));
     let mut config = config.with_cert_resolver(Arc::new(key));
     config.alpn_protocols = vec![protocol.to_vec()];
-    // Sessions are not resumed, as in PostgreSQL: connections are long, and each checks the client's
-    // certificate.
+    // Sessions are not resumed, as in PostgreSQL: connections are long, and each checks the
+    // client's certificate.
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(TlsAcceptor::from(Arc::new(config)))
@@ -343,7 +344,8 @@ impl Encrypted {
         self.stream.get_mut().0.unlimit();
     }
 
-    /// The version of TLS and the cipher suite, by PostgreSQL's names, and the bits of the cipher's key.
+    /// The version of TLS and the cipher suite, by PostgreSQL's names, and the bits of the cipher's
+    /// key.
     pub fn cipher(&self) -> Option<Cipher> {
         let suite = self.stream.get_ref().1.negotiated_cipher_suite()?;
         let name = suite.suite().as_str()?.replace("TLS13_", "TLS_");

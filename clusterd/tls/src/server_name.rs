@@ -1,12 +1,12 @@
 //! Accepts clients whose TLS server name is no DNS name, such as `db:5432` or `127.1`.
 //!
-//! PostgreSQL ignores the name, and so does a node. But rustls 0.23 ends the handshake for an invalid
-//! one, and has no setting for that. So `mask` gives that extension of the ClientHello a number for
-//! private use, which rustls skips. Both sides sign a hash of the handshake, so the hash functions of
-//! `provider` put the number back: what is authenticated is what the client has sent.
+//! PostgreSQL ignores the name, and so does a node. But rustls 0.23 ends the handshake for an
+//! invalid one, and has no setting for that. So `mask` gives that extension of the ClientHello a
+//! number for private use, which rustls skips. Both sides sign a hash of the handshake, so the hash
+//! functions of `provider` put the number back: what is authenticated is what the client has sent.
 //!
-//! Only the first record is looked at. Such a client is still refused if its ClientHello has several
-//! records, or if it is asked for a second one because it has offered no usable key share.
+//! Only the first record is looked at. Such a client is still refused if its ClientHello has
+//! several records, or if it is asked for a second one because it has offered no usable key share.
 
 use super::HANDSHAKE;
 use super::limited::Limited;
@@ -55,7 +55,8 @@ pub(super) fn unmasked(messages: &[u8]) -> Cow<'_, [u8]> {
     sent
 }
 
-/// The place and the content of an extension, if `messages` begin with a whole ClientHello that has it.
+/// The place and the content of an extension, if `messages` begin with a whole ClientHello that has
+/// it.
 fn extension(messages: &[u8], number: [u8; 2]) -> Option<(usize, &[u8])> {
     let hello = vector(&mut messages.strip_prefix(&[CLIENT_HELLO])?, 3)?;
     // After the version and the random bytes: session, cipher suites, compression methods.

@@ -1,8 +1,11 @@
 //! Converts the catalog's connections, sources and sinks into the configuration of connectors.
 //!
-//! The life of a request: a DDL statement or a runner looks up a connection in the catalog. [`Options`] reads its values and decrypts its secrets. The module for that kind of system, such as [`postgres`], builds the connector's configuration from them.
+//! The life of a request: a DDL statement or a runner looks up a connection in the catalog.
+//! [`Options`] reads its values and decrypts its secrets. The module for that kind of system, such
+//! as [`postgres`], builds the connector's configuration from them.
 //!
-//! What this is not: no protocols of other systems (crate `connect` and those beside it), and it runs no connector (`server::connector`).
+//! What this is not: no protocols of other systems (crate `connect` and those beside it), and it
+//! runs no connector (`server::connector`).
 
 #![forbid(unsafe_code)]
 
@@ -249,7 +252,8 @@ pub fn tables(
     dependents.filter_map(|item| Some((item, catalog.rules.upstream_of(item.id)?)))
 }
 
-/// The tables that a source writes, each with the copy that it is to have. Tables of errors go with the tables that fill them.
+/// The tables that a source writes, each with the copy that it is to have. Tables of errors go with
+/// the tables that fill them.
 pub fn copies(catalog: &Catalog, source: GlobalId) -> BTreeMap<GlobalId, u64> {
     let tables = tables(catalog, source).filter(|(_, table)| table.origin != TableOrigin::Errors);
     tables.map(|(item, table)| (item.id, table.copy)).collect()

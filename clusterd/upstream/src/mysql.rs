@@ -25,7 +25,8 @@ pub fn source(outside: UpstreamContext<'_>, id: GlobalId, connection: GlobalId) 
     let tables = super::tables(outside.state.catalog(), id);
     let tables =
         tables.filter_map(|(item, upstream)| Some((item.id, table(item, &upstream.origin)?)));
-    // A server ends the stream of a replica when another one comes with its id. People give theirs low ones.
+    // A server ends the stream of a replica when another one comes with its id. People give theirs
+    // low ones.
     let hash = xxh3_64_with_seed(&outside.state.environment().to_le_bytes(), id.0);
     Ok(Source {
         server: server(Options::by_id(outside, connection)?)?,

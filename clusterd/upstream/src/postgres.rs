@@ -25,8 +25,8 @@ pub(super) fn upstream(options: Options<'_>) -> Result<Upstream> {
     })
 }
 
-/// The replication slot of a source, if it follows PostgreSQL. The name is not stored: an environment
-/// that was restored from a backup must not use the slot of the one that was backed up.
+/// The replication slot of a source, if it follows PostgreSQL. The name is not stored: an
+/// environment that was restored from a backup must not use the slot of the one that was backed up.
 pub fn slot(state: &State, source: &Item) -> Option<String> {
     let has_slot = matches!(source.origin(), Some(Origin::Postgres(_)));
     has_slot.then(|| format!("clusterd_{:032x}_{}", state.environment(), source.id.0))

@@ -1,8 +1,12 @@
-//! HTTP: liveness, readiness, metrics, webhooks, and SQL for tools that do not speak the Postgres protocol.
+//! HTTP: liveness, readiness, metrics, webhooks, and SQL for tools that do not speak the Postgres
+//! protocol.
 //!
-//! The life of POST /sql: [`serve`] accepts the connection, and [`router`] chooses the handler. The handler authenticates the client, starts a session, runs the statements with `frontend::script`, and returns the results as JSON.
+//! The life of POST /sql: [`serve`] accepts the connection, and [`router`] chooses the handler. The
+//! handler authenticates the client, starts a session, runs the statements with `frontend::script`,
+//! and returns the results as JSON.
 //!
-//! What this is not: it neither plans nor executes statements (crates `frontend` and `executor`), and binds no port (crate `server`).
+//! What this is not: it neither plans nor executes statements (crates `frontend` and `executor`),
+//! and binds no port (crate `server`).
 
 #![forbid(unsafe_code)]
 
@@ -130,8 +134,8 @@ async fn readyz(Ready(adapter): Ready, RawQuery(query): RawQuery) -> Response {
     }
 }
 
-/// The metrics name objects of users, so they are for those who may log in. A starting node does not
-/// know yet who that is.
+/// The metrics name objects of users, so they are for those who may log in. A starting node does
+/// not know yet who that is.
 async fn metrics(Ready(adapter): Ready, request: Request) -> Response {
     if let Err(error) = adapter.admit_here(session_start(&request)).await {
         return refusal(&error);
@@ -155,8 +159,8 @@ struct SqlRequest {
     database: Option<String>,
 }
 
-/// Runs the statements of `query` in a new session. The format is described in docs/reference/http.md, "Over
-/// HTTP".
+/// Runs the statements of `query` in a new session. The format is described in
+/// docs/reference/http.md, "Over HTTP".
 async fn sql(Ready(adapter): Ready, State(site): State<Site>, request: Request) -> Response {
     if let Err(refused) = site.hosts.check(&request) {
         return (StatusCode::FORBIDDEN, refused).into_response();

@@ -248,7 +248,8 @@ impl Drop for Place {
     }
 }
 
-/// A request in progress. An answer that streams keeps it, so that its connection does not count as idle.
+/// A request in progress. An answer that streams keeps it, so that its connection does not count as
+/// idle.
 pub(super) struct ActiveRequest(Arc<Place>);
 
 impl ActiveRequest {

@@ -2,8 +2,8 @@
 //! docs/reference/http.md, "Subscriptions over HTTP".
 //!
 //! Only `progress` events have an id: the last timestamp whose changes were all sent. A client that
-//! comes back with it, on any node, gets the changes after that. If they were compacted meanwhile, it
-//! gets a snapshot again and is told so.
+//! comes back with it, on any node, gets the changes after that. If they were compacted meanwhile,
+//! it gets a snapshot again and is told so.
 
 use super::serve::ActiveRequest;
 use super::{Ready, Site, error_body, refusal, session_start, values};
@@ -33,7 +33,8 @@ use tokio::sync::mpsc;
 
 /// An event with changes is sent when it has this size, or when no more are at hand.
 const EVENT_BYTES: usize = 64 * 1024;
-/// The columns of a subscription before those of its query: timestamp, whether it is progress, count.
+/// The columns of a subscription before those of its query: timestamp, whether it is progress,
+/// count.
 const OWN_COLUMNS: usize = 3;
 
 #[derive(Deserialize)]

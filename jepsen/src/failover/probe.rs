@@ -37,7 +37,8 @@ struct Log {
 /// What the probes saw of one fault.
 #[derive(Debug, Default)]
 pub struct Seen {
-    /// From the fault to the end of the first strict SELECT begun after it, for the probe that waited longest. Of the table, and of the view.
+    /// From the fault to the end of the first strict SELECT begun after it, for the probe that
+    /// waited longest. Of the table, and of the view.
     pub table_read: Duration,
     pub view_read: Duration,
     /// The same for a write.
@@ -70,7 +71,8 @@ pub struct Probes {
 }
 
 impl Probes {
-    /// Starts probes and load on the gateways at these places. Each probe has a session for each kind of operation.
+    /// Starts probes and load on the gateways at these places. Each probe has a session for each
+    /// kind of operation.
     ///
     /// # Errors
     /// If a gateway takes no session.
@@ -165,7 +167,8 @@ impl Log {
         Some(first.end.duration_since(fault))
     }
 
-    /// The longest time between the ends of two operations in succession of which `counts` is true, and when it began.
+    /// The longest time between the ends of two operations in succession of which `counts` is true,
+    /// and when it began.
     fn longest_gap(&self, counts: impl Fn(&[Span]) -> bool) -> Option<(Duration, Instant)> {
         let pairs = self.spans.windows(2).filter(|pair| counts(pair));
         let gaps = pairs.map(|pair| (pair[1].end.duration_since(pair[0].end), pair[0].end));

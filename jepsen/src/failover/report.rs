@@ -92,7 +92,8 @@ impl Report {
         )
     }
 
-    /// Limits that do not hold. To each comes what writers waited before the fault: a slow disk or processor is no fault of the environment.
+    /// Limits that do not hold. To each comes what writers waited before the fault: a slow disk or
+    /// processor is no fault of the environment.
     pub fn missed(&self) -> Vec<String> {
         let mut missed = Vec::new();
         let before = median(&sorted(&self.write_gap_before));

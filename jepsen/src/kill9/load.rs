@@ -83,7 +83,8 @@ impl Client {
         loop {
             self.seq += 1;
             let kind = match self.rng.random_range(0..100) {
-                // One session writes hardly anything else, so that there is always a large write to be cut short.
+                // One session writes hardly anything else, so that there is always a large write to
+                // be cut short.
                 0..90 if self.id == 0 => Kind::Large,
                 0..40 => Kind::Entry,
                 40..55 => Kind::Batch,

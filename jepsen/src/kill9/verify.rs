@@ -64,7 +64,8 @@ async fn number(sql: &Sql, query: &str) -> Result<usize> {
         .with_context(|| format!("{query} gave no number"))
 }
 
-/// Compares every table with the records; the number of unknown operations that turned out to be applied.
+/// Compares every table with the records; the number of unknown operations that turned out to be
+/// applied.
 pub async fn writes(sql: &Sql, known: &mut Known, records: &[Record]) -> Result<usize> {
     let mut applied = 0;
     for (table, kinds) in [
@@ -200,7 +201,8 @@ async fn tables_exist(sql: &Sql, known: &mut Known, records: &[Record]) -> Resul
     Ok(applied)
 }
 
-/// Empties the tables, all of them or only the one with large rows: what they hold is read at every start, and compared after it.
+/// Empties the tables, all of them or only the one with large rows: what they hold is read at every
+/// start, and compared after it.
 pub async fn empty(sql: &Sql, known: &mut Known, all: bool) -> Result<()> {
     let mut statements = vec!["begin".to_owned(), "truncate large".to_owned()];
     known.rows.insert("large", 0);

@@ -1,5 +1,6 @@
-//! Transactions that read and append to lists. Every read shows the order of all appends before it, so the whole order can be inferred.
-//! Reads go to the table or to a materialized view of it, on whatever node is next.
+//! Transactions that read and append to lists. Every read shows the order of all appends before it,
+//! so the whole order can be inferred. Reads go to the table or to a materialized view of it, on
+//! whatever node is next.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -77,7 +78,8 @@ impl Lists {
                 let value = self.values.fetch_add(1, Ordering::Relaxed) + 1;
                 return Step::Append { key, value };
             }
-            // A read of a view conflicts with every write of its table: rare where something is written.
+            // A read of a view conflicts with every write of its table: rare where something is
+            // written.
             let from = if rng.random_bool(if writes { 0.05 } else { 0.5 }) {
                 "lists_view"
             } else {
@@ -88,7 +90,8 @@ impl Lists {
         (0..steps).map(&mut step).collect()
     }
 
-    /// Reads every key that was used, at the node of this session, as the last operations of the history.
+    /// Reads every key that was used, at the node of this session, as the last operations of the
+    /// history.
     ///
     /// # Errors
     /// If a read fails: nothing is broken any more.

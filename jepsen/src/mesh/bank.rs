@@ -1,5 +1,6 @@
-//! Money moves between accounts. Every read of every node, of the table or of a view, sees all of each transfer or nothing of it, and a view equals
-//! its definition over the tables at the same timestamp.
+//! Money moves between accounts. Every read of every node, of the table or of a view, sees all of
+//! each transfer or nothing of it, and a view equals its definition over the tables at the same
+//! timestamp.
 
 use std::sync::Arc;
 

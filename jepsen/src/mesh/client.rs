@@ -165,7 +165,8 @@ impl Hopper {
         session.clone()
     }
 
-    /// Waits for the answer to a statement of the session that [`Hopper::hop`] gave. What no fault explains is a finding.
+    /// Waits for the answer to a statement of the session that [`Hopper::hop`] gave. What no fault
+    /// explains is a finding.
     pub async fn attempt<T>(
         &mut self,
         what: &str,

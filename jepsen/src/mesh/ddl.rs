@@ -1,4 +1,5 @@
-//! What one node acknowledged to have created is there for the next statement on the next node; what was dropped is not.
+//! What one node acknowledged to have created is there for the next statement on the next node;
+//! what was dropped is not.
 
 use std::sync::Arc;
 
@@ -17,7 +18,8 @@ pub async fn run(shared: Arc<Shared>, number: usize) {
             shared: &shared,
             table: format!("ddl_{number}_{round}"),
         };
-        // Where the outcome of a step is not known the next one cannot be judged: that table is left alone.
+        // Where the outcome of a step is not known the next one cannot be judged: that table is
+        // left alone.
         let _ = life.run(&mut hopper).await;
         super::client::think().await;
     }

@@ -1,4 +1,5 @@
-//! Rows that are written once. Acknowledged: there, once. Refused: never there. Unknown: there once, or not at all.
+//! Rows that are written once. Acknowledged: there, once. Refused: never there. Unknown: there
+//! once, or not at all.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};

@@ -1,4 +1,5 @@
-//! Foreign keys: parents and children come and go through all nodes at the same time. No read of any node may find a child without its parent.
+//! Foreign keys: parents and children come and go through all nodes at the same time. No read of
+//! any node may find a child without its parent.
 
 use std::sync::Arc;
 

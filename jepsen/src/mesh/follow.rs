@@ -1,4 +1,5 @@
-//! A subscription that moves to the next node whenever its connection ends: the sum of all it was sent up to a time is the content at that time.
+//! A subscription that moves to the next node whenever its connection ends: the sum of all it was
+//! sent up to a time is the content at that time.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -11,7 +12,8 @@ use harness::{Answer, Sql};
 use super::client::{Hopper, Shared, think};
 
 const VIEW: &str = "entry_view";
-/// A subscription without a word for so long is given up and taken up at the next node; no fault lasts longer.
+/// A subscription without a word for so long is given up and taken up at the next node; no fault
+/// lasts longer.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Time between two comparisons with a SELECT at the same time.
 const COMPARE_EVERY: Duration = Duration::from_millis(300);
@@ -51,7 +53,8 @@ pub async fn run(shared: Arc<Shared>, number: usize) {
     }
 }
 
-/// Whether a fault excuses this end: the connection or its node is gone, nobody can serve it now, or the history it asks for has been compacted. Nonsense was reported where it was found.
+/// Whether a fault excuses this end: the connection or its node is gone, nobody can serve it now,
+/// or the history it asks for has been compacted. Nonsense was reported where it was found.
 fn may_end(reason: &str) -> bool {
     let excused = [
         "closed",

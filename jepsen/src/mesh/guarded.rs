@@ -1,4 +1,5 @@
-//! An advisory lock around statements that would lose updates without it: one reads a number, the next one writes it plus one.
+//! An advisory lock around statements that would lose updates without it: one reads a number, the
+//! next one writes it plus one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -58,7 +58,8 @@ impl Recorder {
         events.push(json!({"index": index, "type": kind, "process": process, "value": operation}));
     }
 
-    /// Strict serializability of the whole history, which is written to `file` if that does not hold.
+    /// Strict serializability of the whole history, which is written to `file` if that does not
+    /// hold.
     ///
     /// # Errors
     /// With every contradiction in words.

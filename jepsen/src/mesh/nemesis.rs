@@ -1,5 +1,5 @@
-//! What is done to the nodes while clients work. Each fault is ended again, and judged while it holds: the nodes that can go on must, soon; those that
-//! cannot must say so.
+//! What is done to the nodes while clients work. Each fault is ended again, and judged while it
+//! holds: the nodes that can go on must, soon; those that cannot must say so.
 
 mod clocks;
 pub mod set_back;
@@ -63,9 +63,11 @@ pub enum Nemesis {
     Noise,
     /// SIGTERM for one node after the other; each must end with status 0.
     Rolling,
-    /// SIGKILL for any node, whose disk is lost: it is refused as it was, removed, and replaced by a new one.
+    /// SIGKILL for any node, whose disk is lost: it is refused as it was, removed, and replaced by
+    /// a new one.
     Wipe,
-    /// SIGKILL for a minority, whose disks are set back to copies of some seconds before. At the end of such a run, after everything was judged, all disks are set back.
+    /// SIGKILL for a minority, whose disks are set back to copies of some seconds before. At the
+    /// end of such a run, after everything was judged, all disks are set back.
     SetBack,
     /// The clock of ENV's leader is set wrong by up to three hours, or drifts.
     ClockEnv,
@@ -89,7 +91,8 @@ impl Field<'_> {
     /// One fault from its beginning to its end; in words what was done.
     ///
     /// # Errors
-    /// If a node does not start again or does not end as it should, or no leader is found: the run cannot go on.
+    /// If a node does not start again or does not end as it should, or no leader is found: the run
+    /// cannot go on.
     pub async fn strike(&mut self, nemesis: Nemesis) -> Result<String> {
         self.mesh.wait_whole(READY_WITHIN).await?;
         let (env, cluster) = self.leaders().await?;
@@ -228,7 +231,8 @@ impl Field<'_> {
         ))
     }
 
-    /// A node without a majority refuses strict statements with a reason, lets clients in, and still answers `serializable` reads. How long the refusal took.
+    /// A node without a majority refuses strict statements with a reason, lets clients in, and
+    /// still answers `serializable` reads. How long the refusal took.
     async fn minority_says_so(&self, place: usize, limit: Duration) -> Duration {
         let target = &self.shared.targets[place];
         let asked = Instant::now();
@@ -261,7 +265,8 @@ impl Field<'_> {
         took
     }
 
-    /// A node that sees some of the others, and perhaps not the one that leads: it answers, or says that it cannot.
+    /// A node that sees some of the others, and perhaps not the one that leads: it answers, or says
+    /// that it cannot.
     async fn answers_or_says_so(&self, place: usize) {
         const WHAT: &str = "strict statement of a node that does not see all";
         let asked = strict_read(&self.shared.targets[place]);
@@ -321,7 +326,8 @@ impl Field<'_> {
     }
 
     async fn cluster_from_env(&mut self, mut env: usize, mut cluster: usize) -> Result<String> {
-        // Where one node has both parts, others get them first; that it is one node again is a matter of chance.
+        // Where one node has both parts, others get them first; that it is one node again is a
+        // matter of chance.
         let mut killed = 0;
         while env == cluster {
             ensure!(
@@ -342,8 +348,9 @@ impl Field<'_> {
         ))
     }
 
-    /// Some nodes do not see each other, while `whole` see all. Messages go round, so nobody may notice for long. Every other time they may not: then some majority exists around
-    /// the nodes that see all; who is in it, the nodes decide.
+    /// Some nodes do not see each other, while `whole` see all. Messages go round, so nobody may
+    /// notice for long. Every other time they may not: then some majority exists around the nodes
+    /// that see all; who is in it, the nodes decide.
     async fn torn(&mut self, whole: &[usize]) -> Result<String> {
         let cut = Instant::now();
         let how = if self.rng.random_bool(0.5) {
@@ -422,7 +429,8 @@ impl Field<'_> {
         self.go_on(&self.all(), healed).await
     }
 
-    /// Waits until each of these nodes has done a write and two strict reads begun after `since`; a finding if that took too long.
+    /// Waits until each of these nodes has done a write and two strict reads begun after `since`; a
+    /// finding if that took too long.
     async fn go_on(&mut self, places: &[usize], since: Instant) -> Result<String> {
         let limit = self.recover_max.max(READY_WITHIN);
         let mut longest = Duration::ZERO;
@@ -462,7 +470,8 @@ fn shown(time: Duration) -> String {
     format!("{:.2} s", time.as_secs_f64())
 }
 
-/// Tries until a new session has written and read; the time since `since`, and the failure before that.
+/// Tries until a new session has written and read; the time since `since`, and the failure before
+/// that.
 async fn pulse_until_done(
     target: Target,
     number: u64,
@@ -514,7 +523,8 @@ async fn strict_read(target: &Target) -> Result<(), (String, String)> {
         .map_err(failed)
 }
 
-/// The SQLSTATE with which a new session is refused a strict statement. While the cut holds, success is impossible.
+/// The SQLSTATE with which a new session is refused a strict statement. While the cut holds,
+/// success is impossible.
 async fn strict_refusal(target: &Target) -> Result<String, String> {
     match strict_read(target).await {
         Ok(()) => Err("answers a strict SELECT".to_owned()),
@@ -529,7 +539,8 @@ async fn serializable_read(target: &Target) -> Result<(), String> {
     sql.run("begin isolation level serializable")
         .await
         .map_err(state)?;
-    // What a gateway has itself, and what its replica has. A query that is neither needs the CLUSTER's leader.
+    // What a gateway has itself, and what its replica has. A query that is neither needs the
+    // CLUSTER's leader.
     sql.rows("select balance from account where id = 3")
         .await
         .map_err(state)?;

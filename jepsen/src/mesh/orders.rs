@@ -1,6 +1,8 @@
-//! What applications do all day: rows with generated ids in a transaction with a savepoint, numbers from a sequence, and upserts that count.
+//! What applications do all day: rows with generated ids in a transaction with a savepoint, numbers
+//! from a sequence, and upserts that count.
 //!
-//! No id and no number is given out twice, whichever nodes are asked. What a savepoint undid is nowhere. A counter has every acknowledged upsert.
+//! No id and no number is given out twice, whichever nodes are asked. What a savepoint undid is
+//! nowhere. A counter has every acknowledged upsert.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};

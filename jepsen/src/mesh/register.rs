@@ -1,4 +1,5 @@
-//! Single values, blindly overwritten and read by single statements through changing nodes: every key must be linearizable.
+//! Single values, blindly overwritten and read by single statements through changing nodes: every
+//! key must be linearizable.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! One client grants and revokes, others use the privileges: after a REVOKE was acknowledged, no statement that begins later may succeed on any node.
+//! One client grants and revokes, others use the privileges: after a REVOKE was acknowledged, no
+//! statement that begins later may succeed on any node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -2,7 +2,8 @@
 
 use super::dice::Dice;
 
-/// A query over `input`, which is sorted by all its columns, of which `c1` and `c2` are ints. Its own rows have one right order.
+/// A query over `input`, which is sorted by all its columns, of which `c1` and `c2` are ints. Its
+/// own rows have one right order.
 pub fn over(input: &str, dice: &mut Dice) -> String {
     // The other sort keys are hidden from the reader.
     let narrowed = format!("select c1, c2 from ({input}) i");

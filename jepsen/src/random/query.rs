@@ -1,4 +1,5 @@
-//! Random queries of the supported surface: joins, derived tables, CTEs, views, subqueries, grouping, window functions, set operations, top-k.
+//! Random queries of the supported surface: joins, derived tables, CTEs, views, subqueries,
+//! grouping, window functions, set operations, top-k.
 
 use super::dice::Dice;
 use super::expr::{self, Scope, Source};
@@ -72,7 +73,8 @@ pub fn view(name: String, tables: &[Table], dice: &mut Dice) -> (Table, String) 
     (view, body)
 }
 
-/// `x in (select ..)`, `exists (select ..)`, or a comparison with a scalar subquery; none refers to the outer query.
+/// `x in (select ..)`, `exists (select ..)`, or a comparison with a scalar subquery; none refers to
+/// the outer query.
 pub fn subquery_condition(scope: &Scope, depth: u32, dice: &mut Dice) -> String {
     let table = dice.pick(scope.tables);
     let inner = Scope {
@@ -101,7 +103,8 @@ pub fn subquery_condition(scope: &Scope, depth: u32, dice: &mut Dice) -> String 
     }
 }
 
-/// ORDER BY all columns, in a random sequence, with LIMIT and OFFSET: the answer is unique up to equal rows.
+/// ORDER BY all columns, in a random sequence, with LIMIT and OFFSET: the answer is unique up to
+/// equal rows.
 fn order(columns: usize, dice: &mut Dice) -> String {
     let mut places: Vec<usize> = (1..=columns).collect();
     for i in (1..places.len()).rev() {
@@ -255,7 +258,8 @@ impl<'a> Maker<'a> {
         }
     }
 
-    /// Each output column is a grouping key or an aggregate; sometimes there is no GROUP BY and all are aggregates.
+    /// Each output column is a grouping key or an aggregate; sometimes there is no GROUP BY and all
+    /// are aggregates.
     fn grouped(
         &self,
         kinds: &[Type],

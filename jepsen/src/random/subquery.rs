@@ -1,4 +1,5 @@
-//! Subqueries that read the row around them. Some would fail for rows that a condition keeps from them.
+//! Subqueries that read the row around them. Some would fail for rows that a condition keeps from
+//! them.
 
 use super::dice::Dice;
 use super::expr::{self, Scope};

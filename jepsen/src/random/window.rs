@@ -1,4 +1,5 @@
-//! Random window functions whose values do not depend on how ties are broken: PostgreSQL leaves that open.
+//! Random window functions whose values do not depend on how ties are broken: PostgreSQL leaves
+//! that open.
 
 use super::dice::Dice;
 use super::expr::{self, Scope};
@@ -14,7 +15,8 @@ const EXCLUDES: [&str; 6] = [
     " exclude ties",
 ];
 
-/// An expression of this type over the columns in scope; sometimes it is no window function. `total`: see [`total_order`].
+/// An expression of this type over the columns in scope; sometimes it is no window function.
+/// `total`: see [`total_order`].
 pub fn of(kind: Type, scope: &Scope, total: &str, dice: &mut Dice) -> String {
     let inner = Scope {
         columns: scope.columns.clone(),
@@ -37,8 +39,9 @@ fn partition(scope: &Scope, dice: &mut Dice) -> String {
     }
 }
 
-/// A window that only leaves ties between identical rows. As text, because numbers that are equal can be written differently. One select has one of them: two would number
-/// identical rows in different orders.
+/// A window that only leaves ties between identical rows. As text, because numbers that are equal
+/// can be written differently. One select has one of them: two would number identical rows in
+/// different orders.
 pub fn total_order(scope: &Scope, dice: &mut Dice) -> String {
     let partition = partition(scope, dice);
     let first = format!(

@@ -204,7 +204,8 @@ impl Table {
         )
     }
 
-    /// One INSERT, UPDATE or DELETE of this table. Keys of keyed tables come from a counter, so that no change is refused.
+    /// One INSERT, UPDATE or DELETE of this table. Keys of keyed tables come from a counter, so
+    /// that no change is refused.
     fn change(&self, next_key: &mut i64, dice: &mut Dice) -> String {
         let name = &self.name;
         match dice.range(0, 10) {
@@ -353,7 +354,8 @@ impl World {
         }
     }
 
-    /// One change: a statement, or several in one transaction. A statement alone may have a RETURNING.
+    /// One change: a statement, or several in one transaction. A statement alone may have a
+    /// RETURNING.
     pub fn change(&mut self, dice: &mut Dice) -> String {
         match dice.range(0, 100) {
             0..15 => return self.queried_change(dice),

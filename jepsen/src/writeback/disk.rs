@@ -1,7 +1,9 @@
-//! A disk that refuses writes for a while and can lose power: ext4 in an image on a memory file system.
+//! A disk that refuses writes for a while and can lose power: ext4 in an image on a memory file
+//! system.
 //!
-//! The image is written through a loop device, and has all of its pages. To make the disk refuse writes to some of them, they are taken out of the image, and the memory file system may not grow. So
-//! exactly those fail: neither the journal nor anything else that was written before.
+//! The image is written through a loop device, and has all of its pages. To make the disk refuse
+//! writes to some of them, they are taken out of the image, and the memory file system may not
+//! grow. So exactly those fail: neither the journal nor anything else that was written before.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
@@ -42,12 +44,14 @@ struct Extent {
 }
 
 impl Disk {
-    /// Makes the disk for this thread and the processes that it starts: nobody else sees the mounts, and they go with the last of these, however it ends.
+    /// Makes the disk for this thread and the processes that it starts: nobody else sees the
+    /// mounts, and they go with the last of these, however it ends.
     ///
     /// # Errors
     /// If the machine does not let this process do so, or a program is missing.
     pub fn make() -> Result<Disk> {
-        // SAFETY: unshare(2) takes a plain integer. Nothing that runs on this thread relies on mounts that are made elsewhere later.
+        // SAFETY: unshare(2) takes a plain integer. Nothing that runs on this thread relies on
+        // mounts that are made elsewhere later.
         let unshared = unsafe { libc::unshare(libc::CLONE_NEWNS) };
         let error = std::io::Error::last_os_error();
         ensure!(unshared == 0, "cannot make a mount namespace: {error}");
@@ -90,13 +94,15 @@ impl Disk {
         run("mount", &["-o", "loop,noatime", &image, &path])?;
         let device = std::fs::metadata(self.path())?.dev();
         let (major, minor) = (libc::major(device), libc::minor(device));
-        // The loop device reports a request that was carried out in part as complete. One of a single page cannot be.
+        // The loop device reports a request that was carried out in part as complete. One of a
+        // single page cannot be.
         let setting = format!("/sys/dev/block/{major}:{minor}/queue/max_sectors_kb");
         let page = (PAGE_BYTES / 1024).to_string();
         std::fs::write(&setting, page).with_context(|| format!("cannot write {setting}"))
     }
 
-    /// From now on the disk refuses to write what has not been written yet of this file. Nobody may write to the disk meanwhile.
+    /// From now on the disk refuses to write what has not been written yet of this file. Nobody may
+    /// write to the disk meanwhile.
     pub fn refuse(&self, file: &Path) -> Result<Refused> {
         run("sync", &["--file-system", &shown(&self.path())])?;
         let block = format!("-b{PAGE_BYTES}");

@@ -32,7 +32,8 @@ struct Sent {
     known: Known,
 }
 
-/// All rows that were sent, by name. Those of unknown outcome that were not there at the next start are left out: they may not come later.
+/// All rows that were sent, by name. Those of unknown outcome that were not there at the next start
+/// are left out: they may not come later.
 pub struct Rows {
     rng: StdRng,
     /// How many times the sessions have begun to write.
@@ -80,10 +81,12 @@ impl Rows {
         unknown.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Compares what the server has with what is known. From now on what it has must stay, because it was read here. Returns the rows whose outcome had been unknown and that are there.
+    /// Compares what the server has with what is known. From now on what it has must stay, because
+    /// it was read here. Returns the rows whose outcome had been unknown and that are there.
     ///
     /// # Errors
-    /// At the first row that is missing, there twice, incomplete, or there although it was not before.
+    /// At the first row that is missing, there twice, incomplete, or there although it was not
+    /// before.
     pub async fn compare(&mut self, sql: &Sql) -> Result<BTreeSet<String>> {
         let query = "select name, length(body) from entry";
         let answer = sql.rows(query).await;

@@ -1,7 +1,8 @@
-//! What gateways, CLUSTER leaders and the nodes of replicas send each other: reads, subscriptions, and the sessions of
-//! leaders with replicas.
+//! What gateways, CLUSTER leaders and the nodes of replicas send each other: reads, subscriptions,
+//! and the sessions of leaders with replicas.
 //!
-//! Bodies of calls and messages on streams are encoded by [`encode`] and have [`CALL_BYTES_MAX`] or [`STREAM_MESSAGE_BYTES_MAX`] bytes at most.
+//! Bodies of calls and messages on streams are encoded by [`encode`] and have [`CALL_BYTES_MAX`] or
+//! [`STREAM_MESSAGE_BYTES_MAX`] bytes at most.
 
 use repr::SqlState;
 use std::sync::Arc;
@@ -17,8 +18,8 @@ use crate::compute::{Epoch, PeekId, PeekRows, Refusal, Response, SubscribeBatch}
 const VERSION: u8 = 1;
 /// Limit on the body of a call and on its answer, as for any message of the mesh.
 pub const CALL_BYTES_MAX: usize = 16 << 20;
-/// Limit on a message on a stream, all its pieces together: the changes of a subscription at one time, or the rows of
-/// one answer.
+/// Limit on a message on a stream, all its pieces together: the changes of a subscription at one
+/// time, or the rows of one answer.
 pub const STREAM_MESSAGE_BYTES_MAX: usize = 2 << 30;
 /// More rows than this are not sent in the answer of a call, see [`PeekAnswer::Kept`].
 pub const ANSWER_ROWS_BYTES_MAX: u64 = 2 << 20;
@@ -38,9 +39,11 @@ pub fn decode<T: DeserializeOwned>(limit_bytes: usize, bytes: &[u8]) -> Result<T
     codec::decode(1..=VERSION, limit_bytes, bytes)
 }
 
-/// Body of a call of [`Kind::PEEK`](crate::Kind::PEEK) on the peek lane. The answer is a [`PeekAnswer`].
+/// Body of a call of [`Kind::PEEK`](crate::Kind::PEEK) on the peek lane. The answer is a
+/// [`PeekAnswer`].
 ///
-/// Retrying is always safe: a read at a timestamp has the same result at any time and from any node.
+/// Retrying is always safe: a read at a timestamp has the same result at any time and from any
+/// node.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum PeekCall {
     /// To the CLUSTER's leader: read an index or view that it maintains.
@@ -69,8 +72,8 @@ pub enum PeekCall {
         after: u64,
         read: Read,
     },
-    /// To a node that has a replica, bypassing the leader. Answered only from an arrangement of the plan that the
-    /// reader knows.
+    /// To a node that has a replica, bypassing the leader. Answered only from an arrangement of the
+    /// plan that the reader knows.
     Direct {
         cluster: ClusterId,
         /// Hash of the plan of the dataflow that exports what is read.
@@ -97,8 +100,8 @@ pub struct Read {
 pub enum PeekAnswer {
     Rows(PeekRows),
     /// There are more rows than fit. They are kept for [`ROWS_KEPT_MS`], for the first stream of
-    /// [`Kind::PEEK`](crate::Kind::PEEK) on the bulk lane that is opened with this ticket in a [`RowsCall`]. The stream
-    /// carries one [`PeekRows`].
+    /// [`Kind::PEEK`](crate::Kind::PEEK) on the bulk lane that is opened with this ticket in a
+    /// [`RowsCall`]. The stream carries one [`PeekRows`].
     Kept {
         ticket: u64,
     },
@@ -129,7 +132,8 @@ pub struct Failure {
     pub compacted: bool,
 }
 
-/// Opens a stream of [`Kind::SUBSCRIBE`](crate::Kind::SUBSCRIBE) from a gateway to a CLUSTER's leader. [`SubscribeMessage`]s come back until either side ends it.
+/// Opens a stream of [`Kind::SUBSCRIBE`](crate::Kind::SUBSCRIBE) from a gateway to a CLUSTER's
+/// leader. [`SubscribeMessage`]s come back until either side ends it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SubscribeCall {
     pub cluster: ClusterId,
@@ -138,7 +142,8 @@ pub struct SubscribeCall {
     pub catalog_version: u64,
 }
 
-/// Messages on a subscription's stream. First comes `Begun`, then batches; anything else ends the subscription.
+/// Messages on a subscription's stream. First comes `Begun`, then batches; anything else ends the
+/// subscription.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum SubscribeMessage {
     /// The node leads, and has sent the commands to the replicas.
@@ -152,9 +157,10 @@ pub enum SubscribeMessage {
     },
 }
 
-/// Opens a stream of [`Kind::COMPUTE`](crate::Kind::COMPUTE) from a leader to the node of a replica. The node first
-/// answers whether it has the replica, see [`ReplicaMessage`]; then [`Numbered`](crate::Numbered) commands are sent.
-/// The session ends when a leader of a higher epoch, or the same leader again, opens another one.
+/// Opens a stream of [`Kind::COMPUTE`](crate::Kind::COMPUTE) from a leader to the node of a
+/// replica. The node first answers whether it has the replica, see [`ReplicaMessage`]; then
+/// [`Numbered`](crate::Numbered) commands are sent. The session ends when a leader of a higher
+/// epoch, or the same leader again, opens another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ComputeCall {
     pub cluster: ClusterId,
@@ -173,14 +179,14 @@ pub enum ReplicaMessage {
     Unknown,
     /// A response of the replica, or on the stream of a [`FeedCall`] the changes of a subscription.
     Response(Response),
-    /// First message: the replica is ready for commands, and the changes of subscriptions can be fetched by a
-    /// [`FeedCall`].
+    /// First message: the replica is ready for commands, and the changes of subscriptions can be
+    /// fetched by a [`FeedCall`].
     AttachedAs { session: u64 },
 }
 
-/// Opens a stream of [`Kind::COMPUTE`](crate::Kind::COMPUTE) on the bulk lane, from the leader to a replica with which
-/// it has a session. The stream carries the changes of the session's subscriptions, as [`ReplicaMessage::Response`], so
-/// that they delay nothing else.
+/// Opens a stream of [`Kind::COMPUTE`](crate::Kind::COMPUTE) on the bulk lane, from the leader to a
+/// replica with which it has a session. The stream carries the changes of the session's
+/// subscriptions, as [`ReplicaMessage::Response`], so that they delay nothing else.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedCall {
     pub cluster: ClusterId,
@@ -189,7 +195,8 @@ pub struct FeedCall {
 }
 
 /// Asks a node for what it knows as the leader of a CLUSTER: body of a call of
-/// [`Kind::CLUSTER_INFO`](crate::Kind::CLUSTER_INFO) on the control lane. The answer is an `Option` of a
+/// [`Kind::CLUSTER_INFO`](crate::Kind::CLUSTER_INFO) on the control lane. The answer is an `Option`
+/// of a
 /// [`ClusterInfo`]: only the leader has one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterInfoCall {
@@ -214,18 +221,18 @@ pub struct ReplicaInfo {
     pub ready: bool,
 }
 
-/// The answer to a call of [`Kind::CLUSTERS_LED`](crate::Kind::CLUSTERS_LED), whose body is empty: the CLUSTERs that
-/// the node leads, each with the incarnation of its group.
+/// The answer to a call of [`Kind::CLUSTERS_LED`](crate::Kind::CLUSTERS_LED), whose body is empty:
+/// the CLUSTERs that the node leads, each with the incarnation of its group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClustersLed {
     pub led: Vec<(ClusterId, u64)>,
 }
 
-/// The answer to a call of [`Kind::LED_CLUSTERS`](crate::Kind::LED_CLUSTERS), whose body is empty: the CLUSTERs that
-/// the node leads.
+/// The answer to a call of [`Kind::LED_CLUSTERS`](crate::Kind::LED_CLUSTERS), whose body is empty:
+/// the CLUSTERs that the node leads.
 ///
-/// It describes the moment of the call. Before the receiver acts on it, it compares the epoch, the version and the
-/// nodes with ENV's state.
+/// It describes the moment of the call. Before the receiver acts on it, it compares the epoch, the
+/// version and the nodes with ENV's state.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LedClusters {
     pub clusters: Vec<LedCluster>,
@@ -258,8 +265,8 @@ pub struct ReplicaProgress {
     pub level: bool,
 }
 
-/// The answer to a call of [`Kind::BUILDS`](crate::Kind::BUILDS), whose body is empty: the views and indexes that the
-/// node's replicas maintain or are building.
+/// The answer to a call of [`Kind::BUILDS`](crate::Kind::BUILDS), whose body is empty: the views
+/// and indexes that the node's replicas maintain or are building.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Builds {
     pub builds: Vec<BuildProgress>,

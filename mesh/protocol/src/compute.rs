@@ -6,10 +6,11 @@ use repr::{Diff, GlobalId, Row, SqlError, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// The sender of a command: the incarnation of the CLUSTER's Raft group (from ENV) and the leader's term in it.
+/// The sender of a command: the incarnation of the CLUSTER's Raft group (from ENV) and the leader's
+/// term in it.
 ///
-/// A replica remembers the highest epoch that it has seen, refuses commands of lower ones, and repeats its own epoch in
-/// every response.
+/// A replica remembers the highest epoch that it has seen, refuses commands of lower ones, and
+/// repeats its own epoch in every response.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -20,8 +21,8 @@ pub struct Epoch {
 
 /// A command with its number within its epoch.
 ///
-/// `seq` counts from 1 per epoch and replica, and continues when the leader reconnects to the replica; a gap is
-/// followed by [`Command::Hello`]. A replica processes commands in that order.
+/// `seq` counts from 1 per epoch and replica, and continues when the leader reconnects to the
+/// replica; a gap is followed by [`Command::Hello`]. A replica processes commands in that order.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Numbered {
     pub epoch: Epoch,
@@ -31,27 +32,29 @@ pub struct Numbered {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Command {
-    /// First command of an epoch and of each connection. Peeks that depend on an earlier command which never arrived
-    /// are refused. The replica answers [`Response::Inventory`] and refuses older epochs from then on.
+    /// First command of an epoch and of each connection. Peeks that depend on an earlier command
+    /// which never arrived are refused. The replica answers [`Response::Inventory`] and refuses
+    /// older epochs from then on.
     Hello,
-    /// Builds a dataflow, valid from `dataflow.as_of` on. Every input must be readable at that time, else the replica answers
-    /// [`Response::DataflowFailed`]. A dataflow of the same id and hash that is running already is kept untouched.
+    /// Builds a dataflow, valid from `dataflow.as_of` on. Every input must be readable at that
+    /// time, else the replica answers [`Response::DataflowFailed`]. A dataflow of the same id and
+    /// hash that is running already is kept untouched.
     CreateDataflow {
         id: GlobalId,
         hash: u64,
         dataflow: Arc<Dataflow>,
     },
-    /// Allows the exports of dataflow `id` to forget history before `frontier`; `None` (the empty frontier) drops the
-    /// dataflow. Must not be sent before the matching grant is committed in the CLUSTER's log, nor while a replica
-    /// still has to answer a peek before the frontier.
+    /// Allows the exports of dataflow `id` to forget history before `frontier`; `None` (the empty
+    /// frontier) drops the dataflow. Must not be sent before the matching grant is committed in the
+    /// CLUSTER's log, nor while a replica still has to answer a peek before the frontier.
     AllowCompaction {
         id: GlobalId,
         frontier: Option<Timestamp>,
     },
     /// Ends a peek early; the replica may still answer it.
     CancelPeek { id: PeekId },
-    /// The leader has sent commands for all dataflows that it wants. The replica drops those that were not named since
-    /// [`Command::Hello`].
+    /// The leader has sent commands for all dataflows that it wants. The replica drops those that
+    /// were not named since [`Command::Hello`].
     InitializationComplete,
 }
 
@@ -61,9 +64,9 @@ pub struct PeekId(pub u128);
 
 /// One read of one arrangement at one timestamp. Answered exactly once.
 ///
-/// It names the command that it depends on (`after`). A replica that has not processed that command yet holds the peek
-/// until it has, or until the deadline. It is answered with rows only if `since <= ts < upper`, checked while the trace
-/// is held.
+/// It names the command that it depends on (`after`). A replica that has not processed that command
+/// yet holds the peek until it has, or until the deadline. It is answered with rows only if
+/// `since <= ts < upper`, checked while the trace is held.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Peek {
     pub id: PeekId,
@@ -117,7 +120,8 @@ pub enum Refusal {
     Busy,
 }
 
-/// What replicas tell the leader. Frontier reports are hints: coalesced, and losing one is harmless.
+/// What replicas tell the leader. Frontier reports are hints: coalesced, and losing one is
+/// harmless.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Response {
     /// Answer to [`Command::Hello`]: what runs here. (dataflow, plan hash, since, upper)

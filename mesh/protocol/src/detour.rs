@@ -9,16 +9,17 @@ use crate::Kind;
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 1 + 1 + 2 + 8 + 8 + 8;
 
-/// A message of [`Kind::DETOUR`]: another message, and its receiver. There are two hops at most: a node refuses one
-/// that is for another node and was relayed before.
+/// A message of [`Kind::DETOUR`]: another message, and its receiver. There are two hops at most: a
+/// node refuses one that is for another node and was relayed before.
 ///
-/// Version, whether there is a sender (1 byte each), kind (2 bytes), receiver, sender, the sender's incarnation (8
-/// bytes each, little-endian), then the body up to the end, which is not copied when it is received.
+/// Version, whether there is a sender (1 byte each), kind (2 bytes), receiver, sender, the sender's
+/// incarnation (8 bytes each, little-endian), then the body up to the end, which is not copied when
+/// it is received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Detour {
     pub to: NodeId,
-    /// The original sender, and how often that node has started, as the relay knows them from the sender's certificate.
-    /// `None` on the way to the relay.
+    /// The original sender, and how often that node has started, as the relay knows them from the
+    /// sender's certificate. `None` on the way to the relay.
     pub from: Option<(NodeId, u64)>,
     pub kind: Kind,
     pub body: Bytes,

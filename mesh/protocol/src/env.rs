@@ -11,8 +11,8 @@ const ANSWER_BYTES_MAX: usize = 8 << 20;
 
 /// Answer to [`Kind::PROPOSE`](crate::Kind::PROPOSE), whose body is an encoded [`state::Command`].
 ///
-/// The sender may ask again, the same leader or the next, only with the same bytes: S recognises by the tokens what it
-/// has executed.
+/// The sender may ask again, the same leader or the next, only with the same bytes: S recognises by
+/// the tokens what it has executed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ProposeAnswer {
     /// In the log at `index`, and applied by the leader: one outcome per transaction.
@@ -32,15 +32,17 @@ pub enum ProposeAnswer {
 /// Body of [`Kind::READ_POINT`](crate::Kind::READ_POINT).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadPointCall {
-    /// The highest term in which the sender has voted or followed a leader, looked up after the last reader of its
-    /// batch arrived. So the leader need not ask the sender for its confirmation.
+    /// The highest term in which the sender has voted or followed a leader, looked up after the
+    /// last reader of its batch arrived. So the leader need not ask the sender for its
+    /// confirmation.
     pub voted_term: u64,
 }
 
 /// Answer to a [`ReadPointCall`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ReadPointAnswer {
-    /// Everything that was acknowledged before the request was sent is in the log up to here. The reader waits until its own state has applied it.
+    /// Everything that was acknowledged before the request was sent is in the log up to here. The
+    /// reader waits until its own state has applied it.
     At {
         index: u64,
     },
@@ -55,8 +57,8 @@ pub enum ReadPointAnswer {
 /// Opens a stream of [`Kind::TURN`](crate::Kind::TURN).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TurnCall {
-    /// A hash of what the sender's statement wants to change. If two hashes collide, the statements merely wait for
-    /// each other.
+    /// A hash of what the sender's statement wants to change. If two hashes collide, the statements
+    /// merely wait for each other.
     pub of: u64,
 }
 

@@ -1,8 +1,8 @@
 //! Everything that nodes send each other, as types.
 //!
-//! Each message states its duties: what must precede it, what must follow it, what a violation does. Enums are
-//! append-only and old golden bytes decode for ever; frames are versioned and size-limited by `repr::codec`. Inside one
-//! process the same types are moved.
+//! Each message states its duties: what must precede it, what must follow it, what a violation
+//! does. Enums are append-only and old golden bytes decode for ever; frames are versioned and
+//! size-limited by `repr::codec`. Inside one process the same types are moved.
 //!
 //! What this is not: no sockets (crate `mesh`), no decisions (crates `controller` and `raft`).
 

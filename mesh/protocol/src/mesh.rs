@@ -4,11 +4,12 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A class of traffic between two nodes. Lanes do not wait for each other: a full or slow lane delays only what is sent on it, and no order holds
-/// between lanes.
+/// A class of traffic between two nodes. Lanes do not wait for each other: a full or slow lane
+/// delays only what is sent on it, and no order holds between lanes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Lane {
-    /// Votes, entries and heartbeats of all Raft groups. Nothing else may be sent here: elections depend on it.
+    /// Votes, entries and heartbeats of all Raft groups. Nothing else may be sent here: elections
+    /// depend on it.
     Raft,
     /// Small requests with a waiting caller: proposals, read points, cancels, commands to replicas.
     Control,
@@ -59,8 +60,9 @@ impl fmt::Display for Lane {
     }
 }
 
-/// The type of a message. It decides how the body is decoded and which handler gets it. Numbers never change and are
-/// never used again. A node refuses a kind that it does not know, and tells the sender.
+/// The type of a message. It decides how the body is decoded and which handler gets it. Numbers
+/// never change and are never used again. A node refuses a kind that it does not know, and tells
+/// the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Kind(pub u16);
@@ -68,28 +70,31 @@ pub struct Kind(pub u16);
 impl Kind {
     /// Echo: the answer is the request's body. Every node answers it on every lane.
     pub const PING: Kind = Kind(0);
-    /// A [`RaftFrame`](crate::raft::RaftFrame). Pieces of snapshots go on [`Lane::Bulk`], everything else on
-    /// [`Lane::Raft`]. The answer is a frame, too.
+    /// A [`RaftFrame`](crate::raft::RaftFrame). Pieces of snapshots go on [`Lane::Bulk`],
+    /// everything else on [`Lane::Raft`]. The answer is a frame, too.
     pub const RAFT: Kind = Kind(1);
-    /// To ENV's leader: transactions with their tokens. After an unknown outcome, the sender may retry only with the
-    /// same token.
+    /// To ENV's leader: transactions with their tokens. After an unknown outcome, the sender may
+    /// retry only with the same token.
     pub const PROPOSE: Kind = Kind(2);
-    /// To ENV's leader, a [`ReadPointCall`](crate::ReadPointCall): one ReadIndex for a batch of readers. It must be
-    /// *made* after the last reader of the batch arrived.
+    /// To ENV's leader, a [`ReadPointCall`](crate::ReadPointCall): one ReadIndex for a batch of
+    /// readers. It must be *made* after the last reader of the batch arrived.
     pub const READ_POINT: Kind = Kind(3);
-    /// To the node of a session: cancel its current statement. Carries the session's secret; a wrong secret is ignored,
-    /// as in Postgres.
+    /// To the node of a session: cancel its current statement. Carries the session's secret; a
+    /// wrong secret is ignored, as in Postgres.
     pub const CANCEL: Kind = Kind(4);
     /// Status of a node: addresses, version, groups, wall clock.
     pub const NODE_INFO: Kind = Kind(5);
-    /// A stream from a CLUSTER's leader to a replica, opened with a [`ComputeCall`](crate::cluster::ComputeCall): it
-    /// carries [`Numbered`](crate::Numbered) commands to the replica and [`Response`](crate::Response)s back, both in
-    /// order. A new session begins with Hello; one with a lower epoch than the replica has seen is refused.
+    /// A stream from a CLUSTER's leader to a replica, opened with a
+    /// [`ComputeCall`](crate::cluster::ComputeCall): it carries [`Numbered`](crate::Numbered)
+    /// commands to the replica and [`Response`](crate::Response)s back, both in order. A new
+    /// session begins with Hello; one with a lower epoch than the replica has seen is refused.
     pub const COMPUTE: Kind = Kind(6);
-    /// On [`Lane::Peek`] a call, to a CLUSTER's leader or to the node of a replica: a [`PeekCall`](crate::cluster::PeekCall). On [`Lane::Bulk`] a stream: the rows of an
-    /// answer that was too large for a message.
+    /// On [`Lane::Peek`] a call, to a CLUSTER's leader or to the node of a replica: a
+    /// [`PeekCall`](crate::cluster::PeekCall). On [`Lane::Bulk`] a stream: the rows of an answer
+    /// that was too large for a message.
     pub const PEEK: Kind = Kind(7);
-    /// A stream, from a gateway to a CLUSTER's leader: batches of a subscription until either side ends it.
+    /// A stream, from a gateway to a CLUSTER's leader: batches of a subscription until either side
+    /// ends it.
     pub const SUBSCRIBE: Kind = Kind(8);
     /// To a CLUSTER's leader: the oldest timestamp that a gateway may still read.
     pub const LEASE: Kind = Kind(9);
@@ -97,30 +102,34 @@ impl Kind {
     pub const NODE_ADMIN: Kind = Kind(10);
     /// To a CLUSTER's leader: what it knows of replicas and frontiers.
     pub const CLUSTER_INFO: Kind = Kind(16);
-    /// From ENV's leader to any node, on [`Lane::Control`]: which CLUSTERs does it lead? The answer is a
-    /// [`ClustersLed`](crate::cluster::ClustersLed).
+    /// From ENV's leader to any node, on [`Lane::Control`]: which CLUSTERs does it lead? The answer
+    /// is a [`ClustersLed`](crate::cluster::ClustersLed).
     pub const CLUSTERS_LED: Kind = Kind(17);
-    /// From a CLUSTER's leader that has lost contact with ENV's leader, to a node that could take over, on
+    /// From a CLUSTER's leader that has lost contact with ENV's leader, to a node that could take
+    /// over, on
     /// [`Lane::Control`]: does that node have contact? The answer is a `bool`.
     pub const SEES_ENV: Kind = Kind(18);
-    /// To any node, on [`Lane::Control`]: the progress of the replicas of the CLUSTERs that it leads, and the members
-    /// of their groups. The answer is a [`LedClusters`](crate::cluster::LedClusters).
+    /// To any node, on [`Lane::Control`]: the progress of the replicas of the CLUSTERs that it
+    /// leads, and the members of their groups. The answer is a
+    /// [`LedClusters`](crate::cluster::LedClusters).
     pub const LED_CLUSTERS: Kind = Kind(19);
-    /// To any node, on [`Lane::Control`]: the progress of the dataflows of its replicas. The answer is a
-    /// [`Builds`](crate::cluster::Builds).
+    /// To any node, on [`Lane::Control`]: the progress of the dataflows of its replicas. The answer
+    /// is a [`Builds`](crate::cluster::Builds).
     pub const BUILDS: Kind = Kind(21);
-    /// On any lane, a call, a message or a stream: a [`Detour`](crate::Detour). It is to be relayed to the node that it
-    /// names, or handled by that node as if its sender had connected directly.
+    /// On any lane, a call, a message or a stream: a [`Detour`](crate::Detour). It is to be relayed
+    /// to the node that it names, or handled by that node as if its sender had connected directly.
     pub const DETOUR: Kind = Kind(20);
-    /// To ENV's leader, on [`Lane::Control`], a stream that is opened with a [`TurnCall`](crate::TurnCall): a statement
-    /// waits for its turn among those of all nodes that want to change the same. An empty frame starts its turn, which
-    /// ends with the stream.
+    /// To ENV's leader, on [`Lane::Control`], a stream that is opened with a
+    /// [`TurnCall`](crate::TurnCall): a statement waits for its turn among those of all nodes that
+    /// want to change the same. An empty frame starts its turn, which ends with the stream.
     pub const TURN: Kind = Kind(24);
-    /// To any node, on [`Lane::Control`], a [`SecretsKeysCall`](crate::SecretsKeysCall): the environment's keys for
-    /// secrets. The answer is a [`SecretsKeys`](crate::SecretsKeys) with those that the node has.
+    /// To any node, on [`Lane::Control`], a [`SecretsKeysCall`](crate::SecretsKeysCall): the
+    /// environment's keys for secrets. The answer is a [`SecretsKeys`](crate::SecretsKeys) with
+    /// those that the node has.
     pub const SECRETS_KEYS: Kind = Kind(25);
-    /// From a CLUSTER's leader to any node, on [`Lane::Control`], an [`OrdersCall`](crate::runners::OrdersCall): which
-    /// node runs which connector. Sent from feature level 1 on.
+    /// From a CLUSTER's leader to any node, on [`Lane::Control`], an
+    /// [`OrdersCall`](crate::runners::OrdersCall): which node runs which connector. Sent from
+    /// feature level 1 on.
     pub const ORDERS: Kind = Kind(26);
 }
 

@@ -7,7 +7,8 @@ use std::fmt;
 const VERSION: u8 = 1;
 const BYTES_MAX: usize = 64 << 10;
 
-/// A node's answer to [`Kind::NODE_INFO`](crate::Kind::NODE_INFO). The body of the call is the caller's own `NodeInfo`.
+/// A node's answer to [`Kind::NODE_INFO`](crate::Kind::NODE_INFO). The body of the call is the
+/// caller's own `NodeInfo`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeInfo {
     /// The node's wall clock when this was written, in microseconds since the epoch.

@@ -6,8 +6,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 1 + 1 + 8;
 
-/// One Raft RPC or its answer. The payload is large and frequent, so the encoding is made by hand, and a received
-/// payload is not copied.
+/// One Raft RPC or its answer. The payload is large and frequent, so the encoding is made by hand,
+/// and a received payload is not copied.
 ///
 /// Version (1 byte), kind (1 byte), group (8 bytes, little-endian), then the payload up to the end.
 #[derive(Clone, Debug, PartialEq, Eq)]

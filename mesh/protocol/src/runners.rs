@@ -1,7 +1,8 @@
 //! The orders of a CLUSTER's leader: which node runs which connector.
 //!
-//! Orders choose a runner; they do not fence one. A node may go on with an order that it does not know to be stale. So
-//! a runner stores its [`Order`] with its position before it writes, and gives way if a later one is there.
+//! Orders choose a runner; they do not fence one. A node may go on with an order that it does not
+//! know to be stale. So a runner stores its [`Order`] with its position before it writes, and gives
+//! way if a later one is there.
 //!
 //! Encoded by [`crate::cluster::encode`].
 
@@ -45,9 +46,10 @@ impl Orders {
 
 /// Body of a call of [`Kind::ORDERS`](crate::Kind::ORDERS). The answer is an [`OrdersAnswer`].
 ///
-/// The leader repeats it while the CLUSTER has connectors, so calls may be lost, repeated or overtaken, and the node
-/// stores nothing. The node keeps the latest orders that it has got. It runs the connectors for which they name it,
-/// while it has a replica of the CLUSTER, and ends all others.
+/// The leader repeats it while the CLUSTER has connectors, so calls may be lost, repeated or
+/// overtaken, and the node stores nothing. The node keeps the latest orders that it has got. It
+/// runs the connectors for which they name it, while it has a replica of the CLUSTER, and ends all
+/// others.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrdersCall {
     pub cluster: ClusterId,
@@ -55,7 +57,8 @@ pub struct OrdersCall {
     pub orders: Option<Orders>,
 }
 
-/// A node that does not answer, has no replica or is far behind loses its connectors to one that is fit.
+/// A node that does not answer, has no replica or is far behind loses its connectors to one that is
+/// fit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrdersAnswer {
     pub has_replica: bool,

@@ -76,7 +76,8 @@ async fn messages_are_relayed_while_a_link_is_down_in_either_direction() {
         for lane in Lane::ALL {
             assert_eq!(one.ask(2, lane).await, Ok("n1 11".into()));
         }
-        // A node that receives relayed messages uses a relay, too, before a call of its own has failed.
+        // A node that receives relayed messages uses a relay, too, before a call of its own has
+        // failed.
         host.clock.sleep(2 * PATIENCE).await;
         assert_eq!(two.vias(1), [Some(3); 4]);
         assert_eq!(two.ask(1, Lane::Raft).await, Ok("n2 12".into()));

@@ -98,7 +98,8 @@ impl Faults {
         Faults::default()
     }
 
-    /// Sets the fault for `scope`, in place of an earlier one. Where scopes overlap, all of their faults apply.
+    /// Sets the fault for `scope`, in place of an earlier one. Where scopes overlap, all of their
+    /// faults apply.
     pub fn set(&self, scope: Scope, fault: Fault) {
         self.lock().insert(scope, fault);
         self.changed.send_replace(());
@@ -124,7 +125,8 @@ impl Faults {
         }
     }
 
-    /// Whether this node may use relays, be one, and receive relayed messages. Allowed until this is called.
+    /// Whether this node may use relays, be one, and receive relayed messages. Allowed until this
+    /// is called.
     pub fn allow_detours(&self, allowed: bool) {
         self.no_detours.store(!allowed, Ordering::Release);
     }
@@ -231,7 +233,8 @@ impl Faults {
         fate
     }
 
-    /// Whether the link to `peer` on `lane` is cut in one of the directions: no connection survives that.
+    /// Whether the link to `peer` on `lane` is cut in one of the directions: no connection survives
+    /// that.
     pub(super) fn is_cut(&self, peer: NodeId, lane: Lane) -> bool {
         let rules = self.lock();
         [Direction::In, Direction::Out]

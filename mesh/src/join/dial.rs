@@ -84,8 +84,8 @@ impl JoinConnection {
         self.connection.remote_address()
     }
 
-    /// The certificate that the other side showed (DER). It has proven to have the key; who signed the certificate was
-    /// not checked.
+    /// The certificate that the other side showed (DER). It has proven to have the key; who signed
+    /// the certificate was not checked.
     pub fn certificate(&self) -> Option<Vec<u8>> {
         let identity = self.connection.peer_identity()?;
         let chain = identity.downcast::<Vec<CertificateDer<'static>>>().ok()?;
@@ -177,7 +177,8 @@ impl From<ConnectionError> for JoinError {
             ConnectionError::Reset => {
                 JoinError::Unreachable("it has restarted, or had dropped the connection".to_owned())
             }
-            // An endpoint that closes before its side of the handshake is complete sends no reason (RFC 9000, 10.2.3).
+            // An endpoint that closes before its side of the handshake is complete sends no reason
+            // (RFC 9000, 10.2.3).
             ConnectionError::ConnectionClosed(close)
                 if close.error_code == TransportErrorCode::APPLICATION_ERROR =>
             {

@@ -12,8 +12,8 @@ use super::{
     ASK_WITHIN, Binding, CONNECTION_TIMEOUT, JoinHandler, JoinRequest, REQUESTS_MAX,
     UNAUTHENTICATED_MAX,
 };
-use crate::quic::{CLOSED_MALFORMED, CLOSED_REJECTED, CLOSED_STOPPING};
 use crate::pre_auth::{PreAuthLimiter, PreAuthPermit};
+use crate::quic::{CLOSED_MALFORMED, CLOSED_REJECTED, CLOSED_STOPPING};
 use crate::{LogLimit, Versions};
 
 /// The join endpoint of a node, with or without a certificate.
@@ -121,7 +121,8 @@ impl JoinEndpoint {
         Ok(())
     }
 
-    /// Reads a request: where to answer, its protocol version and its body. The inner error: the connection has ended.
+    /// Reads a request: where to answer, its protocol version and its body. The inner error: the
+    /// connection has ended.
     async fn next_request(
         &self,
         connection: &Connection,

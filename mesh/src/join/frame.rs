@@ -79,8 +79,8 @@ pub(super) async fn write(
     Ok(())
 }
 
-/// Reads the only frame in this direction. Returns its version, which `admits` has to accept. `ours` is for the error
-/// message.
+/// Reads the only frame in this direction. Returns its version, which `admits` has to accept.
+/// `ours` is for the error message.
 pub(super) async fn read(
     recv: &mut RecvStream,
     ours: u16,

@@ -16,9 +16,9 @@ use super::{
     IDLE_TIMEOUT, JoinConnection, JoinEndpoint, JoinError, JoinHandler, UNAUTHENTICATED_MAX, dial,
 };
 use crate::ca::{self, NodeKey};
+use crate::pre_auth::PreAuthLimiter;
 use crate::quic::{CLOSED_STOPPING, limit_pre_auth, tls};
 use crate::reach::Families;
-use crate::pre_auth::PreAuthLimiter;
 use crate::{StartError, Versions};
 
 /// How long closing waits until the peers are told.
@@ -94,7 +94,8 @@ impl JoinListener {
         })
     }
 
-    /// Asks other nodes in this level's protocol version first, as the release that brought the level does.
+    /// Asks other nodes in this level's protocol version first, as the release that brought the
+    /// level does.
     pub fn held_at(mut self, level: Option<Level>) -> JoinListener {
         self.first_version = self.versions.of_level(level.unwrap_or(Level::NEWEST));
         self
@@ -109,8 +110,8 @@ impl JoinListener {
         found.map_err(JoinError::Unreachable)
     }
 
-    /// Connects to the join endpoint at `address`. If that refuses the protocol version, the next connection speaks
-    /// another one.
+    /// Connects to the join endpoint at `address`. If that refuses the protocol version, the next
+    /// connection speaks another one.
     ///
     /// # Errors
     /// If there is no answer, or one that violates the protocol.
@@ -145,8 +146,8 @@ impl JoinListener {
         self.leave_socket();
     }
 
-    /// Moves the endpoint to another socket. A closed endpoint keeps receiving for seconds, until its connections are
-    /// forgotten, and would refuse clients of the transport on the same port.
+    /// Moves the endpoint to another socket. A closed endpoint keeps receiving for seconds, until
+    /// its connections are forgotten, and would refuse clients of the transport on the same port.
     fn leave_socket(&self) {
         // An endpoint receives on the last two sockets that it was given.
         for _ in 0..2 {

@@ -239,7 +239,8 @@ fn listener_of(release: u32, level: u32) -> (JoinListener, SocketAddr) {
     (listener.unwrap(), address)
 }
 
-/// How often `client` is refused for its version before it gets an answer; `None` if in each version that it knows.
+/// How often `client` is refused for its version before it gets an answer; `None` if in each
+/// version that it knows.
 async fn refusals(client: &JoinListener, address: SocketAddr) -> Option<u32> {
     for refusals in 0..=Level::NEWEST.0 {
         let connection = client.dial(address).await.unwrap();

@@ -9,9 +9,9 @@ use crate::ca::Credentials;
 use crate::join::{JOIN_BYTES_MAX, REQUESTS_MAX};
 use crate::{AdmittedKeys, Identity, Versions};
 
-/// Receive window of a connection. It is never reached, because the streams have limits of their own
-/// ([`STREAM_WINDOW_BYTES`], [`Limits::streams_max`]). All streams would share a smaller one, and unread streams would
-/// fill it and block the others.
+/// Receive window of a connection. It is never reached, because the streams have limits of their
+/// own ([`STREAM_WINDOW_BYTES`], [`Limits::streams_max`]). All streams would share a smaller one,
+/// and unread streams would fill it and block the others.
 const CONNECTION_WINDOW_BYTES: u64 = 1 << 40;
 
 /// Receive window of a stream.
@@ -51,7 +51,8 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// For nodes in one place: elections take 150-300 ms there, and a dead connection should not last much longer.
+    /// For nodes in one place: elections take 150-300 ms there, and a dead connection should not
+    /// last much longer.
     pub fn lan() -> Timing {
         Timing {
             keep_alive: Duration::from_millis(150),
@@ -92,13 +93,14 @@ pub struct Limits {
     pub queue_bytes_max: usize,
     /// Calls that wait for their answers. Beyond that, calls fail.
     pub calls_max: usize,
-    /// Requests of a peer that are handled concurrently. Beyond that, calls are refused as busy and one-way messages
-    /// are dropped.
+    /// Requests of a peer that are handled concurrently. Beyond that, calls are refused as busy and
+    /// one-way messages are dropped.
     pub handlers_max: usize,
     /// Streams of a peer that are open at a time. Beyond that, opening waits.
     pub streams_max: u32,
-    /// Incoming connections that are not authenticated yet, of all peers together. Above half of it, clients must first
-    /// validate their address (QUIC Retry). Beyond it, the address with the most of them loses its oldest.
+    /// Incoming connections that are not authenticated yet, of all peers together. Above half of
+    /// it, clients must first validate their address (QUIC Retry). Beyond it, the address with the
+    /// most of them loses its oldest.
     pub unauthenticated_max: usize,
 }
 
@@ -126,7 +128,8 @@ pub struct QuicConfig {
     pub limits: Limits,
     /// The versions of the protocol that this node speaks.
     pub versions: Versions,
-    /// See [`crate::QuicTransport::set_admitted`]. `None`: every node that the authority has certified is accepted.
+    /// See [`crate::QuicTransport::set_admitted`]. `None`: every node that the authority has
+    /// certified is accepted.
     pub admitted: Option<AdmittedKeys>,
 }
 
@@ -144,7 +147,8 @@ impl QuicConfig {
         }
     }
 
-    /// Gives a peer the windows of a member. Until it has proven to be one, it has those of a stranger.
+    /// Gives a peer the windows of a member. Until it has proven to be one, it has those of a
+    /// stranger.
     pub(super) fn trust(&self, connection: &Connection) {
         connection.set_max_concurrent_bi_streams(VarInt::from_u32(self.limits.streams_max));
         connection.set_max_concurrent_uni_streams(VarInt::from_u32(LARGE_AT_A_TIME));

@@ -1,16 +1,17 @@
 //! Encoding of messages as frames.
 //!
-//! A frame is a length (4 bytes, little-endian, of what follows), a tag, the tag's fixed fields, and the body. Small
-//! messages follow each other on a lane's own QUIC stream. A large one is the only frame of its own stream, so that it
-//! does not delay small ones. Streams of the transport are QUIC streams, too: an opening frame, then items until the
-//! end.
+//! A frame is a length (4 bytes, little-endian, of what follows), a tag, the tag's fixed fields,
+//! and the body. Small messages follow each other on a lane's own QUIC stream. A large one is the
+//! only frame of its own stream, so that it does not delay small ones. Streams of the transport are
+//! QUIC streams, too: an opening frame, then items until the end.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::{Kind, Lane};
 
 use crate::Refusal;
 
-/// Bodies up to this size are copied once into the lane's buffer; larger ones get a QUIC stream and are not copied.
+/// Bodies up to this size are copied once into the lane's buffer; larger ones get a QUIC stream and
+/// are not copied.
 pub(super) const SMALL_BODY_BYTES_MAX: usize = 16 << 10;
 
 /// Limit on the bytes of a frame besides its body.
@@ -291,7 +292,8 @@ fn get_refusal(b: &mut Bytes) -> Result<Refusal, FrameError> {
     Ok(refusal)
 }
 
-/// Splits a stream of bytes, which arrives in pieces, into frames. A frame that is within one piece is not copied.
+/// Splits a stream of bytes, which arrives in pieces, into frames. A frame that is within one piece
+/// is not copied.
 #[derive(Debug)]
 pub(super) struct Decoder {
     limit: usize,
@@ -363,8 +365,8 @@ impl Decoder {
         Ok(Some(self.partial.split().freeze()))
     }
 
-    /// Moves bytes to `partial` until it has `wanted`. Memory is allocated for received bytes only, never for an
-    /// announced length.
+    /// Moves bytes to `partial` until it has `wanted`. Memory is allocated for received bytes only,
+    /// never for an announced length.
     fn gather(&mut self, wanted: usize) -> bool {
         let missing = wanted.saturating_sub(self.partial.len());
         let taken = self.piece.split_to(missing.min(self.piece.len()));

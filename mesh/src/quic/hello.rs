@@ -1,7 +1,9 @@
-//! The handshake that follows TLS: both nodes exchange their identities, and check whether they belong together.
+//! The handshake that follows TLS: both nodes exchange their identities, and check whether they
+//! belong together.
 //!
-//! The side that connects sends its hello on the connection's first stream, and the other side answers with its own. A
-//! side that refuses the other closes the connection with the reason as text, so that both can log it.
+//! The side that connects sends its hello on the connection's first stream, and the other side
+//! answers with its own. A side that refuses the other closes the connection with the reason as
+//! text, so that both can log it.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use protocol::Lane;
@@ -17,7 +19,8 @@ pub(crate) const CLOSED_STOPPING: VarInt = VarInt::from_u32(1);
 pub(crate) const CLOSED_REJECTED: VarInt = VarInt::from_u32(2);
 pub(crate) const CLOSED_MALFORMED: VarInt = VarInt::from_u32(3);
 pub(super) const CLOSED_REPLACED: VarInt = VarInt::from_u32(4);
-/// As [`CLOSED_REJECTED`], to a node that was removed from the environment, or that the environment was recovered without: it has to stop.
+/// As [`CLOSED_REJECTED`], to a node that was removed from the environment, or that the environment
+/// was recovered without: it has to stop.
 pub(super) const CLOSED_REMOVED: VarInt = VarInt::from_u32(5);
 /// This side has not heard yet that the other was admitted: it should try again.
 pub(super) const CLOSED_UNKNOWN: VarInt = VarInt::from_u32(6);
@@ -95,8 +98,8 @@ impl Rejection {
         match self {
             Rejection::Removed(_) => CLOSED_REMOVED,
             Rejection::Unknown(_) => CLOSED_UNKNOWN,
-            // A node of an older generation has to stop: several of them may be a majority, and would go on
-            // acknowledging writes that are then lost.
+            // A node of an older generation has to stop: several of them may be a majority, and
+            // would go on acknowledging writes that are then lost.
             Rejection::Generation { ours, theirs } if theirs.number < ours.number => CLOSED_REMOVED,
             Rejection::Magic
             | Rejection::Version { .. }
@@ -165,8 +168,8 @@ impl Hello {
         })
     }
 
-    /// Checks the other side's hello against this node's own. `proven`: the node that the other side's certificate
-    /// names.
+    /// Checks the other side's hello against this node's own. `proven`: the node that the other
+    /// side's certificate names.
     pub(super) fn check(&self, theirs: &Hello, proven: NodeName) -> Result<(), Rejection> {
         let (mine, other) = (&self.identity, &theirs.identity);
         if other.name != proven {
@@ -204,8 +207,8 @@ pub(super) enum ReadHelloError {
     Ended,
 }
 
-/// Reads the other side's hello. The version is checked first, because the rest may look different in a version that
-/// this node does not know.
+/// Reads the other side's hello. The version is checked first, because the rest may look different
+/// in a version that this node does not know.
 pub(super) async fn read(
     stream: &mut RecvStream,
     versions: &Versions,

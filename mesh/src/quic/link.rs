@@ -1,8 +1,9 @@
 //! The client side of one lane to one peer.
 //!
-//! A link lives as long as the peer is known, through any number of connections. Its supervisor connects, carries
-//! frames both ways until the connection ends, fails the calls that wait for answers, and connects again. After a
-//! failed attempt to connect, requests fail at once until another one succeeds.
+//! A link lives as long as the peer is known, through any number of connections. Its supervisor
+//! connects, carries frames both ways until the connection ends, fails the calls that wait for
+//! answers, and connects again. After a failed attempt to connect, requests fail at once until
+//! another one succeeds.
 
 mod dial;
 
@@ -43,7 +44,8 @@ pub(super) struct Link {
 struct State {
     phase: Phase,
     queue: Queue,
-    /// Calls without an answer yet. Ids are never used twice, so that a late answer cannot reach the wrong call.
+    /// Calls without an answer yet. Ids are never used twice, so that a late answer cannot reach
+    /// the wrong call.
     pending: HashMap<u64, oneshot::Sender<Answer>>,
     next_id: u64,
     last_error: Option<String>,
@@ -312,7 +314,8 @@ impl Link {
                     if !self.enter(Phase::Connecting, Some(&error)) {
                         return;
                     }
-                    // If the peer accepts connections only to close them, do not reconnect in a tight loop.
+                    // If the peer accepts connections only to close them, do not reconnect in a
+                    // tight loop.
                     if host.clock.now().since(since) < config.timing.idle_timeout {
                         self.pause(&mut backoff, &error).await
                     } else {
@@ -493,8 +496,8 @@ impl Link {
         }
     }
 
-    /// The error for requests that were sent on a connection that ended: whatever the reason, they may have been
-    /// carried out.
+    /// The error for requests that were sent on a connection that ended: whatever the reason, they
+    /// may have been carried out.
     fn lost(&self, reason: &Reason) -> CallError {
         let (Reason::Rejected(text) | Reason::Removed(text) | Reason::Ended(text)) = reason;
         if let Reason::Removed(text) = reason {
@@ -532,8 +535,8 @@ impl Drop for Waiting {
     }
 }
 
-/// A stream whose first frame is being written. If that is given up, the stream is reset: an end inside a frame would
-/// violate the protocol, and the peer would close the connection.
+/// A stream whose first frame is being written. If that is given up, the stream is reset: an end
+/// inside a frame would violate the protocol, and the peer would close the connection.
 struct Opening<'a> {
     send: &'a mut SendStream,
     written: bool,
@@ -570,8 +573,8 @@ impl Broken {
 
 pub(super) use dial::{Reason, SILENT, greet};
 
-/// Lets other tasks that are ready add frames to the next write: reads seldom come alone, and a packet costs more than
-/// the wait.
+/// Lets other tasks that are ready add frames to the next write: reads seldom come alone, and a
+/// packet costs more than the wait.
 pub(super) async fn gather(lane: Lane) {
     if lane == Lane::Peek {
         tokio::task::yield_now().await;
@@ -583,8 +586,8 @@ pub(super) fn close_malformed(peer: NodeId, connection: &Connection, error: &Fra
     connection.close(CLOSED_MALFORMED, error.to_string().as_bytes());
 }
 
-/// Reads a stream that holds one frame, and passes it to `take`. If the peer sends anything else, the connection is
-/// closed.
+/// Reads a stream that holds one frame, and passes it to `take`. If the peer sends anything else,
+/// the connection is closed.
 pub(super) async fn take_alone(
     recv: RecvStream,
     body_bytes_max: usize,
@@ -643,7 +646,8 @@ fn one_piece(limit: usize, mut chunks: Vec<Bytes>, bytes: usize) -> Decoder {
     decoder
 }
 
-/// Sends a large frame on its own stream. Afterwards `done` is called with its size, also if sending failed.
+/// Sends a large frame on its own stream. Afterwards `done` is called with its size, also if
+/// sending failed.
 pub(super) fn write_alone(
     shared: &Shared,
     connection: &Connection,

@@ -39,7 +39,8 @@ struct Inner {
 /// The public key with which each node was admitted to the environment.
 pub type AdmittedKeys = BTreeMap<NodeId, Vec<u8>>;
 
-/// The admitted keys, once they are known. Until then any key that the authority has certified is accepted.
+/// The admitted keys, once they are known. Until then any key that the authority has certified is
+/// accepted.
 #[derive(Debug, Default)]
 pub(super) struct Admitted(Mutex<Option<AdmittedKeys>>);
 
@@ -75,14 +76,16 @@ const ACK_WITHIN: Duration = Duration::from_millis(250);
 struct Peer {
     /// The address that was set for it.
     address: Option<String>,
-    /// The address at which its newest start was last connected, whichever side connected. So a node that has moved is
-    /// reached before the environment can commit its new address, which takes a majority.
+    /// The address at which its newest start was last connected, whichever side connected. So a
+    /// node that has moved is reached before the environment can commit its new address, which
+    /// takes a majority.
     met_at: Option<SocketAddr>,
     /// The newest start that has connected.
     start: Option<Start>,
     /// Connections with that start, in both directions.
     connections: Vec<Connection>,
-    /// One of them was reset since the last handshake: the process has ended, or had dropped the connection.
+    /// One of them was reset since the last handshake: the process has ended, or had dropped the
+    /// connection.
     was_reset: bool,
     /// It was logged that the node cannot be reached.
     is_missed: bool,
@@ -125,15 +128,16 @@ impl Peers {
         self.lock().check_not_removed(node)
     }
 
-    /// Compares a certificate's key with the one that was admitted. The authority's signature is not enough: every node
-    /// that was ever a member may have kept a copy of the authority's key.
+    /// Compares a certificate's key with the one that was admitted. The authority's signature is
+    /// not enough: every node that was ever a member may have kept a copy of the authority's key.
     pub(super) fn check_key(&self, shown: &Certified) -> Result<(), Rejection> {
         self.check_not_removed(shown.name.node)?;
         self.admitted.check(shown).unwrap_or(Ok(()))
     }
 
-    /// Checks a start of a node that a relay vouches for. Only its number is compared: two processes with the same
-    /// number are told apart by [`Peers::meet`] only. The start does not count as the newest one that has connected.
+    /// Checks a start of a node that a relay vouches for. Only its number is compared: two
+    /// processes with the same number are told apart by [`Peers::meet`] only. The start does not
+    /// count as the newest one that has connected.
     pub(super) fn check_vouched(&self, from: Caller) -> Result<(), Rejection> {
         let Caller { node, incarnation } = from;
         let inner = self.lock();
@@ -155,9 +159,10 @@ impl Peers {
         }
     }
 
-    /// Admits a connection with one start of a node. A later start is admitted once the process of the earlier one is
-    /// gone, and refused while that still answers: then one of them runs on a copy of the other's data directory, and
-    /// the earlier one goes on. An older start, or a second process of the same one, is always refused.
+    /// Admits a connection with one start of a node. A later start is admitted once the process of
+    /// the earlier one is gone, and refused while that still answers: then one of them runs on a
+    /// copy of the other's data directory, and the earlier one goes on. An older start, or a second
+    /// process of the same one, is always refused.
     pub(super) async fn meet(
         &self,
         clock: &dyn Clock,
@@ -187,8 +192,8 @@ impl Peers {
         }
     }
 
-    /// Admits the connection. Or returns the connections of an earlier start that are not known to be dead, and whether
-    /// others of them were reset.
+    /// Admits the connection. Or returns the connections of an earlier start that are not known to
+    /// be dead, and whether others of them were reset.
     fn admit(
         &self,
         them: &Identity,
@@ -214,8 +219,8 @@ impl Peers {
         Ok(None)
     }
 
-    /// Logs why a peer cannot be reached, without repeating it: a node that is down is tried all the time, on every
-    /// lane.
+    /// Logs why a peer cannot be reached, without repeating it: a node that is down is tried all
+    /// the time, on every lane.
     pub(super) fn missed(&self, clock: &dyn Clock, node: NodeId, error: &str) {
         if self.unreached.allows(node, error, clock.now()) {
             tracing::info!("{error}");
@@ -278,9 +283,10 @@ fn is_reset(connection: &Connection) -> bool {
     matches!(connection.close_reason(), Some(ConnectionError::Reset))
 }
 
-/// Whether the process at the other end of these connections still runs: true once it has acknowledged something that
-/// is sent now, false once all of them have ended. That may take as long as the idle timeout. But if one of them was
-/// reset, something answers at the peer's address, and a running process would acknowledge soon.
+/// Whether the process at the other end of these connections still runs: true once it has
+/// acknowledged something that is sent now, false once all of them have ended. That may take as
+/// long as the idle timeout. But if one of them was reset, something answers at the peer's address,
+/// and a running process would acknowledge soon.
 async fn answers(clock: &dyn Clock, connections: &[Connection], mut was_reset: bool) -> bool {
     let acknowledged = |connection: &Connection| connection.stats().frame_rx.acks;
     let before: Vec<u64> = connections.iter().map(acknowledged).collect();
@@ -300,8 +306,8 @@ async fn answers(clock: &dyn Clock, connections: &[Connection], mut was_reset: b
     }
 }
 
-/// Makes the peer acknowledge something. quinn does not expose QUIC's ping, but a receive window that grows by a byte
-/// is announced to the peer, which has to acknowledge that.
+/// Makes the peer acknowledge something. quinn does not expose QUIC's ping, but a receive window
+/// that grows by a byte is announced to the peer, which has to acknowledge that.
 fn provoke_ack(connection: &Connection) {
     connection.set_receive_window(connection_window(1));
     connection.set_receive_window(connection_window(0));

@@ -104,8 +104,8 @@ impl Batch {
     }
 }
 
-/// Receives one direction from the peer, until it ends or nobody reads it. Errors: the peer violates the protocol, and
-/// the connection has to be closed.
+/// Receives one direction from the peer, until it ends or nobody reads it. Errors: the peer
+/// violates the protocol, and the connection has to be closed.
 pub(super) async fn inward(
     mut decoder: Decoder,
     mut from: RecvStream,

@@ -4,7 +4,8 @@ use bytes::{Bytes, BytesMut};
 
 use super::frame::{Frame, SMALL_BODY_BYTES_MAX};
 
-/// Frames in order; the small ones are encoded already. Callers check [`Queue::has_room`] to bound it.
+/// Frames in order; the small ones are encoded already. Callers check [`Queue::has_room`] to bound
+/// it.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     small: BytesMut,

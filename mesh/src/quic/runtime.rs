@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::time::Instant;
 use std::{fmt, io};
 
-/// tokio's sockets and timers. A single request can pass through the tasks on one thread, see [`host::inline_polling`].
+/// tokio's sockets and timers. A single request can pass through the tasks on one thread, see
+/// [`host::inline_polling`].
 pub(super) struct HostRuntime(pub Arc<dyn Spawn>);
 
 impl fmt::Debug for HostRuntime {

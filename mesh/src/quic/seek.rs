@@ -11,8 +11,9 @@ use super::link::{Reason, SILENT, greet};
 use super::{QuicTransport, Shared};
 
 impl QuicTransport {
-    /// Exchanges hellos with the nodes at `address` (host:port), which may stand for one node or for many. Afterwards
-    /// they and this node know each other's addresses. Returns the nodes that were found.
+    /// Exchanges hellos with the nodes at `address` (host:port), which may stand for one node or
+    /// for many. Afterwards they and this node know each other's addresses. Returns the nodes that
+    /// were found.
     ///
     /// # Errors
     /// A message for the user, if none was found.

@@ -1,5 +1,18 @@
 //! The server side of one lane of one peer.
 
+use super::frame::{Decoder, Frame, FrameError, SMALL_FRAME_BYTES_MAX, frame_limit};
+use super::hello::{self, Hello, ReadHelloError};
+use super::link::{Broken, Reason, close_malformed, gather, take_alone, write_alone};
+use super::queue::{Batch, Queue};
+use super::{Shared, pump, tls};
+use crate::pre_auth::PreAuthPermit;
+use crate::registry::Registry;
+use crate::stats::Counters;
+use crate::{Caller, Refusal, Request, Stream};
+use bytes::Bytes;
+use host::{BoxFuture, TaskHandle};
+use protocol::{Kind, Lane};
+use quinn::{Connection, Incoming, RecvStream, SendStream};
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::AtomicU64;
@@ -7,28 +20,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-use bytes::Bytes;
-use host::{BoxFuture, TaskHandle};
-use protocol::{Kind, Lane};
-use quinn::{Connection, Incoming, RecvStream, SendStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use super::{Shared, pump, tls};
-use super::frame::{Decoder, Frame, FrameError, SMALL_FRAME_BYTES_MAX, frame_limit};
-use super::hello::{self, Hello, ReadHelloError};
-use super::link::{Broken, Reason, close_malformed, gather, take_alone, write_alone};
-use super::queue::{Batch, Queue};
-use crate::registry::Registry;
-use crate::stats::Counters;
-use crate::pre_auth::PreAuthPermit;
-use crate::{Caller, Refusal, Request, Stream};
-
-
 
 /// Time limit for a client's handshake, and for the first frame of a stream.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Does the handshake with a client, and serves it until the connection ends. `place` counts it as unauthenticated
-/// until the handshake is done.
+/// Does the handshake with a client, and serves it until the connection ends. `place` counts it as
+/// unauthenticated until the handshake is done.
 pub(super) async fn serve(shared: Arc<Shared>, incoming: Incoming, place: PreAuthPermit) {
     let from = incoming.remote_address();
     let met = tokio::select! {
@@ -287,7 +285,8 @@ impl Session {
 
     /// Runs a handler: here if it finishes at once, else in a task.
     fn handle(self: &Arc<Session>, work: Work, timeout: Option<Duration>, request: Request) {
-        // Taken before the handler's first step, because a request that is refused as busy may be sent again.
+        // Taken before the handler's first step, because a request that is refused as busy may be
+        // sent again.
         let Ok(slot) = self.slots.clone().try_acquire_owned() else {
             return self.answer(work, Err(Refusal::Busy));
         };
@@ -326,8 +325,8 @@ impl Session {
                 () = until => owed.forget(),
             }
         };
-        // Without the lock: a runtime that is shutting down drops the task at once, and the task then removes itself
-        // from the table.
+        // Without the lock: a runtime that is shutting down drops the task at once, and the task
+        // then removes itself from the table.
         let task = self.shared.host.spawn.spawn("mesh-request", Box::pin(run));
         let mut running = self.running();
         let Some(entry) = running.get_mut(&work) else {
@@ -440,8 +439,8 @@ impl Session {
     }
 }
 
-/// Reads the frame that opens a stream. Returns the decoder, too, which has what was read after it. `None` if the
-/// stream was lost.
+/// Reads the frame that opens a stream. Returns the decoder, too, which has what was read after it.
+/// `None` if the stream was lost.
 async fn read_open(
     recv: &mut RecvStream,
     body_bytes_max: usize,
@@ -462,8 +461,8 @@ async fn read_open(
     }
 }
 
-/// The duty of a task to answer. If it is dropped without an answer, because the handler panicked or was stopped, the
-/// request is refused as abandoned.
+/// The duty of a task to answer. If it is dropped without an answer, because the handler panicked
+/// or was stopped, the request is refused as abandoned.
 struct ReplyGuard {
     session: Arc<Session>,
     work: Work,
@@ -497,8 +496,8 @@ enum FirstPoll {
     Waits(BoxFuture<'static, Result<Bytes, Refusal>>),
 }
 
-/// Runs the first step of a handler. Handlers that need not wait finish here, in the task that reads requests. A panic
-/// affects only the request.
+/// Runs the first step of a handler. Handlers that need not wait finish here, in the task that
+/// reads requests. A panic affects only the request.
 fn begin(registry: &Registry, request: Request) -> FirstPoll {
     let first_step = || {
         let mut handled = registry.call(request);

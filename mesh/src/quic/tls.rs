@@ -1,10 +1,11 @@
 //! TLS 1.3 with the environment's own authority on both sides.
 //!
-//! A certificate is trusted if the environment's authority signed it, whatever the clock says. So is one for the key with
-//! which its node was admitted, whoever signed it: a removed node has missed the authority that its removal caused, and
-//! both sides must get far enough for it to be told. The node that a certificate names
-//! is checked after the handshake, when both sides can be told what is wrong. Sessions are never resumed, so there is
-//! no early data that could be replayed.
+//! A certificate is trusted if the environment's authority signed it, whatever the clock says. So
+//! is one for the key with which its node was admitted, whoever signed it: a removed node has
+//! missed the authority that its removal caused, and both sides must get far enough for it to be
+//! told. The node that a certificate names is checked after the handshake, when both sides can be
+//! told what is wrong. Sessions are never resumed, so there is no early data that could be
+//! replayed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +31,8 @@ const ALPN: &[u8] = b"clusterd-mesh";
 /// ALPN of the join endpoint, for nodes that have no certificate of the environment yet.
 const JOIN_ALPN: &[u8] = b"clusterd-join";
 
-/// Certificates are verified as of this moment (September 2020): they do not expire, and a wrong clock must not
-/// separate nodes.
+/// Certificates are verified as of this moment (September 2020): they do not expire, and a wrong
+/// clock must not separate nodes.
 const VERIFIED_AT: Duration = Duration::from_secs(1_600_000_000);
 
 /// Why TLS cannot be set up, or a certificate is not trusted.
@@ -103,8 +104,8 @@ fn without_resumption(mut config: rustls::ServerConfig) -> Result<QuicServerConf
     Ok(QuicServerConfig::try_from(config)?)
 }
 
-/// For the client of a join endpoint: accepts any certificate, because the two sides authenticate each other by a
-/// secret.
+/// For the client of a join endpoint: accepts any certificate, because the two sides authenticate
+/// each other by a secret.
 pub(crate) fn join_client_config() -> Result<QuicClientConfig, TlsError> {
     let provider = provider();
     let any = AnyCertificate {
@@ -263,8 +264,8 @@ impl ServerCertVerifier for PeerVerifier {
 }
 
 impl ClientCertVerifier for PeerVerifier {
-    /// Clients that want to join have no certificate. With the mesh's own ALPN, a client without one is refused before
-    /// its hello is read.
+    /// Clients that want to join have no certificate. With the mesh's own ALPN, a client without
+    /// one is refused before its hello is read.
     fn client_auth_mandatory(&self) -> bool {
         false
     }

@@ -1,7 +1,7 @@
 //! What roles may do, beside owning objects and being superusers.
 //!
-//! This is not in [`super::Role`], because existing logs contain that type's encoding. A role without
-//! an entry here was made by a release that had only superusers.
+//! This is not in [`super::Role`], because existing logs contain that type's encoding. A role
+//! without an entry here was made by a release that had only superusers.
 
 use repr::RoleId;
 use serde::{Deserialize, Serialize};
@@ -133,7 +133,8 @@ impl Access {
         }
     }
 
-    /// Whether the first superuser has a password. Then no node trusts a client unless a rule says so.
+    /// Whether the first superuser has a password. Then no node trusts a client unless a rule says
+    /// so.
     pub fn needs_passwords(&self) -> bool {
         let first = self.roles.get(&DEFAULT_ROLE);
         first.is_some_and(|role| role.password.is_some())

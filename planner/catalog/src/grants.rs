@@ -326,7 +326,8 @@ impl Catalog {
         }
     }
 
-    /// The owner of an object. Columns, indexes and the sequences of columns have that of their table.
+    /// The owner of an object. Columns, indexes and the sequences of columns have that of their
+    /// table.
     pub fn owner_of(&self, on: &Subject) -> Option<RoleId> {
         match on {
             Subject::Item(id) | Subject::Column { of: id, .. } => {

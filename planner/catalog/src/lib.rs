@@ -1,10 +1,15 @@
 //! The catalog: databases, schemas, roles, CLUSTERs and items, at one version.
 //!
-//! What this is: the data types of the catalog, and lookups in them. Its version is the index of the log entry that last changed it.
+//! What this is: the data types of the catalog, and lookups in them. Its version is the index of
+//! the log entry that last changed it.
 //!
-//! What this is not: no rows of tables, no SQL parsing and no I/O. Built-in objects (pg_catalog, information_schema, the system relations) are not entries here; they are defined in `planner::builtin`.
+//! What this is not: no rows of tables, no SQL parsing and no I/O. Built-in objects (pg_catalog,
+//! information_schema, the system relations) are not entries here; they are defined in
+//! `planner::builtin`.
 //!
-//! The life of one change: crate `planner` plans a DDL statement against one [`Catalog`]. The change is committed to the log, and crate `state` applies it on every node. Later statements are planned against the new version.
+//! The life of one change: crate `planner` plans a DDL statement against one [`Catalog`]. The
+//! change is committed to the log, and crate `state` applies it on every node. Later statements are
+//! planned against the new version.
 
 #![forbid(unsafe_code)]
 

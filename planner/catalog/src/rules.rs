@@ -28,7 +28,8 @@ pub enum Rule {
         column: usize,
         domain: GlobalId,
     },
-    /// The order that an index was declared with, for those who ask: for each key the bits of PostgreSQL's `indoption` (1: DESC, 2: NULLS FIRST).
+    /// The order that an index was declared with, for those who ask: for each key the bits of
+    /// PostgreSQL's `indoption` (1: DESC, 2: NULLS FIRST).
     IndexOrder {
         index: GlobalId,
         options: Vec<u8>,

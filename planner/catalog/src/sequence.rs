@@ -79,7 +79,8 @@ impl Sequence {
         next.or_else(|| self.cycle.then(over))
     }
 
-    /// Whether the sequence has given out more numbers at `a` than at `b`, if it has not started over.
+    /// Whether the sequence has given out more numbers at `a` than at `b`, if it has not started
+    /// over.
     pub fn is_beyond(&self, a: SequencePosition, b: SequencePosition) -> bool {
         if self.increment > 0 {
             (a.last_value, a.is_called) > (b.last_value, b.is_called)

@@ -1,4 +1,5 @@
-//! How the messages of a Kafka topic become rows, and rows become messages. From feature level 1 on.
+//! How the messages of a Kafka topic become rows, and rows become messages. From feature level 1
+//! on.
 
 use serde::{Deserialize, Serialize};
 
@@ -37,8 +38,9 @@ pub enum Format {
         /// Whether each message begins with the id of a schema and the indexes of its type.
         is_framed: bool,
     },
-    /// From feature level 2 on, new tables have this and the following variants in place of those without `Typed`. They know more logical types of Kafka Connect and Debezium, and
-    /// so give other columns and values.
+    /// From feature level 2 on, new tables have this and the following variants in place of those
+    /// without `Typed`. They know more logical types of Kafka Connect and Debezium, and so give
+    /// other columns and values.
     TypedJson,
     TypedAvro {
         schema: String,

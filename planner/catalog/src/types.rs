@@ -2,9 +2,9 @@
 //!
 //! They are not items, because they are no relations: nothing reads them, and they have names of
 //! their own. Columns contain the definition of their enum or composite type, so that whoever has a
-//! column can read and write its values. A changed type therefore changes all columns that have it. A
-//! column of a domain has the domain's base type, and a rule ([`super::rules::Rule::Domain`]) that
-//! names the domain.
+//! column can read and write its values. A changed type therefore changes all columns that have it.
+//! A column of a domain has the domain's base type, and a rule ([`super::rules::Rule::Domain`])
+//! that names the domain.
 
 use super::{Catalog, Column, Item, ItemKind};
 use repr::{CompositeType, EnumType, GlobalId, RoleId, SchemaId, SqlType};

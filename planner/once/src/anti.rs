@@ -1,6 +1,7 @@
 //! Rows without a match: `NOT EXISTS`, and what an outer join adds NULLs to.
 //!
-//! A plan that can be maintained says this as "all rows, less those that a join finds". Here a row is looked up instead.
+//! A plan that can be maintained says this as "all rows, less those that a join finds". Here a row
+//! is looked up instead.
 
 use super::group::canonical;
 use super::lookup::Lookup;
@@ -220,13 +221,16 @@ impl<'q> Query<'q> {
         })
     }
 
-    /// Whether it is worth looking each row up in an index of the relation, instead of reading all of that.
+    /// Whether it is worth looking each row up in an index of the relation, instead of reading all
+    /// of that.
     fn is_much_smaller(&self, input: &Pipeline<'_>, than: GlobalId) -> Result<bool, SqlError> {
         let rows = match &input.source {
             Source::Relation(id) => self.env.relations.size(*id)?,
             Source::Rows(rows) => rows.rows.len() as u64,
             Source::IndexLookup { keys, .. } => keys.len() as u64,
-            Source::KeyRange { .. } | Source::Several(_) | Source::Recursive(_) => return Ok(false),
+            Source::KeyRange { .. } | Source::Several(_) | Source::Recursive(_) => {
+                return Ok(false);
+            }
         };
         Ok(rows.saturating_mul(WORTH) <= self.env.relations.size(than)?)
     }

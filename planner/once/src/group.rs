@@ -1,4 +1,5 @@
-//! Hash aggregation: each group keeps one partial aggregate per function, and each row updates those of its group.
+//! Hash aggregation: each group keeps one partial aggregate per function, and each row updates
+//! those of its group.
 //!
 //! ```text
 //! Reduce by k: sum(v)
@@ -8,9 +9,12 @@
 //! merged                                       a: 4, b: 7
 //! ```
 //!
-//! Partial aggregates can be merged, so threads need not share a table. Keys are made canonical, so equal values fall into one group. A partial aggregate cannot retract a row, so the input must be consolidated first.
+//! Partial aggregates can be merged, so threads need not share a table. Keys are made canonical, so
+//! equal values fall into one group. A partial aggregate cannot retract a row, so the input must be
+//! consolidated first.
 //!
-//! Empty input has no groups, even with an empty key: the plan itself adds the row of an aggregate without GROUP BY. Minima and maxima without a key are read from an index where that is possible.
+//! Empty input has no groups, even with an empty key: the plan itself adds the row of an aggregate
+//! without GROUP BY. Minima and maxima without a key are read from an index where that is possible.
 
 use super::keyed::KeyTable;
 use super::pipeline::{Pipeline, RowBuffer, Step};

@@ -1,6 +1,8 @@
 //! Joins: one input is streamed, and each of its rows is looked up in the others in turn.
 //!
-//! `join_order` picks the order and each input's access method: a stored index (index nested-loop join), or a hash table built for this query (hash join). Each input after the first adds one step to the pipeline.
+//! `join_order` picks the order and each input's access method: a stored index (index nested-loop
+//! join), or a hash table built for this query (hash join). Each input after the first adds one
+//! step to the pipeline.
 //!
 //! ```text
 //! Join on o.customer = c.id, c.region = r.name
@@ -8,7 +10,10 @@
 //! scan o  ->  look up c in its index on id  ->  probe a hash table of r by name
 //! ```
 //!
-//! Each member of an equivalence class is either part of a lookup key or compared as soon as its columns are available, so every order gives the same rows. Multiplicities are multiplied. Keys are compared in canonical form, and NULL matches nothing. A stage keeps only the columns that are read later.
+//! Each member of an equivalence class is either part of a lookup key or compared as soon as its
+//! columns are available, so every order gives the same rows. Multiplicities are multiplied. Keys
+//! are compared in canonical form, and NULL matches nothing. A stage keeps only the columns that
+//! are read later.
 //!
 //! These are inner joins only. The unmatched rows of outer joins and NOT EXISTS are in `anti`.
 
@@ -141,7 +146,8 @@ impl Plan<'_> {
         columns
     }
 
-    /// What is done with rows of this layout at the end of a stage: they begin with the key of the next one then.
+    /// What is done with rows of this layout at the end of a stage: they begin with the key of the
+    /// next one then.
     fn end_of(&self, stage: usize, rows: Mfp, layout: &mut Layout) -> Mfp {
         let tests = self.stages[stage].tests.iter().cloned();
         let rows = rows.filter(tests.map(|e| layout.localize(e)));
@@ -216,8 +222,9 @@ impl<'q> Query<'q> {
         Ok(joined)
     }
 
-    /// The values of an input that has a single row, such as a subquery, are constants for the rows of the others. Conditions on one relation and constants
-    /// become a part of its block, and an index may find the rows that they keep.
+    /// The values of an input that has a single row, such as a subquery, are constants for the rows
+    /// of the others. Conditions on one relation and constants become a part of its block, and an
+    /// index may find the rows that they keep.
     fn with_constants(
         &mut self,
         types: &[ColumnType],

@@ -1,6 +1,9 @@
-//! Join ordering at run time: which input is streamed, and whether each other one is read by an index or by a hash table built for the query.
+//! Join ordering at run time: which input is streamed, and whether each other one is read by an
+//! index or by a hash table built for the query.
 //!
-//! Each input is tried as the first. The others follow greedily, with cross products last, and the cheapest of these orders wins. Sizes are known or estimated from a sample. The cost is roughly the number of rows touched; the result does not depend on the order.
+//! Each input is tried as the first. The others follow greedily, with cross products last, and the
+//! cheapest of these orders wins. Sizes are known or estimated from a sample. The cost is roughly
+//! the number of rows touched; the result does not depend on the order.
 //!
 //! ```text
 //! few rows of o, c has an index on the key     ->     scan o, look up c in its index
@@ -151,7 +154,8 @@ fn step(side: &Side, rows: f64, known: &[(usize, f64)], domain: &dyn Fn(usize) -
         }
         let values: f64 = by.iter().filter_map(|class| side.values(*class)).product();
         let kept = (side.rows / side.scanned.max(1.0)).clamp(1e-6, 1.0);
-        // What refers to rows of another input has no more values than there are rows, unless each of its own rows has another one.
+        // What refers to rows of another input has no more values than there are rows, unless each
+        // of its own rows has another one.
         let referred = by.iter().map(|class| {
             if side.unique.contains(class) {
                 side.scanned

@@ -1,12 +1,19 @@
 //! The executor of queries that run once. It computes what [`plan::eval`] defines, but fast.
 //!
-//! What this is: a push-based executor of relational plans. Rows flow one by one through *pipelines*. Only what must be is buffered: groups, the build sides of joins, rows to be sorted. Join order and access methods are chosen at run time, when parameters and table sizes are known.
+//! What this is: a push-based executor of relational plans. Rows flow one by one through
+//! *pipelines*. Only what must be is buffered: groups, the build sides of joins, rows to be sorted.
+//! Join order and access methods are chosen at run time, when parameters and table sizes are known.
 //!
-//! What this is not: nothing here is maintained incrementally (that is [`plan::lir`] and crate `compute`), and nothing is stored. The caller provides rows and indexes through [`Relations`], and threads through [`Threads`].
+//! What this is not: nothing here is maintained incrementally (that is [`plan::lir`] and crate
+//! `compute`), and nothing is stored. The caller provides rows and indexes through [`Relations`],
+//! and threads through [`Threads`].
 //!
-//! The life of one query: [`run`] builds a pipeline from the plan, and fills the buffers that it needs on the way. It then pushes the source's rows through the steps until they end or enough have been collected.
+//! The life of one query: [`run`] builds a pipeline from the plan, and fills the buffers that it
+//! needs on the way. It then pushes the source's rows through the steps until they end or enough
+//! have been collected.
 //!
-//! An evaluation error ends the query. If several rows have one, it is undefined which is reported, as in SQL.
+//! An evaluation error ends the query. If several rows have one, it is undefined which is reported,
+//! as in SQL.
 
 #![forbid(unsafe_code)]
 
@@ -117,7 +124,8 @@ pub trait Parts: Sync {
 
 /// Threads that may help with a query.
 pub trait Threads {
-    /// Runs `work` on this thread, and on up to so many others that are free. Returns when all have ended.
+    /// Runs `work` on this thread, and on up to so many others that are free. Returns when all have
+    /// ended.
     fn share(&self, others: usize, work: &(dyn Fn() + Sync));
 }
 
@@ -173,8 +181,12 @@ pub trait OpenIndex: Sync {
     ///
     /// # Errors
     /// As above.
-    fn scan(&self, between: &KeyRange, backwards: bool, sink: RowSink<'_>)
-    -> Result<Next, SqlError>;
+    fn scan(
+        &self,
+        between: &KeyRange,
+        backwards: bool,
+        sink: RowSink<'_>,
+    ) -> Result<Next, SqlError>;
 }
 
 /// What a query may cost, and when it has to stop.
@@ -208,7 +220,8 @@ pub struct Env<'a> {
     pub time: Option<Timestamp>,
 }
 
-/// The rows of a plan, or, if only so many are wanted, any that are at least as many. Those of VALUES lists and series come in their order; rows may repeat.
+/// The rows of a plan, or, if only so many are wanted, any that are at least as many. Those of
+/// VALUES lists and series come in their order; rows may repeat.
 ///
 /// # Errors
 /// One of evaluation; a limit; what [`Limits::check`] says.
@@ -233,8 +246,9 @@ pub fn run(plan: &Mir, wanted: Option<u64>, env: &Env<'_>) -> Result<Vec<(Row, D
     })
 }
 
-/// Shows the rows of a plan one after another, without collecting them; rows may repeat. Unless `is_consolidated` is set, a row may also be shown with a negative
-/// number of copies, which takes away earlier or later ones: only the sum counts.
+/// Shows the rows of a plan one after another, without collecting them; rows may repeat. Unless
+/// `is_consolidated` is set, a row may also be shown with a negative number of copies, which takes
+/// away earlier or later ones: only the sum counts.
 ///
 /// # Errors
 /// As for [`run`]; those of `sink`.
@@ -261,7 +275,8 @@ struct Query<'q> {
     runner: Runner<'q>,
     ledger: Ledger,
     locals: HashMap<u64, Arc<RowBuffer>>,
-    /// Somebody wants any rows, but the same ones when they ask again: relations are read in their order.
+    /// Somebody wants any rows, but the same ones when they ask again: relations are read in their
+    /// order.
     in_order: bool,
 }
 
@@ -407,7 +422,8 @@ impl<'q> Query<'q> {
         input
     }
 
-    /// The block with `mz_now()` replaced by the time of the read, and what depends on no row computed.
+    /// The block with `mz_now()` replaced by the time of the read, and what depends on no row
+    /// computed.
     fn at_this_time(&self, mut mfp: Mfp) -> Mfp {
         if let Some(time) = self.env.time {
             mfp.fix_time(time);

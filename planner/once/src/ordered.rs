@@ -11,7 +11,8 @@ use repr::{GlobalId, Row, RowPacker, SqlError};
 
 /// Smaller relations are read in whole.
 const SMALL_ROWS: u64 = 256;
-/// If more than one in so many rows was read in vain, all are read in their own order: that is faster by row.
+/// If more than one in so many rows was read in vain, all are read in their own order: that is
+/// faster by row.
 const TRIED: u64 = 8;
 
 /// An index whose order begins like the one wanted.
@@ -47,7 +48,8 @@ impl<'q> Query<'q> {
             .map(Some)
     }
 
-    /// The least and the greatest values of indexed columns, as the only row that such an aggregation has.
+    /// The least and the greatest values of indexed columns, as the only row that such an
+    /// aggregation has.
     pub fn extremes(
         &mut self,
         input: &Mir,

@@ -16,7 +16,8 @@ const CHECK_POSITIONS: usize = 1 << 12;
 type Compare<'c> = &'c (dyn Fn(u32, u32) -> Order + Sync);
 
 impl Query<'_> {
-    /// The results of so many pieces of work, in order. The threads that are free take one after another.
+    /// The results of so many pieces of work, in order. The threads that are free take one after
+    /// another.
     pub fn each<T: Send>(
         &self,
         pieces: usize,

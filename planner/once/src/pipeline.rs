@@ -9,9 +9,14 @@
 //! sink     the caller, or a buffer
 //! ```
 //!
-//! A step handles one row at a time and keeps no state between rows. So nothing is buffered between steps, a sink can stop the scan early (`Next::Enough`), and threads can run the same steps on different parts of a relation. An operator that needs all its input, such as grouping, is the sink of one pipeline and the source of the next.
+//! A step handles one row at a time and keeps no state between rows. So nothing is buffered between
+//! steps, a sink can stop the scan early (`Next::Enough`), and threads can run the same steps on
+//! different parts of a relation. An operator that needs all its input, such as grouping, is the
+//! sink of one pipeline and the source of the next.
 //!
-//! Each row has a multiplicity, which Negate makes negative. A pipeline that may have such rows is *signed*. It must be consolidated before an operator that cannot take a row back, such as grouping or a limit. Parallel scans deliver rows in no fixed order.
+//! Each row has a multiplicity, which Negate makes negative. A pipeline that may have such rows is
+//! *signed*. It must be consolidated before an operator that cannot take a row back, such as
+//! grouping or a limit. Parallel scans deliver rows in no fixed order.
 
 use super::lookup::Lookup;
 use super::recursive::Recursion;
@@ -66,7 +71,8 @@ pub(super) enum Step<'q> {
         func: TableFunc,
         args: Vec<ScalarExpr>,
     },
-    /// Each row begins with a key of so many columns. What follows goes on with each row that the lookup has for the key.
+    /// Each row begins with a key of so many columns. What follows goes on with each row that the
+    /// lookup has for the key.
     Join {
         key: usize,
         with: Lookup,
@@ -196,7 +202,8 @@ impl<'q> Pipeline<'q> {
         Pipeline::new(Source::Rows(Arc::new(rows)))
     }
 
-    /// Rows that may be read elsewhere, too. Those of a binding may be the part of a union that is subtracted.
+    /// Rows that may be read elsewhere, too. Those of a binding may be the part of a union that is
+    /// subtracted.
     pub fn of_shared(rows: Arc<RowBuffer>) -> Self {
         Pipeline {
             is_signed: rows.diffs.0.iter().any(|diff| *diff < 1),
@@ -287,7 +294,8 @@ impl Query<'_> {
         }
     }
 
-    /// Shows what comes out of a pipeline to several who gather it, each on a thread: `begin` makes one, and `sink` gives it a row. Which gets which differs from time to time.
+    /// Shows what comes out of a pipeline to several who gather it, each on a thread: `begin` makes
+    /// one, and `sink` gives it a row. Which gets which differs from time to time.
     pub fn share<S: Send>(
         &self,
         pipeline: &Pipeline<'_>,

@@ -1,4 +1,5 @@
-//! A plan that reads its own rows: they go on as they are found, so that whoever has enough of them ends the recursion.
+//! A plan that reads its own rows: they go on as they are found, so that whoever has enough of them
+//! ends the recursion.
 
 use super::keyed::KeyTable;
 use super::pipeline::{Pipeline, RowBuffer, Source};

@@ -1,7 +1,7 @@
 //! Index selection: turns a block's predicates on indexed columns into key lookups or a range scan.
 
 use super::pipeline::{Pipeline, Source};
-use super::{KeyRange, Index, Query};
+use super::{Index, KeyRange, Query};
 use plan::mfp::Mfp;
 use plan::scalar::ScalarExpr;
 use repr::{Datum, GlobalId, Row, SqlError, SqlType};
@@ -77,7 +77,8 @@ impl<'m> ColumnConstraints<'m> {
         columns.take_while(|c| self.equal.contains_key(c)).count()
     }
 
-    /// Where in the index the rows are, of which the first `equal` columns have one value. Without those that have NULL next, if it says so.
+    /// Where in the index the rows are, of which the first `equal` columns have one value. Without
+    /// those that have NULL next, if it says so.
     pub fn between(&self, index: &Index, equal: usize, without_null: bool) -> KeyRange {
         let key = || index.columns[..equal].iter().map(|c| self.equal[c]);
         let end = |of: Option<&Bound<Datum<'m>>>| match of {
@@ -216,7 +217,8 @@ impl<'q> Query<'q> {
         Ok(is_worth.then(|| Pipeline::new(source)))
     }
 
-    /// The rows that have one of several values in the only column of an index, and how many there are, about.
+    /// The rows that have one of several values in the only column of an index, and how many there
+    /// are, about.
     fn search_list(
         &self,
         id: GlobalId,

@@ -178,7 +178,8 @@ impl Query<'_> {
         }
     }
 
-    /// How many different values an expression has, about: those that the sample has once stand for many.
+    /// How many different values an expression has, about: those that the sample has once stand for
+    /// many.
     fn count_values(&self, sample: &Sample, of: &ScalarExpr) -> f64 {
         let mut times = HashMap::<Row, u32>::new();
         for row in sample.rows.iter() {

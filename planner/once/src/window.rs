@@ -81,7 +81,8 @@ impl<'q> Query<'q> {
         Ok(Pipeline::of_rows(all))
     }
 
-    /// The rows in the order of their partitions and of the window, each as often as it occurs, and where each partition ends.
+    /// The rows in the order of their partitions and of the window, each as often as it occurs, and
+    /// where each partition ends.
     fn partitions(
         &self,
         rows: &RowBuffer,

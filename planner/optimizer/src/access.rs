@@ -1,4 +1,5 @@
-//! How stored rows can be read: what the catalog knows of tables and arrangements, and the keys by which a filter finds its rows.
+//! How stored rows can be read: what the catalog knows of tables and arrangements, and the keys by
+//! which a filter finds its rows.
 
 pub mod catalog;
 pub mod extract;

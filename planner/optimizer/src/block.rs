@@ -3,7 +3,8 @@
 use plan::{Mir, ScalarExpr};
 use planner::mir::expr;
 
-/// Appends `scalars`, keeps rows for which all predicates are true, then takes the `projection` columns.
+/// Appends `scalars`, keeps rows for which all predicates are true, then takes the `projection`
+/// columns.
 ///
 /// Scalar `i` may read the input columns and scalars before it; predicates may read all of them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,7 +82,8 @@ impl Block {
         self
     }
 
-    /// The expression over input and mapped columns, as one over input columns only; `None` if that grows too large.
+    /// The expression over input and mapped columns, as one over input columns only; `None` if that
+    /// grows too large.
     pub fn inlined(&self, expr: &ScalarExpr) -> Option<ScalarExpr> {
         let mut expr = expr.clone();
         for (i, scalar) in self.scalars.iter().enumerate().rev() {
@@ -108,7 +110,8 @@ impl Block {
         self.inlined(&ScalarExpr::Column(self.projection[o]))
     }
 
-    /// Moves scalars that are cheap or used once into their users, then drops those that nobody uses.
+    /// Moves scalars that are cheap or used once into their users, then drops those that nobody
+    /// uses.
     pub fn normalize(&mut self) {
         for i in (0..self.scalars.len()).rev() {
             let column = self.input_arity + i;

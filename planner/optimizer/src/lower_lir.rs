@@ -1,8 +1,9 @@
 //! From the relational language to the physical one.
 //!
-//! Chains of Map, Filter and Project become one block, attached to the operator below: to the import of a source, to the stages of a
-//! join, to the output of a reduction. Keys are made canonical where equal values can have different bytes, so that operators compare
-//! bytes only. What is imported is collected on the way.
+//! Chains of Map, Filter and Project become one block, attached to the operator below: to the
+//! import of a source, to the stages of a join, to the output of a reduction. Keys are made
+//! canonical where equal values can have different bytes, so that operators compare bytes only.
+//! What is imported is collected on the way.
 //!
 //! ```text
 //! Project k, n                          Reduce by k: count(*), then filter n > 1
@@ -11,9 +12,11 @@
 //!       Filter a > 0 (t)
 //! ```
 //!
-//! A block is a function of one row, so it gives the same result inside an operator as after it, without a collection in between.
+//! A block is a function of one row, so it gives the same result inside an operator as after it,
+//! without a collection in between.
 //!
-//! Every join must have its implementation already (`join_implementation`). A plan with a recursion cannot become a dataflow.
+//! Every join must have its implementation already (`join_implementation`). A plan with a recursion
+//! cannot become a dataflow.
 
 mod join;
 #[cfg(test)]
@@ -48,7 +51,8 @@ pub struct Lowered {
     pub node: Node,
     pub sources: BTreeMap<GlobalId, SourceImport>,
     pub indexes: BTreeMap<GlobalId, IndexImport>,
-    /// Lookups whose keys are known when parameters and settings are. In the plan a row with one column more than the key stands for them.
+    /// Lookups whose keys are known when parameters and settings are. In the plan a row with one
+    /// column more than the key stands for them.
     pub late: Vec<LookupKeys>,
 }
 
@@ -81,7 +85,8 @@ pub fn lower(mir: Mir, imports: &dyn Imports, time: Time) -> Result<Lowered, Sql
     })
 }
 
-/// Stands for the keys of late lookup `n` in a plan that waits for its parameters: no key has so many columns.
+/// Stands for the keys of late lookup `n` in a plan that waits for its parameters: no key has so
+/// many columns.
 pub(crate) fn late_row(n: usize, key_width: usize) -> Row {
     let nulls = std::iter::repeat_n(Datum::Null, key_width);
     Row::pack(std::iter::once(Datum::Int64(n as i64)).chain(nulls))
@@ -96,7 +101,8 @@ pub(crate) fn late_lookup(rows: &[Row], key_width: usize) -> Option<usize> {
     }
 }
 
-/// The key, such that equal values have equal bytes, whatever their type's modifier: what lookups and joins compare.
+/// The key, such that equal values have equal bytes, whatever their type's modifier: what lookups
+/// and joins compare.
 pub fn canonical_key(key: &[ScalarExpr], types: &[ColumnType]) -> Vec<ScalarExpr> {
     key.iter()
         .map(|e| match canonical_as(&e.typ(types).ty) {
@@ -106,8 +112,9 @@ pub fn canonical_key(key: &[ScalarExpr], types: &[ColumnType]) -> Vec<ScalarExpr
         .collect()
 }
 
-/// The type to make values canonical with before their bytes are compared with values of the same base type; `None` if equal values
-/// are identical. Numerics of different scales are equal to each other, and so are texts padded to different lengths.
+/// The type to make values canonical with before their bytes are compared with values of the same
+/// base type; `None` if equal values are identical. Numerics of different scales are equal to each
+/// other, and so are texts padded to different lengths.
 pub(crate) fn canonical_as(ty: &SqlType) -> Option<SqlType> {
     let ty = ty.without_typmod();
     ty.needs_key_canonical().then_some(ty)
@@ -318,7 +325,8 @@ impl Lowering<'_> {
         })
     }
 
-    /// The keys of a lookup; where they are not known yet, a row that stands for them ([`late_row`]).
+    /// The keys of a lookup; where they are not known yet, a row that stands for them
+    /// ([`late_row`]).
     fn lookup_rows(&mut self, keys: LookupKeys, width: usize) -> Option<Vec<Row>> {
         if !keys.are_late() {
             // Where evaluation fails, reading all rows will raise the error.
@@ -421,7 +429,8 @@ impl Lowering<'_> {
         Ok(Node::ArrangeBy { input, keys, arity })
     }
 
-    /// Arguments and keys are computed below, where the row is in hand anyway; the reduction then reads plain columns.
+    /// Arguments and keys are computed below, where the row is in hand anyway; the reduction then
+    /// reads plain columns.
     fn lower_reduce(
         &mut self,
         block: Block,

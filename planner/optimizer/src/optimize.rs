@@ -1,8 +1,10 @@
 //! From a relational plan to something that can be executed.
 //!
-//! [`optimize_select`] serves one-shot queries, [`optimize_dataflow`] everything that is maintained. Both inline views, apply the fixed
-//! list of rewrites of [`crate::transform`], then choose: the interpreter, a read of stored rows, a peek of an arrangement, or a dataflow
-//! ([`crate::lower_lir`]). Everything here is a pure function of the plan and of the answers of [`OptimizerCatalog`].
+//! [`optimize_select`] serves one-shot queries, [`optimize_dataflow`] everything that is
+//! maintained. Both inline views, apply the fixed list of rewrites of [`crate::transform`], then
+//! choose: the interpreter, a read of stored rows, a peek of an arrangement, or a dataflow
+//! ([`crate::lower_lir`]). Everything here is a pure function of the plan and of the answers of
+//! [`OptimizerCatalog`].
 
 pub mod bind;
 pub mod dataflow;

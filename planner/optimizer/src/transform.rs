@@ -1,10 +1,12 @@
 //! The rewrites of relational plans: a fixed list, one file each.
 //!
-//! Each rewrite keeps the meaning of the plan as `plan::eval` defines it, except that it may evaluate an expression for rows where the
-//! original plan would not have, or not evaluate it where the original would have: SQL leaves open which errors surface. The order in which they
-//! run, and how often, is in [`pipeline`].
+//! Each rewrite keeps the meaning of the plan as `plan::eval` defines it, except that it may
+//! evaluate an expression for rows where the original plan would not have, or not evaluate it where
+//! the original would have: SQL leaves open which errors surface. The order in which they run, and
+//! how often, is in [`pipeline`].
 //!
-//! In the examples an operator's inputs are indented below it or follow it in parentheses. Columns have names there; plans refer to them by position.
+//! In the examples an operator's inputs are indented below it or follow it in parentheses. Columns
+//! have names there; plans refer to them by position.
 
 pub mod column_demand;
 pub mod cse;

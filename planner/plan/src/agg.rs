@@ -25,7 +25,8 @@ pub struct AggregateExpr {
 
 /// The aggregates. SQL `avg` is planned as a division of `sum` by `count`.
 ///
-/// Inputs that are NULL do not contribute, except to `ArrayAgg`. Over no contributing row `Count` is 0 and every other aggregate is NULL.
+/// Inputs that are NULL do not contribute, except to `ArrayAgg`. Over no contributing row `Count`
+/// is 0 and every other aggregate is NULL.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AggregateFunc {
     /// `count(x)`: int8.
@@ -34,8 +35,9 @@ pub enum AggregateFunc {
     SumInt,
     /// Sum of int8: numeric, scale 0.
     SumInt8,
-    /// Sum of numeric. `scale` is the display scale of every input value when the planner can prove that it is the same for
-    /// all of them; the sum is then accumulated as an integer. Without it the group's values are kept and summed in value order.
+    /// Sum of numeric. `scale` is the display scale of every input value when the planner can prove
+    /// that it is the same for all of them; the sum is then accumulated as an integer. Without it
+    /// the group's values are kept and summed in value order.
     SumNumeric {
         scale: Option<u16>,
     },
@@ -51,9 +53,11 @@ pub enum AggregateFunc {
     ArrayAgg {
         element: SqlType,
     },
-    /// `string_agg(value, separator)`; the argument is a record of the two. Pairs are taken in value order.
+    /// `string_agg(value, separator)`; the argument is a record of the two. Pairs are taken in
+    /// value order.
     StringAgg,
-    /// `var_samp` and its relatives over numeric: numeric, exact up to the last step. `scale` as for `SumNumeric`.
+    /// `var_samp` and its relatives over numeric: numeric, exact up to the last step. `scale` as
+    /// for `SumNumeric`.
     Spread {
         measure: Spread,
         scale: Option<u16>,
@@ -64,7 +68,8 @@ pub enum AggregateFunc {
     BitAnd(SqlType),
     BitOr(SqlType),
     BitXor(SqlType),
-    /// `SumNumeric` of any size. That one is an error beyond 38 digits, for plans that were stored by the first release, and for all below `Level(1)`.
+    /// `SumNumeric` of any size. That one is an error beyond 38 digits, for plans that were stored
+    /// by the first release, and for all below `Level(1)`.
     SumDecimal {
         scale: Option<u16>,
     },

@@ -1,13 +1,14 @@
 //! Limits on parsing and planning: the statement's time, its memory, and the stack.
 //!
-//! A short text can stand for a huge plan, and in more ways than any list of special cases covers. So
-//! the work itself is measured. [`within`] runs it; the allocator ([`CountingAllocator`]) counts what the thread
-//! allocates meanwhile; and the functions that every pass over a tree calls, such as
-//! [`crate::Mir::children`], call [`checkpoint`].
+//! A short text can stand for a huge plan, and in more ways than any list of special cases covers.
+//! So the work itself is measured. [`within`] runs it; the allocator ([`CountingAllocator`]) counts
+//! what the thread allocates meanwhile; and the functions that every pass over a tree calls, such
+//! as [`crate::Mir::children`], call [`checkpoint`].
 //!
-//! Most passes cannot fail, so a checkpoint ends the work by unwinding to [`within`], without the panic
-//! hook. That is sound because planning changes nothing but its own trees. Code in between may catch the
-//! unwinding, but cannot undo it: every later checkpoint unwinds again, and `within` returns the error.
+//! Most passes cannot fail, so a checkpoint ends the work by unwinding to [`within`], without the
+//! panic hook. That is sound because planning changes nothing but its own trees. Code in between
+//! may catch the unwinding, but cannot undo it: every later checkpoint unwinds again, and `within`
+//! returns the error.
 //!
 //! Outside of `within` a checkpoint does nothing.
 
@@ -49,8 +50,8 @@ struct Budget {
 /// The payload with which a checkpoint unwinds.
 struct Exceeded;
 
-/// Runs `work`, and ends it early if `interrupt` says so, or if it needs more memory than the pool of
-/// `interrupt` has, or too much stack. The share stands for the memory that the result keeps.
+/// Runs `work`, and ends it early if `interrupt` says so, or if it needs more memory than the pool
+/// of `interrupt` has, or too much stack. The share stands for the memory that the result keeps.
 ///
 /// # Errors
 /// That of `interrupt`; 53200; 54001.

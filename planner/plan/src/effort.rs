@@ -1,10 +1,13 @@
 //! Calls that take long can be ended in their middle.
 //!
-//! A row is evaluated on the thread that asked for it, and one call can take longer than the client waits: a pattern over a long text, for example. Functions whose work
-//! grows faster than their arguments report it (`effort`). On a session's thread that is when it is looked whether the statement was cancelled or its time is up. A dataflow has
-//! nobody to ask, and all others of its CLUSTER wait for the row: there the work has a limit.
+//! A row is evaluated on the thread that asked for it, and one call can take longer than the client
+//! waits: a pattern over a long text, for example. Functions whose work grows faster than their
+//! arguments report it (`effort`). On a session's thread that is when it is looked whether the
+//! statement was cancelled or its time is up. A dataflow has nobody to ask, and all others of its
+//! CLUSTER wait for the row: there the work has a limit.
 //!
-//! The same goes for memory: large values are reported (`hold_row`), and count towards the statement's pool.
+//! The same goes for memory: large values are reported (`hold_row`), and count towards the
+//! statement's pool.
 
 use crate::memory::{PIECE, Pool, Share, limit_exceeded};
 use repr::{SqlError, SqlState};
@@ -27,7 +30,8 @@ pub trait Interrupt: Send + Sync {
 /// What the values may take together that are made on the way to one row.
 static ROW_BYTES_MAX: AtomicUsize = AtomicUsize::new(1 << 30);
 
-/// Sets the limits of this process: the values of a row take at most so many bytes, in dataflows too, and reading long numbers counts as work.
+/// Sets the limits of this process: the values of a row take at most so many bytes, in dataflows
+/// too, and reading long numbers counts as work.
 pub fn limit_rows(bytes_max: usize) {
     ROW_BYTES_MAX.fetch_min(bytes_max, Ordering::Relaxed);
     repr::effort::observe(|steps, bytes| {
@@ -66,7 +70,8 @@ impl Drop for RestoreInterrupt {
 
 /// Runs `work`, whose evaluations end when `interrupt` says so.
 ///
-/// An error that comes from it may have become part of what `work` made, like any error of evaluation: the caller asks `interrupt` once more before it uses or keeps that.
+/// An error that comes from it may have become part of what `work` made, like any error of
+/// evaluation: the caller asks `interrupt` once more before it uses or keeps that.
 pub fn interruptible<R>(interrupt: Arc<dyn Interrupt>, work: impl FnOnce() -> R) -> R {
     let _before = RestoreInterrupt(INTERRUPT.replace(Some(interrupt)));
     work()
@@ -98,7 +103,8 @@ pub(crate) fn effort(steps: usize) -> Result<(), SqlError> {
     }
 }
 
-/// As [`effort`], for functions that never fail: there is no limit, but they end with the statement that calls them.
+/// As [`effort`], for functions that never fail: there is no limit, but they end with the statement
+/// that calls them.
 ///
 /// # Errors
 /// The evaluation is to end.
@@ -111,7 +117,8 @@ pub(crate) fn unlimited_effort(steps: usize) -> Result<(), SqlError> {
     }
 }
 
-/// Asks whether the evaluation is still wanted, for work of which nobody knows how long it will take.
+/// Asks whether the evaluation is still wanted, for work of which nobody knows how long it will
+/// take.
 ///
 /// # Errors
 /// It is to end.

@@ -1,10 +1,11 @@
 //! The interpreter: what a plan means, computed operator by operator over whole collections.
 //!
-//! It evaluates constants, and tests compare dataflows and crate `once` with it. It is written to be obviously right.
+//! It evaluates constants, and tests compare dataflows and crate `once` with it. It is written to
+//! be obviously right.
 //!
-//! Errors are data, as in a dataflow: a row whose evaluation fails leaves an error behind and the other rows go on. If any
-//! operator met errors, the result is the least of them. Map, Filter and Project one above the other are one block: see
-//! [`crate::mfp`] for what that means for errors.
+//! Errors are data, as in a dataflow: a row whose evaluation fails leaves an error behind and the
+//! other rows go on. If any operator met errors, the result is the least of them. Map, Filter and
+//! Project one above the other are one block: see [`crate::mfp`] for what that means for errors.
 
 mod group;
 mod join;
@@ -69,7 +70,8 @@ pub struct Env<'a> {
     pub time: Option<Timestamp>,
 }
 
-/// The collection that the plan denotes, consolidated: every row once, in the order of its bytes, none with multiplicity zero.
+/// The collection that the plan denotes, consolidated: every row once, in the order of its bytes,
+/// none with multiplicity zero.
 ///
 /// # Errors
 /// The least error of any operator; a limit; what [`Limits::check`] says.
@@ -79,7 +81,8 @@ pub fn eval(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
     Ok(rows)
 }
 
-/// As [`eval`], in the order in which the operators produce the rows: that of VALUES lists and series. Rows may repeat.
+/// As [`eval`], in the order in which the operators produce the rows: that of VALUES lists and
+/// series. Rows may repeat.
 ///
 /// # Errors
 /// As for [`eval`].
@@ -105,7 +108,8 @@ fn interpret(plan: &Mir, env: &Env<'_>) -> Result<Vec<(Row, Diff)>, SqlError> {
     Ok(Arc::unwrap_or_clone(rows.rows))
 }
 
-/// How many rows pass between two calls of [`Limits::check`]: a row may cost milliseconds, the call costs no more than a simple row.
+/// How many rows pass between two calls of [`Limits::check`]: a row may cost milliseconds, the call
+/// costs no more than a simple row.
 const CHECK_ROWS: u32 = 16;
 /// So many bytes of a computed row count like another row.
 const CHECK_BYTES: usize = 64 * 1024;
@@ -118,7 +122,8 @@ struct Interpreter<'a> {
 }
 
 impl Interpreter<'_> {
-    /// The rows of a plan. `Err` is for what ends the interpretation; errors that are data are in the result.
+    /// The rows of a plan. `Err` is for what ends the interpretation; errors that are data are in
+    /// the result.
     fn eval(&mut self, plan: &Mir) -> Result<Rows, SqlError> {
         crate::stack::check()?;
         match plan {

@@ -38,7 +38,8 @@ impl Finishing {
         self.limit.map(|limit| limit.saturating_add(self.offset))
     }
 
-    /// Drops rows that others precede, so many that they cannot be in the answer. All multiplicities are positive.
+    /// Drops rows that others precede, so many that they cannot be in the answer. All
+    /// multiplicities are positive.
     pub fn keep_first(&self, rows: &mut Vec<(Row, Diff)>) {
         let Some(wanted) = self.wanted() else {
             return;
@@ -51,8 +52,8 @@ impl Finishing {
         rows.retain(|_| kept.next() == Some(true));
     }
 
-    /// The answer's rows. Rows that the order does not tell apart come in the order of their bytes, so that the answer is the same
-    /// everywhere.
+    /// The answer's rows. Rows that the order does not tell apart come in the order of their bytes,
+    /// so that the answer is the same everywhere.
     ///
     /// # Errors
     /// If a row has a negative multiplicity, which no query may show.
@@ -60,7 +61,8 @@ impl Finishing {
         self.cut(rows, false)
     }
 
-    /// As [`Finishing::finish`], for rows that come in the same order each time. Without ORDER BY they keep it, so that whoever read the first of them only cuts the same answer out.
+    /// As [`Finishing::finish`], for rows that come in the same order each time. Without ORDER BY
+    /// they keep it, so that whoever read the first of them only cuts the same answer out.
     ///
     /// # Errors
     /// The same.

@@ -1,9 +1,12 @@
-//! A panic while an expression is evaluated is an error of that expression, never the end of a thread or process.
+//! A panic while an expression is evaluated is an error of that expression, never the end of a
+//! thread or process.
 //!
-//! A function with a bug meets the value that shows it sooner or later. In a dataflow that would end the process, and, as the view is
-//! rendered again after every start, each of its starts. Instead the row becomes an error, as for a division by zero.
+//! A function with a bug meets the value that shows it sooner or later. In a dataflow that would
+//! end the process, and, as the view is rendered again after every start, each of its starts.
+//! Instead the row becomes an error, as for a division by zero.
 //!
-//! Nothing here costs a function call anything: the name of the function is noted while the stack unwinds.
+//! Nothing here costs a function call anything: the name of the function is noted while the stack
+//! unwinds.
 
 use crate::effort;
 use repr::{SqlError, SqlState};
@@ -20,7 +23,8 @@ thread_local! {
 
 /// Evaluates; a panic becomes an error XX000 that names the function and says what it said.
 ///
-/// Whatever `evaluate` changes must stay sound if it stops half-way: scratch space that is cleared before its next use does.
+/// Whatever `evaluate` changes must stay sound if it stops half-way: scratch space that is cleared
+/// before its next use does.
 #[inline]
 pub fn guarded<R>(evaluate: impl FnOnce() -> Result<R, SqlError>) -> Result<R, SqlError> {
     let outer = GUARDED.replace(true);
@@ -35,7 +39,8 @@ pub fn guarded<R>(evaluate: impl FnOnce() -> Result<R, SqlError>) -> Result<R, S
     }
 }
 
-/// Whether a panic of this thread would become an error now. For the process's panic hook, which is asked before: a view may have a million rows that its function fails for.
+/// Whether a panic of this thread would become an error now. For the process's panic hook, which is
+/// asked before: a view may have a million rows that its function fails for.
 pub fn is_guarded() -> bool {
     GUARDED.get()
 }
@@ -74,7 +79,8 @@ impl Drop for Blame {
     }
 }
 
-/// Parses or plans. A bug that some statement shows is an error of that statement: its session goes on.
+/// Parses or plans. A bug that some statement shows is an error of that statement: its session goes
+/// on.
 pub fn without_panic<T>(plan: impl FnOnce() -> Result<T, SqlError>) -> Result<T, SqlError> {
     catch_unwind(AssertUnwindSafe(plan)).unwrap_or_else(|payload| {
         let text = payload.downcast_ref::<&str>().map(|s| (*s).to_owned());

@@ -1,14 +1,18 @@
 //! The plan languages of clusterd and their reference semantics.
 //!
-//! What this is: scalar expressions ([`scalar`]), aggregates ([`agg`]), table functions ([`table_func`]), the relational
-//! language the optimizer rewrites ([`mir`]), the physical language the dataflow engine renders ([`lir`]), fused
-//! map-filter-project blocks ([`mfp`]), and the row-at-a-time interpreter ([`eval`]) that defines what each of them means.
+//! What this is: scalar expressions ([`scalar`]), aggregates ([`agg`]), table functions
+//! ([`table_func`]), the relational language the optimizer rewrites ([`mir`]), the physical
+//! language the dataflow engine renders ([`lir`]), fused map-filter-project blocks ([`mfp`]), and
+//! the row-at-a-time interpreter ([`eval`]) that defines what each of them means.
 //!
-//! What this is not: no parsing (crate `syntax`), no names (crates `catalog` and `planner`), no rewrites (crate `optimizer`), no timely operators (crate `compute`), no I/O, no clock and
-//! no randomness.
+//! What this is not: no parsing (crate `syntax`), no names (crates `catalog` and `planner`), no
+//! rewrites (crate `optimizer`), no timely operators (crate `compute`), no I/O, no clock and no
+//! randomness.
 //!
-//! The life of one plan: `planner` lowers SQL to [`mir::Mir`]; `optimizer` rewrites it and lowers it to [`lir::Dataflow`], whose bytes travel in the
-//! catalog operation that creates the object; `compute` renders those bytes. Crate `once` runs the queries that need no dataflow, and [`eval`] folds constants.
+//! The life of one plan: `planner` lowers SQL to [`mir::Mir`]; `optimizer` rewrites it and lowers
+//! it to [`lir::Dataflow`], whose bytes travel in the catalog operation that creates the object;
+//! `compute` renders those bytes. Crate `once` runs the queries that need no dataflow, and [`eval`]
+//! folds constants.
 
 pub mod agg;
 pub mod budget;

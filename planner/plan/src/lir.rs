@@ -1,7 +1,8 @@
 //! The physical plan of a dataflow: what `compute` renders, operator by operator.
 //!
-//! A plan is a tree of [`Node`]s over collections of rows. Where an operator needs its input arranged, the plan says so: nothing is
-//! arranged implicitly. [`Dataflow`] is the unit that travels in the catalog, encoded with [`FORMAT_VERSION`].
+//! A plan is a tree of [`Node`]s over collections of rows. Where an operator needs its input
+//! arranged, the plan says so: nothing is arranged implicitly. [`Dataflow`] is the unit that
+//! travels in the catalog, encoded with [`FORMAT_VERSION`].
 
 use crate::agg::AggregateExpr;
 use crate::mfp::Mfp;
@@ -13,7 +14,8 @@ use repr::{ColumnType, Diff, GlobalId, Row, ShardId, SqlError, SqlState, Timesta
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Version of the encoding of [`Dataflow`]. A binary that cannot read a version replans by a logged catalog operation.
+/// Version of the encoding of [`Dataflow`]. A binary that cannot read a version replans by a logged
+/// catalog operation.
 pub const FORMAT_VERSION: u8 = 1;
 
 /// Everything needed to build, name and export one dataflow.
@@ -25,10 +27,12 @@ pub struct Dataflow {
     pub sources: BTreeMap<GlobalId, SourceImport>,
     /// Arrangements of other dataflows of the same replica that this one reads.
     pub indexes: BTreeMap<GlobalId, IndexImport>,
-    /// Evaluated in order; later objects and the exports may read earlier ones by `Id::Global`/`Id::Local`.
+    /// Evaluated in order; later objects and the exports may read earlier ones by
+    /// `Id::Global`/`Id::Local`.
     pub objects: Vec<(Id, Node)>,
     pub exports: Vec<Export>,
-    /// Rows valid only from this time on are needed; set by the controller at creation, not part of the plan's identity.
+    /// Rows valid only from this time on are needed; set by the controller at creation, not part of
+    /// the plan's identity.
     pub as_of: Option<Timestamp>,
     /// The dataflow may stop once its output passes this time (one-shot queries, `UP TO`).
     pub until: Option<Timestamp>,
@@ -37,8 +41,8 @@ pub struct Dataflow {
 /// Levels that messages between nodes, and the catalog, may nest around a plan.
 const LEVELS_AROUND: u32 = 16;
 
-/// Whether a plan or a part of one nests no deeper than every node can read, wherever it comes in. Planning asks for this, so that a statement is
-/// taken or refused whichever node it is sent to.
+/// Whether a plan or a part of one nests no deeper than every node can read, wherever it comes in.
+/// Planning asks for this, so that a statement is taken or refused whichever node it is sent to.
 pub fn nests_within_limit<T: Serialize + serde::de::DeserializeOwned>(plan: &T) -> bool {
     repr::codec::decodes_within(LEVELS_AROUND, plan)
 }
@@ -80,7 +84,8 @@ impl Dataflow {
 pub struct SourceImport {
     pub shard: ShardId,
     pub types: Vec<ColumnType>,
-    /// Applied to each row as it enters the dataflow, so that unneeded columns and rows are never kept.
+    /// Applied to each row as it enters the dataflow, so that unneeded columns and rows are never
+    /// kept.
     pub mfp: Mfp,
 }
 
@@ -103,8 +108,9 @@ pub struct Export {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ExportKind {
-    /// An arrangement by `key`, served to peeks and to other dataflows. A materialized view is arranged by its unique key if it has one,
-    /// else by all its columns; the value holds the columns that are not plain key columns ([`KeyValPermutation`]).
+    /// An arrangement by `key`, served to peeks and to other dataflows. A materialized view is
+    /// arranged by its unique key if it has one, else by all its columns; the value holds the
+    /// columns that are not plain key columns ([`KeyValPermutation`]).
     Index {
         key: Vec<ScalarExpr>,
         types: Vec<ColumnType>,
@@ -118,8 +124,8 @@ pub enum ExportKind {
 
 /// How a row is split into an arrangement's key and value, and put together again.
 ///
-/// `key[i]` is expression `i` of the key. The value is the row's columns that are not themselves key expressions, in order.
-/// Column `c` of the row is column `permutation[c]` of key ++ value.
+/// `key[i]` is expression `i` of the key. The value is the row's columns that are not themselves
+/// key expressions, in order. Column `c` of the row is column `permutation[c]` of key ++ value.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KeyValPermutation {
     pub key: Vec<ScalarExpr>,
@@ -162,8 +168,9 @@ pub enum Node {
     Get {
         id: Id,
     },
-    /// The arrangement of `id` by `key` (imported, or made by an `ArrangeBy` bound to `id`), read as a collection through `mfp`;
-    /// with `lookup`, only the rows whose key equals one of the literal rows.
+    /// The arrangement of `id` by `key` (imported, or made by an `ArrangeBy` bound to `id`), read
+    /// as a collection through `mfp`; with `lookup`, only the rows whose key equals one of the
+    /// literal rows.
     GetArrangement {
         id: Id,
         key: Vec<ScalarExpr>,
@@ -222,7 +229,8 @@ pub enum Node {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum JoinPlan {
-    /// `start` streams through the stages; each stage looks the stream's key up in one input's arrangement.
+    /// `start` streams through the stages; each stage looks the stream's key up in one input's
+    /// arrangement.
     Linear {
         start: usize,
         initial: Mfp,
@@ -243,8 +251,9 @@ pub struct DeltaPath {
 
 /// Joins the stream with the arrangement of input `lookup` by `lookup_key`.
 ///
-/// The stage's rows are: the stream's row, then the looked-up row's columns in their original order; `closure` reads those and gives the
-/// next stream row. After the last stage the stream is the join's output.
+/// The stage's rows are: the stream's row, then the looked-up row's columns in their original
+/// order; `closure` reads those and gives the next stream row. After the last stage the stream is
+/// the join's output.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct JoinStage {
     pub lookup: usize,

@@ -4,7 +4,8 @@ use repr::{Diff, Row, SqlError, SqlState};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// How many times the limit of one step all of them may hold together: input and output of a step are there at the same time.
+/// How many times the limit of one step all of them may hold together: input and output of a step
+/// are there at the same time.
 const STEPS: usize = 2;
 /// Bytes of a step that are not looked at together with those of the others.
 const UNCOUNTED_MAX: usize = 64 * 1024;
@@ -12,7 +13,8 @@ const UNCOUNTED_MAX: usize = 64 * 1024;
 /// What is taken from a pool at a time: less than that is not counted.
 pub(crate) const PIECE: usize = 1 << 20;
 
-/// What an [`Account`] holds without asking its pool: ordinary sessions go on working while a query has all of it.
+/// What an [`Account`] holds without asking its pool: ordinary sessions go on working while a query
+/// has all of it.
 const UNCHARGED_MAX: usize = 8 << 20;
 
 /// What the queries of a process or of a session may hold together, their answers included.
@@ -135,7 +137,8 @@ impl Drop for Share {
     }
 }
 
-/// Adds up many small things that a session keeps between statements, and holds their sum in a pool.
+/// Adds up many small things that a session keeps between statements, and holds their sum in a
+/// pool.
 #[derive(Debug)]
 pub struct Account(Mutex<(usize, Share)>);
 

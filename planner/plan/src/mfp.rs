@@ -1,7 +1,8 @@
 //! Map, filter and project fused into one pass over a row.
 //!
-//! What a block means is defined by [`Mfp::eval`]: a row is dropped if a predicate is not true, even where another predicate or a
-//! mapped expression fails; an error is raised only where it decides something. [`MfpPlan`] computes the same, fast.
+//! What a block means is defined by [`Mfp::eval`]: a row is dropped if a predicate is not true,
+//! even where another predicate or a mapped expression fails; an error is raised only where it
+//! decides something. [`MfpPlan`] computes the same, fast.
 
 mod build;
 mod optimize;
@@ -17,19 +18,21 @@ use repr::SqlState;
 use repr::{Datum, Row, RowArena, SqlError, Timestamp};
 use serde::{Deserialize, Serialize};
 
-/// Appends `expressions` to the input columns, drops rows for which a predicate is not true, keeps the `projection` columns.
+/// Appends `expressions` to the input columns, drops rows for which a predicate is not true, keeps
+/// the `projection` columns.
 ///
-/// Expression `i` may read the input columns and expressions before it (column `input_arity + j`, `j < i`). A predicate
-/// `(n, p)` is evaluated as soon as the first `n` columns (input and mapped) are known; predicates are sorted by `n`.
-/// An expression whose column is neither projected nor read is not evaluated.
+/// Expression `i` may read the input columns and expressions before it (column `input_arity + j`,
+/// `j < i`). A predicate `(n, p)` is evaluated as soon as the first `n` columns (input and mapped)
+/// are known; predicates are sorted by `n`. An expression whose column is neither projected nor
+/// read is not evaluated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Mfp {
     pub input_arity: usize,
     pub expressions: Vec<ScalarExpr>,
     pub predicates: Vec<(usize, ScalarExpr)>,
     pub projection: Vec<usize>,
-    /// Temporal filters: the row is present at time `t` only if every bound holds. Expressions evaluate to `mz_timestamp` over
-    /// the mapped row; NULL means that the bound never holds.
+    /// Temporal filters: the row is present at time `t` only if every bound holds. Expressions
+    /// evaluate to `mz_timestamp` over the mapped row; NULL means that the bound never holds.
     pub temporal: Vec<TemporalBound>,
 }
 
@@ -66,10 +69,12 @@ impl Mfp {
         self.projection.len()
     }
 
-    /// The reference semantics: the output row, or nothing if the row is dropped. Temporal bounds are ignored.
+    /// The reference semantics: the output row, or nothing if the row is dropped. Temporal bounds
+    /// are ignored.
     ///
     /// # Errors
-    /// If no predicate drops the row: the least error of the predicates, else the least of the projected columns.
+    /// If no predicate drops the row: the least error of the predicates, else the least of the
+    /// projected columns.
     pub fn eval(&self, ctx: &EvalCtx, input: &[Datum<'_>]) -> Result<Option<Row>, SqlError> {
         let plain = Mfp {
             temporal: vec![],
@@ -78,7 +83,8 @@ impl Mfp {
         Ok(plain.eval_temporal(ctx, input)?.map(|(row, _)| row))
     }
 
-    /// As [`Mfp::eval`], with the times at which the row is present; a row that is never present is dropped.
+    /// As [`Mfp::eval`], with the times at which the row is present; a row that is never present is
+    /// dropped.
     pub fn eval_temporal(
         &self,
         ctx: &EvalCtx,
@@ -156,7 +162,8 @@ impl Interval {
         self.lower <= time && self.upper.is_none_or(|upper| time < upper)
     }
 
-    /// Keeps the times that satisfy the bound, whose expression has this value. The greatest timestamp stands for "never reached".
+    /// Keeps the times that satisfy the bound, whose expression has this value. The greatest
+    /// timestamp stands for "never reached".
     fn restrict(&mut self, bound: &TemporalBound, time: Timestamp) {
         match bound {
             TemporalBound::From(_) => self.lower = self.lower.max(time),

@@ -1,7 +1,7 @@
 //! The relational language of the optimizer: a tree over multisets of rows.
 //!
-//! A [`Mir`] denotes a collection: a finite map from rows to multiplicities, at every time. Every rewrite keeps that meaning;
-//! [`crate::eval`] is its definition.
+//! A [`Mir`] denotes a collection: a finite map from rows to multiplicities, at every time. Every
+//! rewrite keeps that meaning; [`crate::eval`] is its definition.
 
 mod keys;
 mod typing;
@@ -69,20 +69,22 @@ pub enum Mir {
         input: Box<Mir>,
         predicates: Vec<ScalarExpr>,
     },
-    /// The rows of the cross product for which all members of each equivalence class are equal and not NULL.
+    /// The rows of the cross product for which all members of each equivalence class are equal and
+    /// not NULL.
     Join {
         inputs: Vec<Mir>,
         equivalences: Vec<Vec<ScalarExpr>>,
         implementation: JoinImplementation,
     },
-    /// Output: the group key, then one column per aggregate. Without group key: no row over an empty input (the planner adds the
-    /// default row of SQL's global aggregates by a union).
+    /// Output: the group key, then one column per aggregate. Without group key: no row over an
+    /// empty input (the planner adds the default row of SQL's global aggregates by a union).
     Reduce {
         input: Box<Mir>,
         group_key: Vec<ScalarExpr>,
         aggregates: Vec<AggregateExpr>,
     },
-    /// Per group, the rows from `offset` on, at most `limit`, in `order_key` order (ties broken by the whole row).
+    /// Per group, the rows from `offset` on, at most `limit`, in `order_key` order (ties broken by
+    /// the whole row).
     TopK {
         input: Box<Mir>,
         group_key: Vec<usize>,
@@ -101,8 +103,9 @@ pub enum Mir {
         input: Box<Mir>,
         keys: Vec<Vec<ScalarExpr>>,
     },
-    /// The rows of `base`, then what `step` makes of them, then what it makes of those, until it makes none. In `step`, the rows found last are
-    /// bound to local `id`. With `distinct`, a row that equals one found before is none. Runs once: it cannot be maintained.
+    /// The rows of `base`, then what `step` makes of them, then what it makes of those, until it
+    /// makes none. In `step`, the rows found last are bound to local `id`. With `distinct`, a row
+    /// that equals one found before is none. Runs once: it cannot be maintained.
     Recursive {
         id: u64,
         base: Box<Mir>,
@@ -110,7 +113,8 @@ pub enum Mir {
         distinct: bool,
         types: Vec<ColumnType>,
     },
-    /// Appends what the functions give for each row within its partition: the rows with equal values in `partition_key`, in `order_key` order (ties broken by the whole row).
+    /// Appends what the functions give for each row within its partition: the rows with equal
+    /// values in `partition_key`, in `order_key` order (ties broken by the whole row).
     Window {
         input: Box<Mir>,
         partition_key: Vec<usize>,
@@ -124,7 +128,8 @@ pub enum Mir {
 pub enum JoinImplementation {
     #[default]
     Unimplemented,
-    /// Start from input `start`, then join the others one after another. The key is over the columns of the input joined.
+    /// Start from input `start`, then join the others one after another. The key is over the
+    /// columns of the input joined.
     Linear {
         start: usize,
         order: Vec<(usize, Vec<ScalarExpr>)>,
@@ -133,8 +138,10 @@ pub enum JoinImplementation {
     Delta {
         paths: Vec<Vec<(usize, Vec<ScalarExpr>)>>,
     },
-    /// Not chosen yet, and the second of two inputs is a subquery that is computed for the rows of the first. If there are equivalences, the first
-    /// input is a local binding whose rows matter only if they pass the conditions above this join. The optimizer's first rewrite uses this, and removes it.
+    /// Not chosen yet, and the second of two inputs is a subquery that is computed for the rows of
+    /// the first. If there are equivalences, the first input is a local binding whose rows matter
+    /// only if they pass the conditions above this join. The optimizer's first rewrite uses this,
+    /// and removes it.
     Dependent {
         /// Each row of the first input meets exactly one row.
         is_scalar: bool,

@@ -1,8 +1,8 @@
 //! Scalar expressions: a function of one input row.
 //!
-//! Expressions are fully typed when they are built: overloads are resolved, implicit casts are explicit calls, and a
-//! [`ScalarExpr::Call`] carries its result type. Evaluation is in [`crate::scalar::eval`]; the functions are rows of the tables in
-//! [`crate::scalar::func`].
+//! Expressions are fully typed when they are built: overloads are resolved, implicit casts are
+//! explicit calls, and a [`ScalarExpr::Call`] carries its result type. Evaluation is in
+//! [`crate::scalar::eval`]; the functions are rows of the tables in [`crate::scalar::func`].
 
 pub mod catalog_fns;
 pub mod eval;
@@ -25,11 +25,14 @@ pub enum ScalarExpr {
     Column(usize),
     /// A constant, or an error raised whenever it is evaluated.
     Literal(Result<Row, SqlError>, ColumnType),
-    /// The `$n` parameter (0-based) of a prepared statement, replaced by a literal before execution ([`ScalarExpr::bind`]).
+    /// The `$n` parameter (0-based) of a prepared statement, replaced by a literal before execution
+    /// ([`ScalarExpr::bind`]).
     Param(usize, SqlType),
-    /// A value fixed once per statement (for example `now()`), or bounded by the dataflow's time (`mz_now()`).
+    /// A value fixed once per statement (for example `now()`), or bounded by the dataflow's time
+    /// (`mz_now()`).
     Unmaterializable(Unmaterializable),
-    /// A call of a function on evaluated arguments; lazy functions (`and`, `or`, `coalesce`) evaluate their own arguments.
+    /// A call of a function on evaluated arguments; lazy functions (`and`, `or`, `coalesce`)
+    /// evaluate their own arguments.
     Call {
         func: Func,
         args: Vec<ScalarExpr>,
@@ -45,8 +48,9 @@ pub enum ScalarExpr {
 
 /// Values that depend on the statement, the session or the time, not on the row.
 ///
-/// The planner replaces all but [`Unmaterializable::MzNow`] by literals before execution; in a view or an index definition only
-/// `MzNow` is allowed, and only where it becomes a temporal bound of an [`crate::Mfp`].
+/// The planner replaces all but [`Unmaterializable::MzNow`] by literals before execution; in a view
+/// or an index definition only `MzNow` is allowed, and only where it becomes a temporal bound of an
+/// [`crate::Mfp`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Unmaterializable {
     /// `mz_now()`: the logical timestamp at which the row is read.
@@ -65,18 +69,21 @@ pub enum Unmaterializable {
     BackendPid,
     /// `current_setting(name)`-like calls are evaluated by the session before planning of the rest.
     Setting(String),
-    /// A number drawn for one call of `random()` in the text: int8. The call itself is `random_of` that number and the row.
-    /// Two numbers are drawn for a statement; calls with [`SECOND_DRAW`] in them are of the second one.
+    /// A number drawn for one call of `random()` in the text: int8. The call itself is `random_of`
+    /// that number and the row. Two numbers are drawn for a statement; calls with [`SECOND_DRAW`]
+    /// in them are of the second one.
     Random {
         call: u32,
     },
-    /// `currval(sequence)` or, without a sequence, `lastval()`, where it is the same for all rows. The sequence is an OID.
+    /// `currval(sequence)` or, without a sequence, `lastval()`, where it is the same for all rows.
+    /// The sequence is an OID.
     SequenceNumber {
         sequence: Option<u32>,
     },
 }
 
-/// The bit that distinguishes the second draw of [`Unmaterializable::Random`]: a UUID needs more than one number has.
+/// The bit that distinguishes the second draw of [`Unmaterializable::Random`]: a UUID needs more
+/// than one number has.
 pub const SECOND_DRAW: u32 = 1 << 31;
 
 impl ScalarExpr {
@@ -180,7 +187,8 @@ impl ScalarExpr {
         });
     }
 
-    /// Replaces parameters by literals. `params[n]` must have the type the parameter was planned with.
+    /// Replaces parameters by literals. `params[n]` must have the type the parameter was planned
+    /// with.
     pub fn bind(&mut self, params: &[(Row, SqlType)]) {
         self.visit_mut_post(&mut |e| {
             if let ScalarExpr::Param(n, ty) = e {

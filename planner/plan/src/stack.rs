@@ -6,8 +6,8 @@
 use repr::{SqlError, SqlState};
 use std::cell::Cell;
 
-/// Half of the stack of a node's threads (`host::STACK_BYTES`). The other half is for recursion that
-/// cannot fail, such as `Clone` and `Drop`; limits on the depth of trees bound that.
+/// Half of the stack of a node's threads (`host::STACK_BYTES`). The other half is for recursion
+/// that cannot fail, such as `Clone` and `Drop`; limits on the depth of trees bound that.
 const USED_BYTES_MAX: usize = 16 << 20;
 
 thread_local! {

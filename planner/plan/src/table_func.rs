@@ -18,11 +18,13 @@ pub use in_step::StepCall;
 /// A set-returning function applied to each input row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum TableFunc {
-    /// `generate_series(start, stop, step)` over int4 (as int8 arguments and results cast by the planner), int8, or timestamps.
+    /// `generate_series(start, stop, step)` over int4 (as int8 arguments and results cast by the
+    /// planner), int8, or timestamps.
     GenerateSeriesInt32,
     GenerateSeriesInt64,
     GenerateSeriesTimestamp,
-    /// Days and months are those of the zone that the fourth argument names ([`TimeZone::encode`]); older plans have none: UTC.
+    /// Days and months are those of the zone that the fourth argument names ([`TimeZone::encode`]);
+    /// older plans have none: UTC.
     GenerateSeriesTimestampTz,
     /// `unnest(array)`.
     Unnest {
@@ -30,9 +32,11 @@ pub enum TableFunc {
     },
     /// `generate_subscripts(array, dim)`: int4.
     GenerateSubscripts,
-    /// `regexp_split_to_table`-free way to repeat a row: emits the row as many times as its int8 argument says.
+    /// `regexp_split_to_table`-free way to repeat a row: emits the row as many times as its int8
+    /// argument says.
     Repeat,
-    /// `regexp_matches(text, pattern [, flags])` as release 0.1.0 did it: the groups of each match, a text array.
+    /// `regexp_matches(text, pattern [, flags])` as release 0.1.0 did it: the groups of each match,
+    /// a text array.
     RegexpMatches,
     /// `generate_series(start, stop, step)` over numeric.
     GenerateSeriesNumeric,
@@ -40,8 +44,8 @@ pub enum TableFunc {
     Once {
         width: usize,
     },
-    /// Several functions in step: row `n` has what each of them returns as its row `n`, NULL where it has returned all. With
-    /// `ordinality` the number of the row follows, an int8 from 1 on.
+    /// Several functions in step: row `n` has what each of them returns as its row `n`, NULL where
+    /// it has returned all. With `ordinality` the number of the row follows, an int8 from 1 on.
     InStep {
         calls: Vec<StepCall>,
         ordinality: bool,
@@ -50,7 +54,8 @@ pub enum TableFunc {
     Record {
         of: Box<TableFunc>,
     },
-    /// `_pg_expandarray(array)`: each element of a one-dimensional array, and its number from 1 on, an int4.
+    /// `_pg_expandarray(array)`: each element of a one-dimensional array, and its number from 1 on,
+    /// an int4.
     ExpandArray {
         element: SqlType,
     },
@@ -156,8 +161,8 @@ impl TableFunc {
         )
     }
 
-    /// The rows for these arguments. Rows are made as the iterator is read: series can be endless for all practical purposes, so
-    /// whoever reads them counts.
+    /// The rows for these arguments. Rows are made as the iterator is read: series can be endless
+    /// for all practical purposes, so whoever reads them counts.
     ///
     /// # Errors
     /// A step of zero, or a timestamp beyond the range of the type.
@@ -327,7 +332,8 @@ fn numbers(args: &[Datum<'_>]) -> Result<impl Iterator<Item = Decimal> + use<>, 
     Ok(std::iter::successors(Some(start), next).take_while(in_range))
 }
 
-/// From `start` to `stop`. PostgreSQL fails where a step leaves the range of the type; the series just ends here.
+/// From `start` to `stop`. PostgreSQL fails where a step leaves the range of the type; the series
+/// just ends here.
 fn moments(
     start: PgTimestamp,
     stop: PgTimestamp,

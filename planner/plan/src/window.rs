@@ -1,9 +1,12 @@
 //! Window functions: values that a row gets from the rows around it.
 //!
-//! Rows with equal partition keys are a *partition*. Its rows are in the order of the window; *peers* are rows that this order does not tell apart. Peers come in the order of
-//! their bytes, so that the order is total, and the same wherever a plan runs. A row that occurs several times has as many positions, one after another.
+//! Rows with equal partition keys are a *partition*. Its rows are in the order of the window;
+//! *peers* are rows that this order does not tell apart. Peers come in the order of their bytes, so
+//! that the order is total, and the same wherever a plan runs. A row that occurs several times has
+//! as many positions, one after another.
 //!
-//! [`crate::eval`] says what the functions mean. [`Evaluation`] computes the same without looking at every row for every row; crate `once` and dataflows use it.
+//! [`crate::eval`] says what the functions mean. [`Evaluation`] computes the same without looking
+//! at every row for every row; crate `once` and dataflows use it.
 
 mod accumulate;
 mod exact;
@@ -46,7 +49,8 @@ pub enum WindowFunc {
     CumeDist,
     /// The argument: how many buckets, int4.
     Ntile,
-    /// The arguments: value; offset, int4; what is returned beyond the partition's end. The last two may be missing.
+    /// The arguments: value; offset, int4; what is returned beyond the partition's end. The last
+    /// two may be missing.
     Lag,
     Lead,
     FirstValue,
@@ -57,7 +61,8 @@ pub enum WindowFunc {
     Aggregate(AggregateFunc),
 }
 
-/// Which rows around a row are looked at. The planner has expressions in place of operands at first.
+/// Which rows around a row are looked at. The planner has expressions in place of operands at
+/// first.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Frame<O = Operand> {
     pub units: FrameUnits,
@@ -79,10 +84,12 @@ pub enum Bound<O = Operand> {
     /// The first or the last row of the partition.
     Unbounded,
     CurrentRow,
-    /// So many rows or groups of peers before the current one, int8. It is the same for the whole partition.
+    /// So many rows or groups of peers before the current one, int8. It is the same for the whole
+    /// partition.
     Preceding(O),
     Following(O),
-    /// The value that the window's only column of order may reach from the current row on, as the function `frame_reach` makes it.
+    /// The value that the window's only column of order may reach from the current row on, as the
+    /// function `frame_reach` makes it.
     Reach(O),
 }
 
@@ -109,7 +116,8 @@ impl<O> Default for Frame<O> {
     }
 }
 
-/// Frames of more rows than this are summed up exactly if their start moves: sums of floats that were added one by one cannot be taken apart again.
+/// Frames of more rows than this are summed up exactly if their start moves: sums of floats that
+/// were added one by one cannot be taken apart again.
 pub(crate) const ORDERED_FLOATS_MAX: usize = 1000;
 
 /// The most rows that a partition may have, copies included.
@@ -184,8 +192,9 @@ impl WindowExpr {
         }
     }
 
-    /// Whether peers get the same value, or one that depends on their own arguments only, however they are ordered. The other functions depend on all columns of the input, which
-    /// decide between peers.
+    /// Whether peers get the same value, or one that depends on their own arguments only, however
+    /// they are ordered. The other functions depend on all columns of the input, which decide
+    /// between peers.
     pub fn ignores_ties(&self) -> bool {
         match &self.func {
             WindowFunc::Rank
@@ -307,7 +316,8 @@ pub fn partition_order(partition_key: &[usize]) -> Vec<ColumnOrder> {
     partition_key.iter().map(ascending).collect()
 }
 
-/// The bucket of a row of `total` in `buckets` of them, which differ by one row at most; the larger ones come first. `place` counts from 0.
+/// The bucket of a row of `total` in `buckets` of them, which differ by one row at most; the larger
+/// ones come first. `place` counts from 0.
 ///
 /// # Errors
 /// 22014 if there is no bucket.

@@ -10,8 +10,8 @@ const CHUNK_BYTES_MIN: usize = 1024;
 /// Chunks double up to this size.
 const CHUNK_BYTES_MAX: usize = 1024 * 1024;
 
-/// A bump allocator of bytes. What is pushed lives as long as the borrow of the arena; `clear` frees
-/// it and keeps the memory for the next use.
+/// A bump allocator of bytes. What is pushed lives as long as the borrow of the arena; `clear`
+/// frees it and keeps the memory for the next use.
 #[derive(Default)]
 pub struct RowArena {
     /// Invariant: a chunk's buffer never grows in place beyond its capacity, so addresses inside it
@@ -43,10 +43,10 @@ impl RowArena {
         let start = chunk.len();
         chunk.extend_from_slice(bytes);
         let copied: *const [u8] = &chunk[start..];
-        // SAFETY: the chunk had the capacity, so `extend_from_slice` did not move its buffer, and no
-        // later push moves it either. Written bytes are never written again before `clear`, which
-        // needs `&mut self` and hence the end of the returned borrow. Moving the `Vec` inside the
-        // outer vector does not move its heap buffer.
+        // SAFETY: the chunk had the capacity, so `extend_from_slice` did not move its buffer, and
+        // no later push moves it either. Written bytes are never written again before `clear`,
+        // which needs `&mut self` and hence the end of the returned borrow. Moving the `Vec` inside
+        // the outer vector does not move its heap buffer.
         unsafe { &*copied }
     }
 
@@ -82,8 +82,10 @@ impl RowArena {
         let mut chunks = self.chunks.borrow_mut();
         let before_last = chunks.len().saturating_sub(1);
         chunks.insert(before_last, buffer);
-        // SAFETY: moving the `Vec` does not move its heap buffer, which has no room left that later pushes would look for: only the last chunk is filled. If this one is the
-        // last, what is appended fits its capacity, so that the buffer stays where it is. It lives until `clear`, as in `push_bytes`.
+        // SAFETY: moving the `Vec` does not move its heap buffer, which has no room left that later
+        // pushes would look for: only the last chunk is filled. If this one is the last, what is
+        // appended fits its capacity, so that the buffer stays where it is. It lives until `clear`,
+        // as in `push_bytes`.
         unsafe { &*kept }
     }
 
@@ -136,7 +138,8 @@ impl RowArena {
         }
     }
 
-    /// Frees everything pushed so far and keeps the last chunk for reuse, unless it was made for one large value.
+    /// Frees everything pushed so far and keeps the last chunk for reuse, unless it was made for
+    /// one large value.
     pub fn clear(&mut self) {
         let chunks = self.chunks.get_mut();
         if let Some(mut last) = chunks.pop() {

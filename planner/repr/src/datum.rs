@@ -22,8 +22,8 @@ pub struct Uuid(pub [u8; 16]);
 
 /// One SQL value, borrowing its variable-length part.
 ///
-/// Text-like types (`text`, `varchar`, `bpchar`, `name`, `"char"`, `unknown`) are `String`; `oid` and
-/// its aliases (`regclass`, ...) are `Oid`.
+/// Text-like types (`text`, `varchar`, `bpchar`, `name`, `"char"`, `unknown`) are `String`; `oid`
+/// and its aliases (`regclass`, ...) are `Oid`.
 ///
 /// `Eq`, `Ord` and `Hash` follow SQL within one type: numerics by value, NaN greatest and equal to
 /// itself, intervals by their justified length. NULL equals NULL here and comes after everything
@@ -175,8 +175,9 @@ impl<'a> Datum<'a> {
 
     /// The representative of all datums that are SQL-equal to this one under type `ty`: after it,
     /// equal packed bytes mean SQL-equal values. Values of types that differ in their modifier
-    /// compare only after both were made canonical without one. Costs nothing where [`SqlType::needs_key_canonical`]
-    /// is false. A trimmed string borrows from `self`; only arrays, records, large numerics and `jsonb` use the arena.
+    /// compare only after both were made canonical without one. Costs nothing where
+    /// [`SqlType::needs_key_canonical`] is false. A trimmed string borrows from `self`; only
+    /// arrays, records, large numerics and `jsonb` use the arena.
     pub fn key_canonical(self, ty: &SqlType, arena: &'a RowArena) -> Datum<'a> {
         match (self, ty) {
             (Datum::Numeric(_) | Datum::Decimal(_), SqlType::Numeric(Some(_)))
@@ -211,8 +212,8 @@ impl<'a> Datum<'a> {
         }
     }
 
-    /// The first level at which every node can read the datum in a row. A release that stores a new kind of value adds it here, and its functions
-    /// must not make one below that level.
+    /// The first level at which every node can read the datum in a row. A release that stores a new
+    /// kind of value adds it here, and its functions must not make one below that level.
     pub fn level(self) -> Level {
         match self {
             Datum::Decimal(_) | Datum::Jsonb(_) | Datum::Enum(_) | Datum::Inet(_) => Level(1),

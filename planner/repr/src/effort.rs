@@ -1,7 +1,7 @@
 //! Reports conversions whose cost does not follow the length of their input.
 //!
-//! The eight bytes of `1e131000` take milliseconds to read and 54 KB to keep, and an array or a JSON
-//! text may have any number of them. Only the caller knows whether that is still wanted.
+//! The eight bytes of `1e131000` take milliseconds to read and 54 KB to keep, and an array or a
+//! JSON text may have any number of them. Only the caller knows whether that is still wanted.
 
 use crate::SqlError;
 use std::sync::OnceLock;

@@ -1,7 +1,9 @@
-//! Character sets of files and clients, to and from UTF-8. Names, aliases and errors are PostgreSQL's.
+//! Character sets of files and clients, to and from UTF-8. Names, aliases and errors are
+//! PostgreSQL's.
 //!
-//! Most tables are those of crate `encoding_rs`, which are the web's; `table` has the others. Where PostgreSQL's sets of one byte differ from them, PostgreSQL counts. Of the larger sets, BIG5 and EUC_CN have some
-//! punctuation that is another character here.
+//! Most tables are those of crate `encoding_rs`, which are the web's; `table` has the others. Where
+//! PostgreSQL's sets of one byte differ from them, PostgreSQL counts. Of the larger sets, BIG5 and
+//! EUC_CN have some punctuation that is another character here.
 
 mod table;
 
@@ -38,7 +40,8 @@ struct Set {
 #[derive(Clone, Copy)]
 enum Form {
     Utf8,
-    /// One byte each. The bytes from 0x80 to 0x9f are control characters as in Latin-1, or what the table says.
+    /// One byte each. The bytes from 0x80 to 0x9f are control characters as in Latin-1, or what the
+    /// table says.
     Byte(&'static encoding_rs::Encoding, Controls),
     Bytes(&'static encoding_rs::Encoding),
     /// The table has more characters than the set, whose bytes are all above 0xa0.
@@ -123,7 +126,8 @@ impl Encoding {
         Encoding(&SETS[0])
     }
 
-    /// The character set with this name, however it is written: `utf-8`, `Windows-1250`, `ISO_8859-2`. `None` if PostgreSQL has none of this name.
+    /// The character set with this name, however it is written: `utf-8`, `Windows-1250`,
+    /// `ISO_8859-2`. `None` if PostgreSQL has none of this name.
     ///
     /// # Errors
     /// The name of one that is not converted to and from UTF-8.
@@ -310,7 +314,8 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Appends the next piece of the text as UTF-8; `last`: nothing comes after it. What was read before an error is appended. UTF-8 itself is not checked.
+    /// Appends the next piece of the text as UTF-8; `last`: nothing comes after it. What was read
+    /// before an error is appended. UTF-8 itself is not checked.
     ///
     /// # Errors
     /// 22021, or 22P05 for a byte that stands for nothing.

@@ -1,8 +1,9 @@
 //! Values of enum types.
 //!
-//! PostgreSQL stores the number of a label and looks its place in the order up. Here a value has two parts: a *key*, by which
-//! values are compared, and the label. So rows are compared, sorted and shown without the catalog. A label that is added between
-//! others gets a key between theirs, and no row changes. Keys are fractions: there is always another one between two.
+//! PostgreSQL stores the number of a label and looks its place in the order up. Here a value has
+//! two parts: a *key*, by which values are compared, and the label. So rows are compared, sorted
+//! and shown without the catalog. A label that is added between others gets a key between theirs,
+//! and no row changes. Keys are fractions: there is always another one between two.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -161,7 +162,8 @@ impl fmt::Debug for EnumValue {
     }
 }
 
-/// The place of a label in the order: the digits of a fraction to the base 256, the last of which is not 0.
+/// The place of a label in the order: the digits of a fraction to the base 256, the last of which
+/// is not 0.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EnumKey(Vec<u8>);
 

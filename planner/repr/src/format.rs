@@ -141,8 +141,9 @@ static TIME_FORMS: TimeForms = TimeForms {
     interval: interval_in::parse,
 };
 
-/// Reads a value that a client or a statement gives as text. A number for an `mz_timestamp` may be one of milliseconds
-/// ([`crate::timestamp_of_number`]), which [`parse_datum`] does not know: plans that are stored rely on it.
+/// Reads a value that a client or a statement gives as text. A number for an `mz_timestamp` may be
+/// one of milliseconds ([`crate::timestamp_of_number`]), which [`parse_datum`] does not know: plans
+/// that are stored rely on it.
 ///
 /// # Errors
 /// As [`parse_datum`].

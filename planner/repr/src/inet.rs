@@ -11,14 +11,15 @@ const FAMILY_V6: u8 = 3;
 
 /// The flag of IPv6.
 const V6: u8 = 1;
-/// The flag of the type `cidr`, whose values have no bit set behind the prefix. A value knows its type because the texts differ, also inside
-/// arrays and records.
+/// The flag of the type `cidr`, whose values have no bit set behind the prefix. A value knows its
+/// type because the texts differ, also inside arrays and records.
 const CIDR: u8 = 2;
 
 /// An IP address and how many of its first bits name its network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Inet {
-    /// Most significant byte first. An IPv4 address takes the last four bytes, and the others are 0.
+    /// Most significant byte first. An IPv4 address takes the last four bytes, and the others
+    /// are 0.
     address: [u8; 16],
     /// At most the width of the address.
     prefix_bits: u8,
@@ -123,7 +124,8 @@ impl Inet {
         }
     }
 
-    /// PostgreSQL's binary form: family, length of the prefix, whether it is a `cidr`, length of the address, address.
+    /// PostgreSQL's binary form: family, length of the prefix, whether it is a `cidr`, length of
+    /// the address, address.
     pub(crate) fn to_binary(self) -> Vec<u8> {
         let family = if self.is_v6() { FAMILY_V6 } else { FAMILY_V4 };
         let length = self.width() / 8;

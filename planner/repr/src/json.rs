@@ -1,8 +1,10 @@
 //! `json` and `jsonb`.
 //!
-//! A `json` value is its text, checked when it comes in ([`check_text`]). A `jsonb` value is a [`JsonbRef`]: a tree in one piece of
-//! memory in which a member or element is found without reading the others. [`JsonbWriter`] makes it, `value.rs` describes its bytes.
-//! [`Events`] reads JSON text for both, with PostgreSQL's errors. [`path`] is the language that asks for parts of a value.
+//! A `json` value is its text, checked when it comes in ([`check_text`]). A `jsonb` value is a
+//! [`JsonbRef`]: a tree in one piece of memory in which a member or element is found without
+//! reading the others. [`JsonbWriter`] makes it, `value.rs` describes its bytes. [`Events`] reads
+//! JSON text for both, with PostgreSQL's errors. [`path`] is the language that asks for parts of a
+//! value.
 
 mod events;
 mod exponents;
@@ -59,7 +61,8 @@ pub fn check_text(text: &str) -> Result<&str, SqlError> {
 /// Reads a `jsonb` value from text.
 ///
 /// # Errors
-/// As [`check_text`]; 22P05 for `\u0000`; 22003 for a number that is no numeric; 54000 if the value is too large.
+/// As [`check_text`]; 22P05 for `\u0000`; 22003 for a number that is no numeric; 54000 if the value
+/// is too large.
 pub fn parse_jsonb<'a>(text: &str, arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
     let mut exponents = ExponentBudget::new();
     let mut events = Events::new(text);

@@ -1,10 +1,14 @@
 //! Feature levels: what all nodes of an environment understand.
 //!
-//! Nodes of two releases serve side by side during an upgrade. What a newer release stores, sends or computes differently waits until every member runs that
-//! release: then ENV's leader commits the new [`Level`], each node applies it at the same entry of the log, and older binaries are refused from there on.
+//! Nodes of two releases serve side by side during an upgrade. What a newer release stores, sends
+//! or computes differently waits until every member runs that release: then ENV's leader commits
+//! the new [`Level`], each node applies it at the same entry of the log, and older binaries are
+//! refused from there on.
 //!
-//! To add such a change: compare the catalog's level with the one that brings it, and do below it exactly what the older release does. After a release, the next
-//! change of this kind needs a new level: raise [`Level::NEWEST`] and the version in the root `Cargo.toml`, and add a line to `RELEASES`.
+//! To add such a change: compare the catalog's level with the one that brings it, and do below it
+//! exactly what the older release does. After a release, the next change of this kind needs a new
+//! level: raise [`Level::NEWEST`] and the version in the root `Cargo.toml`, and add a line to
+//! `RELEASES`.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -30,8 +34,8 @@ impl Level {
     /// The highest level that this binary knows.
     pub const NEWEST: Level = Level(2);
 
-    /// The highest level that a node understands, by the version it announces. A release newer than this one counts as [`Level::NEWEST`]; no version, or one that cannot
-    /// be read, as level 0.
+    /// The highest level that a node understands, by the version it announces. A release newer than
+    /// this one counts as [`Level::NEWEST`]; no version, or one that cannot be read, as level 0.
     pub fn of_version(version: &str) -> Level {
         let (release, held) = match version.split_once(HELD_AT) {
             Some((release, held)) => (release, held.parse().ok().map(Level)),

@@ -1,7 +1,8 @@
-//! What texts and names meant before [`Level`](crate::Level) 1, where that was not PostgreSQL's meaning.
+//! What texts and names meant before [`Level`](crate::Level) 1, where that was not PostgreSQL's
+//! meaning.
 //!
-//! Only functions of stored plans use this: a plan means the same for as long as it exists, and on nodes of both releases. It can go
-//! when no plan of level 0 can be left.
+//! Only functions of stored plans use this: a plan means the same for as long as it exists, and on
+//! nodes of both releases. It can go when no plan of level 0 can be left.
 
 mod datetime_in;
 mod interval_in;

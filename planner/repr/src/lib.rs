@@ -1,8 +1,9 @@
 //! Data representation: what a value, a row, a type and a relation are, in memory, on disk, on the
 //! mesh and on the Postgres wire.
 //!
-//! What this is: pure data types and conversions. What this is not: no I/O, no clock, no randomness,
-//! and no SQL functions beyond the arithmetic and calendar primitives which those are made of.
+//! What this is: pure data types and conversions. What this is not: no I/O, no clock, no
+//! randomness, and no SQL functions beyond the arithmetic and calendar primitives which those are
+//! made of.
 //!
 //! # The life of a row
 //!
@@ -13,14 +14,14 @@
 //! re-encoded. Operators read them with a [`DatumIter`] or, when they need few columns, with
 //! [`decode_columns`]. At the end, [`mod@format`] writes text or binary again.
 //!
-//! Two SQL values may be equal without being identical (numeric `1.0` and `1.00`). Whoever uses packed
-//! bytes as a key (joins, grouping, uniqueness) first calls [`Datum::key_canonical`].
+//! Two SQL values may be equal without being identical (numeric `1.0` and `1.00`). Whoever uses
+//! packed bytes as a key (joins, grouping, uniqueness) first calls [`Datum::key_canonical`].
 //!
 //! # Caveats
 //!
 //! * Text compares by bytes (collation "C").
-//! * The byte order of [`Row`] is total, stable and fast, but it is not SQL order: compare datums for
-//!   that.
+//! * The byte order of [`Row`] is total, stable and fast, but it is not SQL order: compare datums
+//!   for that.
 
 pub mod arena;
 pub mod array;
@@ -71,8 +72,9 @@ pub type Timestamp = u64;
 /// The numbers that are taken for milliseconds where they become a [`Timestamp`].
 const MILLIS: std::ops::Range<u64> = 1_000_000_000_000..10_000_000_000_000;
 
-/// The time that a number stands for: microseconds, but milliseconds if it is between 10^12 and 10^13. Those are the years 2001 to 2286 in milliseconds, which many programs
-/// count, and the first months of 1970 in microseconds.
+/// The time that a number stands for: microseconds, but milliseconds if it is between 10^12 and
+/// 10^13. Those are the years 2001 to 2286 in milliseconds, which many programs count, and the
+/// first months of 1970 in microseconds.
 pub fn timestamp_of_number(number: u64) -> Timestamp {
     if MILLIS.contains(&number) {
         number * 1000

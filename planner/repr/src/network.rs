@@ -24,8 +24,8 @@ pub enum NetworkError {
 }
 
 impl Network {
-    /// The network with `address` whose addresses have their first `bits` in common. `None` if an address
-    /// does not have as many.
+    /// The network with `address` whose addresses have their first `bits` in common. `None` if an
+    /// address does not have as many.
     pub fn around(address: IpAddr, bits: u8) -> Option<Network> {
         let first = match address {
             IpAddr::V4(address) => {

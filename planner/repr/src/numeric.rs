@@ -1,8 +1,9 @@
 //! Exact decimal numbers.
 //!
-//! A finite [`Numeric`] is an integer of up to 38 digits and a display scale: `mantissa / 10^scale`.
-//! The scale is part of the value (`1.0` and `1.00` print differently) but not of its SQL equality.
-//! A [`Decimal`] is any numeric that Postgres has; what needs more than 38 digits is only that.
+//! A finite [`Numeric`] is an integer of up to 38 digits and a display scale:
+//! `mantissa / 10^scale`. The scale is part of the value (`1.0` and `1.00` print differently) but
+//! not of its SQL equality. A [`Decimal`] is any numeric that Postgres has; what needs more than 38
+//! digits is only that.
 
 use crate::SqlState;
 use std::cmp::Ordering;
@@ -178,7 +179,8 @@ impl Numeric {
     /// `mantissa / 10^scale`.
     ///
     /// # Errors
-    /// Overflow, if the mantissa has more than 38 digits or the scale is greater than [`SCALE_MAX`].
+    /// Overflow, if the mantissa has more than 38 digits or the scale is greater than
+    /// [`SCALE_MAX`].
     pub fn from_parts(mantissa: i128, scale: u16) -> Result<Numeric, NumericError> {
         if mantissa.unsigned_abs() > Numeric::MANTISSA_MAX as u128 || scale > SCALE_MAX {
             return Err(NumericError::Overflow);

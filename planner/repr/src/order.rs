@@ -2,7 +2,8 @@
 
 use crate::datum::Datum;
 
-/// A number that orders like the value as far as it can tell: a lesser one means a lesser value, an equal one means nothing. NULL has the greatest.
+/// A number that orders like the value as far as it can tell: a lesser one means a lesser value, an
+/// equal one means nothing. NULL has the greatest.
 #[inline]
 pub fn order_prefix(value: Datum<'_>) -> u64 {
     match value {

@@ -47,7 +47,8 @@ pub struct RelationDesc {
     /// Each key is a set of column positions, ascending, whose values no two rows share. The empty
     /// key means: at most one row.
     pub keys: Vec<Vec<usize>>,
-    /// Of a query's answer: which columns of tables and views its columns are, unchanged. Those from the end on are none.
+    /// Of a query's answer: which columns of tables and views its columns are, unchanged. Those
+    /// from the end on are none.
     pub origins: Vec<Option<ColumnOrigin>>,
 }
 

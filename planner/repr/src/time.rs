@@ -101,7 +101,8 @@ impl Interval {
         }
     }
 
-    /// The length in microseconds with months of 30 days and days of 24 hours: what comparisons use.
+    /// The length in microseconds with months of 30 days and days of 24 hours: what comparisons
+    /// use.
     pub fn justified_usecs(self) -> i128 {
         let days = i128::from(self.months) * 30 + i128::from(self.days);
         days * i128::from(USECS_PER_DAY) + i128::from(self.micros)

@@ -1,9 +1,10 @@
 //! Columns of the built-in relations.
 //!
-//! A relation is a line `oid kind name` (kind as in `pg_class.relkind`) followed by indented lines of `column type`; `?` after the type
-//! allows NULL. Relations and columns of `pg_catalog` and `information_schema` are those of PostgreSQL 15, their order and OIDs included, with
-//! types we have instead of those that only PostgreSQL has (`text` for `pg_node_tree`, for example). Relations whose OID PostgreSQL does
-//! not fix have one from 12000 on.
+//! A relation is a line `oid kind name` (kind as in `pg_class.relkind`) followed by indented lines
+//! of `column type`; `?` after the type allows NULL. Relations and columns of `pg_catalog` and
+//! `information_schema` are those of PostgreSQL 15, their order and OIDs included, with types we
+//! have instead of those that only PostgreSQL has (`text` for `pg_node_tree`, for example).
+//! Relations whose OID PostgreSQL does not fix have one from 12000 on.
 
 pub(super) const PG_CATALOG: &str = "
 2601 r pg_am

@@ -2,7 +2,8 @@
 
 use repr::{Datum, Row, SqlType};
 
-/// Words by what they may be used for: code, description, and the words. Behind a word a dash means that it is a column's label only after AS.
+/// Words by what they may be used for: code, description, and the words. Behind a word a dash means
+/// that it is a column's label only after AS.
 const WORDS: [(&str, &str, &str); 4] = [
     (
         "U",

@@ -14,7 +14,8 @@ pub struct Storage {
     pub io: [(&'static str, u32); 4],
 }
 
-/// type, alignment, storage, passed by value, then the functions that read and write it with their OIDs.
+/// type, alignment, storage, passed by value, then the functions that read and write it with their
+/// OIDs.
 const STORAGE: &str = "
 bool c p t boolin 1242 boolout 1243 boolrecv 2436 boolsend 2437
 bytea i x f byteain 1244 byteaout 31 bytearecv 2412 byteasend 2413

@@ -60,7 +60,8 @@ fn spread(name: &str) -> Option<Spread> {
     Some(Spread { sample, root })
 }
 
-/// The value of the call: an aggregate, or for `avg` a quotient of two. `scale` finds the fixed display scale of a numeric argument.
+/// The value of the call: an aggregate, or for `avg` a quotient of two. `scale` finds the fixed
+/// display scale of a numeric argument.
 pub fn plan_aggregate(
     coercer: &Coercer<'_>,
     call: AggregateCall,

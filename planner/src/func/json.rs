@@ -1,5 +1,6 @@
-//! Calls that turn values into JSON. A datum does not tell which texts are `json`, nor the names of a record's fields: the functions get
-//! that as one more argument, the *shape* ([`plan::scalar::func`]'s `json/build.rs` says what is in it).
+//! Calls that turn values into JSON. A datum does not tell which texts are `json`, nor the names of
+//! a record's fields: the functions get that as one more argument, the *shape*
+//! ([`plan::scalar::func`]'s `json/build.rs` says what is in it).
 
 use super::{Candidate, exact};
 use crate::hir::HirScalar;

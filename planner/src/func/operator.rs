@@ -11,7 +11,8 @@ use repr::{SqlError, SqlState, SqlType};
 use std::sync::OnceLock;
 use syntax::error::unsupported_feature;
 
-/// Operators that are neither comparisons nor arithmetic on numbers. `name(left, right)`, or `name(right)` for prefix operators.
+/// Operators that are neither comparisons nor arithmetic on numbers. `name(left, right)`, or
+/// `name(right)` for prefix operators.
 const OPERATORS: &str = "
 +(date,int4) date date_pli
 +(date,interval) timestamp date_pl_interval
@@ -306,7 +307,8 @@ fn is_number(ty: &SqlType) -> bool {
     )
 }
 
-/// Comparisons exist for every type with itself; different types are compared as the one that both convert to.
+/// Comparisons exist for every type with itself; different types are compared as the one that both
+/// convert to.
 fn comparison(
     coercer: &Coercer<'_>,
     func: &str,
@@ -378,7 +380,8 @@ fn left_type(ty: &SqlType) -> Typed {
     Typed::new(HirScalar::null(ty.clone()), ty.clone())
 }
 
-/// A literal next to a narrower integer takes its type if it fits, so that the other side stays a plain column.
+/// A literal next to a narrower integer takes its type if it fits, so that the other side stays a
+/// plain column.
 fn narrow(side: Typed, other: &Typed) -> Typed {
     if matches!(other.expr, HirScalar::Literal(..)) {
         return side;
@@ -440,7 +443,8 @@ pub fn comparison_type(left: &SqlType, right: &SqlType) -> Option<SqlType> {
         }
         (SqlType::Record(_), _) | (_, SqlType::Record(_)) => None,
         (l, r) if l.same_base(r) => Some(bare(l)),
-        // Binary-compatible types are compared as the string type of the other, text before the others.
+        // Binary-compatible types are compared as the string type of the other, text before the
+        // others.
         (SqlType::Char(_), SqlType::Varchar(_)) | (SqlType::Varchar(_), SqlType::Char(_)) => {
             Some(SqlType::Char(None))
         }

@@ -18,7 +18,8 @@ pub enum Choice<'a> {
     Ambiguous,
 }
 
-/// The overload that a call with arguments of these types means; `unknown` stands for constants without a type.
+/// The overload that a call with arguments of these types means; `unknown` stands for constants
+/// without a type.
 pub fn select<'a>(signatures: &'a [Signature], types: &[SqlType]) -> Choice<'a> {
     let mut candidates: Vec<Candidate<'a>> = signatures
         .iter()
@@ -73,8 +74,8 @@ fn keep_most(candidates: &mut Vec<Candidate<'_>>, score: impl Fn(&Candidate<'_>)
     }
 }
 
-/// For each unknown argument: the string category if some candidate accepts it, else the one category that all accept; then, within it,
-/// preferred types.
+/// For each unknown argument: the string category if some candidate accepts it, else the one
+/// category that all accept; then, within it, preferred types.
 fn resolve_unknowns(candidates: &mut Vec<Candidate<'_>>, types: &[SqlType]) {
     for (i, ty) in types.iter().enumerate() {
         if *ty != SqlType::Unknown || candidates.len() < 2 {

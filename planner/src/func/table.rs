@@ -1,9 +1,12 @@
-//! All functions of SQL, with their signatures and what they do. Calls, `pg_proc` and docs/reference/functions.md come from these tables.
+//! All functions of SQL, with their signatures and what they do. Calls, `pg_proc` and
+//! docs/reference/functions.md come from these tables.
 //!
-//! A line `name(type, type) result implementation` is a signature, with the names of PostgreSQL's catalog. A line that begins with `:`
-//! describes the signatures since the last such line, and one with `#` begins a section of the documentation.
+//! A line `name(type, type) result implementation` is a signature, with the names of PostgreSQL's
+//! catalog. A line that begins with `:` describes the signatures since the last such line, and one
+//! with `#` begins a section of the documentation.
 
-/// Ordinary functions. A call is planned from these lines alone, and the last word names the [`plan::Func`] that evaluates it.
+/// Ordinary functions. A call is planned from these lines alone, and the last word names the
+/// [`plan::Func`] that evaluates it.
 pub(crate) const FUNCTIONS: &str = "
 # Numbers
 abs(int2) int2 int2abs
@@ -721,7 +724,8 @@ pg_tablespace_location(oid) text tablespace_location
 : An empty text.
 ";
 
-/// Functions whose calls `query/` plans, because they depend on the session, act, or return rows. The last word is `pg_proc.prosrc`.
+/// Functions whose calls `query/` plans, because they depend on the session, act, or return rows.
+/// The last word is `pg_proc.prosrc`.
 pub(crate) const OF_THE_PLANNER: &str = "
 # The session and its statement
 now() timestamptz now

@@ -1,13 +1,15 @@
 //! The outer keys of a subquery: the distinct values that it reads from the enclosing rows.
 //!
-//! A subquery's result depends only on these values, so rows that agree in them share one computation.
+//! A subquery's result depends only on these values, so rows that agree in them share one
+//! computation.
 //!
 //! ```text
 //! input (a, b): (1, x), (1, y), (2, x)      the subquery reads a
 //! keys (a):     (1), (2)
 //! ```
 //!
-//! The input is read twice, for the keys and for the join back, so it is bound to a local name. Whatever reads either binding must be passed through `Correlation::close`.
+//! The input is read twice, for the keys and for the join back, so it is bound to a local name.
+//! Whatever reads either binding must be passed through `Correlation::close`.
 
 use super::scalar::column;
 use super::{Lower, Lowered, Outer, bind, get_local, identity, map, same_key};
@@ -51,8 +53,8 @@ impl Correlation {
 }
 
 impl Lower {
-    /// Finds the columns of `input` that the relation reads, binds `input` if there are any, and makes the distinct keys. A guard is appended to `input`, and
-    /// is the last column of the keys.
+    /// Finds the columns of `input` that the relation reads, binds `input` if there are any, and
+    /// makes the distinct keys. A guard is appended to `input`, and is the last column of the keys.
     pub(super) fn correlate(
         &mut self,
         relation: &Hir,

@@ -9,11 +9,15 @@
 //!     Distinct (Project customer (o))
 //! ```
 //!
-//! The second input is distinct, so a row of the first matches at most once and keeps its multiplicity. NOT EXISTS is the input minus this semijoin.
+//! The second input is distinct, so a row of the first matches at most once and keeps its
+//! multiplicity. NOT EXISTS is the input minus this semijoin.
 //!
-//! The plan above needs no outer keys. It applies only if every correlated predicate equates an expression over the subquery's row with one over enclosing rows. Any other subquery is computed for its outer keys.
+//! The plan above needs no outer keys. It applies only if every correlated predicate equates an
+//! expression over the subquery's row with one over enclosing rows. Any other subquery is computed
+//! for its outer keys.
 //!
-//! IN and NOT IN are split into existence tests, which is right only where NULL and FALSE both drop the row. An EXISTS whose value is needed is lowered as a scalar.
+//! IN and NOT IN are split into existence tests, which is right only where NULL and FALSE both drop
+//! the row. An EXISTS whose value is needed is lowered as a scalar.
 
 use super::{
     Lower, Lowered, Outer, bind, canonical, dependent_join, get_local, join, negate, project, union,
@@ -40,8 +44,9 @@ pub(super) fn as_exists(predicate: HirScalar) -> Result<(Hir, bool), HirScalar> 
     }
 }
 
-/// Conjuncts that are true exactly for the rows for which the predicate is. Whether a predicate is FALSE or NULL does not matter in a
-/// filter, which takes `IN` and `NOT IN` apart into existence tests.
+/// Conjuncts that are true exactly for the rows for which the predicate is. Whether a predicate is
+/// FALSE or NULL does not matter in a filter, which takes `IN` and `NOT IN` apart into existence
+/// tests.
 pub(super) fn conditions(predicate: HirScalar) -> Vec<HirScalar> {
     match predicate {
         HirScalar::If { cond, then, els } => match (is_true(&then), is_true(&els)) {
@@ -97,7 +102,8 @@ fn negation(scalar: HirScalar) -> HirScalar {
     }
 }
 
-/// A relation whose only correlation is that some of its expressions equal expressions of the outer row.
+/// A relation whose only correlation is that some of its expressions equal expressions of the outer
+/// row.
 struct EquiCorrelation {
     /// Reads no enclosing row.
     base: Hir,
@@ -179,7 +185,8 @@ impl Lower {
         Ok(Lowered { mir, types })
     }
 
-    /// The first `arity` columns of the rows of `input` that join (negated: do not join) with `present`, whose rows are distinct.
+    /// The first `arity` columns of the rows of `input` that join (negated: do not join) with
+    /// `present`, whose rows are distinct.
     fn keep(
         &mut self,
         input: Lowered,

@@ -1,11 +1,13 @@
 //! Subqueries that a condition keeps from being evaluated.
 //!
-//! In `CASE WHEN jsonb_typeof(j) = 'array' THEN (SELECT count(*) FROM jsonb_array_elements(j)) END` the subquery must not see a row that holds an
-//! object. But a subquery becomes a join, which is computed before the CASE. So the conditions on the way to a subquery, its *guard*, become one more
-//! column of its keys. The subquery is computed for the keys where that column is true; the others get NULL, which the CASE never reads.
+//! In `CASE WHEN jsonb_typeof(j) = 'array' THEN (SELECT count(*) FROM jsonb_array_elements(j)) END`
+//! the subquery must not see a row that holds an object. But a subquery becomes a join, which is
+//! computed before the CASE. So the conditions on the way to a subquery, its *guard*, become one
+//! more column of its keys. The subquery is computed for the keys where that column is true; the
+//! others get NULL, which the CASE never reads.
 //!
-//! CASE, COALESCE, AND and OR guard their later operands. A subquery that cannot fail is computed without its guard: that plan is smaller, and
-//! changes of the guard cost nothing.
+//! CASE, COALESCE, AND and OR guard their later operands. A subquery that cannot fail is computed
+//! without its guard: that plan is smaller, and changes of the guard cost nothing.
 //!
 //! ```text
 //! keys without a guard:  Distinct (j)
@@ -17,7 +19,8 @@ use crate::mir::expr;
 use plan::{Func, ScalarExpr};
 use repr::SqlType;
 
-/// The conditions under which an operand is evaluated, over the columns of the input. None of them is ever NULL.
+/// The conditions under which an operand is evaluated, over the columns of the input. None of them
+/// is ever NULL.
 #[derive(Default)]
 pub(super) struct SubqueryGuard {
     conditions: Vec<ScalarExpr>,
@@ -46,7 +49,8 @@ impl SubqueryGuard {
     }
 }
 
-/// What an operand of the function has to pass for the later ones to be evaluated; `None` if they always are.
+/// What an operand of the function has to pass for the later ones to be evaluated; `None` if they
+/// always are.
 pub(super) fn short_circuit_test(func: Func) -> Option<&'static str> {
     if expr::is_and(func) {
         Some("is_not_false")
@@ -57,7 +61,8 @@ pub(super) fn short_circuit_test(func: Func) -> Option<&'static str> {
     }
 }
 
-/// Whether the branches are those of `x IN (query)`. Its tests repeat a query that the first of them has evaluated, so they need no guard.
+/// Whether the branches are those of `x IN (query)`. Its tests repeat a query that the first of
+/// them has evaluated, so they need no guard.
 pub(super) fn is_quantified(cond: &HirScalar, then: &HirScalar, els: &HirScalar) -> bool {
     let HirScalar::If {
         then: unknown,
@@ -73,7 +78,8 @@ pub(super) fn is_quantified(cond: &HirScalar, then: &HirScalar, els: &HirScalar)
         && otherwise.as_literal().is_some()
 }
 
-/// Whether computing the relation may raise an error, or never end. What it reads is computed by itself, and does not count.
+/// Whether computing the relation may raise an error, or never end. What it reads is computed by
+/// itself, and does not count.
 pub(super) fn can_fail(relation: &Hir) -> bool {
     let by_itself = match relation {
         Hir::FlatMap { .. } | Hir::Recursive { .. } | Hir::Working { .. } | Hir::Window { .. } => {
@@ -119,8 +125,9 @@ fn scalar_can_fail(scalar: &HirScalar) -> bool {
     })
 }
 
-/// A predicate of a guarded subquery, which reads the guard's column if it can fail. Otherwise the optimizer would apply it to a table before the
-/// table has met the keys. Equalities between columns stay as they are: joins need them.
+/// A predicate of a guarded subquery, which reads the guard's column if it can fail. Otherwise the
+/// optimizer would apply it to a table before the table has met the keys. Equalities between
+/// columns stay as they are: joins need them.
 pub(super) fn behind_guard(mut predicate: ScalarExpr, guard: usize) -> ScalarExpr {
     if predicate.contains_mz_now() {
         return predicate;
@@ -138,7 +145,8 @@ pub(super) fn behind_guard(mut predicate: ScalarExpr, guard: usize) -> ScalarExp
     when(guard, predicate, ScalarExpr::bool(false))
 }
 
-/// Guards the calls that may fail and read no row, such as `$1::int`. An equality with one still finds rows by a key.
+/// Guards the calls that may fail and read no row, such as `$1::int`. An equality with one still
+/// finds rows by a key.
 fn guard_parameters(expr: &mut ScalarExpr, guard: usize) {
     if reads_row(expr) {
         let children = expr.children_mut().into_iter();

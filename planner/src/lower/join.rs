@@ -1,6 +1,7 @@
 //! Lowers inner, outer and lateral joins to inner joins.
 //!
-//! An outer join is the inner join plus the unmatched rows of each preserved side, padded with NULLs:
+//! An outer join is the inner join plus the unmatched rows of each preserved side, padded with
+//! NULLs:
 //!
 //! ```text
 //! a LEFT JOIN b ON a.x = b.x
@@ -13,11 +14,15 @@
 //!       Negate (Project the columns of a (Join on x (a, Distinct (Project x (b)))))
 //! ```
 //!
-//! The subtracted join has a distinct second input, so it removes each matched row exactly as often as it occurs. If the condition is more than equalities between the sides, the matched rows are taken from the inner join's result instead.
+//! The subtracted join has a distinct second input, so it removes each matched row exactly as often
+//! as it occurs. If the condition is more than equalities between the sides, the matched rows are
+//! taken from the inner join's result instead.
 //!
-//! An ON predicate over the NULL-padded side alone filters that side first. One over a preserved side must not: rows that fail it still appear, unmatched.
+//! An ON predicate over the NULL-padded side alone filters that side first. One over a preserved
+//! side must not: rows that fail it still appear, unmatched.
 //!
-//! The right side of a lateral join is a subquery whose outer keys come from the left side. Such a join must be INNER or LEFT.
+//! The right side of a lateral join is a subquery whose outer keys come from the left side. Such a
+//! join must be INNER or LEFT.
 
 use super::nulls::fold_nulls;
 use super::scalar::column;
@@ -56,7 +61,8 @@ impl Lower {
         kind: JoinKind,
         outer: &Outer,
     ) -> Result<Lowered, SqlError> {
-        // Unmatched right rows appear once per outer key, so RIGHT and FULL joins need the keys even on an uncorrelated right side.
+        // Unmatched right rows appear once per outer key, so RIGHT and FULL joins need the keys
+        // even on an uncorrelated right side.
         let shared = if right.is_correlated() || matches!(kind, JoinKind::Right | JoinKind::Full) {
             // The right side is computed for each key too.
             outer.arity()
@@ -173,7 +179,8 @@ impl Lower {
         Ok(Lowered { mir, types })
     }
 
-    /// The rows of `kept` whose key does not occur in `other`; `keys` are pairs of expressions over own columns of the two.
+    /// The rows of `kept` whose key does not occur in `other`; `keys` are pairs of expressions over
+    /// own columns of the two.
     fn unmatched_by_key(
         &mut self,
         kept: Lowered,
@@ -316,7 +323,8 @@ impl Lower {
             return self.filter(Lowered { mir, types: all }, on, outer);
         }
         let arity = left.types.len();
-        // For LEFT JOIN the condition decides which keys have no row, so it is a part of the right side.
+        // For LEFT JOIN the condition decides which keys have no row, so it is a part of the right
+        // side.
         let keeps_left = kind == JoinKind::Left;
         let (right, on) = if keeps_left {
             (
@@ -366,7 +374,8 @@ impl Lower {
     }
 }
 
-/// The condition of a lateral join as its right side would say it. The left side has `left_own` columns.
+/// The condition of a lateral join as its right side would say it. The left side has `left_own`
+/// columns.
 fn inside_right(mut on: Vec<HirScalar>, left_own: usize) -> Vec<HirScalar> {
     for predicate in &mut on {
         predicate.map_columns(&mut |ColumnRef { level, index }| match level {
@@ -419,8 +428,8 @@ fn cross(left: Lowered, right: Lowered, shared: usize) -> Lowered {
     Lowered { mir, types }
 }
 
-/// Takes out the predicates over one side alone, as expressions over that side's own columns. Those of the side that is filled with
-/// NULLs can be applied to it before the join.
+/// Takes out the predicates over one side alone, as expressions over that side's own columns. Those
+/// of the side that is filled with NULLs can be applied to it before the join.
 fn split_one_sided(
     on: Vec<HirScalar>,
     left_own: usize,
@@ -447,8 +456,8 @@ fn filter_side(side: Lowered, predicates: Vec<ScalarExpr>, outer_arity: usize) -
     side.filter(shifted)
 }
 
-/// If the condition consists only of equalities between the two sides: the pairs (kept side, other side), each over the own columns of
-/// its side. `right_kept`: the kept side is the right one.
+/// If the condition consists only of equalities between the two sides: the pairs (kept side, other
+/// side), each over the own columns of its side. `right_kept`: the kept side is the right one.
 fn equated_columns(
     on: &[HirScalar],
     left_own: usize,

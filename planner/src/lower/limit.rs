@@ -1,12 +1,16 @@
-//! LIMIT and OFFSET inside a query: a TopK with one group per outer key, so that each enclosing row has its own limit.
+//! LIMIT and OFFSET inside a query: a TopK with one group per outer key, so that each enclosing row
+//! has its own limit.
 //!
-//! Both counts may depend on enclosing rows and on subqueries, whose values become further columns of the group key. A TopK takes an expression for its limit, but only a constant offset. Any other OFFSET is a difference:
+//! Both counts may depend on enclosing rows and on subqueries, whose values become further columns
+//! of the group key. A TopK takes an expression for its limit, but only a constant offset. Any
+//! other OFFSET is a difference:
 //!
 //! ```text
 //! LIMIT n OFFSET m     ->     Union (TopK limit n + m, Negate (TopK limit m))
 //! ```
 //!
-//! Both use the same order and break ties by the whole row, so the subtracted rows are a prefix of the others.
+//! Both use the same order and break ties by the whole row, so the subtracted rows are a prefix of
+//! the others.
 
 use super::{Lower, Lowered, Outer, bind, by_equality, get_local, negate, union};
 use crate::hir::HirScalar;
@@ -83,7 +87,8 @@ impl Lower {
     }
 }
 
-/// The number of the last row that LIMIT and OFFSET leave; NULL if there is none, or it is too large.
+/// The number of the last row that LIMIT and OFFSET leave; NULL if there is none, or it is too
+/// large.
 pub fn rows_up_to(limit: ScalarExpr, offset: ScalarExpr) -> ScalarExpr {
     let mut count = sum(limit, checked_offset(offset));
     count.fold(&EvalCtx::default());
@@ -134,7 +139,8 @@ fn checked_offset(offset: ScalarExpr) -> ScalarExpr {
     )
 }
 
-/// How many rows there are up to the last one wanted; NULL, no limit, if that is more than can be counted.
+/// How many rows there are up to the last one wanted; NULL, no limit, if that is more than can be
+/// counted.
 fn sum(limit: ScalarExpr, offset: ScalarExpr) -> ScalarExpr {
     let limit = checked(limit, SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, "LIMIT");
     let room = call("int8mi", int8(i64::MAX), offset.clone(), SqlType::Int64);

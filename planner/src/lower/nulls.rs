@@ -1,15 +1,17 @@
 //! Calls that are NULL whatever the row is.
 //!
-//! A strict function with a NULL constant among its arguments is NULL, and PostgreSQL does not evaluate the others: `null <> a / 0` raises no error.
-//! Constants are evaluated first, so that `null <> 1 / 0` does. This is part of what a query means, so it is settled before the optimizer, which
-//! keeps errors as they are.
+//! A strict function with a NULL constant among its arguments is NULL, and PostgreSQL does not
+//! evaluate the others: `null <> a / 0` raises no error. Constants are evaluated first, so that
+//! `null <> 1 / 0` does. This is part of what a query means, so it is settled before the optimizer,
+//! which keeps errors as they are.
 
 use super::join::plain;
 use crate::hir::HirScalar;
 use plan::scalar::EvalCtx;
 use repr::{Datum, RowArena};
 
-/// Replaces the calls in an expression, those in its subqueries excepted, that a NULL constant makes NULL.
+/// Replaces the calls in an expression, those in its subqueries excepted, that a NULL constant
+/// makes NULL.
 pub(super) fn fold_nulls(scalar: &mut HirScalar) {
     for child in scalar.children_mut() {
         fold_nulls(child);

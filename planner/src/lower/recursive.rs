@@ -1,6 +1,8 @@
 //! Recursive WITH queries.
 //!
-//! One that reads enclosing rows is computed for all of them at once, like any relation. Each row carries its outer key through every step, and the step joins the working table by that key, so the recursions of different keys never mix.
+//! One that reads enclosing rows is computed for all of them at once, like any relation. Each row
+//! carries its outer key through every step, and the step joins the working table by that key, so
+//! the recursions of different keys never mix.
 //!
 //! ```text
 //! base (n), step (n) -> (n + 1) while n < t.max
@@ -45,7 +47,8 @@ fn references(params: &[HirScalar]) -> impl Iterator<Item = ColumnRef> {
     })
 }
 
-/// Equal rows are shown in one form where they count as one, as by DISTINCT. Of equal intervals, which move a date to different days, the first is shown.
+/// Equal rows are shown in one form where they count as one, as by DISTINCT. Of equal intervals,
+/// which move a date to different days, the first is shown.
 fn canonical_rows(rows: Lowered, distinct: bool) -> Lowered {
     let arity = rows.types.len();
     let (mut forms, mut outputs) = (vec![], vec![]);

@@ -11,9 +11,12 @@
 //!     (k, NULL, false)     keys without a row
 //! ```
 //!
-//! The second input has exactly one row per key, so the join neither drops nor repeats input rows. EXISTS works the same way, with TRUE or FALSE as its value.
+//! The second input has exactly one row per key, so the join neither drops nor repeats input rows.
+//! EXISTS works the same way, with TRUE or FALSE as its value.
 //!
-//! The error for more than one row must not be raised by the join. The expression that reads the value checks the flag, so rows that never read it do not fail. There is no flag if the subquery is known to have at most one row.
+//! The error for more than one row must not be raised by the join. The expression that reads the
+//! value checks the flag, so rows that never read it do not fail. There is no flag if the subquery
+//! is known to have at most one row.
 
 use super::correlation::Correlation;
 use super::guard::{SubqueryGuard, is_quantified, short_circuit_test};
@@ -30,7 +33,8 @@ use plan::{AggregateExpr, AggregateFunc, Func, Mir, ScalarExpr};
 use repr::{Datum, SqlError, SqlState, SqlType};
 
 impl Lower {
-    /// Lowers a scalar over `input`, whose first columns are the outer keys. Columns for subqueries are appended to `input`.
+    /// Lowers a scalar over `input`, whose first columns are the outer keys. Columns for subqueries
+    /// are appended to `input`.
     pub(super) fn scalar(
         &mut self,
         mut scalar: HirScalar,
@@ -145,8 +149,8 @@ impl Lower {
         Ok(ScalarExpr::Column(column))
     }
 
-    /// Appends the value of a scalar subquery. If it may have several rows, a second column tells whether it has: the error is raised by whoever
-    /// reads the value.
+    /// Appends the value of a scalar subquery. If it may have several rows, a second column tells
+    /// whether it has: the error is raised by whoever reads the value.
     fn subquery(
         &mut self,
         relation: Hir,
@@ -198,8 +202,9 @@ impl Lower {
     }
 }
 
-/// Joins `value` to the input, and returns the first new column. `value` has exactly one row for each key that is computed: the key's columns, then
-/// one for each of `defaults`, which are the values of the other keys.
+/// Joins `value` to the input, and returns the first new column. `value` has exactly one row for
+/// each key that is computed: the key's columns, then one for each of `defaults`, which are the
+/// values of the other keys.
 fn attach(
     input: &mut Lowered,
     mut correlation: Correlation,
@@ -260,8 +265,9 @@ fn count_by_key(rows: Mir, n: usize) -> Mir {
     }
 }
 
-/// Branches of a union with one row for each key that has any: its value, and whether it has several. The rows of such keys are subtracted, so that
-/// nothing but `rows` is left where the optimizer knows that there are none.
+/// Branches of a union with one row for each key that has any: its value, and whether it has
+/// several. The rows of such keys are subtracted, so that nothing but `rows` is left where the
+/// optimizer knows that there are none.
 fn one_row_by_key(rows: Mir, counts: Mir, ty: &SqlType) -> Vec<Mir> {
     let types = rows.types();
     let n = types.len() - 1;

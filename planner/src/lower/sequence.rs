@@ -6,8 +6,9 @@ use plan::scalar::sequence_calls::misplaced;
 use plan::{Func, ScalarExpr};
 use repr::{Datum, SqlError};
 
-/// `currval` and `lastval` are values of the session: the statements that would change them in between are refused before. All other calls were taken out of what is lowered,
-/// or cannot be evaluated in the right order.
+/// `currval` and `lastval` are values of the session: the statements that would change them in
+/// between are refused before. All other calls were taken out of what is lowered, or cannot be
+/// evaluated in the right order.
 pub(super) fn session_number(func: Func, args: &[HirScalar]) -> Result<ScalarExpr, SqlError> {
     let sequence = match (func.name(), args.first().map(HirScalar::as_literal)) {
         ("lastval", _) => None,

@@ -1,4 +1,5 @@
-//! Window functions: the outer keys are prepended to the partition key, so that rows of different enclosing rows never share a partition.
+//! Window functions: the outer keys are prepended to the partition key, so that rows of different
+//! enclosing rows never share a partition.
 //!
 //! ```text
 //! PARTITION BY a     ->     PARTITION BY outer keys, a
@@ -10,7 +11,8 @@ use super::{Lowered, by_equality};
 use plan::mir::ColumnOrder;
 use plan::{Mir, WindowExpr};
 
-/// `arity` is the number of outer keys, which begin each row. The other columns are those of the relation.
+/// `arity` is the number of outer keys, which begin each row. The other columns are those of the
+/// relation.
 pub(super) fn window(
     input: Lowered,
     partition_key: Vec<usize>,

@@ -180,8 +180,8 @@ fn strict_columns(expr: &ScalarExpr, out: &mut BTreeSet<usize>) {
     }
 }
 
-/// Whether the predicate's value depends on its columns only through SQL equality and order, so that one of two equal but
-/// not identical values (numeric 1.0 and 1.00) can stand for the other.
+/// Whether the predicate's value depends on its columns only through SQL equality and order, so
+/// that one of two equal but not identical values (numeric 1.0 and 1.00) can stand for the other.
 pub fn respects_equality(predicate: &ScalarExpr) -> bool {
     const COMPARISONS: &[&str] = &[
         "eq",

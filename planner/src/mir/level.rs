@@ -1,6 +1,7 @@
 //! Puts a plan in terms that every node understands.
 //!
-//! The planner always uses the newest functions. While nodes of an older release are members, a plan names those of theirs: replicas agree then, whatever they run.
+//! The planner always uses the newest functions. While nodes of an older release are members, a
+//! plan names those of theirs: replicas agree then, whatever they run.
 
 use crate::mir::visit_scalars_mut;
 use plan::{Func, Mir, ScalarExpr};
@@ -137,7 +138,9 @@ fn not_yet(what: &str) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint(VERSIONS)
 }
 
-/// What the first release had in place of a function that is no correction of another one: it took the code of a `"char"` for its text, there were no types of users, and names of relations were not looked up.
+/// What the first release had in place of a function that is no correction of another one: it took
+/// the code of a `"char"` for its text, there were no types of users, and names of relations were
+/// not looked up.
 fn by_text(func: Func) -> Option<Func> {
     match func.name() {
         "cast_char_to_int4" => Func::by_name("cast_from_text"),

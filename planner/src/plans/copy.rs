@@ -22,8 +22,8 @@ pub struct CopyOptions {
     pub force_quote: Vec<usize>,
     pub force_not_null: Vec<usize>,
     pub force_null: Vec<usize>,
-    /// Allowed only if the table was created or truncated in the same transaction. Means nothing else
-    /// here.
+    /// Allowed only if the table was created or truncated in the same transaction. Means nothing
+    /// else here.
     pub freeze: bool,
     /// DETECT, with the delimiters among which it chooses.
     pub detect: Option<Vec<u8>>,
@@ -70,7 +70,8 @@ pub struct CopyFromPlan {
     pub table: GlobalId,
     /// Names and types of the columns that the data has, in its order.
     pub desc: RelationDesc,
-    /// For each column of the table, an expression over the columns of the data and, after them, the number of the line (int8): the column itself or its default.
+    /// For each column of the table, an expression over the columns of the data and, after them,
+    /// the number of the line (int8): the column itself or its default.
     pub row: Vec<ScalarExpr>,
     /// What the session fills in when all rows are there.
     pub sequences: Option<SequenceCalls>,

@@ -108,7 +108,8 @@ pub enum DdlPlan {
     CreateSink(Box<Item>),
 }
 
-/// The item's ids start at the catalog's `next_id`: it is valid only at the catalog version it was planned at.
+/// The item's ids start at the catalog's `next_id`: it is valid only at the catalog version it was
+/// planned at.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateItemPlan {
     pub item: Item,
@@ -150,8 +151,8 @@ impl CreateTableAsPlan {
     }
 }
 
-/// A materialized view. `plan.bytes`, `plan.hash`, `plan.shards`, `arranged_by` and `unique_keys` of the item are still empty: they
-/// come from optimizing `mir`.
+/// A materialized view. `plan.bytes`, `plan.hash`, `plan.shards`, `arranged_by` and `unique_keys`
+/// of the item are still empty: they come from optimizing `mir`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreateDataflowPlan {
     pub item: Item,
@@ -244,7 +245,8 @@ pub struct AlterPlan {
     pub added: Vec<AddedColumn>,
     /// Columns with new values in all rows, each over the columns that the table has.
     pub retyped: Vec<(usize, ScalarExpr)>,
-    /// What existing rows pass: new generated columns, and new CHECK constraints that are not NOT VALID.
+    /// What existing rows pass: new generated columns, and new CHECK constraints that are not NOT
+    /// VALID.
     pub passes: RowRules,
     /// New foreign keys that existing rows are checked for.
     pub references: Vec<ForeignKey>,

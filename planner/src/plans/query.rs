@@ -25,8 +25,8 @@ pub struct SelectPlan {
     pub mir: Mir,
     /// Over the columns of `mir`.
     pub finishing: Finishing,
-    /// `LIMIT` and `OFFSET` that are not constants at planning time (they hold parameters); int8. Once evaluated they replace
-    /// those of `finishing`.
+    /// `LIMIT` and `OFFSET` that are not constants at planning time (they hold parameters); int8.
+    /// Once evaluated they replace those of `finishing`.
     pub limit: Option<ScalarExpr>,
     pub offset: Option<ScalarExpr>,
     /// The columns of the answer.
@@ -37,7 +37,8 @@ pub struct SelectPlan {
 }
 
 impl SelectPlan {
-    /// How many rows of the answer's order are wanted, those that OFFSET skips included; `None`: all.
+    /// How many rows of the answer's order are wanted, those that OFFSET skips included; `None`:
+    /// all.
     pub fn rows_max(&self) -> Option<ScalarExpr> {
         let constant = |count: u64| {
             let count = i64::try_from(count).ok()?;
@@ -125,7 +126,8 @@ pub struct SubscribePlan {
 }
 
 impl SubscribePlan {
-    /// `mz_timestamp`, `mz_progressed` (with PROGRESS), `mz_diff`, then the relation's columns, nullable in progress rows.
+    /// `mz_timestamp`, `mz_progressed` (with PROGRESS), `mz_diff`, then the relation's columns,
+    /// nullable in progress rows.
     pub fn output_desc(&self) -> RelationDesc {
         let mut desc = RelationDesc::empty();
         desc.push("mz_timestamp", SqlType::MzTimestamp.nullable(false));

@@ -39,13 +39,15 @@ pub struct InsertPlan {
     pub views: Vec<GlobalId>,
     /// The rows to insert: all columns of the table, cast, defaults filled in but for `drawn`.
     pub rows: Mir,
-    /// The order in which the rows are written, where that can be seen. Its columns follow those of the table.
+    /// The order in which the rows are written, where that can be seen. Its columns follow those of
+    /// the table.
     pub order_by: Vec<plan::mir::ColumnOrder>,
     /// What [`with_random_defaults`](crate::statement::with_random_defaults) fills in.
     pub drawn: Vec<RandomDefault>,
     /// What the session fills in after that.
     pub sequences: Option<SequenceCalls>,
-    /// What the rows pass before they are stored. It computes generated columns, which `rows` leaves NULL.
+    /// What the rows pass before they are stored. It computes generated columns, which `rows`
+    /// leaves NULL.
     pub rules: RowRules,
     pub on_conflict: Option<ConflictPlan>,
     pub returning: Option<Returning>,
@@ -63,7 +65,8 @@ pub struct ConflictPlan {
 /// DO UPDATE.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConflictUpdate {
-    /// Reads [`PAIRS`](crate::statement::PAIRS). Returns the new version of the stored row and the number of the pair; nothing for pairs that WHERE refuses.
+    /// Reads [`PAIRS`](crate::statement::PAIRS). Returns the new version of the stored row and the
+    /// number of the pair; nothing for pairs that WHERE refuses.
     pub rows: Mir,
 }
 
@@ -102,7 +105,8 @@ pub struct DeletePlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct MergePlan {
     pub table: GlobalId,
-    /// Each row is the number of a clause, a row of the table (NULLs if there is none), and the new row (NULLs if there is none).
+    /// Each row is the number of a clause, a row of the table (NULLs if there is none), and the new
+    /// row (NULLs if there is none).
     pub rows: Mir,
     /// As in [`InsertPlan`].
     pub sequences: Option<SequenceCalls>,
@@ -141,7 +145,8 @@ pub struct WithPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct WrittenPlan {
     pub name: String,
-    /// The relation as which the other queries read what it returns; see [`is_session_relation`](crate::statement::is_session_relation).
+    /// The relation as which the other queries read what it returns; see
+    /// [`is_session_relation`](crate::statement::is_session_relation).
     pub returned: GlobalId,
     pub plan: Plan,
     pub recursion: Option<RecursionPlan>,
@@ -154,11 +159,13 @@ impl WrittenPlan {
     }
 }
 
-/// A WITH query that names itself and calls functions of locks. `plan` gives the rows that it begins with.
+/// A WITH query that names itself and calls functions of locks. `plan` gives the rows that it
+/// begins with.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RecursionPlan {
     /// Reads the rows found last, and finds the next ones.
     pub step: Plan,
-    /// The main query takes the rows as they come, and ends the recursion when it has as many as it wants.
+    /// The main query takes the rows as they come, and ends the recursion when it has as many as it
+    /// wants.
     pub is_cut: bool,
 }

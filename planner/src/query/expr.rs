@@ -32,8 +32,11 @@ use operands::Operands;
 use repr::error::Cause;
 use repr::{SqlError, SqlState, SqlType};
 use special::row_fields;
+use syntax::ast::sql::{
+    AccessExpr, Array, BinaryOperator, CaseWhen, CastKind, DataType, Expr, FunctionArg,
+    FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Spanned, UnaryOperator,
+};
 use syntax::ast::{Span, position};
-use syntax::ast::sql::{AccessExpr, Array, BinaryOperator, CaseWhen, CastKind, DataType, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident, ObjectName, ObjectNamePart, Spanned, UnaryOperator};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
@@ -687,7 +690,8 @@ pub(super) fn operator_symbol(op: &BinaryOperator) -> Result<String, SqlError> {
     Ok(symbol.to_owned())
 }
 
-/// Where an operator stands between its operands: the syntax tree does not say, but most people write one space.
+/// Where an operator stands between its operands: the syntax tree does not say, but most people
+/// write one space.
 fn operator_position(left: &Expr, right: &Expr, symbol: &str) -> usize {
     let (end, start) = (end_of(left), start_of(right));
     if end == 0 || start == 0 {

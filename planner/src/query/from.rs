@@ -68,7 +68,8 @@ pub(super) fn from(
     Ok(result.unwrap_or_else(|| (Hir::unit(), Scope::default())))
 }
 
-/// A later item of a comma list, or joins in parentheses to the right of others: LATERAL items in it may refer to `left`.
+/// A later item of a comma list, or joins in parentheses to the right of others: LATERAL items in
+/// it may refer to `left`.
 fn tree_item(
     qcx: &QueryContext<'_>,
     tree: &TableWithJoins,
@@ -238,7 +239,8 @@ fn using_condition(
     Ok(on)
 }
 
-/// The columns of USING first, once each; the second of each pair stays reachable by its qualified name.
+/// The columns of USING first, once each; the second of each pair stays reachable by its qualified
+/// name.
 fn merge_columns(
     qcx: &QueryContext<'_>,
     hir: Hir,
@@ -264,7 +266,8 @@ fn merge_columns(
             .coercer()
             .unify(vec![typed(l), typed(r)], "JOIN/USING")
             .map_err(|e| e.at(*at))?;
-        // The column that has a value in every row, if it is of the common type; of equal ones either.
+        // The column that has a value in every row, if it is of the common type; of equal ones
+        // either.
         let is_common = |i: &usize| scope.columns[*i].ty.ty.same_base(&ty);
         let (plain, value) = match kind {
             JoinKind::Inner => ([l, r].into_iter().find(is_common), args.remove(0)),
@@ -608,7 +611,8 @@ pub fn stored_hir(relation: &Relation<'_>, schema: &str) -> Result<(Hir, Scope),
     Ok((hir, scope))
 }
 
-/// A system table with the column `tableoid`, by which tools find descriptions. It has to be asked for by its qualified name.
+/// A system table with the column `tableoid`, by which tools find descriptions. It has to be asked
+/// for by its qualified name.
 fn with_tableoid((hir, mut scope): (Hir, Scope), id: GlobalId) -> (Hir, Scope) {
     let oid = u32::try_from(id.0).unwrap_or(0);
     let relation = scope.columns.first().and_then(|c| c.relation.clone());
@@ -694,7 +698,8 @@ fn renamed(mut scope: Scope, alias: &TableAlias, kind: &str) -> Result<Scope, Sq
     Ok(scope)
 }
 
-/// Prepares a relation for an outer join that may leave its rows out: each of its items gets a column that tells.
+/// Prepares a relation for an outer join that may leave its rows out: each of its items gets a
+/// column that tells.
 fn witnessed(hir: Hir, mut scope: Scope) -> (Hir, Scope) {
     let mut markers = vec![];
     for (relation, witness) in scope.without_witness() {
@@ -716,7 +721,8 @@ fn witnessed(hir: Hir, mut scope: Scope) -> (Hir, Scope) {
     (hir.map(markers), scope)
 }
 
-/// Two FROM items cannot have the same name, unless both are relations of different schemas named without an alias.
+/// Two FROM items cannot have the same name, unless both are relations of different schemas named
+/// without an alias.
 pub(crate) fn check_duplicates(left: &Scope, right: &Scope) -> Result<(), SqlError> {
     let same = |a: &RelationName, b: &RelationName| {
         a.name == b.name && (a.schema == b.schema || a.schema.is_none() || b.schema.is_none())

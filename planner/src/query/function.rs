@@ -323,7 +323,8 @@ pub(super) fn function_args(
             arg => plan_expr(qcx, ctx, plain_arg(arg)?)?,
         });
     }
-    // JDBC's `{? = call f(?)}` is `f($1, $2)`, where the type of $1 says that it stands for the result.
+    // JDBC's `{? = call f(?)}` is `f($1, $2)`, where the type of $1 says that it stands for the
+    // result.
     typed.retain(|arg| !matches!(arg.expr, HirScalar::Param(_, SqlType::Void)));
     Ok(typed)
 }
@@ -455,7 +456,8 @@ fn aggregate(
     Ok(value.named(names).at(at))
 }
 
-/// The sort keys of an aggregate, each with its direction. With DISTINCT they must be among the arguments.
+/// The sort keys of an aggregate, each with its direction. With DISTINCT they must be among the
+/// arguments.
 fn aggregate_order(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
@@ -480,7 +482,8 @@ fn aggregate_order(
     Ok(keys)
 }
 
-/// `array_agg` and `string_agg` with ORDER BY or FILTER, or of bytea: records of sort keys and value are collected, then put in order.
+/// `array_agg` and `string_agg` with ORDER BY or FILTER, or of bytea: records of sort keys and
+/// value are collected, then put in order.
 pub(super) fn ordered_aggregate(
     qcx: &QueryContext<'_>,
     name: &str,
@@ -581,7 +584,8 @@ pub(super) fn array_of(ty: &SqlType) -> SqlType {
 
 type Finish = Box<dyn FnOnce(HirScalar) -> Result<HirScalar, SqlError>>;
 
-/// What to collect so that an array of values can be put in order afterwards: the expression, its type, and the last step.
+/// What to collect so that an array of values can be put in order afterwards: the expression, its
+/// type, and the last step.
 pub(super) fn ordered_array(
     value: Typed,
     keys: Vec<Typed>,
@@ -642,7 +646,8 @@ fn plain_arg(arg: &FunctionArg) -> Result<&Expr, SqlError> {
     }
 }
 
-/// An aggregate that reads columns of an enclosing query and none of its own belongs to that query (SQL:2016, 6.9; PostgreSQL 4.2.7), which is not supported.
+/// An aggregate that reads columns of an enclosing query and none of its own belongs to that query
+/// (SQL:2016, 6.9; PostgreSQL 4.2.7), which is not supported.
 pub(super) fn refuse_outer_aggregate(
     args: &[Typed],
     filter: Option<&HirScalar>,

@@ -37,7 +37,8 @@ pub(super) fn order_exprs(query: &Query) -> Result<&[OrderByExpr], SqlError> {
     }
 }
 
-/// `(SELECT ... LIMIT 2) ORDER BY a` as one query: clauses after the parentheses belong to the query in them, unless it has the same ones.
+/// `(SELECT ... LIMIT 2) ORDER BY a` as one query: clauses after the parentheses belong to the
+/// query in them, unless it has the same ones.
 pub(super) fn merged(query: &Query) -> Option<Query> {
     let SetExpr::Query(inner) = query.body.as_ref() else {
         return None;
@@ -130,7 +131,8 @@ fn non_integer(clause: &str) -> SqlError {
     )
 }
 
-/// The output column that an ordinal means, also in parentheses. In a stored definition, one in parentheses may be a mere constant.
+/// The output column that an ordinal means, also in parentheses. In a stored definition, one in
+/// parentheses may be a mere constant.
 pub(super) fn output_at(
     qcx: &QueryContext<'_>,
     expr: &Expr,
@@ -336,7 +338,8 @@ fn count(
     }
 }
 
-/// FETCH FIRST ... WITH TIES: the rows up to the last peer of the last one wanted, as a filter by their ranks.
+/// FETCH FIRST ... WITH TIES: the rows up to the last peer of the last one wanted, as a filter by
+/// their ranks.
 pub(super) fn with_ties(
     hir: Hir,
     order_by: &[ColumnOrder],

@@ -447,7 +447,8 @@ fn type_resolver<'t>(
     }
 }
 
-/// The select list with `*` expanded: the syntax (of items that have one) and the output name of each, and the expressions.
+/// The select list with `*` expanded: the syntax (of items that have one) and the output name of
+/// each, and the expressions.
 #[allow(clippy::type_complexity)]
 pub(super) fn select_list<'s>(
     qcx: &QueryContext<'_>,
@@ -570,7 +571,8 @@ fn add_columns(
     }
 }
 
-/// DISTINCT ON takes the first row of each group, so the order has to begin with the group's columns.
+/// DISTINCT ON takes the first row of each group, so the order has to begin with the group's
+/// columns.
 fn check_distinct_on(on: &[usize], order: &[ColumnOrder]) -> Result<(), SqlError> {
     let leading = &order[..order.len().min(on.len())];
     if leading.iter().all(|o| on.contains(&o.column)) {

@@ -181,7 +181,8 @@ pub(crate) fn item_position(body: &SetExpr, column: usize) -> usize {
                 return item.map_or(0, |item| position(item.span()));
             }
             SetExpr::Select(select) => {
-                // How many columns a star stands for is not known here: they are told from others only at the end.
+                // How many columns a star stands for is not known here: they are told from others
+                // only at the end.
                 let items = &select.projection;
                 let is_star = |item: &SelectItem| {
                     !matches!(
@@ -210,7 +211,8 @@ fn name_of(op: SetOperator) -> &'static str {
     }
 }
 
-/// The rows of both sides by their SQL equality, and how often each occurs on the left and on the right.
+/// The rows of both sides by their SQL equality, and how often each occurs on the left and on the
+/// right.
 struct SideCounts {
     hir: Hir,
     /// Where the columns of the rows are, as the left side has them.
@@ -237,7 +239,8 @@ impl SideCounts {
         let mut aggregates = vec![sum(arity), sum(arity + 1)];
         let mut outputs: Vec<usize> = (0..arity).collect();
         for (column, ty) in types.iter().enumerate() {
-            // '1 mon' and '30 days' are equal, and move a date to different days: the left side's is shown.
+            // '1 mon' and '30 days' are equal, and move a date to different days: the left side's
+            // is shown.
             if has_interval(ty) {
                 outputs[column] = arity + aggregates.len();
                 aggregates.push(HirAggregate {
@@ -313,7 +316,8 @@ fn repeated(hir: Hir, times: HirScalar) -> Hir {
     }
 }
 
-/// One set operation over aligned sides with columns of these types. A run of UNION ALL stays one union.
+/// One set operation over aligned sides with columns of these types. A run of UNION ALL stays one
+/// union.
 fn combine(op: SetOperator, all: bool, left: Hir, right: Hir, types: &[SqlType]) -> Hir {
     // Rows can be subtracted as they are only if equal ones are identical.
     let exact = !types.iter().any(SqlType::needs_key_canonical);
@@ -325,7 +329,8 @@ fn combine(op: SetOperator, all: bool, left: Hir, right: Hir, types: &[SqlType])
     };
     match (op, all) {
         (SetOperator::Union, all) => {
-            // A chain of one kind is one operator: what was distinct already need not be so on its own.
+            // A chain of one kind is one operator: what was distinct already need not be so on its
+            // own.
             let mut inputs = match left {
                 Hir::Union { inputs } => inputs,
                 Hir::Distinct { input } if !all => match *input {

@@ -1,7 +1,8 @@
-//! WITH queries that a whole statement sees: those before INSERT, UPDATE, DELETE and MERGE, and those that change rows themselves.
+//! WITH queries that a whole statement sees: those before INSERT, UPDATE, DELETE and MERGE, and
+//! those that change rows themselves.
 //!
-//! A statement has several queries, each with a planner of its own. What a query reads of the WITH queries becomes a part of its plan; the
-//! rows of those that change rows come from the session.
+//! A statement has several queries, each with a planner of its own. What a query reads of the WITH
+//! queries becomes a part of its plan; the rows of those that change rows come from the session.
 
 pub(crate) mod recursive;
 pub(super) mod search_cycle;

@@ -104,7 +104,8 @@ fn copy_from(
     })))
 }
 
-/// The table's row over the columns of the data and the number of the line, and what sequences give to it.
+/// The table's row over the columns of the data and the number of the line, and what sequences give
+/// to it.
 fn copied_row(
     session: &SessionView<'_>,
     planner: &QueryContext<'_>,

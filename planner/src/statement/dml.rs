@@ -3,11 +3,11 @@
 mod conflict;
 pub(crate) mod locked;
 pub(super) mod merge;
+pub(crate) mod random_defaults;
+pub(super) mod session_relations;
 mod subfield;
 pub(super) mod with;
 pub mod writable;
-pub(crate) mod random_defaults;
-pub(super) mod session_relations;
 
 use super::StatementContext;
 use super::connector::ingest::check_not_upstream;
@@ -38,8 +38,8 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use catalog::rules::Rule;
 use catalog::{Item, ItemKind, Table, is_dropped};
-use random_defaults::RandomDefault;
 use plan::mir::ColumnOrder;
+use random_defaults::RandomDefault;
 use repr::{Datum, GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -118,7 +118,8 @@ impl Target<'_> {
             .or_else(|| inherited.find(|(c, _)| *c == column).map(|(_, sql)| *sql))
     }
 
-    /// Refuses to give a generated column a value. `says` is PostgreSQL's message, with `{}` for the column.
+    /// Refuses to give a generated column a value. `says` is PostgreSQL's message, with `{}` for
+    /// the column.
     pub fn check_given(&self, column: usize, says: &str) -> Result<(), SqlError> {
         if !self.generated.contains(&column) {
             return Ok(());
@@ -317,7 +318,8 @@ pub(super) fn row_rules(
     RowRules::new(session.catalog, target.item, is_given)
 }
 
-/// Rows of the whole table made from VALUES or a query for some of its columns, the defaults that are not in them yet, and the order of the rows if that matters.
+/// Rows of the whole table made from VALUES or a query for some of its columns, the defaults that
+/// are not in them yet, and the order of the rows if that matters.
 fn source_rows(
     scx: &StatementContext<'_>,
     planner: &QueryContext<'_>,
@@ -434,7 +436,8 @@ fn values_rows(
     Ok(hir)
 }
 
-/// Whether what an INSERT gives for the column is not used: see `ddl::sequence::column::ignores_value`.
+/// Whether what an INSERT gives for the column is not used: see
+/// `ddl::sequence::column::ignores_value`.
 pub(super) fn ignores(
     scx: &StatementContext<'_>,
     target: &Target<'_>,
@@ -607,7 +610,8 @@ pub(crate) fn update(
     })
 }
 
-/// The row that SET makes of a row of the table, whose columns are the first of the scope, and the columns that are assigned.
+/// The row that SET makes of a row of the table, whose columns are the first of the scope, and the
+/// columns that are assigned.
 pub(super) fn assigned_row(
     session: &SessionView<'_>,
     planner: &QueryContext<'_>,
@@ -815,7 +819,8 @@ pub(super) fn delete(
     })
 }
 
-/// Of rows that begin with one of the table, one for each that the table has: a row that joins several times is changed once.
+/// Of rows that begin with one of the table, one for each that the table has: a row that joins
+/// several times is changed once.
 fn once_per_row(
     scx: &StatementContext<'_>,
     target: &Target<'_>,
@@ -902,7 +907,8 @@ pub(super) fn is_default(expr: &Expr) -> bool {
     matches!(expr, Expr::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
 }
 
-/// The number of values must be that of the columns; without a list of columns it may be smaller. `extra` is where the first value beyond is.
+/// The number of values must be that of the columns; without a list of columns it may be smaller.
+/// `extra` is where the first value beyond is.
 pub(super) fn check_count(
     given: usize,
     columns: usize,

@@ -1,4 +1,5 @@
-//! ALTER NODE, DROP NODE, CREATE JOIN TOKEN, ALTER SYSTEM ROTATE. Nodes are not in the catalog: whether there is such a node is known when the change is made.
+//! ALTER NODE, DROP NODE, CREATE JOIN TOKEN, ALTER SYSTEM ROTATE. Nodes are not in the catalog:
+//! whether there is such a node is known when the change is made.
 
 use crate::plans::{AdminPlan, Plan};
 use crate::session::SessionView;

@@ -1,8 +1,8 @@
 //! What the session's role may do: the check of every planned statement.
 //!
 //! It has three parts. Looking a name up needs USAGE on its schema ([`check_lookup`]). What a
-//! statement reads, writes and locks is listed in [`Needs`]. What it creates, changes or drops follows
-//! from its plan (`Authorizer::check_plan`).
+//! statement reads, writes and locks is listed in [`Needs`]. What it creates, changes or drops
+//! follows from its plan (`Authorizer::check_plan`).
 //!
 //! It runs when a statement is planned. A plan is used again only while neither the catalog nor the
 //! session's role has changed, so that a privilege which is revoked counts from the next statement

@@ -1,5 +1,5 @@
-//! SHOW: lists of objects are queries over constants made from the catalog; lists of what is not in the catalog are queries of system
-//! relations.
+//! SHOW: lists of objects are queries over constants made from the catalog; lists of what is not in
+//! the catalog are queries of system relations.
 
 mod relations;
 
@@ -89,7 +89,8 @@ fn show_create(
                 e.hint = None;
                 e
             })?;
-            // The stored text of a table leaves out its rules, and sequences, connections and secrets may have other names since.
+            // The stored text of a table leaves out its rules, and sequences, connections and
+            // secrets may have other names since.
             let sql = match item.kind {
                 ItemKind::Table(_) => {
                     let from = from_source_sql(session.catalog, item);

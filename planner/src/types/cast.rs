@@ -48,7 +48,8 @@ pub fn is_string(ty: &SqlType) -> bool {
     )
 }
 
-/// The freest context in which a value of type `from` becomes one of type `to`; modifiers do not matter.
+/// The freest context in which a value of type `from` becomes one of type `to`; modifiers do not
+/// matter.
 pub fn cast_context(from: &SqlType, to: &SqlType) -> Option<CastContext> {
     use SqlType as T;
     if from.same_base(to) {
@@ -126,7 +127,8 @@ pub fn cast_context(from: &SqlType, to: &SqlType) -> Option<CastContext> {
     Some(context)
 }
 
-/// Casts between base types; the caller checks that the cast exists, and applies the target's modifier.
+/// Casts between base types; the caller checks that the cast exists, and applies the target's
+/// modifier.
 pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar, SqlError> {
     use SqlType as T;
     let target = to.without_typmod();
@@ -218,7 +220,8 @@ pub fn apply(expr: HirScalar, from: &SqlType, to: &SqlType) -> Result<HirScalar,
     call(&name, vec![expr], target)
 }
 
-/// The function that casts the elements of an array, if it is one alone. Texts are read all at once, and names of the catalog, too.
+/// The function that casts the elements of an array, if it is one alone. Texts are read all at
+/// once, and names of the catalog, too.
 fn cast_of_elements(from: &SqlType, to: &SqlType) -> Result<Option<&'static str>, SqlError> {
     let is_name = RegKind::of(from).is_some() || RegKind::of(to).is_some();
     if is_string(from) || is_name {

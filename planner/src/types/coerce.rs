@@ -16,7 +16,8 @@ use syntax::error::unsupported_feature;
 
 /// An expression with its type and its place in the text (0: none).
 ///
-/// Of type `unknown` are string literals and NULL that have not found their type, and parameters without one.
+/// Of type `unknown` are string literals and NULL that have not found their type, and parameters
+/// without one.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Typed {
     pub expr: HirScalar,
@@ -69,7 +70,8 @@ impl Typed {
 pub struct Coercer<'a> {
     pub params: &'a RefCell<ParamTypes>,
     pub eval: &'a EvalCtx,
-    /// Collects the quoted constants that mean something else under other settings; nobody asks about those of a statement that only runs.
+    /// Collects the quoted constants that mean something else under other settings; nobody asks
+    /// about those of a statement that only runs.
     pub rewritten: Option<&'a RefCell<Vec<LiteralRewrite>>>,
     /// The text is that of a stored definition: see [`QueryContext::of_stored`].
     ///
@@ -79,7 +81,8 @@ pub struct Coercer<'a> {
     pub(crate) mentions: Option<&'a RefCell<Mentions>>,
 }
 
-/// A quoted constant that means something else under the default settings, and the text that means there what it means here.
+/// A quoted constant that means something else under the default settings, and the text that means
+/// there what it means here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LiteralRewrite {
     /// 0: not known, as of constants that have their type from another branch of a UNION.
@@ -295,7 +298,8 @@ impl Coercer<'_> {
         self.evaluate(value)
     }
 
-    /// Remembers the text that stands for this value under the default settings, if the constant's own does not.
+    /// Remembers the text that stands for this value under the default settings, if the constant's
+    /// own does not.
     fn note_meaning(
         &self,
         text: &str,
@@ -335,8 +339,8 @@ impl Coercer<'_> {
         }
     }
 
-    /// Evaluates an expression without columns, parameters and session values; an error is the statement's. What depends on settings
-    /// stays: they are those of whoever runs the plan.
+    /// Evaluates an expression without columns, parameters and session values; an error is the
+    /// statement's. What depends on settings stays: they are those of whoever runs the plan.
     pub fn fold(&self, expr: HirScalar) -> Result<HirScalar, SqlError> {
         if depends_on_settings(&expr) {
             Ok(expr)
@@ -384,7 +388,8 @@ impl Coercer<'_> {
             })
     }
 
-    /// All expressions as ones of their common type; `place` names the construct in the error: `CASE`, `UNION`.
+    /// All expressions as ones of their common type; `place` names the construct in the error:
+    /// `CASE`, `UNION`.
     pub fn unify(
         &self,
         exprs: Vec<Typed>,
@@ -464,7 +469,8 @@ impl From<CoerceError> for SqlError {
     }
 }
 
-/// Whether the expression has the same value in every row and every session that shares the evaluation settings.
+/// Whether the expression has the same value in every row and every session that shares the
+/// evaluation settings.
 fn is_constant(expr: &HirScalar) -> bool {
     !expr.any(&mut |e| match e {
         HirScalar::Call { func, .. } => func.def().asks_session || func.is_operand(),
@@ -494,10 +500,12 @@ fn reads_catalog(expr: &HirScalar) -> bool {
     expr.any(&mut |e| matches!(e, HirScalar::Call { func, .. } if func.def().reads_catalog))
 }
 
-/// The type to which UNION, CASE, VALUES, ARRAY and the like bring all of their inputs; `None` if there is none.
+/// The type to which UNION, CASE, VALUES, ARRAY and the like bring all of their inputs; `None` if
+/// there is none.
 ///
-/// All of one type: that type, modifier included. Otherwise PostgreSQL's rule: start from the first type that is not unknown, and
-/// change to a later one of the same category if the former converts to it implicitly and not the other way round.
+/// All of one type: that type, modifier included. Otherwise PostgreSQL's rule: start from the first
+/// type that is not unknown, and change to a later one of the same category if the former converts
+/// to it implicitly and not the other way round.
 pub fn common_type(types: &[SqlType]) -> Option<SqlType> {
     let mut known = types.iter().filter(|t| **t != SqlType::Unknown);
     let Some(first) = known.next() else {

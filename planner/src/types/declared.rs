@@ -127,7 +127,8 @@ impl<'a> SessionView<'a> {
         }
     }
 
-    /// The error of a type that does not exist. Each relation has a type of its rows, which columns cannot have here.
+    /// The error of a type that does not exist. Each relation has a type of its rows, which columns
+    /// cannot have here.
     fn unless_rows(&self, data_type: &DataType, error: SqlError) -> SqlError {
         let element = match data_type {
             DataType::Array(ArrayElemTypeDef::SquareBracket(element, _)) => element.as_ref(),
@@ -225,7 +226,8 @@ pub fn declared_type(qcx: &QueryContext<'_>, data_type: &DataType) -> Result<Dec
     found.map_err(|error| qcx.session.unless_rows(data_type, error))
 }
 
-/// The type that a value is cast to. Access privileges are text in the catalog: a cast to their type keeps it.
+/// The type that a value is cast to. Access privileges are text in the catalog: a cast to their
+/// type keeps it.
 pub(crate) fn cast_target(
     qcx: &QueryContext<'_>,
     data_type: &DataType,

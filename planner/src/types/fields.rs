@@ -1,9 +1,11 @@
-//! The names of a record's fields. The type `record` does not have them; they go with the expression. Composite types have their own.
+//! The names of a record's fields. The type `record` does not have them; they go with the
+//! expression. Composite types have their own.
 
 use repr::SqlType;
 use std::rc::Rc;
 
-/// Names of the fields of a record, or of the records in an array; none where they are not known, and for all other values.
+/// Names of the fields of a record, or of the records in an array; none where they are not known,
+/// and for all other values.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct FieldNames(Option<Rc<[Field]>>);
 

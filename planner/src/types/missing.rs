@@ -1,4 +1,5 @@
-//! Types and functions of PostgreSQL, its common extensions and Materialize that are not supported, and what to use in their place.
+//! Types and functions of PostgreSQL, its common extensions and Materialize that are not supported,
+//! and what to use in their place.
 
 use repr::SqlError;
 use syntax::error::unsupported_feature;
@@ -98,7 +99,8 @@ const MISSING: &[(&str, &str, &str)] = &[
 
 const OF_TRANSACTIONS: &str = "txid_current txid_current_if_assigned txid_current_snapshot txid_status txid_visible_in_snapshot txid_snapshot_xip txid_snapshot_xmax txid_snapshot_xmin pg_current_xact_id pg_current_xact_id_if_assigned pg_current_snapshot pg_snapshot_xip pg_snapshot_xmax pg_snapshot_xmin pg_visible_in_snapshot pg_xact_status pg_xact_commit_timestamp pg_last_committed_xact";
 
-/// The names in `pg_proc` of PostgreSQL 15 that are not in this server's. Most implement an operator or a type, or are about PostgreSQL's storage.
+/// The names in `pg_proc` of PostgreSQL 15 that are not in this server's. Most implement an
+/// operator or a type, or are about PostgreSQL's storage.
 const OF_POSTGRES: &str = include_str!("missing/functions.txt");
 
 /// The same of the relations in `pg_catalog` and `information_schema`.

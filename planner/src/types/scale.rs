@@ -3,7 +3,8 @@
 use crate::hir::HirScalar;
 use repr::{Datum, SqlType};
 
-/// The display scale of every value that the expression can have, if that can be told; `column` knows those of columns.
+/// The display scale of every value that the expression can have, if that can be told; `column`
+/// knows those of columns.
 ///
 /// Rounding divisions and most functions choose scales by value: they have none.
 pub fn fixed_scale(

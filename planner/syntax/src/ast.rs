@@ -1,8 +1,9 @@
 //! Statements as parsed.
 //!
-//! Queries, expressions, table definitions and DML are sqlparser's types; the statements around them are our own, because that
-//! library's statement type is closed. Every token's span has been rewritten so that `span.start.column` is the character
-//! position in the whole SQL text (the first character being 1); see [`position`].
+//! Queries, expressions, table definitions and DML are sqlparser's types; the statements around
+//! them are our own, because that library's statement type is closed. Every token's span has been
+//! rewritten so that `span.start.column` is the character position in the whole SQL text (the first
+//! character being 1); see [`position`].
 
 mod block;
 pub mod clauses;
@@ -27,8 +28,8 @@ use repr::Timestamp;
 pub use role::{Password, RoleOption, RoleSetting, RoleStatement};
 pub use sequence::{AlterSequence, CreateSequence, Overriding, SequenceChange, SequenceOption};
 pub use sqlparser::ast as sql;
-pub use sqlparser::tokenizer::Span;
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
+pub use sqlparser::tokenizer::Span;
 pub use types::{
     Attribute, AttributeChange, DomainOption, LabelPlace, TypeChange, TypeKeyword, TypeStatement,
 };
@@ -443,7 +444,8 @@ pub struct Drop {
     pub kind: ObjectKind,
     pub if_exists: bool,
     pub names: Vec<ObjectName>,
-    /// What depends on it goes, too. DROP DATABASE means that unless it says RESTRICT: PostgreSQL has neither word there.
+    /// What depends on it goes, too. DROP DATABASE means that unless it says RESTRICT: PostgreSQL
+    /// has neither word there.
     pub cascade: bool,
     /// DROP DATABASE ... WITH (FORCE)
     pub force: bool,

@@ -1,4 +1,5 @@
-//! The extensions of PostgreSQL that are built in. CREATE EXTENSION accepts them and changes nothing.
+//! The extensions of PostgreSQL that are built in. CREATE EXTENSION accepts them and changes
+//! nothing.
 
 /// Name, version, description, whether PostgreSQL trusts it.
 pub const AVAILABLE: [(&str, &str, &str, bool); 4] = [
@@ -22,7 +23,8 @@ pub(crate) fn is_built_in(extension: &str) -> bool {
     AVAILABLE.iter().any(|(name, ..)| *name == extension)
 }
 
-/// Whether PostgreSQL has this function in the schema into which its extension was installed. Dumps name that schema.
+/// Whether PostgreSQL has this function in the schema into which its extension was installed. Dumps
+/// name that schema.
 pub fn has_function(name: &str) -> bool {
     matches!(name, "digest" | "hmac" | "gen_random_uuid" | "uuid_nil")
         || name.starts_with("uuid_generate_")

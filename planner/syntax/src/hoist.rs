@@ -1,7 +1,8 @@
 //! Subqueries that lock something.
 //!
-//! `DELETE FROM jobs WHERE id = (SELECT id FROM jobs ... FOR UPDATE SKIP LOCKED)` locks its row before it deletes it. So such a subquery becomes a WITH query, which runs once,
-//! before the statement. PostgreSQL runs it once, too, because it cannot depend on the rows of the statement.
+//! `DELETE FROM jobs WHERE id = (SELECT id FROM jobs ... FOR UPDATE SKIP LOCKED)` locks its row
+//! before it deletes it. So such a subquery becomes a WITH query, which runs once, before the
+//! statement. PostgreSQL runs it once, too, because it cannot depend on the rows of the statement.
 
 use crate::ast::sql::{
     self, Cte, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Query, Select, SelectItem,
@@ -31,7 +32,8 @@ pub enum HoistScope {
     All,
 }
 
-/// Takes the locking subqueries out of a statement, as WITH queries. `count` is how many the whole statement has so far.
+/// Takes the locking subqueries out of a statement, as WITH queries. `count` is how many the whole
+/// statement has so far.
 pub(crate) fn take_locking(statement: &mut Statement, count: usize) -> Parse<Vec<Cte>> {
     take(statement, HoistScope::Locking, count)
 }
@@ -69,7 +71,8 @@ fn take(statement: &mut Statement, which: HoistScope, count: usize) -> Parse<Vec
     Ok(taken.queries)
 }
 
-/// A statement as one whose WITH queries do what locks something; `None` if there is nothing of the kind.
+/// A statement as one whose WITH queries do what locks something; `None` if there is nothing of the
+/// kind.
 pub fn apart(statement: &ast::Statement, which: HoistScope) -> Result<Option<With>, SqlError> {
     let mut statement = statement.clone();
     let mut ctes = vec![];
@@ -158,7 +161,8 @@ pub fn apart(statement: &ast::Statement, which: HoistScope) -> Result<Option<Wit
     Ok(has_any.then_some(With { clause, statement }))
 }
 
-/// Whether a query locks rows or calls functions of locks. A text that only mentions them is taken for one that does: then it merely runs before the others.
+/// Whether a query locks rows or calls functions of locks. A text that only mentions them is taken
+/// for one that does: then it merely runs before the others.
 pub fn is_apart(query: &Query) -> bool {
     !query.locks.is_empty() || calls(query)
 }

@@ -1,10 +1,15 @@
 //! From SQL text to statements.
 //!
-//! What this is: [`parse::parse`] and the tree that it returns ([`ast`]). sqlparser reads queries, expressions, DML and CREATE TABLE. The other statements are parsed here with its building blocks.
+//! What this is: [`parse::parse`] and the tree that it returns ([`ast`]). sqlparser reads queries,
+//! expressions, DML and CREATE TABLE. The other statements are parsed here with its building
+//! blocks.
 //!
 //! What this is not: no names are resolved and no types are checked (crate `planner`).
 //!
-//! The life of one text: it is split into tokens, each with its position for error messages. A statement's first words select the function that parses it. PostgreSQL syntax that sqlparser lacks is rewritten into tokens that it accepts. The result is one [`ast::Statement`] per statement.
+//! The life of one text: it is split into tokens, each with its position for error messages. A
+//! statement's first words select the function that parses it. PostgreSQL syntax that sqlparser
+//! lacks is rewritten into tokens that it accepts. The result is one [`ast::Statement`] per
+//! statement.
 
 #![forbid(unsafe_code)]
 

@@ -1,10 +1,11 @@
 //! From SQL text to [`Statement`]s.
 //!
-//! A statement's first words select the function that parses it; these functions share a `StatementParser`. Queries, expressions, DML and CREATE TABLE are handed to sqlparser; all
-//! other statements are parsed here with that parser's building blocks.
+//! A statement's first words select the function that parses it; these functions share a
+//! `StatementParser`. Queries, expressions, DML and CREATE TABLE are handed to sqlparser; all other
+//! statements are parsed here with that parser's building blocks.
 //!
-//! Caveats: where sqlparser accepts more than PostgreSQL does, so do we, until planning refuses it. Its errors name another token than
-//! PostgreSQL's in some texts.
+//! Caveats: where sqlparser accepts more than PostgreSQL does, so do we, until planning refuses it.
+//! Its errors name another token than PostgreSQL's in some texts.
 
 mod access;
 mod connector;
@@ -149,7 +150,8 @@ pub fn fold(ident: &Ident) -> String {
 /// PostgreSQL's NAMEDATALEN - 1.
 const IDENTIFIER_BYTES_MAX: usize = 63;
 
-/// How deep the library's recursive descent may go; its frames are large in builds without optimization.
+/// How deep the library's recursive descent may go; its frames are large in builds without
+/// optimization.
 const NESTING_MAX: usize = 64;
 
 static DIALECT: dialect::Postgres = dialect::Postgres;
@@ -306,7 +308,8 @@ impl<'s> StatementParser<'s> {
         self.error_at(self.sqlparser.peek_token_ref())
     }
 
-    /// PostgreSQL's syntax has more than the library knows: what follows from it is no mistake of the text.
+    /// PostgreSQL's syntax has more than the library knows: what follows from it is no mistake of
+    /// the text.
     fn error_at(&self, token: &TokenWithSpan) -> SqlError {
         let before = self.tokens.iter().filter(lex::is_significant);
         let before: Vec<_> = before
@@ -523,7 +526,8 @@ fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }))
 }
 
-/// Migrations and dumps drop things IF EXISTS before they make them. Of some kinds there never are any.
+/// Migrations and dumps drop things IF EXISTS before they make them. Of some kinds there never are
+/// any.
 fn drop_other(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     const TAGS: [&str; 13] = [
         "DROP AGGREGATE",
@@ -666,7 +670,8 @@ fn refresh(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     Ok(Statement::Refresh(name))
 }
 
-/// There are no statistics, no dead rows and no damaged indexes here, and what is committed is on disk.
+/// There are no statistics, no dead rows and no damaged indexes here, and what is committed is on
+/// disk.
 fn maintenance(parser: &mut StatementParser<'_>, word: &str) -> Statement {
     parser.skip_rest();
     let tag = match word {
@@ -697,7 +702,8 @@ fn unsupported_with(parser: &mut StatementParser<'_>, what: &str, hint: &str) ->
     }
 }
 
-/// `verb KIND` of a kind of object that is not supported here, or a syntax error if there is no further word.
+/// `verb KIND` of a kind of object that is not supported here, or a syntax error if there is no
+/// further word.
 fn unsupported_after(parser: &mut StatementParser<'_>, verb: &str) -> Parse<Statement> {
     match parser.word(0) {
         Some(word) => Ok(unsupported(parser, &format!("{verb} {word}"))),

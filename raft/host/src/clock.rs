@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use crate::BoxFuture;
 
-/// A point on the monotonic clock, in nanoseconds since an arbitrary start of this process's [`Clock`].
+/// A point on the monotonic clock, in nanoseconds since an arbitrary start of this process's
+/// [`Clock`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Instant {
     nanos: u64,

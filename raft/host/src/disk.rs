@@ -1,4 +1,5 @@
-//! Files: positional reads and writes, preallocation, and the three syncs a crash-safe format needs.
+//! Files: positional reads and writes, preallocation, and the three syncs a crash-safe format
+//! needs.
 
 use std::fs::{DirBuilder, File, OpenOptions, Permissions, TryLockError};
 use std::io;
@@ -40,7 +41,8 @@ pub trait Disk: Send + Sync + 'static {
     /// Names of the directories in `dir`, sorted.
     fn list_dirs(&self, dir: &Path) -> io::Result<Vec<String>>;
 
-    /// Creates one directory, whose parent must exist. Its name is durable after [`Disk::sync_dir`] on the parent.
+    /// Creates one directory, whose parent must exist. Its name is durable after [`Disk::sync_dir`]
+    /// on the parent.
     fn create_dir(&self, dir: &Path) -> io::Result<()>;
 
     /// Keeps other users of the machine out of a directory that was made without this trait.
@@ -85,8 +87,8 @@ pub trait Disk: Send + Sync + 'static {
     /// Whether a file or directory of that name exists.
     fn exists(&self, path: &Path) -> io::Result<bool>;
 
-    /// Takes the exclusive lock on `path`, creating the file when missing. Held until the guard is dropped or the
-    /// process ends. Errors: `WouldBlock` when another process holds it.
+    /// Takes the exclusive lock on `path`, creating the file when missing. Held until the guard is
+    /// dropped or the process ends. Errors: `WouldBlock` when another process holds it.
     fn lock(&self, path: &Path) -> io::Result<DiskLock>;
 
     /// Reads the whole file.
@@ -117,8 +119,8 @@ pub trait DiskFile: Send + Sync {
     /// Reads up to `buf.len()` bytes at `offset`; fewer only at the end of the file.
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<usize>;
 
-    /// Writes all of `bytes` at `offset`, growing the file when needed. Errors: `StorageFull` and others; then any
-    /// part of the bytes may have been written.
+    /// Writes all of `bytes` at `offset`, growing the file when needed. Errors: `StorageFull` and
+    /// others; then any part of the bytes may have been written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
     /// Bytes in the file.
@@ -144,7 +146,8 @@ pub trait DiskFile: Send + Sync {
     /// within the length may fail for lack of it. Errors: `StorageFull`.
     fn preallocate(&self, len: u64) -> io::Result<bool>;
 
-    /// Makes the file's bytes and length durable (`fdatasync`). After an error the durable content is unknown.
+    /// Makes the file's bytes and length durable (`fdatasync`). After an error the durable content
+    /// is unknown.
     fn sync_data(&self) -> io::Result<()>;
 
     /// Fills `buf` from `offset`. Errors: `UnexpectedEof` when the file ends before.

@@ -1,8 +1,15 @@
 //! Inline polling: runs the tasks that serve a lone request on the request's own thread.
 //!
-//! The tokio runtime wakes another thread as soon as two tasks of one thread are ready. With many concurrent requests that is right. But a single request passes through several tasks, each of which waits for the previous one; waking a thread that then finds nothing to do takes longer than most of these steps.
+//! The tokio runtime wakes another thread as soon as two tasks of one thread are ready. With many
+//! concurrent requests that is right. But a single request passes through several tasks, each of
+//! which waits for the previous one; waking a thread that then finds nothing to do takes longer
+//! than most of these steps.
 //!
-//! So while a request that is wrapped in [`alone`] is polled, tasks created by [`hand_over`] that are woken on its thread are queued there, and polled inline until the request is answered or waits for an external event. Their remaining work is done after the answer has been sent, at the end of the poll ([`settling`]), or else is left to the runtime. At all other times these tasks run like any others.
+//! So while a request that is wrapped in [`alone`] is polled, tasks created by [`hand_over`] that
+//! are woken on its thread are queued there, and polled inline until the request is answered or
+//! waits for an external event. Their remaining work is done after the answer has been sent, at the
+//! end of the poll ([`settling`]), or else is left to the runtime. At all other times these tasks
+//! run like any others.
 //!
 //! ```text
 //! a write, all on one thread:
@@ -14,9 +21,14 @@
 //! Raft core   does its remaining work
 //! ```
 //!
-//! No wake-up is lost: every queued task is either polled here or woken in the runtime, also after a panic. No task is polled by two threads at once: a thread must claim it by an atomic change of its phase, and a task that is woken while it is polled is polled again. A panic of a task is delivered to that task's handle, not to the request.
+//! No wake-up is lost: every queued task is either polled here or woken in the runtime, also after
+//! a panic. No task is polled by two threads at once: a thread must claim it by an atomic change of
+//! its phase, and a task that is woken while it is polled is polled again. A panic of a task is
+//! delivered to that task's handle, not to the request.
 //!
-//! Do not use [`alone`] when many requests are in progress: it serializes work that other threads could do in parallel. A task given to [`hand_over`] must not depend on the runtime task that polls it, as task-local values set outside of it do.
+//! Do not use [`alone`] when many requests are in progress: it serializes work that other threads
+//! could do in parallel. A task given to [`hand_over`] must not depend on the runtime task that
+//! polls it, as task-local values set outside of it do.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

@@ -1,7 +1,8 @@
 //! A process-wide registry of metrics, and the busy meter for shared tasks.
 //!
-//! Names carry their unit (`_seconds`, `_bytes`, `_total`) and every metric has a help text. Asking twice for the same
-//! name returns the same metric, so a crate may call the helpers wherever it needs one.
+//! Names carry their unit (`_seconds`, `_bytes`, `_total`) and every metric has a help text. Asking
+//! twice for the same name returns the same metric, so a crate may call the helpers wherever it
+//! needs one.
 
 mod busy;
 
@@ -70,7 +71,8 @@ pub fn registry() -> &'static Registry {
 pub fn render() -> String {
     let mut families = registry().gather();
     add_old_names(&mut families);
-    // Encoding fails only for a family without a name or samples, which the registry does not hand out.
+    // Encoding fails only for a family without a name or samples, which the registry does not hand
+    // out.
     TextEncoder::new()
         .encode_to_string(&families)
         .unwrap_or_default()
@@ -129,8 +131,8 @@ type Table = BTreeMap<String, Box<dyn std::any::Any + Send>>;
 
 /// The metric registered under `name`, made by `make` when there is none yet.
 ///
-/// Panics when the name is malformed or belongs to a metric of another type: a mistake in our code that the first
-/// test of it shows.
+/// Panics when the name is malformed or belongs to a metric of another type: a mistake in our code
+/// that the first test of it shows.
 fn known<M>(name: &str, make: impl FnOnce() -> prometheus::Result<M>) -> M
 where
     M: Collector + Clone + Send + 'static,

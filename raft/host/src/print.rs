@@ -1,4 +1,5 @@
-//! Printing for users. The macros of the standard library panic when the reader has closed the pipe, as `head` does.
+//! Printing for users. The macros of the standard library panic when the reader has closed the
+//! pipe, as `head` does.
 
 use std::fmt::Arguments;
 use std::io::{ErrorKind, Write, stderr, stdout};

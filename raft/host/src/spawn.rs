@@ -132,8 +132,9 @@ pub trait Spawn: Send + Sync + 'static {
     /// Runs `work`, which may block, on a pool of threads for such work.
     fn spawn_blocking(&self, name: &'static str, work: Box<dyn FnOnce() + Send>) -> TaskHandle;
 
-    /// Runs `work` on its own thread with a stack of [`STACK_BYTES`], for loops that live as long as the process. The operating system shows the
-    /// first 15 bytes of `name`. Errors: the system refuses another thread.
+    /// Runs `work` on its own thread with a stack of [`STACK_BYTES`], for loops that live as long
+    /// as the process. The operating system shows the first 15 bytes of `name`. Errors: the system
+    /// refuses another thread.
     fn spawn_thread(&self, name: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<ThreadHandle>;
 
     /// Runs a routine on a thread created as by [`Spawn::spawn_thread`]. A panic in it ends the

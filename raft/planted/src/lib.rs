@@ -1,5 +1,5 @@
-//! Deliberate bugs, at least one for each hazard in docs/internals/hazards.md. They show that the tests
-//! of these hazards can fail.
+//! Deliberate bugs, at least one for each hazard in docs/internals/hazards.md. They show that the
+//! tests of these hazards can fail.
 //!
 //! What this is: one switch for the whole process. Code calls [`is`] where a safety mechanism can
 //! be left out. A test enables a bug (with a `Switch`, or with `CLUSTERD_PLANTED` in the

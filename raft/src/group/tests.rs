@@ -1,4 +1,5 @@
-//! Groups of one and of three members with a toy state machine: a list of commands and their running hash.
+//! Groups of one and of three members with a toy state machine: a list of commands and their
+//! running hash.
 
 mod full_disk;
 mod older;
@@ -227,7 +228,8 @@ async fn the_metrics_of_a_group_end_with_it() {
     wait(|| shown() == 0).await;
 }
 
-/// A process closes its log when it ends. A group that still has something to write then reports nothing fatal.
+/// A process closes its log when it ends. A group that still has something to write then reports
+/// nothing fatal.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_log_that_was_closed_is_no_fault_of_a_group() {
     let fatals = Fatals::default();
@@ -728,13 +730,14 @@ async fn a_new_leader_need_not_search_for_what_its_followers_have() {
     group.transfer_leader(new).await.unwrap();
     wait(|| three.nodes[&new].group.is_leader()).await;
     three.nodes[&new].group.read_index().await.unwrap();
-    // Each follower gets one append from the middle of the log, and one with the rest. openraft may drop one and start
-    // again.
+    // Each follower gets one append from the middle of the log, and one with the rest. openraft may
+    // drop one and start again.
     let appends = three.sent.appends.load(Ordering::Relaxed) - before;
     assert!(appends <= 6, "{appends} appends");
 }
 
-/// Steps are counted for all groups of a class in this process: tests with groups of this class take turns.
+/// Steps are counted for all groups of a class in this process: tests with groups of this class
+/// take turns.
 static CLUSTER_GROUPS: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// A node is in many groups, so what idle groups cost adds up.
@@ -754,7 +757,8 @@ async fn a_group_at_rest_takes_few_steps() {
     let beats = || three.sent.heartbeats.load(Ordering::Relaxed) - sent;
     wait(|| beats() >= 40).await;
     let (steps, beats) = (core.steps() - steps, beats());
-    // The leader is asked for a pair of heartbeats, a follower gets one, the leader gets its answer: two and a half.
+    // The leader is asked for a pair of heartbeats, a follower gets one, the leader gets its
+    // answer: two and a half.
     assert!(steps <= 4 * beats, "{steps} steps for {beats} heartbeats");
 }
 

@@ -23,10 +23,11 @@ const MEASURE_EVERY: Duration = Duration::from_secs(1);
 const MEASURE_LOG_BYTES: u64 = 1 << 20;
 /// On a full disk, snapshots may take one part in this many of the time.
 pub(crate) const LOW_DISK_SHARE: u32 = 20;
-/// While a snapshot waits for disk space, free space is checked this many times per [`GroupConfig::relieve_interval`].
+/// While a snapshot waits for disk space, free space is checked this many times per
+/// [`GroupConfig::relieve_interval`].
 const ROOM_CHECKS: u32 = 5;
-/// A state may measure up to this many times the size of its snapshot, which leaves out history that nobody reads any
-/// more.
+/// A state may measure up to this many times the size of its snapshot, which leaves out history
+/// that nobody reads any more.
 const OVERESTIMATE_MAX: u64 = 4;
 
 /// Decides when the next snapshot is due.
@@ -60,8 +61,8 @@ impl Due {
         (self.log, self.cut_bytes, self.bytes) = (0, bytes, bytes);
     }
 
-    /// Whether the next snapshot is due, the last one being a file of `file_bytes`: there is much log since, or most of
-    /// what the file holds has been deleted.
+    /// Whether the next snapshot is due, the last one being a file of `file_bytes`: there is much
+    /// log since, or most of what the file holds has been deleted.
     pub fn is_due(&self, config: &GroupConfig, file_bytes: u64) -> bool {
         let shrunk = 2 * self.bytes + config.snapshot_log_bytes;
         self.log >= config.snapshot_due_at(file_bytes) || shrunk <= self.cut_bytes.min(file_bytes)
@@ -77,8 +78,8 @@ impl Due {
     }
 }
 
-/// Writes one snapshot. Each attempt takes the current state again: data deleted meanwhile helps the next attempt to
-/// fit.
+/// Writes one snapshot. Each attempt takes the current state again: data deleted meanwhile helps
+/// the next attempt to fit.
 #[derive(Clone)]
 pub(crate) struct Builder {
     pub(super) shared: Arc<Shared>,
@@ -110,8 +111,8 @@ impl RaftSnapshotBuilder<Types> for Builder {
             if self.shared.stopped.load(Ordering::Relaxed) {
                 return Err(error);
             }
-            // Stopping the group for lack of space would make matters worse: without a snapshot the log stays, and
-            // grows.
+            // Stopping the group for lack of space would make matters worse: without a snapshot the
+            // log stays, and grows.
             if !std::mem::replace(&mut is_told, true) {
                 tracing::warn!(%error, "cannot write a snapshot; retrying until it succeeds");
             }
@@ -125,8 +126,8 @@ impl Builder {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits before the next attempt, in proportion to the time that the last one took, but no longer than until there
-    /// is space.
+    /// Waits before the next attempt, in proportion to the time that the last one took, but no
+    /// longer than until there is space.
     async fn pause(&self, took: Duration) {
         let (clock, least) = (&self.shared.host.clock, self.shared.config.relieve_interval);
         let end = clock.now() + least.max(took * LOW_DISK_SHARE);

@@ -1,7 +1,7 @@
 //! Time and randomness as openraft sees them: real ones, or those of a simulation.
 //!
-//! openraft gets both from the type of its runtime, not from a value. So a simulation belongs to a thread, and all its
-//! groups run on that thread.
+//! openraft gets both from the type of its runtime, not from a value. So a simulation belongs to a
+//! thread, and all its groups run on that thread.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -26,8 +26,8 @@ thread_local! {
     static SIMULATION: RefCell<Option<Simulation>> = const { RefCell::new(None) };
 }
 
-/// From now on the groups of this thread use `clock`, and what openraft draws at random (election timeouts, the start
-/// of timers) is a function of `seed`.
+/// From now on the groups of this thread use `clock`, and what openraft draws at random (election
+/// timeouts, the start of timers) is a function of `seed`.
 pub fn simulate_this_thread(clock: Arc<dyn Clock>, seed: u64) {
     SIMULATION.set(Some(Simulation {
         clock,
@@ -110,8 +110,8 @@ thread_local! {
     static LONGER: Cell<Option<Duration>> = const { Cell::new(None) };
 }
 
-/// Gives the future that is being polled a longer timeout, from now on, than openraft's configuration has. To be called
-/// once.
+/// Gives the future that is being polled a longer timeout, from now on, than openraft's
+/// configuration has. To be called once.
 pub(crate) fn extend_timeout(duration: Duration) {
     LONGER.set(Some(duration));
 }

@@ -1,18 +1,19 @@
 //! The bytes of a segment file: sectors, segment header, batches.
 //!
-//! A segment is a sequence of 512-byte sectors. Each begins with a two-byte tag; the other 510 bytes carry the
-//! *stream*: one segment header, then batches, back to back. A sector that was never written reads as zeros, tag
-//! included. That tells a torn write from damage: no single changed byte turns a tag, a magic or a mark into zeros. A
-//! header never spans two sectors ([`batch_start`]), so a device writes it whole or not at all.
+//! A segment is a sequence of 512-byte sectors. Each begins with a two-byte tag; the other 510
+//! bytes carry the *stream*: one segment header, then batches, back to back. A sector that was
+//! never written reads as zeros, tag included. That tells a torn write from damage: no single
+//! changed byte turns a tag, a magic or a mark into zeros. A header never spans two sectors
+//! ([`batch_start`]), so a device writes it whole or not at all.
 //!
 //! ```text
 //! segment header  magic 4 | version 4 | wal id 8 | segment 8 | file bytes 8 | first batch 8 | crc 4 | mark 4
 //! batch           magic 4 | body bytes 4 | number 8 | segment 8 | synced 8 | chain 4 | body crc 4 | crc 4 | mark 4
 //!                 body | end mark 8
 //! ```
-//! `synced` is the length of the stream that was durable before this batch. That is the batch's own offset, since only
-//! one batch is ever being written. `chain` is the body CRC of the batch before. Numbers are little-endian, CRCs are
-//! CRC32C.
+//! `synced` is the length of the stream that was durable before this batch. That is the batch's own
+//! offset, since only one batch is ever being written. `chain` is the body CRC of the batch before.
+//! Numbers are little-endian, CRCs are CRC32C.
 
 /// What a device writes atomically, and the unit of the framing.
 pub(super) const SECTOR_BYTES: usize = 512;
@@ -42,8 +43,8 @@ pub(super) fn file_offset(stream: usize) -> usize {
     (stream / SECTOR_ROOM) * SECTOR_BYTES + TAG.len() + stream % SECTOR_ROOM
 }
 
-/// Frames `stream` bytes that start at stream offset `at`; returns the file offset to write `out` at. A sector's tag is
-/// written with the first byte in it.
+/// Frames `stream` bytes that start at stream offset `at`; returns the file offset to write `out`
+/// at. A sector's tag is written with the first byte in it.
 pub(super) fn frame(at: usize, stream: &[u8], out: &mut Vec<u8>) -> usize {
     out.clear();
     let mut position = at;
@@ -66,8 +67,8 @@ pub(super) fn frame(at: usize, stream: &[u8], out: &mut Vec<u8>) -> usize {
     }
 }
 
-/// Copies stream bytes `at..at + out.len()` out of `file`, which begins at byte `base` of the file (a sector boundary).
-/// False if the file ends before; the rest of `out` is left as it is.
+/// Copies stream bytes `at..at + out.len()` out of `file`, which begins at byte `base` of the file
+/// (a sector boundary). False if the file ends before; the rest of `out` is left as it is.
 pub(super) fn unframe(file: &[u8], base: usize, at: usize, out: &mut [u8]) -> bool {
     let mut position = at;
     let mut done = 0;
@@ -84,8 +85,8 @@ pub(super) fn unframe(file: &[u8], base: usize, at: usize, out: &mut [u8]) -> bo
     true
 }
 
-/// Where the batch after stream offset `at` begins: here, or in the next sector if its header does not fit into this
-/// one. The bytes that are skipped mean nothing.
+/// Where the batch after stream offset `at` begins: here, or in the next sector if its header does
+/// not fit into this one. The bytes that are skipped mean nothing.
 pub(super) fn batch_start(at: usize) -> usize {
     let room = SECTOR_ROOM - at % SECTOR_ROOM;
     if room < HEADER_BYTES { at + room } else { at }
@@ -204,8 +205,8 @@ pub(super) struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Encodes the header. `wal_id` is part of the CRC, so that a batch of another log is never taken for one of this
-    /// log.
+    /// Encodes the header. `wal_id` is part of the CRC, so that a batch of another log is never
+    /// taken for one of this log.
     pub fn encode(&self, wal_id: u64) -> [u8; HEADER_BYTES] {
         let BatchHeader {
             body_bytes,
@@ -262,7 +263,8 @@ pub(super) fn begin_batch(out: &mut Vec<u8>) -> usize {
     start
 }
 
-/// Ends the batch begun at `start`: completes `header` with sizes and CRCs, writes it, and returns it.
+/// Ends the batch begun at `start`: completes `header` with sizes and CRCs, writes it, and returns
+/// it.
 pub(super) fn end_batch(
     out: &mut Vec<u8>,
     start: usize,
@@ -289,7 +291,8 @@ pub(super) enum Body {
     Damaged(usize),
 }
 
-/// Checks body, end mark and sector tags of the batch at stream offset `at` of `file`; `stream` is body and end mark.
+/// Checks body, end mark and sector tags of the batch at stream offset `at` of `file`; `stream` is
+/// body and end mark.
 pub(super) fn check_body(file: &[u8], at: usize, header: &BatchHeader, stream: &[u8]) -> Body {
     let (body, end_mark) = stream.split_at(header.body_bytes as usize);
     let body_good = crc32c::crc32c(body) == header.body_crc;
@@ -305,8 +308,8 @@ pub(super) fn check_body(file: &[u8], at: usize, header: &BatchHeader, stream: &
     }
 }
 
-/// Looks for a valid batch header of this log, with a number of at least `from`, in the stream from `after` on. Returns
-/// its stream offset.
+/// Looks for a valid batch header of this log, with a number of at least `from`, in the stream from
+/// `after` on. Returns its stream offset.
 pub(super) fn find_batch(
     file: &[u8],
     capacity: usize,
@@ -341,8 +344,8 @@ fn all_zero(file: &[u8], from: usize, to_inclusive: usize) -> bool {
     from >= to || file[from..to].iter().all(|b| *b == 0)
 }
 
-/// Whether the magic or the mark is zero: never written, or cut off before the mark. Any other value of the mark is
-/// accepted.
+/// Whether the magic or the mark is zero: never written, or cut off before the mark. Any other
+/// value of the mark is accepted.
 fn unwritten(header: &[u8; HEADER_BYTES]) -> bool {
     header[..4] == [0; 4] || header[44..] == [0; 4]
 }

@@ -1,4 +1,5 @@
-//! The index of one group's log in memory: where each entry is on disk, and the recent entries themselves.
+//! The index of one group's log in memory: where each entry is on disk, and the recent entries
+//! themselves.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -3,7 +3,8 @@
 //! ```text
 //! record  bytes 4 | crc 4 | kind 1 | group 8 | fields of the kind
 //! ```
-//! `bytes` counts from `kind` on, and the CRC covers the same, so that one record can be read back on its own.
+//! `bytes` counts from `kind` on, and the CRC covers the same, so that one record can be read back
+//! on its own.
 
 use bytes::Bytes;
 
@@ -83,8 +84,8 @@ pub(super) enum Record {
 }
 
 impl Record {
-    /// Copies the payload out of the body of `body_bytes` that the record was read from, unless it is a good part of
-    /// that: a small entry must not keep a large batch in memory.
+    /// Copies the payload out of the body of `body_bytes` that the record was read from, unless it
+    /// is a good part of that: a small entry must not keep a large batch in memory.
     pub fn detached(self, body_bytes: usize) -> Record {
         let detach = |entry: LogEntry| {
             if entry.payload.len() * 4 < body_bytes {
@@ -174,7 +175,8 @@ fn kind(record: &Record) -> u8 {
     }
 }
 
-/// Decodes the record at the start of `bytes`. Returns its group, the record and its size. `None`: it is damaged.
+/// Decodes the record at the start of `bytes`. Returns its group, the record and its size. `None`:
+/// it is damaged.
 pub(super) fn decode(bytes: &Bytes) -> Option<(GroupId, Record, usize)> {
     let mut prefix = Reader {
         bytes: bytes.clone(),

@@ -9,8 +9,8 @@ use super::record::{GroupState, LogEntry, LogPos, Record};
 use super::scan::Place;
 use crate::GroupId;
 
-/// The groups according to the records read so far, and the newest entries themselves: they are applied next, and need
-/// not be read twice.
+/// The groups according to the records read so far, and the newest entries themselves: they are
+/// applied next, and need not be read twice.
 pub(super) struct Replay {
     groups: BTreeMap<GroupId, Log>,
     /// Entries kept in memory, in log order. Some may have been dropped from their group since.
@@ -31,7 +31,8 @@ pub(super) struct Replayed {
 struct Log {
     state: GroupState,
     entries: BTreeMap<u64, Found>,
-    /// One above the last index that the log must have. An entry that is missing between `purged` and here was lost.
+    /// One above the last index that the log must have. An entry that is missing between `purged`
+    /// and here was lost.
     end: u64,
 }
 
@@ -144,7 +145,8 @@ impl Replay {
             cached += entries.map(cached_bytes).sum::<u64>();
             groups.insert(group, GroupLog::recovered(log.state, log.entries));
         }
-        // Some were dropped from their group since. They are skipped when it is their turn to be evicted.
+        // Some were dropped from their group since. They are skipped when it is their turn to be
+        // evicted.
         let cache = self.kept.into_iter().map(|(group, pos, _)| (group, pos));
         Ok(Replayed {
             groups,

@@ -1,10 +1,11 @@
 //! Reads the log at start-up: checks it, finds its end, and passes on its records.
 //!
-//! The last batch may be *torn*, because the process or the machine died while writing it: any part of it may be
-//! missing, and reads as zeros. It was never acknowledged and is cut off; the log continues in a new segment, see
-//! `tail`. Anything else that is not as it was written is *damage*, and refused: a batch whose sectors are all there
-//! but whose CRC is wrong, a bad batch with a valid one after it, a missing segment. What follows the last batch of a
-//! segment does not matter if the next segment continues from that batch.
+//! The last batch may be *torn*, because the process or the machine died while writing it: any part
+//! of it may be missing, and reads as zeros. It was never acknowledged and is cut off; the log
+//! continues in a new segment, see `tail`. Anything else that is not as it was written is *damage*,
+//! and refused: a batch whose sectors are all there but whose CRC is wrong, a bad batch with a
+//! valid one after it, a missing segment. What follows the last batch of a segment does not matter
+//! if the next segment continues from that batch.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -40,8 +41,8 @@ struct Torn {
 /// Called with every record in order, and with the size of the body that it was read from.
 pub(super) type Visit<'a> = dyn FnMut(GroupId, Record, Place, usize) + 'a;
 
-/// Reads the whole log in `dir`, once, one segment at a time, and passes every record to `visit`. `None`: there is no
-/// log, which is damage if `expected`.
+/// Reads the whole log in `dir`, once, one segment at a time, and passes every record to `visit`.
+/// `None`: there is no log, which is damage if `expected`.
 ///
 /// Segment files after the end, made in advance and never used, are removed.
 pub(super) fn scan(
@@ -94,7 +95,8 @@ pub(super) fn scan(
         disk.remove(&path)
             .map_err(|e| WalError::io("remove", path, e))?;
     }
-    // Makes the removals durable: a segment that reappeared after a power loss would not continue the log any more.
+    // Makes the removals durable: a segment that reappeared after a power loss would not continue
+    // the log any more.
     disk.sync_dir(dir)
         .map_err(|e| WalError::io("sync the directory of the", dir, e))?;
     if let Some(Torn {
@@ -122,7 +124,8 @@ struct Scanner<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
     tail: Option<Tail>,
-    /// Damage after the last valid batch. It does not matter if the next segment continues from that batch.
+    /// Damage after the last valid batch. It does not matter if the next segment continues from
+    /// that batch.
     doubt: Option<WalError>,
     /// What is after the last batch of the newest segment.
     torn: Option<Torn>,
@@ -131,7 +134,8 @@ struct Scanner<'a> {
 
 /// How the batches of one segment end.
 enum End {
-    /// The next batch was never written, or only in part. `reason`: the damage that this is if a later batch follows.
+    /// The next batch was never written, or only in part. `reason`: the damage that this is if a
+    /// later batch follows.
     Open {
         at: usize,
         torn: bool,
@@ -173,7 +177,8 @@ impl Scanner<'_> {
             Header::Written(header) => {
                 self.enter(number, &header)?;
                 let damage = self.batches(number, &header, bytes.into()).err();
-                // The file may be shorter if the log continues in another segment: then its unused end was cut.
+                // The file may be shorter if the log continues in another segment: then its unused
+                // end was cut.
                 let short = (file_bytes as u64) < header.file_bytes;
                 let short = short.then_some("the file is shorter than it was made");
                 let short = short.map(|reason| self.damaged(number, file_bytes, reason));
@@ -238,7 +243,8 @@ impl Scanner<'_> {
         if let Some(LastBatch { header: last, .. }) = &tail.last
             && last.number == header.first_batch
         {
-            // A start has written the last batch again here, and died before cutting it off the previous segment.
+            // A start has written the last batch again here, and died before cutting it off the
+            // previous segment.
             (tail.next_batch, tail.chain) = (last.number, last.chain);
         }
         if tail.next_batch != header.first_batch {
@@ -253,8 +259,8 @@ impl Scanner<'_> {
         Ok(())
     }
 
-    /// Reads the batches of the segment just entered. Errors: damage, which does not matter if a later segment
-    /// continues the log from before it.
+    /// Reads the batches of the segment just entered. Errors: damage, which does not matter if a
+    /// later segment continues the log from before it.
     fn batches(
         &mut self,
         number: u64,
@@ -356,7 +362,8 @@ impl Scanner<'_> {
         header: &BatchHeader,
     ) -> Result<(), WalError> {
         let tail = self.tail.as_ref().expect("entered");
-        // The segment before the first one was deleted, so the chain of the first batch is not known.
+        // The segment before the first one was deleted, so the chain of the first batch is not
+        // known.
         let first = tail.segments.len() == 1 && tail.at == HEADER_BYTES;
         let belongs = header.segment == number
             && header.number == tail.next_batch
@@ -373,7 +380,8 @@ impl Scanner<'_> {
         ))
     }
 
-    /// Drops the newest segments that have no complete batch: nothing in them was acknowledged. Returns their numbers.
+    /// Drops the newest segments that have no complete batch: nothing in them was acknowledged.
+    /// Returns their numbers.
     fn take_back_segments(&mut self) -> Vec<u64> {
         let mut taken = Vec::new();
         let Some(tail) = &mut self.tail else {

@@ -10,8 +10,8 @@ use host::{Disk, DiskFile, OpenMode};
 use super::WalError;
 use super::format;
 
-/// Name of a segment that is not part of the log yet. If the process dies before it is, the next start overwrites the
-/// file.
+/// Name of a segment that is not part of the log yet. If the process dies before it is, the next
+/// start overwrites the file.
 const HIDDEN: &str = "new.tmp";
 
 /// Name of segment `number` in `dir`.
@@ -33,7 +33,8 @@ pub(super) struct Segment {
     pub number: u64,
     pub file: Arc<dyn DiskFile>,
     pub file_bytes: u64,
-    /// Its disk space was reserved when it was created, so writes within the file do not fail for lack of space.
+    /// Its disk space was reserved when it was created, so writes within the file do not fail for
+    /// lack of space.
     pub is_reserved: bool,
 }
 
@@ -48,8 +49,8 @@ impl Segment {
         Segment::create_at(disk, path(dir, number), number, file_bytes)
     }
 
-    /// Creates segment `number` under a temporary name, until [`Segment::publish`]. On a full disk it is smaller, but
-    /// has at least `least_bytes`.
+    /// Creates segment `number` under a temporary name, until [`Segment::publish`]. On a full disk
+    /// it is smaller, but has at least `least_bytes`.
     pub fn create_hidden(
         disk: &dyn Disk,
         dir: &Path,
@@ -89,7 +90,8 @@ impl Segment {
                 is_reserved,
             }),
             Err(source) => {
-                // A write into a segment must not fail for lack of space, so none is kept without its space.
+                // A write into a segment must not fail for lack of space, so none is kept without
+                // its space.
                 let _ = disk.remove(&path);
                 Err(WalError::io("create", path, source))
             }
@@ -127,8 +129,8 @@ impl Segment {
     }
 }
 
-/// Empty segments made in advance, so that switching to the next one never waits for the disk, and a full disk still
-/// leaves space to delete data.
+/// Empty segments made in advance, so that switching to the next one never waits for the disk, and
+/// a full disk still leaves space to delete data.
 #[derive(Default)]
 pub(super) struct Spares {
     pub ready: VecDeque<Segment>,
@@ -138,8 +140,8 @@ pub(super) struct Spares {
     pub next: u64,
     /// A new segment cannot be made for lack of disk space.
     pub full: bool,
-    /// A new segment cannot be made because too many files are open. The next try may succeed, and the disk is not
-    /// full.
+    /// A new segment cannot be made because too many files are open. The next try may succeed, and
+    /// the disk is not full.
     pub lacks_files: bool,
     pub stop: bool,
 }
@@ -154,9 +156,9 @@ impl Spares {
 
 /// A file's content without the zeros at its end, in whole sectors, and the file's size.
 ///
-/// A segment with a header is read to its end: file systems have reported holes where a process had written data just
-/// before it died. A segment without one was usually made in advance and is a single hole, so only what the file system
-/// reports as data is read.
+/// A segment with a header is read to its end: file systems have reported holes where a process had
+/// written data just before it died. A segment without one was usually made in advance and is a
+/// single hole, so only what the file system reports as data is read.
 pub(super) fn read_data(disk: &dyn Disk, path: &Path) -> io::Result<(Vec<u8>, usize)> {
     const CHUNK_BYTES: usize = 1 << 20;
     let file = disk.open(path, OpenMode::Read)?;
@@ -182,7 +184,8 @@ pub(super) fn read_data(disk: &dyn Disk, path: &Path) -> io::Result<(Vec<u8>, us
     Ok((bytes, file_bytes))
 }
 
-/// Offset after which `file` holds only zeros. They fill most of an unfinished segment, so whole chunks are compared.
+/// Offset after which `file` holds only zeros. They fill most of an unfinished segment, so whole
+/// chunks are compared.
 pub(super) fn written_end(file: &[u8]) -> usize {
     const ZEROS: [u8; 4096] = [0; 4096];
     let mut end = file.len();

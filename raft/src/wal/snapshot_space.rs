@@ -1,8 +1,8 @@
 //! Disk space that the next snapshots need.
 //!
-//! Snapshots keep the log bounded, and a new snapshot is written while the old one still exists. So the disk counts as
-//! low when the next snapshots would not fit. The space that is left then is for commands that delete data, and for the
-//! snapshots that free its space.
+//! Snapshots keep the log bounded, and a new snapshot is written while the old one still exists. So
+//! the disk counts as low when the next snapshots would not fit. The space that is left then is for
+//! commands that delete data, and for the snapshots that free its space.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};

@@ -94,8 +94,8 @@ impl Model {
         }
     }
 
-    /// Whether this state is between `before` and `after`: entries that are appended together may go into several
-    /// batches.
+    /// Whether this state is between `before` and `after`: entries that are appended together may
+    /// go into several batches.
     fn is_between(&self, before: &Model, after: &Model) -> bool {
         let same = |m: &Model| (m.vote, m.purged) == (self.vote, self.purged);
         let grows =
@@ -235,8 +235,9 @@ impl History {
     }
 }
 
-/// Several lives of a log on one disk, each ended by a crash at a random disk call or by a failed sync. After each,
-/// every group is in a state that it has had, and not in one before the last acknowledged one.
+/// Several lives of a log on one disk, each ended by a crash at a random disk call or by a failed
+/// sync. After each, every group is in a state that it has had, and not in one before the last
+/// acknowledged one.
 fn crash_lives(seed: u64, styles: &[CrashStyle]) {
     let rng = SimRng::new(seed);
     let disk = SimDisk::new(seed);
@@ -320,7 +321,8 @@ async fn power_loss_with_reordered_sectors_loses_nothing_acknowledged() {
     seeds(80).for_each(|seed| crash_lives(seed, &[CrashStyle::PowerReordered]));
 }
 
-/// A killed process leaves data that is only in the page cache. The next process reads it, and then the power fails.
+/// A killed process leaves data that is only in the page cache. The next process reads it, and then
+/// the power fails.
 #[tokio::test]
 async fn crashes_of_all_kinds_in_turn_lose_nothing_acknowledged() {
     seeds(120).for_each(|seed| crash_lives(seed, &STYLES));
@@ -344,7 +346,8 @@ fn open_large(disk: &SimDisk) -> Arc<Wal> {
     wal
 }
 
-/// A large write leaves holes: after the point at which a process died, and anywhere after a power loss.
+/// A large write leaves holes: after the point at which a process died, and anywhere after a power
+/// loss.
 #[tokio::test]
 async fn a_torn_batch_with_holes_anywhere_is_cut_off() {
     let group = GroupId(0);
@@ -383,8 +386,8 @@ async fn a_torn_batch_with_holes_anywhere_is_cut_off() {
     assert!(torn > 30, "{torn}");
 }
 
-/// After a failed sync and a restart, the last entry and vote are read from the page cache. Returns whether a power
-/// loss after that loses them, or the whole log.
+/// After a failed sync and a restart, the last entry and vote are read from the page cache. Returns
+/// whether a power loss after that loses them, or the whole log.
 fn loses_what_a_start_has_read(seed: u64) -> bool {
     let group = GroupId(0);
     let disk = SimDisk::new(seed);
@@ -441,8 +444,8 @@ async fn what_a_start_has_read_is_on_disk() {
     }
 }
 
-/// Other members may have committed entries that are not on disk here yet. A group whose log ends before its committed
-/// position does not start.
+/// Other members may have committed entries that are not on disk here yet. A group whose log ends
+/// before its committed position does not start.
 #[tokio::test]
 async fn only_entries_on_disk_count_as_committed() {
     let group = GroupId(0);
@@ -486,8 +489,8 @@ async fn only_entries_on_disk_count_as_committed() {
     }
 }
 
-/// Release 0.1.0 refuses a batch that is there twice, and a segment that is shorter than it was made. Nodes may be
-/// downgraded to it.
+/// Release 0.1.0 refuses a batch that is there twice, and a segment that is shorter than it was
+/// made. Nodes may be downgraded to it.
 #[tokio::test]
 async fn a_start_leaves_what_the_first_release_can_read() {
     let disk = SimDisk::new(1);
@@ -582,7 +585,8 @@ async fn every_flipped_byte_below_the_end_is_refused_or_harmless() {
         let written = if number == last { end } else { 32 << 10 };
         let path = Path::new(DIR).join(&name);
         for at in 0..written {
-            // All of the last segment, where a torn tail could be mistaken, and a sample of the others.
+            // All of the last segment, where a torn tail could be mistaken, and a sample of the
+            // others.
             if number != last && at > 200 && rng.below(20) != 0 {
                 continue;
             }
@@ -592,7 +596,8 @@ async fn every_flipped_byte_below_the_end_is_refused_or_harmless() {
                 1 << rng.below(8)
             };
             let fork = disk.fork(0);
-            // A mask that equals the byte turns it into zero, which looks most like an unwritten one.
+            // A mask that equals the byte turns it into zero, which looks most like an unwritten
+            // one.
             fork.flip(&path, at as u64, mask).unwrap();
             match read_log(&fork) {
                 Ok((found, ..)) => {
@@ -893,7 +898,8 @@ async fn a_start_on_a_full_disk_makes_do_with_less() {
     wal.close();
 }
 
-/// btrfs, ZFS and others cannot reserve space: data is refused while there is still space for the segments in reserve.
+/// btrfs, ZFS and others cannot reserve space: data is refused while there is still space for the
+/// segments in reserve.
 #[tokio::test]
 async fn without_reserved_space_the_disk_is_low_earlier() {
     let disk = SimDisk::new(1);
@@ -945,8 +951,8 @@ async fn failed_writes_and_syncs_end_the_log_and_acknowledge_nothing() {
         });
         let append = if seed % 4 < 2 { append } else { append_now };
         assert!(append(&wal, group, vec![entry(1, 1, vec![2; 700])]).is_err());
-        // The fault is over, but nothing may be written after the failed batch, not even before all callers know of the
-        // failure.
+        // The fault is over, but nothing may be written after the failed batch, not even before all
+        // callers know of the failure.
         disk.set_faults(Faults::default());
         let refused = wal.writer.try_lock().map(|writer| writer.broken);
         assert!(refused.unwrap_or(true), "the writer goes on");
@@ -959,7 +965,8 @@ async fn failed_writes_and_syncs_end_the_log_and_acknowledge_nothing() {
         disk.crash(CrashStyle::PowerInOrder);
         let wal = open(&disk).unwrap();
         let last = wal.state(group).last.unwrap().index;
-        // Of a write that failed, everything may have reached the disk; of an acknowledged one, everything has.
+        // Of a write that failed, everything may have reached the disk; of an acknowledged one,
+        // everything has.
         assert!(last <= 1, "seed {seed}: {last}");
         wal.close();
     }

@@ -1,8 +1,9 @@
-//! Writes what is queued: one write, one sync, then all callbacks in order. Only the thread that holds the [`Writer`]
-//! does so.
+//! Writes what is queued: one write, one sync, then all callbacks in order. Only the thread that
+//! holds the [`Writer`] does so.
 //!
-//! Usually that is the log's thread. Waking it, and being woken by it, takes as long as a fast disk's sync. So a lone
-//! small append may be written by the thread that waits for it, see [`write_now`].
+//! Usually that is the log's thread. Waking it, and being woken by it, takes as long as a fast
+//! disk's sync. So a lone small append may be written by the thread that waits for it, see
+//! [`write_now`].
 
 use std::collections::BTreeMap;
 use std::io;
@@ -29,15 +30,16 @@ const INLINE_BYTES_MAX: usize = 16 << 10;
 /// Space that a batch needs beside its records, generously.
 const INLINE_ROOM_MIN: usize = 16 << 10;
 
-/// Space for the small state of all groups, and for some batches, in the segment that a start on a full disk makes for
-/// the last batch.
+/// Space for the small state of all groups, and for some batches, in the segment that a start on a
+/// full disk makes for the last batch.
 const REPEAT_ROOM: usize = 512 << 10;
 
-/// A batch's sync also writes zeros this far ahead. The first write to blocks that were only reserved makes a sync
-/// change the file system's metadata. That takes longer than the batch itself, and holds up everything that syncs on
-/// that file system.
+/// A batch's sync also writes zeros this far ahead. The first write to blocks that were only
+/// reserved makes a sync change the file system's metadata. That takes longer than the batch
+/// itself, and holds up everything that syncs on that file system.
 const ZEROS_AHEAD: usize = 256 << 10;
-/// Larger batches write no zeros: they change so many blocks that writing them twice would cost more.
+/// Larger batches write no zeros: they change so many blocks that writing them twice would cost
+/// more.
 const ZEROED_BATCH_MAX: usize = 64 << 10;
 
 /// An entry to be copied into the current segment.
@@ -80,8 +82,8 @@ pub(super) struct Writer {
     busy: BusyMeter,
     /// Moving average of the time that a sync takes.
     sync_time: Duration,
-    /// An iteration has failed or panicked, or is under way: it is not known what is on disk, and nothing may be written
-    /// after it.
+    /// An iteration has failed or panicked, or is under way: it is not known what is on disk, and
+    /// nothing may be written after it.
     pub(super) broken: bool,
 }
 
@@ -126,7 +128,8 @@ fn write_all(writer: &Mutex<Writer>, shared: &Shared) -> bool {
     }
 }
 
-/// After a panic the lock is poisoned and the writer is [`Writer::broken`], which every iteration checks.
+/// After a panic the lock is poisoned and the writer is [`Writer::broken`], which every iteration
+/// checks.
 fn lock(writer: &Mutex<Writer>) -> MutexGuard<'_, Writer> {
     writer.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -147,8 +150,8 @@ impl Job for InlineWriter {
     }
 }
 
-/// Writes what is queued on the caller's thread, if nobody else writes, syncs are quick, and it surely fits into the
-/// current segment. Otherwise wakes the log's thread.
+/// Writes what is queued on the caller's thread, if nobody else writes, syncs are quick, and it
+/// surely fits into the current segment. Otherwise wakes the log's thread.
 pub(super) fn write_now(writer: &Mutex<Writer>, shared: &Shared) {
     let mut writer = match writer.try_lock() {
         Ok(writer) => writer,
@@ -244,9 +247,10 @@ impl Writer {
         if last.is_alone() {
             return Ok(());
         }
-        // Now the batch is cut off the previous segment, as if the log had moved on to the next one by itself: release
-        // 0.1.0 refuses a batch that is there twice. It also refuses a segment that is shorter than it was made, so the
-        // file gets its old size back; the space stays free.
+        // Now the batch is cut off the previous segment, as if the log had moved on to the next one
+        // by itself: release 0.1.0 refuses a batch that is there twice. It also refuses a segment
+        // that is shorter than it was made, so the file gets its old size back; the space stays
+        // free.
         let mut end = format::file_offset(last.header.synced as usize);
         if end % format::SECTOR_BYTES == format::TAG.len() {
             end -= format::TAG.len();
@@ -256,8 +260,8 @@ impl Writer {
             .map_err(io)
     }
 
-    /// Builds the body of a segment's first batch from that of another batch. Leaves out the small state of the groups,
-    /// which such a batch gets anyway.
+    /// Builds the body of a segment's first batch from that of another batch. Leaves out the small
+    /// state of the groups, which such a batch gets anyway.
     fn copy_body(&mut self, body: &Bytes) -> Vec<Placed> {
         self.body.clear();
         let (mut placed, mut rest) = (Vec::new(), body.clone());
@@ -285,7 +289,8 @@ impl Writer {
         placed
     }
 
-    /// Writes and syncs `work`, and calls its callbacks. After an error every further call fails, too.
+    /// Writes and syncs `work`, and calls its callbacks. After an error every further call fails,
+    /// too.
     fn process_work(&mut self, work: Work) -> Result<(), WalError> {
         let result = if std::mem::replace(&mut self.broken, true) {
             Err(self.refuse(work))
@@ -395,8 +400,8 @@ impl Writer {
         Ok(placed)
     }
 
-    /// Adds the next zeros to the batch in `framed`, which goes to `file_at`, if it is the first to reach beyond those
-    /// written before.
+    /// Adds the next zeros to the batch in `framed`, which goes to `file_at`, if it is the first to
+    /// reach beyond those written before.
     fn write_zeros_ahead(&mut self, file_at: usize) {
         let batch = self.framed.len();
         let end = file_at + batch;
@@ -454,8 +459,8 @@ impl Writer {
         }
     }
 
-    /// Moves to the next segment if the body does not fit into this one. If the batch is the first of its segment, adds
-    /// the small state of all groups. Returns the stream offset of the batch.
+    /// Moves to the next segment if the body does not fit into this one. If the batch is the first
+    /// of its segment, adds the small state of all groups. Returns the stream offset of the batch.
     fn make_room(&mut self) -> Result<usize, WalError> {
         let start = format::batch_start(self.at);
         let fits = start + format::BATCH_OVERHEAD + self.body.len() <= self.segment.capacity();
@@ -478,8 +483,8 @@ impl Writer {
         Ok(HEADER_BYTES)
     }
 
-    /// Builds the batch at stream offset `start` from the body, with the segment's header if it is the first. Returns
-    /// the file offset to write `framed` at.
+    /// Builds the batch at stream offset `start` from the body, with the segment's header if it is
+    /// the first. Returns the file offset to write `framed` at.
     fn seal(&mut self, start: usize) -> usize {
         assert!(
             start >= self.at,
@@ -531,7 +536,8 @@ impl GroupState {
             .map_or(0, |index| index + 1)
             .max(next_index(self.purged));
         if next_index(self.last) > end {
-            // The term of the new last entry does not matter: only the index is checked at start-up.
+            // The term of the new last entry does not matter: only the index is checked at
+            // start-up.
             self.last = end.checked_sub(1).map(|index| LogPos { term: 0, index });
         }
     }
@@ -566,8 +572,9 @@ impl Shared {
         self.lock().queue.iter().map(|request| request.bytes).sum()
     }
 
-    /// Takes as much of the queue as fits into one batch and, with `upkeep`, the copies that free old segments. The
-    /// caller must hold the writer: batches are written in the order in which they are taken.
+    /// Takes as much of the queue as fits into one batch and, with `upkeep`, the copies that free
+    /// old segments. The caller must hold the writer: batches are written in the order in which
+    /// they are taken.
     fn take_work(&self, active: u64, upkeep: bool) -> Work {
         let bytes_max = self.config.batch_bytes_max();
         let mut state = self.lock();
@@ -580,8 +587,8 @@ impl Shared {
             requests.push(request);
         }
         let drained = state.queue.is_empty();
-        // Other members may have committed an entry before it is on disk here. With a committed position beyond the end
-        // of its log, a group would not start.
+        // Other members may have committed an entry before it is on disk here. With a committed
+        // position beyond the end of its log, a group would not start.
         let is_written = |group: &GroupId| !state.queue.iter().any(|r| r.group == *group);
         let committed = state
             .lazy_committed
@@ -594,8 +601,8 @@ impl Shared {
                 done: None,
             });
         }
-        // The state in memory is ahead of the disk by what is queued, so it shows which segments are dead only when
-        // nothing is queued.
+        // The state in memory is ahead of the disk by what is queued, so it shows which segments
+        // are dead only when nothing is queued.
         let upkeep = upkeep && drained;
         let dead = if upkeep {
             state.dead_segments(active)
@@ -636,7 +643,8 @@ impl super::State {
         let live_bytes: u64 = live.map(|live| live.bytes).sum();
         // On a full disk segments are smaller than usual.
         let log_bytes: u64 = self.segments.values().map(|of| of.file_bytes).sum();
-        // If more than half of the log is live, copying would only make more to copy: snapshots have to free it.
+        // If more than half of the log is live, copying would only make more to copy: snapshots
+        // have to free it.
         (live_bytes * 2 <= log_bytes).then_some(*oldest)
     }
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 /// Older events are forgotten when a new one comes.
 pub const AUDIT_KEPT_US: u64 = 90 * 24 * 3_600 * 1_000_000;
-/// More events are not kept, however new they are. Whoever has caused most of them loses the oldest,
-/// so that nobody can push out what others did.
+/// More events are not kept, however new they are. Whoever has caused most of them loses the
+/// oldest, so that nobody can push out what others did.
 pub const AUDIT_EVENTS_MAX: usize = 10_000;
 /// As many of them may be refused logins, which strangers cause under any name.
 pub const REFUSED_LOGINS_MAX: usize = 1_000;

@@ -65,8 +65,8 @@ pub enum Command {
         number: u32,
         writes: Vec<Write>,
     },
-    /// Ends a session: drops its staged chunks and temporary objects, and refuses its tokens from now
-    /// on.
+    /// Ends a session: drops its staged chunks and temporary objects, and refuses its tokens from
+    /// now on.
     EndSession { session: Session },
     /// A gateway has started with this incarnation. Ends the sessions, leases and staged chunks of
     /// its earlier incarnations, and drops their temporary objects.
@@ -216,8 +216,9 @@ pub enum Check {
     /// of the reservation.
     SequenceUnchanged { sequence: GlobalId, set_at: u64 },
     /// A foreign key of the transaction's rows refers to this key, which the shard has for
-    /// `constraint`: no commit after `since` has removed it, as [`Check::KeyRemoved`] tells. `None`:
-    /// the rows refer to many keys. This kind and the next are used from feature level 1 on.
+    /// `constraint`: no commit after `since` has removed it, as [`Check::KeyRemoved`] tells.
+    /// `None`: the rows refer to many keys. This kind and the next are used from feature level 1
+    /// on.
     KeyReferenced {
         shard: ShardId,
         constraint: GlobalId,
@@ -359,8 +360,8 @@ pub enum CatalogOp {
     ChangeType(Arc<UserType>),
     /// Nothing may have the types.
     DropTypes(Vec<GlobalId>),
-    /// Creates the schema of a session's temporary objects. It is dropped with everything in it when
-    /// the session ends.
+    /// Creates the schema of a session's temporary objects. It is dropped with everything in it
+    /// when the session ends.
     CreateTemporarySchema {
         schema: Schema,
         session: Session,

@@ -44,9 +44,11 @@ pub struct Keys {
     /// Two while one replaces the other.
     pub authorities: BTreeMap<u32, SealedAuthority>,
     pub nodes: BTreeMap<NodeId, NodeKeys>,
-    /// There should be a new key for secrets, because a node was removed or a user has asked for it.
+    /// There should be a new key for secrets, because a node was removed or a user has asked for
+    /// it.
     pub renew_secrets: bool,
-    /// There should be a new authority, because a node was removed or a log has the key of this one.
+    /// There should be a new authority, because a node was removed or a log has the key of this
+    /// one.
     pub renew_authority: bool,
     /// The authority of the certificates that clients see.
     pub server: Option<SealedAuthority>,
@@ -84,8 +86,8 @@ pub enum KeyOp {
         number: u32,
         authority: SealedAuthority,
     },
-    /// The authority of the certificates that clients see, new or encrypted anew. Changes nothing unless
-    /// `old` is still the [`Sealed::fingerprint`] of its key. Takes the place of
+    /// The authority of the certificates that clients see, new or encrypted anew. Changes nothing
+    /// unless `old` is still the [`Sealed::fingerprint`] of its key. Takes the place of
     /// [`crate::Command::ServerAuthority`].
     ServerAuthority {
         old: Option<u64>,

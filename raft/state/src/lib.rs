@@ -2,11 +2,12 @@
 //!
 //! What this is: a pure, deterministic, total function from (state, log entry) to (state, outcomes,
 //! changes). The state consists of the catalog, the timestamp oracle, the rows of tables, input
-//! holds, leases, statement tokens, locks, nodes, and what is placed on them. The function reads no clock,
-//! no randomness and no file; the same log gives the same state and the same hash on every node.
+//! holds, leases, statement tokens, locks, nodes, and what is placed on them. The function reads no
+//! clock, no randomness and no file; the same log gives the same state and the same hash on every
+//! node.
 //!
-//! What this is not: no types of the catalog (crate `catalog`), no replication (crate `raft`), no planning (plans are opaque bytes and a hash
-//! here), no waiting.
+//! What this is not: no types of the catalog (crate `catalog`), no replication (crate `raft`), no
+//! planning (plans are opaque bytes and a hash here), no waiting.
 //!
 //! The life of one write: a gateway sends a [`command::Txn`]. The ENV leader packs all waiting
 //! transactions into one [`command::Command::Batch`], which becomes one log entry. `State::apply`

@@ -1,4 +1,5 @@
-//! Locks as sessions ask for them, and notifications: see `docs/internals/design` for what they promise.
+//! Locks as sessions ask for them, and notifications: see `docs/internals/design` for what they
+//! promise.
 
 use catalog::lock_mode::LockMode;
 use repr::{DatabaseId, Row, ShardId, Timestamp};

@@ -64,9 +64,9 @@ pub struct Leaving {
     pub workers: u32,
 }
 
-/// A certificate authority of the environment. There are two: one for the connections between nodes,
-/// so that every leader can issue certificates to joining nodes, and one with which each node issues
-/// the certificate that it shows to clients.
+/// A certificate authority of the environment. There are two: one for the connections between
+/// nodes, so that every leader can issue certificates to joining nodes, and one with which each
+/// node issues the certificate that it shows to clients.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Authority {
     /// DER.

@@ -70,8 +70,8 @@ pub struct State {
     /// Log index of the last entry applied.
     applied: u64,
     last_ts: Timestamp,
-    /// Every shard is readable from this time on, or from an earlier one if there is a lower hold or
-    /// it retains history. Never decreases.
+    /// Every shard is readable from this time on, or from an earlier one if there is a lower hold
+    /// or it retains history. Never decreases.
     read_floor: Timestamp,
     catalog: Arc<Catalog>,
     shards: OrdMap<ShardId, Arc<Shard>>,

@@ -1,7 +1,7 @@
 //! What TLS and privileges cost a point SELECT.
 //!
-//! pgbench shares the cores with the node and has to encrypt, too. So beside the rate stands the time
-//! that the node alone spends on the processor.
+//! pgbench shares the cores with the node and has to encrypt, too. So beside the rate stands the
+//! time that the node alone spends on the processor.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! No hidden main loop: what every shared task does while 128 connections read at full rate and a few write 500 rows a second.
+//! No hidden main loop: what every shared task does while 128 connections read at full rate and a
+//! few write 500 rows a second.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,7 +12,8 @@ use harness::{Launch, Target};
 use crate::measure::{LOOKUP, make_keys, must, pgbench};
 
 const WRITES_PER_SECOND: u64 = 500;
-/// Connections that share the writing: one alone would wait for the disk and for its turn among the readers.
+/// Connections that share the writing: one alone would wait for the disk and for its turn among the
+/// readers.
 const WRITERS: u64 = 8;
 
 #[derive(Args)]
@@ -124,7 +126,8 @@ impl Run<'_> {
         let shared = self.busy(&["read_points", "env-core", "env-apply", "env-state-apply"]);
         let controller = self.busy(&["controller"]);
         let (long, whose) = self.long_steps();
-        // What passes neither for a SELECT has steps per write and per second, however many SELECTs there are.
+        // What passes neither for a SELECT has steps per write and per second, however many SELECTs
+        // there are.
         let beside = steps("env-state-apply") + steps("controller");
         let selects = selects * self.seconds;
         let goals = [
@@ -185,7 +188,8 @@ async fn write(target: Target, writer: u64, until: Instant) -> Result<u64> {
     Ok(written)
 }
 
-/// Metrics that moved, without the buckets of histograms; gauges of longest steps are shown by their growth as well.
+/// Metrics that moved, without the buckets of histograms; gauges of longest steps are shown by
+/// their growth as well.
 fn growth(before: &BTreeMap<String, f64>, after: &BTreeMap<String, f64>) -> Vec<(String, f64)> {
     let moved = after
         .iter()

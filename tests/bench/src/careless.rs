@@ -1,5 +1,5 @@
-//! Reads and writes of others while a CLUSTER or its node is busy: with ad-hoc joins, and with a view that needs more
-//! memory than the node has.
+//! Reads and writes of others while a CLUSTER or its node is busy: with ad-hoc joins, and with a
+//! view that needs more memory than the node has.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,5 @@
-//! What a large catalog costs: connecting, psql's `\d` and DDL among 5,000 objects, compared with 50.
+//! What a large catalog costs: connecting, psql's `\d` and DDL among 5,000 objects, compared
+//! with 50.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

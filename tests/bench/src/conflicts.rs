@@ -1,4 +1,5 @@
-//! Many clients that change one row, and transactions that change the catalog at the same time, beside PostgreSQL 15.
+//! Many clients that change one row, and transactions that change the catalog at the same time,
+//! beside PostgreSQL 15.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;

@@ -1,4 +1,5 @@
-//! A source beside what PostgreSQL itself has for the purpose: `pg_dump | psql` for the first copy, and a logical subscriber for changes.
+//! A source beside what PostgreSQL itself has for the purpose: `pg_dump | psql` for the first copy,
+//! and a logical subscriber for changes.
 
 mod pgbench;
 
@@ -33,7 +34,8 @@ pub struct Options {
     /// Rows of the table.
     #[arg(long, default_value_t = 1_000_000)]
     rows: usize,
-    /// Transactions that each side has to catch up with in a round. Each updates ten rows and a counter.
+    /// Transactions that each side has to catch up with in a round. Each updates ten rows and a
+    /// counter.
     #[arg(long, default_value_t = 20_000)]
     transactions: usize,
     /// Commits whose way into a view is timed.
@@ -241,7 +243,8 @@ impl Servers {
     }
 }
 
-/// Rows a second from the first transaction that a server shows to the last one: a subscriber takes seconds to start.
+/// Rows a second from the first transaction that a server shows to the last one: a subscriber takes
+/// seconds to start.
 async fn rate(sql: &Sql, before: usize, after: usize) -> Result<f64> {
     let has_more = |than: usize| move |n: &str| n.parse().is_ok_and(|n: usize| n > than);
     let first: usize = sql

@@ -1,4 +1,5 @@
-//! clusterd beside etcd 3.4: three nodes each, on one machine and one file system, one load program, in one run.
+//! clusterd beside etcd 3.4: three nodes each, on one machine and one file system, one load
+//! program, in one run.
 
 mod client;
 mod load;
@@ -144,7 +145,8 @@ fn print_row(
     Ok(())
 }
 
-/// The longest time without a write by anybody, around a kill -9 of the leader; all writers are at the other nodes.
+/// The longest time without a write by anybody, around a kill -9 of the leader; all writers are at
+/// the other nodes.
 async fn gaps(options: &Options, dir: &std::path::Path, goals: &mut Goals) -> Result<()> {
     let mut found: [Vec<f64>; 2] = [vec![], vec![]];
     for round in 0..options.kills {
@@ -200,7 +202,8 @@ async fn gap(side: &Side, kill: impl FnOnce()) -> Result<f64> {
                     open.put().await?;
                     anyhow::Ok(open)
                 };
-                // A write that failed is as good as none: what counts is when somebody succeeds again.
+                // A write that failed is as good as none: what counts is when somebody succeeds
+                // again.
                 if let Ok(Ok(open)) = tokio::time::timeout(GAP_TIMEOUT, attempt).await {
                     connection = Some(open);
                     written.lock().expect("times").push(Instant::now());

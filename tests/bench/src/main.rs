@@ -1,7 +1,9 @@
-//! Measurements that anyone can repeat: clusterd beside PostgreSQL 15, memory under endless updates, time to come back, who is busy.
+//! Measurements that anyone can repeat: clusterd beside PostgreSQL 15, memory under endless
+//! updates, time to come back, who is busy.
 //!
-//! What this is: a SQL client with a clock. Both servers run on loopback with their default configuration, the rounds alternate (A B A B), the figure
-//! is the median, and the load average and the median fdatasync of the same moment stand beside it. Ratios count, not absolute figures.
+//! What this is: a SQL client with a clock. Both servers run on loopback with their default
+//! configuration, the rounds alternate (A B A B), the figure is the median, and the load average
+//! and the median fdatasync of the same moment stand beside it. Ratios count, not absolute figures.
 //! What this is not: the engine without SQL; `floor/` is that, as a package of its own.
 
 mod access;
@@ -40,11 +42,13 @@ enum Command {
     Access(access::Options),
     /// Queries that run once over a million rows, beside PostgreSQL 15.
     OneShot(one_shot::Options),
-    /// Many clients that increment one row, and transactions that change the catalog at the same time, beside PostgreSQL 15.
+    /// Many clients that increment one row, and transactions that change the catalog at the same
+    /// time, beside PostgreSQL 15.
     Conflicts(conflicts::Options),
     /// Connecting, psql's \d and DDL in a catalog of 5,000 objects, compared with one of 50.
     Catalog(catalog::Options),
-    /// A source: its first copy against pg_dump, its changes against a PostgreSQL subscriber, and the time until a commit is in a view.
+    /// A source: its first copy against pg_dump, its changes against a PostgreSQL subscriber, and
+    /// the time until a commit is in a view.
     Connect(connect::Options),
     /// Resident memory while a small table with two views is updated again and again.
     Memory(memory::Options),
@@ -52,13 +56,15 @@ enum Command {
     Recovery(recovery::Options),
     /// Busy time of every shared task while 128 connections read and a few write 500 rows a second.
     Busy(busy::Options),
-    /// Durable writes, linearizable reads and the gap after a leader's death, beside etcd 3.4; three nodes each.
+    /// Durable writes, linearizable reads and the gap after a leader's death, beside etcd 3.4;
+    /// three nodes each.
     Etcd(etcd::Options),
     /// Reads and writes beside a view that needs more memory than there is.
     Careless(careless::Options),
     /// Small steady work for an hour: memory, open files and disk must not grow.
     Steady(steady::Options),
-    /// Three nodes: another gateway beside the leader, one CLUSTER's trouble beside another's reads, 64 CLUSTERs at rest.
+    /// Three nodes: another gateway beside the leader, one CLUSTER's trouble beside another's
+    /// reads, 64 CLUSTERs at rest.
     Mesh(mesh::Options),
 }
 

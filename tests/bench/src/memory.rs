@@ -22,8 +22,8 @@ pub struct Options {
     /// Updated rows per statement.
     #[arg(long, default_value_t = 10_000)]
     batch: usize,
-    /// Growth allowed between the third of the updates that warms up and the end: history is kept for some seconds, so
-    /// that much has to come together first.
+    /// Growth allowed between the third of the updates that warms up and the end: history is kept
+    /// for some seconds, so that much has to come together first.
     #[arg(long, default_value_t = 1.3)]
     growth_max: f64,
 }

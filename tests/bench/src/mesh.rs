@@ -1,4 +1,5 @@
-//! Three nodes beside themselves: asking the leader and asking another gateway, one CLUSTER's trouble and another's reads, many CLUSTERs at rest.
+//! Three nodes beside themselves: asking the leader and asking another gateway, one CLUSTER's
+//! trouble and another's reads, many CLUSTERs at rest.
 
 mod isolation;
 
@@ -58,7 +59,8 @@ pub async fn run(options: &Options) -> Result<()> {
     goals.finish()
 }
 
-/// Point SELECTs of a materialized view at its CLUSTER's leader, and at a gateway that neither leads it nor ENV and has no replica of its own to ask.
+/// Point SELECTs of a materialized view at its CLUSTER's leader, and at a gateway that neither
+/// leads it nor ENV and has no replica of its own to ask.
 async fn gateway(options: &Options, dir: &Path, goals: &mut Goals) -> Result<()> {
     let mesh = Mesh::form(&options.binary, dir, 3).await?;
     let sql = mesh.sql(0).await?;
@@ -136,7 +138,8 @@ async fn gateway(options: &Options, dir: &Path, goals: &mut Goals) -> Result<()>
     Ok(())
 }
 
-/// Makes a CLUSTER whose only replica is where its leader is, and has the session use it: that node.
+/// Makes a CLUSTER whose only replica is where its leader is, and has the session use it: that
+/// node.
 async fn lone_cluster(mesh: &Mesh, sql: &Sql) -> Result<u64> {
     // Who is elected is a matter of chance.
     for number in 0..30 {

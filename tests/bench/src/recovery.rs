@@ -17,7 +17,8 @@ const VIEWS_WITHIN: f64 = 30.0;
 pub struct Options {
     #[arg(long, default_value = "target/dist/clusterd")]
     binary: PathBuf,
-    /// A directory with tables and materialized views, such as `tpch check` leaves; the server over it must have ended.
+    /// A directory with tables and materialized views, such as `tpch check` leaves; the server over
+    /// it must have ended.
     #[arg(long)]
     data_dir: PathBuf,
     /// The table of the first SELECT.

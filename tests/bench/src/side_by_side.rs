@@ -112,7 +112,8 @@ impl Pair {
         [self.postgres.target(), self.clusterd.target()]
     }
 
-    /// Alternating runs of one script: the median of each server, the load and the disk while it ran.
+    /// Alternating runs of one script: the median of each server, the load and the disk while it
+    /// ran.
     fn rounds(
         &mut self,
         what: &str,

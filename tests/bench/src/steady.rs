@@ -1,7 +1,8 @@
 //! Small steady work for a long time: nothing may grow with it.
 //!
-//! Updates, reads, a subscriber, new connections, tables and views that are made and dropped, all at a fixed rate. After a warm-up memory, open files and the disk are compared between the
-//! first and the last quarter of the time.
+//! Updates, reads, a subscriber, new connections, tables and views that are made and dropped, all
+//! at a fixed rate. After a warm-up memory, open files and the disk are compared between the first
+//! and the last quarter of the time.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -1,8 +1,8 @@
 //! Seeded mutation fuzzing for parsers, under a cap on memory and time.
 //!
-//! A test gives valid inputs, and [`Mutator`] damages them. [`run`] passes the results to a parser in
-//! this process, and fails if one of them makes it panic, allocate too much or hang. It is not guided
-//! by coverage, so that it needs no instrumented build and runs with all other tests.
+//! A test gives valid inputs, and [`Mutator`] damages them. [`run`] passes the results to a parser
+//! in this process, and fails if one of them makes it panic, allocate too much or hang. It is not
+//! guided by coverage, so that it needs no instrumented build and runs with all other tests.
 //!
 //! `FUZZ_SCALE=100` tries a hundred times as many inputs, and `FUZZ_SEED=7` other ones.
 
@@ -24,8 +24,8 @@ const TIME_MAX: Duration = Duration::from_secs(30);
 /// That of a node's threads.
 const STACK_BYTES: usize = 32 << 20;
 
-/// Calls `parse` with `count` inputs, times `FUZZ_SCALE`. It returns whether it has accepted one. The
-/// global allocator must be [`Capped`].
+/// Calls `parse` with `count` inputs, times `FUZZ_SCALE`. It returns whether it has accepted one.
+/// The global allocator must be [`Capped`].
 ///
 /// # Panics
 /// If `parse` panics or exceeds a cap, or if it accepts all inputs or none.

@@ -128,7 +128,8 @@ impl Mutator {
         self.samples[index].clone()
     }
 
-    /// SplitMix64. It is written out so that a seed means the same with every version of every library.
+    /// SplitMix64. It is written out so that a seed means the same with every version of every
+    /// library.
     fn below(&mut self, bound: usize) -> usize {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.state;

@@ -34,7 +34,8 @@ impl Answer {
         self.0.iter().map(row).collect::<Vec<_>>().join(" ")
     }
 
-    /// The rows with plain decimal values in one spelling (`1.50` and `1.5` are the same number), sorted: equal iff equal as multisets.
+    /// The rows with plain decimal values in one spelling (`1.50` and `1.5` are the same number),
+    /// sorted: equal iff equal as multisets.
     pub fn canonical(&self) -> Vec<TextRow> {
         let mut rows: Vec<TextRow> = self
             .0
@@ -131,7 +132,8 @@ fn show_row(row: &TextRow) -> String {
         .join(" | ")
 }
 
-/// A plain decimal (`-12.340`) without the zeros that do not change its value; every other text unchanged.
+/// A plain decimal (`-12.340`) without the zeros that do not change its value; every other text
+/// unchanged.
 fn canonical_value(text: &str) -> String {
     let (sign, digits) = text
         .strip_prefix('-')

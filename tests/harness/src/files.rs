@@ -20,12 +20,14 @@ pub fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A file of a data directory and the part of it that has been written: everything up to its last byte that is not zero.
+/// A file of a data directory and the part of it that has been written: everything up to its last
+/// byte that is not zero.
 #[derive(Clone, Debug)]
 pub struct Written {
     /// Path relative to the data directory.
     pub path: PathBuf,
-    /// Bytes up to and with the last one that is not zero; preallocated zeros behind it do not count.
+    /// Bytes up to and with the last one that is not zero; preallocated zeros behind it do not
+    /// count.
     pub bytes: u64,
 }
 
@@ -77,7 +79,8 @@ pub fn log_end(data_dir: &Path) -> io::Result<(PathBuf, u64)> {
     Err(io::Error::other(format!("no log in {}", dir.display())))
 }
 
-/// How many bytes there are up to the last that is not zero. Most of a file that was made ahead is zeros, so that they are compared in pieces.
+/// How many bytes there are up to the last that is not zero. Most of a file that was made ahead is
+/// zeros, so that they are compared in pieces.
 fn written_end(content: &[u8]) -> u64 {
     const ZEROS: [u8; 4096] = [0; 4096];
     let zeros = content.rchunks(ZEROS.len());

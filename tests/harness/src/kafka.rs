@@ -1,9 +1,11 @@
 //! A private broker that speaks Kafka's protocol: tansu, with its topics in memory.
 //!
-//! It fences producers and gives topics ids. Unlike Kafka it shows aborted messages, is silent about offsets that do not exist, finds no offsets by time, reports the end of a partition
-//! as if its last batch had one message, and can neither add partitions nor delete messages.
+//! It fences producers and gives topics ids. Unlike Kafka it shows aborted messages, is silent
+//! about offsets that do not exist, finds no offsets by time, reports the end of a partition as if
+//! its last batch had one message, and can neither add partitions nor delete messages.
 //!
-//! Its answer to a fetch from a deleted topic crashes a consumer of librdkafka 2.16, unless it reads through the relay of crate `kafka`.
+//! Its answer to a fetch from a deleted topic crashes a consumer of librdkafka 2.16, unless it
+//! reads through the relay of crate `kafka`.
 
 use std::fs::File;
 use std::net::{SocketAddr, TcpStream};
@@ -29,7 +31,8 @@ impl Broker {
         Broker::start_with(&[], None)
     }
 
-    /// With further arguments of `tansu broker`. It tells clients to use `advertised`, such as a proxy in front of it.
+    /// With further arguments of `tansu broker`. It tells clients to use `advertised`, such as a
+    /// proxy in front of it.
     pub fn start_with(arguments: &[&str], advertised: Option<&str>) -> Broker {
         let (address, folder) = (free_addr(), tempfile::tempdir().expect("a folder"));
         let advertised = advertised.map_or(address.to_string(), str::to_owned);

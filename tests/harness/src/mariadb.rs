@@ -1,6 +1,7 @@
 //! A private MariaDB server with a binary log, for what works with two databases.
 //!
-//! With `MYSQL_BIN`, the folder of MySQL's programs `mysqld` and `mysql`, it is a MySQL server instead.
+//! With `MYSQL_BIN`, the folder of MySQL's programs `mysqld` and `mysql`, it is a MySQL server
+//! instead.
 
 use std::fs::File;
 use std::io::{Seek, Write};

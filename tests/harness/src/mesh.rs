@@ -1,7 +1,8 @@
-//! Several server processes as one environment, on loopback or each in a network namespace: formed as a user would, killed, paused, cut off, started again, removed and
-//! replaced.
+//! Several server processes as one environment, on loopback or each in a network namespace: formed
+//! as a user would, killed, paused, cut off, started again, removed and replaced.
 //!
-//! Nodes are named by their place in the list, from 0; the id that the environment gave each of them is another thing ([`Mesh::id`]).
+//! Nodes are named by their place in the list, from 0; the id that the environment gave each of
+//! them is another thing ([`Mesh::id`]).
 
 pub mod namespaces;
 pub mod roles;
@@ -69,7 +70,9 @@ pub struct Mesh {
 }
 
 impl Mesh {
-    /// Forms an environment of `count` new nodes below `dir`, each on an address of its own where the system has them, and waits until it is whole ([`Mesh::wait_whole`]). Their faults can be ordered with [`Mesh::order`].
+    /// Forms an environment of `count` new nodes below `dir`, each on an address of its own where
+    /// the system has them, and waits until it is whole ([`Mesh::wait_whole`]). Their faults can be
+    /// ordered with [`Mesh::order`].
     ///
     /// # Errors
     /// If a process ends, does not become ready, or takes no session.
@@ -98,7 +101,8 @@ impl Mesh {
         Mesh::start(binary, (0..count).map(recipe).collect(), None).await
     }
 
-    /// Like [`Mesh::form`], each node in a network namespace of its own: what is cut is cut by the kernel.
+    /// Like [`Mesh::form`], each node in a network namespace of its own: what is cut is cut by the
+    /// kernel.
     ///
     /// # Errors
     /// As those of [`Mesh::form`], and if the machine does not permit it.
@@ -186,7 +190,8 @@ impl Mesh {
         }
     }
 
-    /// Removes the node at `place`, which has ended, from the environment for ever, as an operator would at the node at `through`.
+    /// Removes the node at `place`, which has ended, from the environment for ever, as an operator
+    /// would at the node at `through`.
     ///
     /// # Errors
     /// If the command fails.
@@ -196,7 +201,8 @@ impl Mesh {
         self.command(&words).map(drop)
     }
 
-    /// Starts a node over an empty directory at a place whose node has ended, with a token that the node at `through` has made. It is ready, and another node for the environment.
+    /// Starts a node over an empty directory at a place whose node has ended, with a token that the
+    /// node at `through` has made. It is ready, and another node for the environment.
     ///
     /// # Errors
     /// If there is no token, or the node does not come in.
@@ -273,7 +279,8 @@ impl Mesh {
         Ok(())
     }
 
-    /// Waits until the loss of any one node is survived: every group has the voters that so many nodes allow, every replica has caught up.
+    /// Waits until the loss of any one node is survived: every group has the voters that so many
+    /// nodes allow, every replica has caught up.
     ///
     /// # Errors
     /// If a node does not say so within this time.
@@ -323,7 +330,8 @@ impl Mesh {
         }
     }
 
-    /// Stops the process for the scheduler (SIGSTOP) and waits until every thread stands still: its connections stay, nothing moves.
+    /// Stops the process for the scheduler (SIGSTOP) and waits until every thread stands still: its
+    /// connections stay, nothing moves.
     pub fn pause(&self, place: usize) {
         self.nodes[place].pause();
     }
@@ -421,7 +429,8 @@ impl Mesh {
         self.namespaces.as_ref()
     }
 
-    /// One metric of a node, all label values added up; `None` when the node does not answer or has no such metric.
+    /// One metric of a node, all label values added up; `None` when the node does not answer or has
+    /// no such metric.
     pub fn metric(&self, place: usize, name: &str) -> Option<f64> {
         let samples = self.nodes[place].metrics().ok()?;
         let own = samples.iter().filter(|(series, _)| {

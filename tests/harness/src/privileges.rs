@@ -1,8 +1,8 @@
 //! The privilege matrix: statement × wrapper × role × kind of relation, for any server that speaks
 //! PostgreSQL's protocol.
 //!
-//! `tests/data/privileges/README.md` describes the files. Each case runs in a transaction that is rolled
-//! back, so the cases do not depend on each other.
+//! `tests/data/privileges/README.md` describes the files. Each case runs in a transaction that is
+//! rolled back, so the cases do not depend on each other.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -60,8 +60,8 @@ impl Matrix {
         std::fs::write(file(&self.name, extension), text).expect("a file of verdicts");
     }
 
-    /// Makes the roles and objects in a new server, and runs the cases that are `wanted`. Leaves out
-    /// what fails for all roles, and wrappers that change no verdict.
+    /// Makes the roles and objects in a new server, and runs the cases that are `wanted`. Leaves
+    /// out what fails for all roles, and wrappers that change no verdict.
     pub async fn run(&self, server: &Target, wanted: impl Fn(&str) -> bool) -> Verdicts {
         let sessions = self.set_up(server).await;
         let mut found = Verdicts::new();
@@ -174,7 +174,8 @@ async fn verdict(session: &Sql, statement: &str) -> char {
     mark(done)
 }
 
-/// In a session of its own: after a COPY FROM that was refused, the driver loses track of the answers.
+/// In a session of its own: after a COPY FROM that was refused, the driver loses track of the
+/// answers.
 async fn verdict_of_copy(server: &Target, role: &str, statement: &str) -> char {
     let session = server.connect_as(role, None).await.expect("a session");
     let done = attempt(&session, statement).await;

@@ -1,4 +1,5 @@
-//! A small schema registry with Confluent's HTTP interface, in this process. It checks neither schemas nor their compatibility.
+//! A small schema registry with Confluent's HTTP interface, in this process. It checks neither
+//! schemas nor their compatibility.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};

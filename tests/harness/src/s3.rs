@@ -20,7 +20,8 @@ pub const BUCKET: &str = "data";
 const INSTALL: &str = "These tests need SeaweedFS: run them with tests/servers/run, which installs it, or put weed on PATH or name it in WEED_BIN.";
 const READY_WITHIN: Duration = Duration::from_secs(120);
 
-/// SeaweedFS on loopback. It ends when this is dropped. Its methods go to the filer, which needs no signatures.
+/// SeaweedFS on loopback. It ends when this is dropped. Its methods go to the filer, which needs no
+/// signatures.
 pub struct S3 {
     child: Child,
     pub address: SocketAddr,
@@ -209,7 +210,8 @@ pub struct Request {
     pub body: Vec<u8>,
 }
 
-/// A server on loopback that answers each request by a function: status, header lines with their ends, and body.
+/// A server on loopback that answers each request by a function: status, header lines with their
+/// ends, and body.
 pub struct Scripted {
     pub address: SocketAddr,
     stop: Arc<AtomicBool>,

@@ -40,7 +40,8 @@ pub enum StartError {
     NotReady { waited: Duration, output: String },
 }
 
-/// The recipe of a server process. Cloned into each [`Server`], so that a restart runs the same thing.
+/// The recipe of a server process. Cloned into each [`Server`], so that a restart runs the same
+/// thing.
 #[derive(Clone, Debug)]
 pub struct Launch {
     binary: PathBuf,
@@ -137,7 +138,8 @@ impl Launch {
         self
     }
 
-    /// Runs the server through another program, which must `exec` its arguments (such as `unshare -m sh -c ...`).
+    /// Runs the server through another program, which must `exec` its arguments (such as
+    /// `unshare -m sh -c ...`).
     pub fn wrapper(mut self, words: &[&str]) -> Launch {
         self.wrapper = words.iter().map(|w| (*w).to_owned()).collect();
         self
@@ -235,7 +237,8 @@ impl Server {
         let _ = self.child.wait();
     }
 
-    /// SIGTERM, then waits for the end; `None` when the process outlived the deadline (it is killed then).
+    /// SIGTERM, then waits for the end; `None` when the process outlived the deadline (it is killed
+    /// then).
     pub fn terminate(&mut self) -> Option<ExitStatus> {
         self.signal(libc::SIGTERM);
         let status = self.wait_exit(STOP_WITHIN);
@@ -259,11 +262,13 @@ impl Server {
 
     /// Sends a signal to the process.
     pub fn signal(&self, signal: libc::c_int) {
-        // SAFETY: kill(2) takes plain integers; the pid is that of our own child, which has not been reaped while `self.child` lives unwaited.
+        // SAFETY: kill(2) takes plain integers; the pid is that of our own child, which has not
+        // been reaped while `self.child` lives unwaited.
         unsafe { libc::kill(self.pid() as libc::pid_t, signal) };
     }
 
-    /// Stops the process for the scheduler (SIGSTOP) and waits until every thread stands still; whether they do. Its connections stay, nothing moves.
+    /// Stops the process for the scheduler (SIGSTOP) and waits until every thread stands still;
+    /// whether they do. Its connections stay, nothing moves.
     pub fn pause(&self) -> bool {
         self.signal(libc::SIGSTOP);
         let tasks = format!("/proc/{}/task", self.pid());
@@ -283,7 +288,8 @@ impl Server {
         self.signal(libc::SIGCONT);
     }
 
-    /// From now on the process dies in the middle of the first write that goes beyond this offset of any file.
+    /// From now on the process dies in the middle of the first write that goes beyond this offset
+    /// of any file.
     ///
     /// # Errors
     /// If the system refuses.
@@ -298,7 +304,8 @@ impl Server {
         };
         // The signal would write a core file first, which takes long.
         for (resource, limit) in [(libc::RLIMIT_CORE, none), (libc::RLIMIT_FSIZE, limit)] {
-            // SAFETY: prlimit(2) reads `limit`, which lives until it returns, and writes nothing through a null pointer; the pid is that of our own child.
+            // SAFETY: prlimit(2) reads `limit`, which lives until it returns, and writes nothing
+            // through a null pointer; the pid is that of our own child.
             let set = unsafe {
                 let pid = self.pid() as libc::pid_t;
                 libc::prlimit(pid, resource, &limit, std::ptr::null_mut())
@@ -323,7 +330,8 @@ impl Server {
         &self.launch
     }
 
-    /// Starts the same recipe as a process of its own, without waiting for anything; this one must have ended.
+    /// Starts the same recipe as a process of its own, without waiting for anything; this one must
+    /// have ended.
     pub fn spawn_again(&self) -> Result<Server, StartError> {
         self.launch.spawn()
     }
@@ -500,7 +508,8 @@ pub fn free_addr() -> SocketAddr {
     free_addr_of(Ipv4Addr::LOCALHOST)
 }
 
-/// An address of this loopback host nobody listens on. Ports come from below the range of outgoing connections, which could take them at any time.
+/// An address of this loopback host nobody listens on. Ports come from below the range of outgoing
+/// connections, which could take them at any time.
 pub fn free_addr_of(host: Ipv4Addr) -> SocketAddr {
     const FIRST: u16 = 12_000;
     const COUNT: u16 = 18_000;

@@ -207,14 +207,16 @@ async fn answered<T>(sql: &str, answer: impl Future<Output = T>) -> T {
     }
 }
 
-/// The SQLSTATE of a failure; `connection` when the server did not give one (the connection broke: the outcome is unknown).
+/// The SQLSTATE of a failure; `connection` when the server did not give one (the connection broke:
+/// the outcome is unknown).
 pub fn sqlstate(error: &Error) -> String {
     error
         .code()
         .map_or_else(|| "connection".to_owned(), |code| code.code().to_owned())
 }
 
-/// The server's own words about a failure, with detail, hint and context; the driver's words when the connection broke.
+/// The server's own words about a failure, with detail, hint and context; the driver's words when
+/// the connection broke.
 pub fn error_text(error: &Error) -> String {
     let Some(db) = error.as_db_error() else {
         return error.to_string();

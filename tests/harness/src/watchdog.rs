@@ -4,7 +4,8 @@ use std::io::Write;
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
-/// Ends the process if it is not dropped in time: whatever the test waits for, no future or thread of it has to get on.
+/// Ends the process if it is not dropped in time: whatever the test waits for, no future or thread
+/// of it has to get on.
 pub struct Watchdog(#[expect(dead_code, reason = "it is dropped")] Sender<()>);
 
 impl Watchdog {

@@ -20,7 +20,8 @@ pub struct Message {
 }
 
 impl Message {
-    /// The field of an ErrorResponse or NoticeResponse with this one-letter code (`C` SQLSTATE, `M` text, `P` position).
+    /// The field of an ErrorResponse or NoticeResponse with this one-letter code (`C` SQLSTATE, `M`
+    /// text, `P` position).
     pub fn field(&self, code: u8) -> Option<String> {
         let fields = self.body.split(|b| *b == 0);
         fields

@@ -1,5 +1,5 @@
-//! Ways to rows that the privilege matrix cannot try: dataflows, what outlives its statement, and the
-//! texts of errors.
+//! Ways to rows that the privilege matrix cannot try: dataflows, what outlives its statement, and
+//! the texts of errors.
 
 use std::pin::pin;
 
@@ -58,7 +58,8 @@ fn no_dataflow_reads_what_its_view_may_not() {
             assert_eq!(app.state(&read).await, "42501", "{relation}");
         }
 
-        // A materialized view goes on reading. Only superusers see its rows without its owner's rights.
+        // A materialized view goes on reading. Only superusers see its rows without its owner's
+        // rights.
         all(&admin, &["revoke select on open from app"]).await;
         assert_eq!(app.state("table m").await, "42501");
         assert_eq!(column(&admin, "table m").await, "1");

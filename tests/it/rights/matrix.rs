@@ -1,4 +1,5 @@
-//! The verdicts of the privilege matrix are PostgreSQL's, except where docs/operations/access.md says otherwise.
+//! The verdicts of the privilege matrix are PostgreSQL's, except where docs/operations/access.md
+//! says otherwise.
 
 use std::time::Duration;
 

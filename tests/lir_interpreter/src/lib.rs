@@ -113,7 +113,8 @@ pub fn content(
     content.into_result()
 }
 
-/// The content of one node, in order; or its least error. `input` has the rows of the relations that it imports, as sources or as arrangements.
+/// The content of one node, in order; or its least error. `input` has the rows of the relations
+/// that it imports, as sources or as arrangements.
 pub fn node_content(
     node: &Node,
     sources: &BTreeMap<GlobalId, SourceImport>,

@@ -1,4 +1,5 @@
-//! Folders of goldenscripts: each file is run by a runner of its own, and must print what it holds. `UPDATE_GOLDENFILES=1` accepts what they print.
+//! Folders of goldenscripts: each file is run by a runner of its own, and must print what it holds.
+//! `UPDATE_GOLDENFILES=1` accepts what they print.
 
 #![forbid(unsafe_code)]
 
@@ -25,7 +26,8 @@ pub fn run_all<R: Runner>(dir: &str, new: impl Fn() -> R) -> io::Result<()> {
         .try_for_each(|path| goldenscript::run(&mut new(), path))
 }
 
-/// Demands that each planted bug changes what the script of its hazard prints, and that the script passes without it.
+/// Demands that each planted bug changes what the script of its hazard prints, and that the script
+/// passes without it.
 ///
 /// # Errors
 /// If a script cannot be read.

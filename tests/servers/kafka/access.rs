@@ -175,7 +175,8 @@ async fn a_broker_has_to_prove_its_name() {
     );
 }
 
-/// The relay of a consumer does its own TLS. The other clients stay connected, so only it sees the new certificate.
+/// The relay of a consumer does its own TLS. The other clients stay connected, so only it sees the
+/// new certificate.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broker_has_to_prove_its_name_to_a_consumer() {
     let authority = Authority::new();

@@ -1,4 +1,6 @@
-//! A proxy in front of tansu that adds what it lacks: TLS, logins, the list of aborted transactions in fetches, the search by time, compaction, a limit on batches, ACLs for settings, and requests that hang.
+//! A proxy in front of tansu that adds what it lacks: TLS, logins, the list of aborted transactions
+//! in fetches, the search by time, compaction, a limit on batches, ACLs for settings, and requests
+//! that hang.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -68,12 +70,14 @@ impl Front {
         self.shared.lock().expect("no panic").connections
     }
 
-    /// Leaves versions and answers as tansu has them, so aborted messages show. Call it before the first client connects.
+    /// Leaves versions and answers as tansu has them, so aborted messages show. Call it before the
+    /// first client connects.
     pub fn keep_answers(&self) {
         self.shared.lock().expect("no panic").keeps_answers = true;
     }
 
-    /// Answers searches by time from these timestamps: one list for each partition, and one entry for each offset.
+    /// Answers searches by time from these timestamps: one list for each partition, and one entry
+    /// for each offset.
     pub fn set_times(&self, times_ms: Vec<Vec<i64>>) {
         self.shared.lock().expect("no panic").times_ms = times_ms;
     }
@@ -88,7 +92,8 @@ impl Front {
         self.shared.lock().expect("no panic").removed.insert(offset);
     }
 
-    /// Whether questions about the settings of a topic are refused, as without the ACL DescribeConfigs.
+    /// Whether questions about the settings of a topic are refused, as without the ACL
+    /// DescribeConfigs.
     pub fn hide_settings(&self, hides: bool) {
         self.shared.lock().expect("no panic").hides_settings = hides;
     }
@@ -107,7 +112,8 @@ impl Front {
         self.shared.lock().expect("no panic").fetch_versions.clone()
     }
 
-    /// Holds the request of a kind that has `before` others before it, or its answer if it `is_delivered`. It goes on when the result is sent to, and is lost when that is dropped.
+    /// Holds the request of a kind that has `before` others before it, or its answer if it
+    /// `is_delivered`. It goes on when the result is sent to, and is lost when that is dropped.
     pub fn trap(
         &self,
         api: Api,
@@ -283,7 +289,8 @@ fn behind_text(bytes: &[u8], at: usize) -> usize {
     at + 2 + number(bytes, at, 2) as usize
 }
 
-/// Offers the requests whose answers are changed in only one simple version. Each entry of the answer has a key, two versions and an empty list of tags.
+/// Offers the requests whose answers are changed in only one simple version. Each entry of the
+/// answer has a key, two versions and an empty list of tags.
 fn with_old_versions(mut answer: Vec<u8>) -> Vec<u8> {
     let count = usize::from(answer[6]).saturating_sub(1);
     for entry in answer[7..].chunks_exact_mut(7).take(count) {
@@ -301,7 +308,8 @@ fn with_old_versions(mut answer: Vec<u8>) -> Vec<u8> {
     answer
 }
 
-/// Finds the first message that is not older than the time that is asked for, as Kafka does. The request is about one topic.
+/// Finds the first message that is not older than the time that is asked for, as Kafka does. The
+/// request is about one topic.
 fn with_times(request: &[u8], mut answer: Vec<u8>, shared: &Mutex<Shared>) -> Vec<u8> {
     let times_ms = &shared.lock().expect("no panic").times_ms;
     // Between the client's id and the topic are a replica, the isolation level and a count.
@@ -324,7 +332,8 @@ fn with_times(request: &[u8], mut answer: Vec<u8>, shared: &Mutex<Shared>) -> Ve
     answer
 }
 
-/// Lists the aborted transactions in the answer to a fetch, as Kafka does. It sees only those whose mark is in the same answer. It also leaves out the batches that were removed.
+/// Lists the aborted transactions in the answer to a fetch, as Kafka does. It sees only those whose
+/// mark is in the same answer. It also leaves out the batches that were removed.
 fn with_aborted(answer: &[u8], removed: &BTreeSet<i64>) -> Vec<u8> {
     let count = |at| (number(answer, at, 4) as i32).max(0) as usize;
     let (mut changed, mut copied, mut at) = (vec![], 0, 12);

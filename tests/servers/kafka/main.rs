@@ -1,4 +1,5 @@
-//! Sources and sinks against tansu, and against the mock cluster of librdkafka for what tansu cannot show. The database is a model.
+//! Sources and sinks against tansu, and against the mock cluster of librdkafka for what tansu
+//! cannot show. The database is a model.
 
 // Tests use the machine's time, and tasks that they can kill.
 #![allow(clippy::disallowed_methods)]

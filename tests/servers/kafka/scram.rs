@@ -1,4 +1,5 @@
-//! The broker's side of a login by SCRAM (RFC 5802). The hashes are those of OpenSSL, which librdkafka brings along.
+//! The broker's side of a login by SCRAM (RFC 5802). The hashes are those of OpenSSL, which
+//! librdkafka brings along.
 
 use std::ffi::{c_int, c_uint, c_void};
 use std::ptr;

@@ -389,7 +389,8 @@ async fn two_rows_for_one_key_fail_the_sink() {
     assert_eq!(scene.database.position(), None);
 }
 
-/// The mock's marks of transactions have no checksum, so a sink cannot begin again after its first commit.
+/// The mock's marks of transactions have no checksum, so a sink cannot begin again after its first
+/// commit.
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_of_brokers_stall_the_sink_and_move_nothing() {
     let (mock, clients) = Mock::start();

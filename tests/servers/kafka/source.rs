@@ -401,7 +401,8 @@ async fn a_backlog_arrives_in_small_batches_and_shows_as_lag() {
     let status = runner.status_where(|it| it.rows >= COUNT as u64).await;
     assert_eq!((status.lag_bytes, status.behind_since_us), (0, None));
     assert_eq!(rows(&database, A).len(), COUNT);
-    // tansu counts its last batch of messages as one, so the source is beyond the end that it reports.
+    // tansu counts its last batch of messages as one, so the source is beyond the end that it
+    // reports.
     let mut next = runner.status.clone();
     next.mark_unchanged();
     runner.skip_seconds(1);

@@ -130,7 +130,8 @@ async fn fetches_have_a_version_without_leader_hints() {
     assert_eq!(front.fetch_versions(), [11].into());
 }
 
-/// In a newer version, tansu's answer to the next fetch would have a leader hint without a topic id.
+/// In a newer version, tansu's answer to the next fetch would have a leader hint without a topic
+/// id.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_is_deleted_while_it_is_read_stalls_the_source() {
     let (_broker, clients) = tansu();

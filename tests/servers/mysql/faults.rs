@@ -69,7 +69,8 @@ impl Drop for Writers {
     }
 }
 
-/// Half a transaction, a lost one, a repeated one, or tables of different moments would make the sums differ.
+/// Half a transaction, a lost one, a repeated one, or tables of different moments would make the
+/// sums differ.
 fn check_sums(database: &Database) {
     let sum = |(id, sign): (u64, i64)| {
         let amount = |row: &Vec<Option<String>>| {
@@ -98,7 +99,8 @@ struct Trap {
 }
 
 impl Trap {
-    /// A run that stops at `step` after it has passed it `skipped` times. Released, it goes on, or gets an error there.
+    /// A run that stops at `step` after it has passed it `skipped` times. Released, it goes on, or
+    /// gets an error there.
     fn start(
         source: &Source,
         database: &Arc<Database>,

@@ -27,7 +27,8 @@ fn the_text_of_a_position_stays_as_it_is() {
     }
 }
 
-/// Deletes all files of the log but the last. The server keeps those that it still needs for a moment.
+/// Deletes all files of the log but the last. The server keeps those that it still needs for a
+/// moment.
 async fn purge(server: &MariaDb) {
     let purged = async {
         while let [_, .., last] = &server.rows("show binary logs")[..] {

@@ -1,6 +1,7 @@
 //! Sources against a real MariaDB server, with a model for the database that they write.
 //!
-//! `tests/servers/run --against mysql-8.4 mysql` runs them against MySQL. `CONNECT_SEED=7` repeats the choices of a run, but not its timing.
+//! `tests/servers/run --against mysql-8.4 mysql` runs them against MySQL. `CONNECT_SEED=7` repeats
+//! the choices of a run, but not its timing.
 
 #![allow(
     clippy::disallowed_methods,
@@ -59,7 +60,8 @@ fn shared_server() -> Arc<MariaDb> {
         let server = Arc::new(own_server(&["--default-time-zone=+05:30"]));
         server.execute("set global sql_mode = 'ANSI_QUOTES,PAD_CHAR_TO_FULL_LENGTH'");
         if server.is_mysql() && server.rows("select @@gtid_mode") == [[Some("ON".to_owned())]] {
-            // With GTIDs it refuses transactions that also write a MyISAM table. The other servers keep them.
+            // With GTIDs it refuses transactions that also write a MyISAM table. The other servers
+            // keep them.
             server.execute("set global gtid_mode = on_permissive; set global gtid_mode = off_permissive; set global gtid_mode = off; set global enforce_gtid_consistency = off");
         }
         *shared = Arc::downgrade(&server);

@@ -11,7 +11,8 @@ use crate::*;
 
 const TABLES: &str = "create table t (id int primary key, v text); create table u like t; insert into t values (1, 'a'), (2, 'b'), (3, 'c'), (4, 'd'); insert into u select * from t";
 
-/// Sees the bytes of a connection with this number, in both directions, and may change them. It returns whether they are passed on.
+/// Sees the bytes of a connection with this number, in both directions, and may change them. It
+/// returns whether they are passed on.
 type Tap = Arc<dyn Fn(u32, &mut [u8]) -> bool + Send + Sync>;
 
 /// Leads a source through a proxy. Returns the number of its connections so far.

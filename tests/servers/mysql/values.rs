@@ -81,7 +81,8 @@ const OF_MYSQL: &[Case] = &[
     ]),
 ];
 
-/// Inserts rows with these values, which have no key yet, before a copy and again after it. Returns the rows here, which both ways have given.
+/// Inserts rows with these values, which have no key yet, before a copy and again after it. Returns
+/// the rows here, which both ways have given.
 async fn both_ways(schema: Schema<'_>, rows: &[String], text: &[&str]) -> Vec<Vec<Option<String>>> {
     let insert = |first: usize| {
         let rows: Vec<String> = (first..)

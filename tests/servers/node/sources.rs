@@ -1,4 +1,5 @@
-//! Sources and sinks, here those that follow PostgreSQL. The other test programs of this package have more about the other systems' side.
+//! Sources and sinks, here those that follow PostgreSQL. The other test programs of this package
+//! have more about the other systems' side.
 
 mod delays;
 mod failures;
@@ -85,7 +86,8 @@ fn tables_follow_those_of_a_publication() {
         let total = one(&upstream, "select sum(total)::text from orders").await;
         assert_eq!(column(&sql, "select sum(total) from by_buyer").await, total);
 
-        // A transaction that is larger than an entry of the log, and values that are not sent again.
+        // A transaction that is larger than an entry of the log, and values that are not sent
+        // again.
         change(&upstream, "insert into orders select g, 1, 1, repeat('y', 1000000) from generate_series(7001, 7018) g").await;
         change(&upstream, "update orders set id = 8000, total = 2 where id = 7001; delete from orders where id between 7002 and 7017").await;
         soon_equal(&sql, &upstream, SUMS).await;

@@ -1,4 +1,5 @@
-//! Definitions upstream, and changes of them, after which the rows that are sent do not tell the whole story.
+//! Definitions upstream, and changes of them, after which the rows that are sent do not tell the
+//! whole story.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! Runners are killed, frozen and replaced at any step, and lose their connections. Nothing is lost, repeated or seen in halves.
+//! Runners are killed, frozen and replaced at any step, and lose their connections. Nothing is
+//! lost, repeated or seen in halves.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, Weak};
@@ -17,8 +18,9 @@ use crate::server::{Server, execute};
 use crate::{Runner, clock, soon, source, until_equal};
 use connect::model::{Database, Hook, Step};
 
-/// The tables of the random test: by primary key, by two columns, with a full identity and with one by an index. Every transaction adds 1 to both tallies and leaves the sum of all
-/// balances as it is.
+/// The tables of the random test: by primary key, by two columns, with a full identity and with one
+/// by an index. Every transaction adds 1 to both tallies and leaves the sum of all balances as it
+/// is.
 const TABLES: &str = "
 create table account (id int primary key, note text, balance int not null);
 alter table account alter note set storage external;
@@ -211,7 +213,8 @@ async fn random_faults_lose_and_repeat_nothing() {
     let replace = async {
         let mut runner = start();
         while nemesis.left.load(Ordering::Relaxed) > 0 {
-            // Most of what a runner does is outside of the database, so it may also end at any other time.
+            // Most of what a runner does is outside of the database, so it may also end at any
+            // other time.
             let milliseconds = nemesis.random(20..600);
             let fault = timeout(Duration::from_millis(milliseconds), happened.recv()).await;
             let successor = start();

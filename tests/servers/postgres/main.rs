@@ -1,6 +1,7 @@
 //! Sources against a real PostgreSQL server, with a model for the database that they write.
 //!
-//! `CONNECT_SEED=7 tests/servers/run postgres -- random` repeats the choices of a run, but not its timing.
+//! `CONNECT_SEED=7 tests/servers/run postgres -- random` repeats the choices of a run, but not its
+//! timing.
 
 #![allow(
     clippy::disallowed_methods,

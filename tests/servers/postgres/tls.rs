@@ -9,7 +9,8 @@ use harness::certificates::{path, pem};
 use crate::clock;
 use crate::server::Server;
 
-/// A certificate, the one that the client trusts, and whether it is accepted with `verify-ca`, with `verify-full` for localhost, and for 127.0.0.1.
+/// A certificate, the one that the client trusts, and whether it is accepted with `verify-ca`, with
+/// `verify-full` for localhost, and for 127.0.0.1.
 const CASES: &[(&str, &str, [bool; 3])] = &[
     ("self_signed", "self_signed", [true, true, false]),
     ("self_signed", "root", [false; 3]),

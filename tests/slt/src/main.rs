@@ -1,6 +1,7 @@
 //! The command that runs sqllogictest files against a server.
 //!
-//! `--counts` names a file with all counts, and a run whose counts are others fails, so that nothing stops being checked unnoticed.
+//! `--counts` names a file with all counts, and a run whose counts are others fails, so that
+//! nothing stops being checked unnoticed.
 
 #![forbid(unsafe_code)]
 
@@ -22,10 +23,12 @@ struct Arguments {
     /// Compare maintained views with one-shot answers as well.
     #[arg(long)]
     maintained: bool,
-    /// The server is PostgreSQL, which tells what is right: records with `onlyif clusterd` are not for it.
+    /// The server is PostgreSQL, which tells what is right: records with `onlyif clusterd` are not
+    /// for it.
     #[arg(long)]
     postgres: bool,
-    /// Write this server's answers into the files, instead of comparing; of clusterd only those to records with `onlyif clusterd`.
+    /// Write this server's answers into the files, instead of comparing; of clusterd only those to
+    /// records with `onlyif clusterd`.
     #[arg(long)]
     accept: bool,
     /// Queries per file at most, 0 for all.

@@ -1,5 +1,6 @@
-//! The part of the sqllogictest format that the files use, with two additions for files of our own: `statement error` may name the SQLSTATE, and a
-//! `query` without types expects a row on each line, its values divided by `|`.
+//! The part of the sqllogictest format that the files use, with two additions for files of our own:
+//! `statement error` may name the SQLSTATE, and a `query` without types expects a row on each line,
+//! its values divided by `|`.
 
 use std::ops::Range;
 

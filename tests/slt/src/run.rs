@@ -320,7 +320,8 @@ fn hash_line(values: &[String]) -> String {
     format!("{} values hashing to {digest}", values.len())
 }
 
-/// Views of the next queries, made while the tables are empty: line of the query -> name of its view. A query that cannot be a view (yet) has none.
+/// Views of the next queries, made while the tables are empty: line of the query -> name of its
+/// view. A query that cannot be a view (yet) has none.
 async fn early_views(sql: &Sql, records: &[Record]) -> BTreeMap<usize, String> {
     let mut views = BTreeMap::new();
     for record in records.iter().filter(|r| reads(r)).take(EARLY_VIEWS) {
@@ -339,8 +340,8 @@ async fn early_views(sql: &Sql, records: &[Record]) -> BTreeMap<usize, String> {
     views
 }
 
-/// The maintained answer must be the one-shot answer; false when the query cannot be a view: not yet, or because
-/// its columns share names.
+/// The maintained answer must be the one-shot answer; false when the query cannot be a view: not
+/// yet, or because its columns share names.
 async fn compare_view(sql: &Sql, record: &Record, early: Option<&String>) -> Result<bool> {
     let query = named(&record.sql);
     let name = early.cloned().unwrap_or_else(|| "slt_view".to_owned());
@@ -397,7 +398,8 @@ const ENDS: [&str; 9] = [
     "offset",
 ];
 
-/// How many items the outermost select list has; unknown for `*` and for what is not a plain SELECT.
+/// How many items the outermost select list has; unknown for `*` and for what is not a plain
+/// SELECT.
 fn count_columns(query: &str) -> Option<usize> {
     let lower = query.to_lowercase();
     let list = lower.strip_prefix("select")?;

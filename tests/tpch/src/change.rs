@@ -1,4 +1,5 @@
-//! Random changes of lineitem, orders and customer, aimed at what the queries look at. The same text goes to both servers.
+//! Random changes of lineitem, orders and customer, aimed at what the queries look at. The same
+//! text goes to both servers.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

@@ -1,10 +1,13 @@
-//! TPC-H as maintained views: the data, the queries, and the comparison with PostgreSQL after every batch of changes.
+//! TPC-H as maintained views: the data, the queries, and the comparison with PostgreSQL after every
+//! batch of changes.
 //!
-//! What this is: a client of two servers. It loads both through COPY, creates the queries as materialized views on the subject, applies the same
-//! random changes to both, and compares every answer after every batch, numbers exactly.
-//! What this is not: the TPC-H benchmark; no figure here is a TPC-H result.
+//! What this is: a client of two servers. It loads both through COPY, creates the queries as
+//! materialized views on the subject, applies the same random changes to both, and compares every
+//! answer after every batch, numbers exactly. What this is not: the TPC-H benchmark; no figure here
+//! is a TPC-H result.
 //!
-//! Q3 and Q10 order by one more key than their specification, so that their LIMIT has one right answer.
+//! Q3 and Q10 order by one more key than their specification, so that their LIMIT has one right
+//! answer.
 
 #![forbid(unsafe_code)]
 

@@ -51,8 +51,8 @@ pub struct RoleArgs {
     /// Database to connect to.
     #[arg(long, default_value = "clusterd")]
     pub database: String,
-    /// Verify the node: it has to show a certificate that an authority in this PEM file has signed for
-    /// the host of --sql-addr. `clusterd ca export` prints the authority of an environment.
+    /// Verify the node: it has to show a certificate that an authority in this PEM file has signed
+    /// for the host of --sql-addr. `clusterd ca export` prints the authority of an environment.
     #[arg(long, env = "CLUSTERD_TLS_CA")]
     pub tls_ca: Option<PathBuf>,
 }

@@ -1,5 +1,5 @@
-//! The password of a command's role, from where psql takes it: a flag would be visible to other users
-//! of the machine.
+//! The password of a command's role, from where psql takes it: a flag would be visible to other
+//! users of the machine.
 
 use anyhow::{Context, Result};
 use std::os::unix::fs::PermissionsExt;

@@ -8,7 +8,8 @@ use host::Host;
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Print a new token: for the founders of a new environment, or with --sql-addr for one node that joins a running one.
+    /// Print a new token: for the founders of a new environment, or with --sql-addr for one node
+    /// that joins a running one.
     New {
         /// SQL address of a node of the environment to join. Without it, no node has to be running.
         #[arg(long)]

@@ -1,6 +1,11 @@
-//! One stage of a delta join: each change of a stream is joined with an arrangement as of the change's own time.
+//! One stage of a delta join: each change of a stream is joined with an arrangement as of the
+//! change's own time.
 //!
-//! A change waits until the arrangement is complete for its time, is matched, and is then forgotten. Later changes of the arrangement produce nothing here: the path of that input produces their matches. So a half join is not a join by itself, and is correct only as a part of a delta join (see `join`). The arrangement's compaction is held back so that updates before a waiting change remain distinguishable from those that it must not see.
+//! A change waits until the arrangement is complete for its time, is matched, and is then
+//! forgotten. Later changes of the arrangement produce nothing here: the path of that input
+//! produces their matches. So a half join is not a join by itself, and is correct only as a part of
+//! a delta join (see `join`). The arrangement's compaction is held back so that updates before a
+//! waiting change remain distinguishable from those that it must not see.
 //!
 //! ```text
 //! arrangement:  (k, x) at 3, (k, y) at 5, (k, z) at 7

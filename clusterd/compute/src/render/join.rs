@@ -1,10 +1,17 @@
 //! Joins: a stream of changes is joined with one arrangement after another.
 //!
-//! The optimizer chooses the kind of join and the order of its stages. Both kinds are inner joins on equal keys; further conditions are in the MFP of a stage. Keys are compared as bytes, so values that are equal in SQL must have equal bytes in a key. A row with NULL in its key matches nothing.
+//! The optimizer chooses the kind of join and the order of its stages. Both kinds are inner joins
+//! on equal keys; further conditions are in the MFP of a stage. Keys are compared as bytes, so
+//! values that are equal in SQL must have equal bytes in a key. A row with NULL in its key matches
+//! nothing.
 //!
 //! # Linear joins
 //!
-//! A linear join is a chain of binary joins. Each stage arranges the result so far by its key, and joins that with the arrangement of one more input. A change on either side is matched with the contents of the other side. The match has the later of the two times and the product of the two diffs, so the changes up to any time add up to the join of the inputs at that time. The price is memory: every intermediate result is arranged.
+//! A linear join is a chain of binary joins. Each stage arranges the result so far by its key, and
+//! joins that with the arrangement of one more input. A change on either side is matched with the
+//! contents of the other side. The match has the later of the two times and the product of the two
+//! diffs, so the changes up to any time add up to the join of the inputs at that time. The price is
+//! memory: every intermediate result is arranged.
 //!
 //! ```text
 //! A -> arrange -> join B -> arrange -> join C -> output
@@ -12,9 +19,13 @@
 //!
 //! # Delta joins
 //!
-//! A delta join has one path per input. A path looks up each change of its input in the arrangements of all other inputs (see `half_join`), and keeps no intermediate result. The output is the union of the paths.
+//! A delta join has one path per input. A path looks up each change of its input in the
+//! arrangements of all other inputs (see `half_join`), and keeps no intermediate result. The output
+//! is the union of the paths.
 //!
-//! If several inputs change at one time, exactly one path must produce each combination of changes. So a path sees the inputs before its own with their changes at that time, and the inputs after its own without them. The terms then add up to the change of the whole join:
+//! If several inputs change at one time, exactly one path must produce each combination of changes.
+//! So a path sees the inputs before its own with their changes at that time, and the inputs after
+//! its own without them. The terms then add up to the change of the whole join:
 //!
 //! ```text
 //! A' = A + dA, and so on
@@ -25,9 +36,12 @@
 //! sum:        A' x B' x C'  -  A x B x C
 //! ```
 //!
-//! For example, if `a` is inserted into A and a matching `b` into B at time 5, the path of A does not see `b`, the path of B sees `a`, and the pair is produced once.
+//! For example, if `a` is inserted into A and a matching `b` into B at time 5, the path of A does
+//! not see `b`, the path of B sees `a`, and the pair is produced once.
 //!
-//! A delta join needs an arrangement of each input for every key that a path looks it up by; the optimizer chooses it only where these exist already. Both kinds rely on the total order of time, and must not be used in a scope with partially ordered times.
+//! A delta join needs an arrangement of each input for every key that a path looks it up by; the
+//! optimizer chooses it only where these exist already. Both kinds rely on the total order of time,
+//! and must not be used in a scope with partially ordered times.
 
 mod pieces;
 

@@ -21,8 +21,8 @@ pub const ROWS_PER_ACTIVATION: usize = 1 << 16;
 /// Bytes of output that count as one row.
 pub const BYTES_PER_ROW: usize = 256;
 
-/// `begin` turns a message into work. `resume_work` does a piece of it and returns its cost in rows, or
-/// None if nothing was left. When `dropped` is set, all work is discarded.
+/// `begin` turns a message into work. `resume_work` does a piece of it and returns its cost in
+/// rows, or None if nothing was left. When `dropped` is set, all work is discarded.
 pub fn in_pieces<'s, C, W, G>(
     stream: Stream<'s, T, C>,
     name: &str,

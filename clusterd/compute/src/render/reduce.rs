@@ -1,8 +1,14 @@
 //! Grouping with aggregates.
 //!
-//! Each group has a state, from which its output row is computed. When a time is complete, each group that changed retracts its last output and emits the new one, if they differ (see `groups`). A group without rows has no output. An error in an aggregate is emitted and retracted like a row.
+//! Each group has a state, from which its output row is computed. When a time is complete, each
+//! group that changed retracts its last output and emits the new one, if they differ (see
+//! `groups`). A group without rows has no output. An error in an aggregate is emitted and retracted
+//! like a row.
 //!
-//! If all aggregates are accumulable (counts, exact sums, and the like), the state is a list of counters (see `accum`). A row adds its values, multiplied by its diff, so a deletion undoes the insertion exactly. Addition is associative and commutative, so each worker can sum its own rows per key and time before they are exchanged. The rows themselves are not kept.
+//! If all aggregates are accumulable (counts, exact sums, and the like), the state is a list of
+//! counters (see `accum`). A row adds its values, multiplied by its diff, so a deletion undoes the
+//! insertion exactly. Addition is associative and commutative, so each worker can sum its own rows
+//! per key and time before they are exchanged. The rows themselves are not kept.
 //!
 //! ```text
 //! SELECT k, count(*), sum(v) FROM t GROUP BY k
@@ -13,7 +19,10 @@
 //! 3     -(a, 5)                removed          -(a, 1, 5)
 //! ```
 //!
-//! Counters must not be used where a deletion cannot be undone by subtraction: after the minimum is deleted, the next value is needed. If any aggregate of the plan needs individual values (min, max, DISTINCT, lists), the group keeps those beside the counters of the others, and nothing is summed before the exchange (see `sets`).
+//! Counters must not be used where a deletion cannot be undone by subtraction: after the minimum is
+//! deleted, the next value is needed. If any aggregate of the plan needs individual values (min,
+//! max, DISTINCT, lists), the group keeps those beside the counters of the others, and nothing is
+//! summed before the exchange (see `sets`).
 
 mod sets;
 

@@ -1,6 +1,10 @@
 //! Top-k: the first rows of each group in a given order.
 //!
-//! A group keeps all its rows, sorted, with their multiplicities: when a row of the output is deleted, any other may have to take its place. When a time is complete, each group that changed skips `offset` rows, takes `limit` rows, and emits the difference from its last output. Rows that are equal in the plan's order are ordered by their bytes. So the output depends only on the group's contents, and is the same on every replica.
+//! A group keeps all its rows, sorted, with their multiplicities: when a row of the output is
+//! deleted, any other may have to take its place. When a time is complete, each group that changed
+//! skips `offset` rows, takes `limit` rows, and emits the difference from its last output. Rows
+//! that are equal in the plan's order are ordered by their bytes. So the output depends only on the
+//! group's contents, and is the same on every replica.
 //!
 //! ```text
 //! ORDER BY v LIMIT 2
@@ -11,7 +15,9 @@
 //! 3     -4          1 6 9      -4 +6
 //! ```
 //!
-//! The limit is evaluated over the group's key, so it must not refer to other columns. The operator selects rows; it does not order its output. A change takes time in proportion to `offset + limit`, or to the whole group if there is no limit, and each group is on one worker.
+//! The limit is evaluated over the group's key, so it must not refer to other columns. The operator
+//! selects rows; it does not order its output. A change takes time in proportion to
+//! `offset + limit`, or to the whole group if there is no limit, and each group is on one worker.
 
 use crate::footprint::Footprint;
 use crate::render::arrange::split_rows;

@@ -1,6 +1,10 @@
-//! Window functions: a partition in which rows have changed is computed again, and the differences are emitted.
+//! Window functions: a partition in which rows have changed is computed again, and the differences
+//! are emitted.
 //!
-//! A partition keeps its rows, sorted, and for each row the values that were last emitted. A window function depends only on the rows of its partition, so other partitions are not affected. Rows that are equal in the plan's order are ordered by their bytes, so every replica computes the same values.
+//! A partition keeps its rows, sorted, and for each row the values that were last emitted. A window
+//! function depends only on the rows of its partition, so other partitions are not affected. Rows
+//! that are equal in the plan's order are ordered by their bytes, so every replica computes the
+//! same values.
 //!
 //! ```text
 //! row_number() OVER (ORDER BY v)
@@ -10,9 +14,13 @@
 //! 2     +20        10 20 30    +(20, 2) -(30, 2) +(30, 3)
 //! ```
 //!
-//! A partition may have millions of rows. So it is computed in parts, between which other operators run: first its rows are listed, then each gets its values. If that fails, or the partition has more than `PARTITION_ROWS_MAX` rows, all its output is retracted and an error is emitted instead.
+//! A partition may have millions of rows. So it is computed in parts, between which other operators
+//! run: first its rows are listed, then each gets its values. If that fails, or the partition has
+//! more than `PARTITION_ROWS_MAX` rows, all its output is retracted and an error is emitted
+//! instead.
 //!
-//! The computation is not incremental within a partition: one changed row costs as much as the whole partition. It does not suit large partitions that change often.
+//! The computation is not incremental within a partition: one changed row costs as much as the
+//! whole partition. It does not suit large partitions that change often.
 
 use crate::footprint::{Footprint, NegativeCounter};
 use crate::pace;

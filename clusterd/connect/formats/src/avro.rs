@@ -1,6 +1,7 @@
 //! Reads Avro.
 //!
-//! `schema.rs` parses a schema into a graph. `plan.rs` compares the writer's schema with the table's, once, and `read.rs` follows the resulting plan for each message.
+//! `schema.rs` parses a schema into a graph. `plan.rs` compares the writer's schema with the
+//! table's, once, and `read.rs` follows the resulting plan for each message.
 
 mod columns;
 mod default;

@@ -17,7 +17,8 @@ pub(crate) const VARIABLE_SCALE_DECIMAL: &str = "io.debezium.data.VariableScaleD
 /// Bytes, with the scale in the schema.
 pub(crate) const CONNECT_DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
 
-/// What Debezium sends in place of a large value that an update has not changed: PostgreSQL leaves those out of its log.
+/// What Debezium sends in place of a large value that an update has not changed: PostgreSQL leaves
+/// those out of its log.
 const PLACEHOLDER: &str = "__debezium_unavailable_value";
 /// The only item of an array of UUIDs: the UUID of version 3 whose name is the placeholder.
 const PLACEHOLDER_UUID: u128 = 0xb68a35a7_17ad_35b3_af2a_ae46edb4545a;
@@ -35,7 +36,8 @@ pub(crate) fn is_needed(field: &str) -> bool {
     field == AFTER || field == OP
 }
 
-/// Whether the name of the schema of `source` is that of a connector whose times can be negative or longer than a day.
+/// Whether the name of the schema of `source` is that of a connector whose times can be negative or
+/// longer than a day.
 pub(crate) fn has_long_times(source: &str) -> bool {
     let connector = source.strip_prefix("io.debezium.connector.");
     matches!(
@@ -108,7 +110,8 @@ pub(crate) fn json_after(message: JsonbRef<'_>) -> Result<Option<JsonWithSchema<
     }
 }
 
-/// A JSON key without the schema that Kafka Connect may send with it. The schema can change while the key stays the same.
+/// A JSON key without the schema that Kafka Connect may send with it. The schema can change while
+/// the key stays the same.
 pub(crate) fn json_key(key: JsonbRef<'_>) -> Option<JsonWithSchema<'_>> {
     let key = json_payload(key);
     (!matches!(key.json.value(), JsonValue::Null)).then_some(key)
@@ -141,7 +144,8 @@ fn check_op(op: &str) -> Result<(), Error> {
     }
 }
 
-/// Refuses an event without `after` whose row still exists. Events without `op`, such as those of a sink, may delete.
+/// Refuses an event without `after` whose row still exists. Events without `op`, such as those of a
+/// sink, may delete.
 fn check_deletion(op: &str) -> Result<(), Error> {
     match op {
         "c" | "r" | "u" => Err(Error::new(format!(
@@ -183,7 +187,8 @@ pub(crate) fn refuse_placeholder(text: &str) -> Result<(), Error> {
     }
 }
 
-/// An array or a map has the placeholder as its only item. An array of integers or dates has its bytes.
+/// An array or a map has the placeholder as its only item. An array of integers or dates has its
+/// bytes.
 fn is_placeholder(value: &Value<'_>) -> bool {
     let is_byte = |(item, byte): (&Value<'_>, u8)| match item {
         Value::Scalar(Datum::Int16(number)) => *number == i16::from(byte),

@@ -21,7 +21,8 @@ pub struct Message<'a> {
     pub headers: &'a [(&'a str, Option<&'a [u8]>)],
 }
 
-/// What a message means for its table. Keys are canonical ([`Datum::key_canonical`]) and in the order of [`crate::Layout::key`].
+/// What a message means for its table. Keys are canonical ([`Datum::key_canonical`]) and in the
+/// order of [`crate::Layout::key`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decoded {
     /// One more row.
@@ -46,7 +47,8 @@ impl Decoder {
         Assembly::new(decoding).map(Decoder)
     }
 
-    /// Learns the schema that [`Decoded::NeedsSchema`] has asked for. If it does not fit the table, the messages that use it fail.
+    /// Learns the schema that [`Decoded::NeedsSchema`] has asked for. If it does not fit the table,
+    /// the messages that use it fail.
     ///
     /// # Errors
     /// If it is not a valid schema.
@@ -62,7 +64,8 @@ impl Decoder {
     }
 
     /// # Errors
-    /// If the message does not have the table's format, or a value in it has no place in its column.
+    /// If the message does not have the table's format, or a value in it has no place in its
+    /// column.
     pub fn decode(&self, message: &Message<'_>) -> Result<Decoded, Error> {
         let Assembly {
             layout,
@@ -194,7 +197,8 @@ fn read_metadata<'a>(
     }
 }
 
-/// `{"key": ..., "value": ...}`, or `{"key": ..., "bytes": "\\x..."}` if the value is no text. Names may repeat, so headers are not one object.
+/// `{"key": ..., "value": ...}`, or `{"key": ..., "bytes": "\\x..."}` if the value is no text.
+/// Names may repeat, so headers are not one object.
 fn header<'a>(&(name, bytes): &(&'a str, Option<&'a [u8]>)) -> Result<Value<'a>, Error> {
     let name = value::text(name.as_bytes()).map_err(|error| error.within("a header's name"))?;
     let (label, datum) = match bytes.map(|bytes| (bytes, value::text(bytes))) {

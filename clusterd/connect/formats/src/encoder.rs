@@ -14,7 +14,8 @@ use crate::Error;
 use crate::error::excerpt;
 use crate::wire::write_schema_id;
 
-/// How much the repetitions of rows may take at one timestamp. One small update can have any multiplicity.
+/// How much the repetitions of rows may take at one timestamp. One small update can have any
+/// multiplicity.
 const REPEATED_BYTES_MAX: u128 = 1 << 30;
 
 /// A message for a topic.
@@ -110,14 +111,17 @@ impl Encoder {
         Some((key, value.to_string()))
     }
 
-    /// Takes the ids that the registry has given to [`Encoder::schemas`]. For Avro this must precede [`Encoder::encode`].
+    /// Takes the ids that the registry has given to [`Encoder::schemas`]. For Avro this must
+    /// precede [`Encoder::encode`].
     pub fn set_schema_ids(&mut self, key: Option<u32>, value: u32) {
         self.ids = (key, Some(value));
     }
 
-    /// The messages for all changes of one timestamp, which need not be consolidated. The same changes give the same messages in the same order.
+    /// The messages for all changes of one timestamp, which need not be consolidated. The same
+    /// changes give the same messages in the same order.
     ///
-    /// The columns of the key are written in their canonical form, so that equal keys (`1.0` and `1.00`) have equal bytes.
+    /// The columns of the key are written in their canonical form, so that equal keys (`1.0` and
+    /// `1.00`) have equal bytes.
     ///
     /// # Errors
     /// With UPSERT, if the changes show two rows for one key. If Avro cannot hold a value.

@@ -1,6 +1,7 @@
 //! Decodes the values of a JSON message by the schema that Kafka Connect sends with it.
 //!
-//! Kafka Connect writes decimals and bytes in base64, and dates and times as numbers. They become JSON numbers, and strings that SQL can cast:
+//! Kafka Connect writes decimals and bytes in base64, and dates and times as numbers. They become
+//! JSON numbers, and strings that SQL can cast:
 //!
 //! | schema | sent | stored |
 //! |---|---|---|

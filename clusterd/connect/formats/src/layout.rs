@@ -1,4 +1,5 @@
-//! The columns of a table: those that only the key has, those of the value, then what else is included.
+//! The columns of a table: those that only the key has, those of the value, then what else is
+//! included.
 
 use std::collections::BTreeSet;
 

@@ -1,24 +1,31 @@
-//! Formats of messages: how those of a Kafka topic become rows, and how changes of rows become messages.
+//! Formats of messages: how those of a Kafka topic become rows, and how changes of rows become
+//! messages.
 //!
-//! What this is: pure functions of bytes, schemas and rows, as [`catalog::topic`] describes them. What this is not: it talks to neither brokers nor schema registries, and
-//! it remembers no rows.
+//! What this is: pure functions of bytes, schemas and rows, as [`catalog::topic`] describes them.
+//! What this is not: it talks to neither brokers nor schema registries, and it remembers no rows.
 //!
 //! # The life of one message
 //!
-//! [`layout()`] gives the columns of a table when it is created. [`Decoder::new`] prepares a reader (`part.rs`) for keys and one for values. [`Decoder::decode`] reads both and puts
-//! the row together. Avro and Protobuf are first read into a tree (`value.rs`), whose branches become arrays or `jsonb`. If a message names a schema that the decoder has not seen,
-//! the caller fetches it, calls [`Decoder::add_schema`] and decodes the message again.
+//! [`layout()`] gives the columns of a table when it is created. [`Decoder::new`] prepares a reader
+//! (`part.rs`) for keys and one for values. [`Decoder::decode`] reads both and puts the row
+//! together. Avro and Protobuf are first read into a tree (`value.rs`), whose branches become
+//! arrays or `jsonb`. If a message names a schema that the decoder has not seen, the caller fetches
+//! it, calls [`Decoder::add_schema`] and decodes the message again.
 //!
-//! In the other direction, [`Encoder::encode`] takes all changes of one timestamp, groups them by key and writes a [`Record`] for each change.
+//! In the other direction, [`Encoder::encode`] takes all changes of one timestamp, groups them by
+//! key and writes a [`Record`] for each change.
 //!
 //! # Caveats
 //!
-//! * The logical types that a table knows (`logical.rs`) are fixed by its format: [`typed`] gives the formats that know all.
-//! * Avro's and Protobuf's own points in time are read as `timestamp` in UTC. Digits below a microsecond are dropped.
+//! * The logical types that a table knows (`logical.rs`) are fixed by its format: [`typed`] gives
+//!   the formats that know all.
+//! * Avro's and Protobuf's own points in time are read as `timestamp` in UTC. Digits below a
+//!   microsecond are dropped.
 //! * Fields that a table's schema does not have are ignored.
 //! * Types that contain themselves are refused, except `google.protobuf.Struct` and its parts.
 //! * A message may nest 64 levels deep and take 64 MiB as a tree.
-//! * Avro has no NaN in decimals and no arrays of several dimensions: writing one is an error. Lower bounds of arrays are not written.
+//! * Avro has no NaN in decimals and no arrays of several dimensions: writing one is an error.
+//!   Lower bounds of arrays are not written.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,5 @@
-//! Logical types: what a stored number or string means. Avro names some itself. Kafka Connect and Debezium name theirs in the schemas of all formats.
+//! Logical types: what a stored number or string means. Avro names some itself. Kafka Connect and
+//! Debezium name theirs in the schemas of all formats.
 
 use repr::format::parse_datum;
 use repr::time::UNIX_TO_PG_EPOCH_DAYS;
@@ -6,9 +7,11 @@ use repr::{Date, Datum, FormatCtx, Interval, NumericTypmod, PgTimestamp, RowAren
 
 use crate::{Error, debezium, value};
 
-/// Times from here on stand for infinity. Debezium's two values are a little short of the ends of `i64` in microseconds.
+/// Times from here on stand for infinity. Debezium's two values are a little short of the ends of
+/// `i64` in microseconds.
 const INFINITE_MICROS: i128 = 9_223_372_036_825_200_000;
-/// Debezium adds the days between 1970 and 2000 to PostgreSQL's infinite dates, the ends of `i32`. One sum overflows.
+/// Debezium adds the days between 1970 and 2000 to PostgreSQL's infinite dates, the ends of `i32`.
+/// One sum overflows.
 const INFINITE_DAYS: i32 = i32::MAX.wrapping_add(UNIX_TO_PG_EPOCH_DAYS);
 const NEG_INFINITE_DAYS: i32 = i32::MIN + UNIX_TO_PG_EPOCH_DAYS;
 
@@ -24,7 +27,8 @@ pub(crate) enum Typing {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Logical {
-    /// Digits in two's complement, with a scale and a precision. Without that the column is a plain `numeric`.
+    /// Digits in two's complement, with a scale and a precision. Without that the column is a plain
+    /// `numeric`.
     Decimal(i16, Option<u16>),
     SmallInt,
     Date,
@@ -188,7 +192,8 @@ impl Unit {
     }
 }
 
-/// Writes the year of a date as SQL does. ISO 8601 gives long years a sign, and calls 1 BC the year zero.
+/// Writes the year of a date as SQL does. ISO 8601 gives long years a sign, and calls 1 BC the year
+/// zero.
 fn with_era<'a>(text: &'a str, arena: &'a RowArena) -> &'a str {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let parts = unsigned.split_once('-');

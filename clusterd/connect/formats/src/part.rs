@@ -41,7 +41,8 @@ pub fn typed(format: Format) -> Format {
     }
 }
 
-/// Whether values are events of a database whose times are durations. Keys need to know it too, but do not tell.
+/// Whether values are events of a database whose times are durations. Keys need to know it too, but
+/// do not tell.
 pub(crate) fn has_long_times(value: &Format, role: Role) -> bool {
     role == Role::DebeziumValue
         && match value {
@@ -269,7 +270,8 @@ impl Part {
     }
 }
 
-/// What was made of writers' schemas, by their ids. An id may belong to the other part of messages, so an error counts only when a message uses it.
+/// What was made of writers' schemas, by their ids. An id may belong to the other part of messages,
+/// so an error counts only when a message uses it.
 pub(crate) struct Writers<T>(std::collections::BTreeMap<u32, Result<T, Error>>);
 
 impl<T> Writers<T> {

@@ -1,8 +1,10 @@
 //! Reads Protobuf.
 //!
-//! `compile.rs` makes descriptors of `.proto` texts. `plan.rs` turns those of one message type into tables, once, and `read.rs` reads each message by them. Fields are found by
-//! their numbers, so a writer's schema is needed only to tell which type a message has. Debezium's rows are the exception: Kafka Connect numbers fields by their places, which
-//! change when a column is dropped, so each writer's numbers are looked up by name.
+//! `compile.rs` makes descriptors of `.proto` texts. `plan.rs` turns those of one message type into
+//! tables, once, and `read.rs` reads each message by them. Fields are found by their numbers, so a
+//! writer's schema is needed only to tell which type a message has. Debezium's rows are the
+//! exception: Kafka Connect numbers fields by their places, which change when a column is dropped,
+//! so each writer's numbers are looked up by name.
 
 mod built_in;
 mod compile;
@@ -51,7 +53,8 @@ fn find(pool: &DescriptorPool, name: &str) -> Result<MessageDescriptor, Error> {
     })
 }
 
-/// Whether the message is Debezium's event from a database whose times are durations. Its `source` has lost its package, but only a binary log has these fields.
+/// Whether the message is Debezium's event from a database whose times are durations. Its `source`
+/// has lost its package, but only a binary log has these fields.
 pub(crate) fn has_long_times(descriptors: &[u8], message: &str) -> bool {
     let pool = DescriptorPool::decode(descriptors).ok();
     let source = pool.and_then(|pool| {

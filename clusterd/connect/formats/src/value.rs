@@ -165,7 +165,8 @@ pub(crate) fn decimal(bytes: &[u8], scale: u32) -> Result<Decimal, Error> {
     Decimal::new(BigInt::from_signed_bytes_be(bytes), scale).map_err(|_| out_of_range())
 }
 
-/// The same with a scale that comes with the digits. A negative one stands for zeros before the point.
+/// The same with a scale that comes with the digits. A negative one stands for zeros before the
+/// point.
 pub(crate) fn scaled<'a>(
     bytes: &[u8],
     scale: i64,

@@ -1,4 +1,5 @@
-//! What the binary forms of Avro and Protobuf share: integers of variable length, and the frame of a schema registry.
+//! What the binary forms of Avro and Protobuf share: integers of variable length, and the frame of
+//! a schema registry.
 
 use crate::Error;
 

@@ -10,7 +10,8 @@ pub(crate) type Rows = Box<dyn Iterator<Item = Row> + Send>;
 
 /// Rows as a function of ticks, which count from 0. Tables are named as in their definitions.
 pub(crate) trait Generator: Send + Sync {
-    /// All rows of a table after so many ticks: those after none, with the changes of each. Each row takes little time.
+    /// All rows of a table after so many ticks: those after none, with the changes of each. Each
+    /// row takes little time.
     fn rows(&self, table: &'static str, ticks: u64, schedule: Schedule) -> Rows;
 
     /// Appends what a tick changes in a table.

@@ -1,18 +1,23 @@
 //! Load generators: sources that make up their rows. There are an auction house, TPC-H and NEXMark.
 //!
-//! What this is: functions from the number of a tick to rows, and a [`connect::Connector`] that commits them on time. What this is not: it keeps no state beside its position, and
-//! draws no random numbers that it could not draw again.
+//! What this is: functions from the number of a tick to rows, and a [`connect::Connector`] that
+//! commits them on time. What this is not: it keeps no state beside its position, and draws no
+//! random numbers that it could not draw again.
 //!
 //! # The life of one tick
 //!
-//! `source.rs` waits until the tick is due. It asks the generator (`auction.rs`, `tpch.rs`, `nexmark.rs`) for the changes of this tick and of all others that are due, and commits
-//! them with the new position (`position.rs`): the number of ticks, and the time at which the first began. Another run that reads this position makes the same rows.
+//! `source.rs` waits until the tick is due. It asks the generator (`auction.rs`, `tpch.rs`,
+//! `nexmark.rs`) for the changes of this tick and of all others that are due, and commits them with
+//! the new position (`position.rs`): the number of ticks, and the time at which the first began.
+//! Another run that reads this position makes the same rows.
 //!
 //! # Caveats
 //!
-//! * The rows of a tick must stay the same in later releases: TPCH removes rows by making them again.
+//! * The rows of a tick must stay the same in later releases: TPCH removes rows by making them
+//!   again.
 //! * Ticks that were missed are made up for, so that the times in rows stay near the clock.
-//! * The comments of TPCH come from a smaller text than those of `dbgen`, so queries that search them have other answers.
+//! * The comments of TPCH come from a smaller text than those of `dbgen`, so queries that search
+//!   them have other answers.
 //! * A table that is added later gets its rows in one transaction of at most 1 GiB.
 
 #![forbid(unsafe_code)]
@@ -63,7 +68,8 @@ pub fn tables(kind: Kind) -> Vec<Definition> {
 /// Checks the first rows of a generator before any is made.
 ///
 /// # Errors
-/// [`FailureKind::TooLarge`] if they would exceed 1 GiB. [`FailureKind::Final`] if a scale factor is so small that a table would be empty.
+/// [`FailureKind::TooLarge`] if they would exceed 1 GiB. [`FailureKind::Final`] if a scale factor
+/// is so small that a table would be empty.
 pub fn check_size(kind: Kind) -> Result<(), Failure> {
     use tpch::{SCALE_FACTOR_MAX, SCALE_FACTOR_MIN};
     match kind {

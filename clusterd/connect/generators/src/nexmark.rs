@@ -157,7 +157,8 @@ fn bid(number: u64, tick: u64, time: PgTimestamp) -> Row {
     ])
 }
 
-/// The id of one of the last `active` among `count` persons or auctions. Half of the choices fall on one of them, as the benchmark wants skew.
+/// The id of one of the last `active` among `count` persons or auctions. Half of the choices fall
+/// on one of them, as the benchmark wants skew.
 fn recent(dice: Dice, purpose: &str, count: u64, active: u64) -> u64 {
     let newest = count - 1;
     let active = active.min(count);

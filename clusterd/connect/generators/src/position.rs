@@ -10,7 +10,8 @@ use repr::PgTimestamp;
 pub(crate) struct Position {
     /// How many ticks the tables have.
     pub ticks: u64,
-    /// When the first tick began, in microseconds since the Unix epoch. The times in rows count from here, so every run needs the same.
+    /// When the first tick began, in microseconds since the Unix epoch. The times in rows count
+    /// from here, so every run needs the same.
     pub start_us: u64,
 }
 

@@ -176,7 +176,8 @@ impl Work<'_> {
         }
     }
 
-    /// Commits ticks when they are due, up to the last. One commit waits for the one before, so a slow database slows the generator.
+    /// Commits ticks when they are due, up to the last. One commit waits for the one before, so a
+    /// slow database slows the generator.
     async fn stream(&self, mut position: Position, claim: &mut Claim) -> Result<(), Failure> {
         let Run { status, clock, .. } = self.run;
         let schedule = self.source.schedule(position.start_us);

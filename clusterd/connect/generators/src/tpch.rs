@@ -1,6 +1,7 @@
 //! The tables of TPC-H. Each tick replaces one order with its line items, in turn.
 //!
-//! The crate tpchgen can make orders beyond the count of a scale factor. With `n` orders, tick `t` puts its order `n + t` in the place of order `t`, under the same key.
+//! The crate tpchgen can make orders beyond the count of a scale factor. With `n` orders, tick `t`
+//! puts its order `n + t` in the place of order `t`, under the same key.
 
 mod rows;
 
@@ -23,9 +24,11 @@ pub(crate) const SCALE_FACTOR_MIN: f64 = 0.0001;
 /// The first rows just fit [`crate::COPY_BYTES_MAX`].
 pub(crate) const SCALE_FACTOR_MAX: f64 = 0.9;
 
-/// The text that comments are cut from. The standard 300 MB would take seconds to make, and stay in memory.
+/// The text that comments are cut from. The standard 300 MB would take seconds to make, and stay in
+/// memory.
 const TEXT_BYTES: i32 = 256 << 10;
-/// After so many replacements an order is the first again. It keeps the numbers of orders within tpchgen's `i32`.
+/// After so many replacements an order is the first again. It keeps the numbers of orders within
+/// tpchgen's `i32`.
 const ROUNDS: u64 = 1000;
 
 #[derive(Clone, Copy)]
@@ -34,7 +37,8 @@ pub(crate) struct Tpch {
     orders: u64,
 }
 
-/// Starts one of tpchgen's generators with our text. Most take a scale factor, a part and a count of parts.
+/// Starts one of tpchgen's generators with our text. Most take a scale factor, a part and a count
+/// of parts.
 macro_rules! generate {
     ($generator:ident $(, $argument:expr)*) => {{
         let words = Distributions::static_default();

@@ -12,7 +12,8 @@ use crate::{permanent, transient};
 pub struct Brokers {
     /// Each is `host:port`.
     pub addresses: Vec<String>,
-    /// `None`: plain text. Without root certificates those of the system count. The broker's name is always verified, whatever the mode says.
+    /// `None`: plain text. Without root certificates those of the system count. The broker's name
+    /// is always verified, whatever the mode says.
     pub tls: Option<Tls>,
     pub sasl: Option<Sasl>,
     /// Also applies to the addresses that brokers advertise.
@@ -114,7 +115,8 @@ impl Brokers {
     }
 }
 
-/// It passes: somebody may create the topic, and a broker that has just started may not know it yet.
+/// It passes: somebody may create the topic, and a broker that has just started may not know it
+/// yet.
 pub(crate) fn missing(topic: &str) -> Failure {
     transient(format!("topic \"{topic}\" does not exist"))
 }

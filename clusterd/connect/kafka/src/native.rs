@@ -1,7 +1,8 @@
 //! A client of librdkafka. Everything here blocks.
 //!
-//! The consumers and producers of crate `rdkafka` have no way to refuse an address, hide the offset at which a partition ends, and panic on a header whose name is not UTF-8. So this
-//! module takes only the bare client from it, and calls the C library for the rest.
+//! The consumers and producers of crate `rdkafka` have no way to refuse an address, hide the offset
+//! at which a partition ends, and panic on a header whose name is not UTF-8. So this module takes
+//! only the bare client from it, and calls the C library for the rest.
 
 mod admin;
 mod config;
@@ -64,7 +65,8 @@ pub(crate) struct Client {
     inner: rdkafka::client::Client<socket::Context>,
     abandoned: Abandoned,
     clock: RealClock,
-    /// The last problem with a connection. librdkafka tries again by itself, and its calls only say that they have timed out.
+    /// The last problem with a connection. librdkafka tries again by itself, and its calls only say
+    /// that they have timed out.
     trouble: RefCell<Option<String>>,
 }
 
@@ -102,7 +104,8 @@ impl Client {
             Role::Inspector | Role::Consumer => (RDKafkaType::RD_KAFKA_CONSUMER, 0),
             Role::Producer => (RDKafkaType::RD_KAFKA_PRODUCER, c::RD_KAFKA_EVENT_DR),
         };
-        // SAFETY: the settings are alive. The client below makes its context the callback's last argument, and drops it only after its threads have ended.
+        // SAFETY: the settings are alive. The client below makes its context the callback's last
+        // argument, and drops it only after its threads have ended.
         unsafe {
             c::rd_kafka_conf_set_events(native.ptr(), events | c::RD_KAFKA_EVENT_ERROR);
             c::rd_kafka_conf_set_connect_cb(native.ptr(), Some(socket::connect));
@@ -134,7 +137,8 @@ impl Client {
         }
     }
 
-    /// Returns the error of an event that is no message, unless librdkafka deals with it. `Ok(true)`: every broker has failed.
+    /// Returns the error of an event that is no message, unless librdkafka deals with it.
+    /// `Ok(true)`: every broker has failed.
     fn note(&self, event: &Event) -> Result<bool, Error> {
         let error = match event.kind() {
             c::RD_KAFKA_EVENT_ERROR => event.error(),
@@ -154,7 +158,8 @@ impl Client {
         };
         match error.code {
             Code::AllBrokersDown => Ok(true),
-            // The transaction has failed, and takes neither messages nor a commit. The event with the cause comes later.
+            // The transaction has failed, and takes neither messages nor a commit. The event with
+            // the cause comes later.
             Code::PurgeQueue | Code::PurgeInflight => Ok(false),
             Code::BrokerTransportFailure | Code::Resolve | Code::OperationTimedOut => {
                 self.trouble.replace(Some(error.reason));
@@ -164,7 +169,8 @@ impl Client {
         }
     }
 
-    /// The last problem with a connection. A relay knows more than librdkafka, which only sees its socket close.
+    /// The last problem with a connection. A relay knows more than librdkafka, which only sees its
+    /// socket close.
     fn take_trouble(&self) -> Option<String> {
         let own = self.trouble.take();
         self.inner.context().take_trouble().or(own)
@@ -197,7 +203,8 @@ struct Wait<'a> {
 }
 
 impl Wait<'_> {
-    /// Fails if the time is over, or if the answer will not come. It empties the client's queue, so a client that reads messages must not use it.
+    /// Fails if the time is over, or if the answer will not come. It empties the client's queue, so
+    /// a client that reads messages must not use it.
     fn check(&mut self) -> Result<(), Failure> {
         let client = self.client;
         client.check_wanted()?;

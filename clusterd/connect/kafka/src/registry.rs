@@ -22,7 +22,8 @@ pub struct Registry {
     pub url: String,
     /// User name and password.
     pub login: Option<(String, String)>,
-    /// For `https`. Without root certificates those of the system count. The name is always verified, whatever the mode says.
+    /// For `https`. Without root certificates those of the system count. The name is always
+    /// verified, whatever the mode says.
     pub tls: Tls,
     pub guard: AddressFilter,
 }
@@ -255,7 +256,8 @@ struct Answer {
 }
 
 impl Answer {
-    /// Only the registry's own codes mean that something is missing. A proxy or a wrong URL can answer 404, too.
+    /// Only the registry's own codes mean that something is missing. A proxy or a wrong URL can
+    /// answer 404, too.
     fn found_or_missing(self) -> Result<Option<Value>, Failure> {
         match (self.status, self.body["error_code"].as_u64()) {
             (StatusCode::NOT_FOUND, Some(40401..=40403)) => Ok(None),

@@ -25,10 +25,12 @@ const REPORT_PERIOD: Duration = Duration::from_secs(1);
 const WATCH_PERIOD: Duration = Duration::from_secs(1);
 /// How often the progress moves without changes, so that the database can forget history.
 const IDLE_PERIOD: Duration = Duration::from_secs(10);
-/// A transaction takes no further batches once it has this many bytes of rows, or this many batches.
+/// A transaction takes no further batches once it has this many bytes of rows, or this many
+/// batches.
 const TRANSACTION_BYTES: usize = 4 << 20;
 const TRANSACTION_BATCHES_MAX: usize = 1000;
-/// The size of a batch of messages, unless the topic allows less. It is just below Kafka's default limit.
+/// The size of a batch of messages, unless the topic allows less. It is just below Kafka's default
+/// limit.
 const MESSAGE_BATCH_BYTES_MAX: usize = 1_000_000;
 
 const CREATE_AGAIN: &str = "Drop the sink and create it again. It then begins with a snapshot.";
@@ -39,7 +41,8 @@ pub struct Sink {
     pub topic: String,
     /// Several sinks may share it. Only its first partition is used.
     pub progress_topic: String,
-    /// Of the environment and the sink, never of a node: the `transactional.id`, and the key of the progress records.
+    /// Of the environment and the sink, never of a node: the `transactional.id`, and the key of the
+    /// progress records.
     pub id: String,
     /// For a topic that the sink creates. `None` leaves the choice to the brokers.
     pub partitions: Option<i32>,
@@ -54,9 +57,11 @@ pub struct Sink {
 
 /// Where the changes of a sink come from.
 pub trait Feed: Send + Sync {
-    /// The changes at times from `from` on. `None`: from the sink's beginning, with its snapshot if it has one.
+    /// The changes at times from `from` on. `None`: from the sink's beginning, with its snapshot if
+    /// it has one.
     ///
-    /// The `upper` of any batch may become a later `from`. So no batch may come before the one with the snapshot, unless its `upper` is zero.
+    /// The `upper` of any batch may become a later `from`. So no batch may come before the one with
+    /// the snapshot, unless its `upper` is zero.
     fn changes(&self, from: Option<Timestamp>) -> BoxFuture<'_, Result<Box<dyn Changes>, Failure>>;
 }
 
@@ -85,7 +90,8 @@ impl Connector for Sink {
 }
 
 impl Sink {
-    /// `max.message.bytes` limits whole batches of messages. If the brokers do not tell it, or it has changed, their refusals show it.
+    /// `max.message.bytes` limits whole batches of messages. If the brokers do not tell it, or it
+    /// has changed, their refusals show it.
     async fn stream_with_fitting_batches(
         &self,
         run: Run<'_>,
@@ -163,7 +169,8 @@ impl Sink {
         }
     }
 
-    /// Becomes the only writer. Returns the time before which Kafka has all changes, if it has any progress.
+    /// Becomes the only writer. Returns the time before which Kafka has all changes, if it has any
+    /// progress.
     async fn take_over(
         &self,
         run: Run<'_>,
@@ -178,7 +185,8 @@ impl Sink {
         let may_create = reported.is_none();
         let prepare = move |writer: &mut Writer| writer.prepare_progress_topic(may_create);
         writer.call(prepare).await?;
-        // A runner that was replaced would fence its successor with each attempt. It can still do so once, between these two checks.
+        // A runner that was replaced would fence its successor with each attempt. It can still do
+        // so once, between these two checks.
         run.target.verify_claim().await?;
         writer.call(|writer| writer.fence()).await?;
         run.target.verify_claim().await?;
@@ -219,7 +227,8 @@ impl Sink {
     }
 }
 
-/// Ends when the progress topic cannot be found. A consumer only falls silent then, as it does behind an open transaction.
+/// Ends when the progress topic cannot be found. A consumer only falls silent then, as it does
+/// behind an open transaction.
 async fn watch_progress_topic(run: Run<'_>, writer: &Worker<Writer>) -> Failure {
     loop {
         run.clock.sleep(WATCH_PERIOD).await;
@@ -230,7 +239,8 @@ async fn watch_progress_topic(run: Run<'_>, writer: &Worker<Writer>) -> Failure 
     }
 }
 
-/// The next batch and those that wait behind it, as one. Also the bytes of its rows, and an error that came after it.
+/// The next batch and those that wait behind it, as one. Also the bytes of its rows, and an error
+/// that came after it.
 async fn gather(changes: &mut dyn Changes) -> Result<(Batch, usize, Result<(), Failure>), Failure> {
     let size = |batch: &Batch| -> usize {
         let rows = batch.updates.iter().map(|(_, row, _)| row.byte_len());

@@ -47,10 +47,12 @@ pub struct Source {
 /// How one table reads the topic.
 pub struct Table {
     pub decoding: Decoding,
-    /// If both registries are given, they have the same URL: a decoder knows schemas by their ids alone.
+    /// If both registries are given, they have the same URL: a decoder knows schemas by their ids
+    /// alone.
     pub key_registry: Option<Registry>,
     pub value_registry: Option<Registry>,
-    /// A table with [`error_columns`] for messages that do not decode. Without it such a message fails the table.
+    /// A table with [`error_columns`] for messages that do not decode. Without it such a message
+    /// fails the table.
     pub errors_into: Option<TableId>,
 }
 

@@ -1,8 +1,10 @@
 //! Foreign keys that change rows: CASCADE, SET NULL and SET DEFAULT.
 //!
-//! InnoDB changes these rows without a trace in the binary log. MySQL 9.6 changes them above the engine and logs them, unless it runs with `innodb_native_foreign_keys`, or applies
-//! the log of a server that does not. Each event with rows says which was the case. The parent need not be a table of the source, so any UPDATE or DELETE without that mark may have
-//! changed a table with such a key.
+//! InnoDB changes these rows without a trace in the binary log. MySQL 9.6 changes them above the
+//! engine and logs them, unless it runs with `innodb_native_foreign_keys`, or applies the log of a
+//! server that does not. Each event with rows says which was the case. The parent need not be a
+//! table of the source, so any UPDATE or DELETE without that mark may have changed a table with
+//! such a key.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +16,8 @@ use crate::inspect::definition;
 use crate::server::{Flavor, Session};
 use crate::tokens::cascades;
 
-/// A flag of an event with rows: the rows that foreign keys have changed for it are in the log, too.
+/// A flag of an event with rows: the rows that foreign keys have changed for it are in the log,
+/// too.
 const WITH_CASCADES: u64 = 0x10;
 
 /// The tables of a source that have such foreign keys.

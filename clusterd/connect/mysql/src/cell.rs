@@ -159,7 +159,8 @@ impl Stored {
     }
 }
 
-/// The value of the bytes that [`Stored::take`] has returned for a type that holds `kind`. `labels` are those of an ENUM or a SET.
+/// The value of the bytes that [`Stored::take`] has returned for a type that holds `kind`. `labels`
+/// are those of an ENUM or a SET.
 pub(crate) fn value(kind: Kind, bytes: &[u8], labels: &[Vec<u8>]) -> Option<Value> {
     let mut input = Input(bytes);
     let padded = |length: usize| {
@@ -263,7 +264,8 @@ pub(crate) fn time(is_negative: bool, clock: u64, micros: u32) -> Value {
     )
 }
 
-/// `whole` has months, of which a year has 13, then five bits each for day and hour, and six each for minute and second.
+/// `whole` has months, of which a year has 13, then five bits each for day and hour, and six each
+/// for minute and second.
 pub(crate) fn date_time(whole: u64, micros: u32) -> Value {
     let months = whole >> 22;
     let bits = |at: u32, count: u32| (whole >> at & ((1 << count) - 1)) as u8;
@@ -283,7 +285,8 @@ fn timestamp(seconds: u64, micros: u32) -> Value {
     if seconds == 0 && micros == 0 {
         return Value::Date(0, 0, 0, 0, 0, 0, 0);
     }
-    // Years that begin in March have their leap day last. From 1968 on every fourth has one, except for that of 2100.
+    // Years that begin in March have their leap day last. From 1968 on every fourth has one, except
+    // for that of 2100.
     const MARCH_1968_TO_1970: u64 = 671;
     const MARCH_2100: u64 = 47_541;
     let days = seconds / 86_400;
@@ -316,7 +319,8 @@ fn decimal_groups(precision: u8, scale: u8) -> Option<impl Iterator<Item = usize
     Some(groups.filter(|digits| *digits > 0))
 }
 
-/// The text of a decimal. Its first bit is set unless it is negative, and a negative one has all bits inverted.
+/// The text of a decimal. Its first bit is set unless it is negative, and a negative one has all
+/// bits inverted.
 pub(crate) fn decimal(bytes: &[u8], precision: u8, scale: u8) -> Option<String> {
     let is_negative = bytes.first()? & 0x80 == 0;
     let mut bytes: Vec<u8> = bytes

@@ -1,4 +1,5 @@
-//! Character sets of columns. The log has text as it is stored, so the copy asks for it in that form, too.
+//! Character sets of columns. The log has text as it is stored, so the copy asks for it in that
+//! form, too.
 
 use std::borrow::Cow;
 

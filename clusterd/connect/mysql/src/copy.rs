@@ -1,6 +1,7 @@
 //! Copies tables as they were at one place of the log, without locking out writers.
 //!
-//! A snapshot has all transactions before one place, and none after a second one. The log between the two says which rows may differ, and what they are at the second (`overlay.rs`).
+//! A snapshot has all transactions before one place, and none after a second one. The log between
+//! the two says which rows may differ, and what they are at the second (`overlay.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,8 +44,9 @@ impl<'a> Snapshot<'a> {
         let first = match session.flavor {
             Flavor::MariaDb => begin_with_place(&mut session).await?,
             Flavor::MySql => {
-                // A transaction is in the log before snapshots see it. The server ends a file only when they see all that it has.
-                // LOCK TABLES would do, too, but makes transactions of the application fail with deadlocks.
+                // A transaction is in the log before snapshots see it. The server ends a file only
+                // when they see all that it has. LOCK TABLES would do, too, but makes transactions
+                // of the application fail with deadlocks.
                 let first = LogStatus::read(&mut session).await?.end;
                 session.rows("flush local binary logs").await?;
                 session.rows(BEGIN).await?;

@@ -59,10 +59,12 @@ impl FoundTable {
         self.columns.iter().map(|(name, _)| name.as_str()).collect()
     }
 
-    /// The table for a source, with some columns as text and without others. As upstream, the case of their names does not matter.
+    /// The table for a source, with some columns as text and without others. As upstream, the case
+    /// of their names does not matter.
     ///
     /// # Errors
-    /// [`FailureKind::Unsupported`] for a type without an equal and a table that cannot be followed; otherwise [`FailureKind::Final`].
+    /// [`FailureKind::Unsupported`] for a type without an equal and a table that cannot be
+    /// followed; otherwise [`FailureKind::Final`].
     pub fn select(&self, text: &[&str], excluded: &[&str]) -> Result<Table, Failure> {
         let refusal = |kind, why: String| {
             Failure::new(
@@ -270,7 +272,8 @@ async fn find(session: &mut Session, condition: &str) -> Result<Vec<FoundTable>,
     Ok(tables.into_values().collect())
 }
 
-/// The statement that would create a table. `information_schema` of MariaDB hides foreign keys from a user who may only read.
+/// The statement that would create a table. `information_schema` of MariaDB hides foreign keys from
+/// a user who may only read.
 pub(crate) async fn definition(
     session: &mut Session,
     schema: &str,

@@ -1,4 +1,5 @@
-//! MySQL's binary form of JSON, which the log has, as text that gives the same `jsonb` as the text of a query.
+//! MySQL's binary form of JSON, which the log has, as text that gives the same `jsonb` as the text
+//! of a query.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +11,8 @@ use crate::rows::clock_text;
 
 /// The server allows 100 levels.
 const DEPTH_MAX: usize = 128;
-/// No value is longer as text than this many times its bytes. A damaged one could be, with offsets that share a part.
+/// No value is longer as text than this many times its bytes. A damaged one could be, with offsets
+/// that share a part.
 const GROWTH_MAX: usize = 16;
 
 /// `None`: the bytes are damaged.

@@ -1,4 +1,5 @@
-//! Events with rows. A table map before them describes the table as it was at that moment, so columns are found by name, wherever they have moved.
+//! Events with rows. A table map before them describes the table as it was at that moment, so
+//! columns are found by name, wherever they have moved.
 
 use connect::batch::Change;
 use mysql_async::Value;
@@ -90,7 +91,8 @@ impl<'a> Layout<'a> {
         Ok(Layout { maker, columns })
     }
 
-    /// Reads an event from its number of columns on, and hands over each change. It stops early if `take` returns false.
+    /// Reads an event from its number of columns on, and hands over each change. It stops early if
+    /// `take` returns false.
     pub(crate) fn changes(
         &mut self,
         operation: Operation,

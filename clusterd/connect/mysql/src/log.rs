@@ -38,16 +38,19 @@ pub(crate) mod event {
     pub const COMPRESSED_QUERY: u8 = 165;
     pub const COMPRESSED_ROWS_FIRST: u8 = 166;
     pub const COMPRESSED_ROWS_LAST: u8 = 171;
-    /// The end of a server's run; values and files for a statement that follows; the text of statements whose rows follow; lists of GTIDs; notes of group replication,
-    /// of crash recovery and of encryption.
+    /// The end of a server's run; values and files for a statement that follows; the text of
+    /// statements whose rows follow; lists of GTIDs; notes of group replication, of crash recovery
+    /// and of encryption.
     pub const WITHOUT_EFFECT: [u8; 16] = [
         3, 5, 9, 11, 13, 14, 17, 28, 29, 35, 36, 37, 160, 161, 163, 164,
     ];
 }
 
-/// Asks for a heartbeat after a second without events, and on MariaDB for its own events, in place of substitutes.
+/// Asks for a heartbeat after a second without events, and on MariaDB for its own events, in place
+/// of substitutes.
 const SESSION: &str = "set @master_heartbeat_period = 1000000000, @source_heartbeat_period = 1000000000, @mariadb_slave_capability = 4";
-/// The server sends the rest of the file to this reader and then stops. It ends no other reader for it.
+/// The server sends the rest of the file to this reader and then stops. It ends no other reader for
+/// it.
 const NO_SERVER_ID: u32 = 0;
 
 pub(crate) struct Log {
@@ -111,7 +114,8 @@ impl Log {
                 events: session.into_connection().get_binlog_stream(request).await?,
                 start: place.clone(),
             };
-            // The server repeats the name of the file, and then sends the file's first event, wherever the reader begins.
+            // The server repeats the name of the file, and then sends the file's first event,
+            // wherever the reader begins.
             loop {
                 let header = log.next().await?.header();
                 match header.event_type_raw() {

@@ -3,12 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-/// A place between two transactions in the log of one server. Its text is stored: `server/created/file:offset`.
+/// A place between two transactions in the log of one server. Its text is stored:
+/// `server/created/file:offset`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Position {
     /// `server_uuid` of MySQL, `server_id` of MariaDB.
     pub server: String,
-    /// When the file was begun, in seconds since the Unix epoch. After a reset of the log, and on another server, a file of the same name has another time.
+    /// When the file was begun, in seconds since the Unix epoch. After a reset of the log, and on
+    /// another server, a file of the same name has another time.
     pub created: u32,
     pub place: Place,
 }

@@ -154,7 +154,8 @@ impl<'a> Received<'a> {
         Ok(())
     }
 
-    /// Checks an event and moves to its end. Returns whether that is known: newer versions of MariaDB leave it out within a transaction.
+    /// Checks an event and moves to its end. Returns whether that is known: newer versions of
+    /// MariaDB leave it out within a transaction.
     fn advance(&mut self, event: &Event) -> Result<bool, Error> {
         if self.open.as_ref().is_some_and(|open| open.is_compressed) {
             return Ok(true);
@@ -217,7 +218,8 @@ impl<'a> Received<'a> {
                 open.bytes += SAVEPOINT_BYTES + name.len();
                 open.savepoints.insert(name, open.changes.len());
             }
-            // The log has rows that were rolled back if the transaction has also written a table without transactions.
+            // The log has rows that were rolled back if the transaction has also written a table
+            // without transactions.
             Effect::RollbackTo(name) => match open.savepoints.get(&name) {
                 Some(count) => open.changes.truncate(*count),
                 None => return Err(self.damaged()),

@@ -22,7 +22,8 @@ const PACKET_BYTES_MAX: usize = 1 << 30;
 /// The most text in an answer about the server and its tables.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
-/// No default of the server may change values, cut results, or end a session that waits for this database.
+/// No default of the server may change values, cut results, or end a session that waits for this
+/// database.
 const SESSION: &str = "set names utf8mb4, sql_mode = '', time_zone = '+00:00', autocommit = 1, sql_quote_show_create = 1, sql_big_selects = 1, \
     sql_select_limit = 18446744073709551615, lock_wait_timeout = 10, net_write_timeout = 3600, wait_timeout = 3600";
 
@@ -135,7 +136,8 @@ impl Session {
 
 impl Drop for Session {
     fn drop(&mut self) {
-        // Left to itself, the library would spawn a task that reads the rest of a table, and keeps its locks meanwhile.
+        // Left to itself, the library would spawn a task that reads the rest of a table, and keeps
+        // its locks meanwhile.
         if let Some(connection) = self.connection.take() {
             let _ = AssertUnwindSafe(connection.disconnect())
                 .catch_unwind()
@@ -189,7 +191,8 @@ fn tls_options(Server { tls, host, .. }: &Server) -> Result<Option<SslOpts>, Err
     let options = match tls.mode {
         TlsMode::Disable => return Ok(None),
         TlsMode::Require => SslOpts::default().with_danger_accept_invalid_certs(true),
-        // The library knows the error about a name by the text "NotValidForName". rustls no longer writes that, but it does write the name that was expected.
+        // The library knows the error about a name by the text "NotValidForName". rustls no longer
+        // writes that, but it does write the name that was expected.
         TlsMode::VerifyCa => verifying()
             .with_danger_skip_domain_validation(true)
             .with_danger_tls_hostname_override(Some("NotValidForName")),
@@ -215,7 +218,8 @@ pub(crate) async fn within<T>(
     }
 }
 
-/// Runs a call of the library, which panics on some malformed packets. The connection is not used after an error.
+/// Runs a call of the library, which panics on some malformed packets. The connection is not used
+/// after an error.
 pub(crate) async fn caught<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
     let result = AssertUnwindSafe(call).catch_unwind().await;
     result.unwrap_or(Err(Error::Protocol("a packet is malformed")))

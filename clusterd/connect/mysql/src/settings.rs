@@ -47,7 +47,8 @@ impl Settings {
         }
     }
 
-    /// Refuses settings with which the log lacks something. A session can have others: its events show that.
+    /// Refuses settings with which the log lacks something. A session can have others: its events
+    /// show that.
     pub(crate) async fn check(&self, session: &mut Session) -> Result<(), Error> {
         for (name, needed) in NEEDED {
             if let Some(found) = self
@@ -82,7 +83,8 @@ impl Settings {
         })
     }
 
-    /// What tells the server from others. MariaDB has only a number, which its administrator chooses.
+    /// What tells the server from others. MariaDB has only a number, which its administrator
+    /// chooses.
     pub(crate) fn server(&self) -> &str {
         self.get("server_uuid")
             .or(self.get("server_id"))

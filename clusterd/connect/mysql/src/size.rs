@@ -1,4 +1,5 @@
-//! How large a copy will be, before it begins. Files say little: they have free space, columns that are not wanted, and compressed values. So some rows are measured.
+//! How large a copy will be, before it begins. Files say little: they have free space, columns that
+//! are not wanted, and compressed values. So some rows are measured.
 
 use repr::SqlType;
 
@@ -45,7 +46,8 @@ async fn estimate(session: &mut Session, table: &Table) -> Result<u64, Error> {
         quote_text(&table.name)
     );
     let rows: u64 = session.row(&sql).await?.number(0)?;
-    // The smaller sample counts: the copy itself notices an estimate that is too low, but one that is too high would refuse it for good.
+    // The smaller sample counts: the copy itself notices an estimate that is too low, but one that
+    // is too high would refuse it for good.
     Ok(first.min(last).saturating_mul(rows.max(count)) / count)
 }
 

@@ -19,14 +19,16 @@ use crate::{Position, Server, inspect, size};
 #[derive(Clone)]
 pub struct Source {
     pub server: Server,
-    /// Its number as a replica. Of two readers with the same number, the server ends the earlier one.
+    /// Its number as a replica. Of two readers with the same number, the server ends the earlier
+    /// one.
     pub server_id: u32,
     pub tables: BTreeMap<TableId, Table>,
     /// Size of the changes of one upstream transaction. They are in memory until its end.
     pub transaction_bytes_max: usize,
 }
 
-/// A table as it was upstream when its copy here was created. [`crate::FoundTable::select`] makes it.
+/// A table as it was upstream when its copy here was created. [`crate::FoundTable::select`] makes
+/// it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Table {
     pub schema: String,
@@ -43,7 +45,8 @@ pub struct Column {
     pub name: String,
     /// Its type here.
     pub ty: SqlType,
-    /// Its type as the server shows it, with the character set if it has one: `varchar(20) character set latin1`.
+    /// Its type as the server shows it, with the character set if it has one:
+    /// `varchar(20) character set latin1`.
     pub upstream_type: String,
 }
 
@@ -58,7 +61,8 @@ impl Table {
     }
 }
 
-/// Checks that the tables of a source can be copied together and followed. A running source is not disturbed.
+/// Checks that the tables of a source can be copied together and followed. A running source is not
+/// disturbed.
 ///
 /// # Errors
 /// If they are too large, have changed, or the user lacks a privilege.
@@ -148,7 +152,8 @@ async fn first_copy(source: &Source, run: Run<'_>) -> Result<Position, Error> {
     snapshot(source, run).await?.copy(run).await
 }
 
-/// Follows the tables of `old` for as long as the connection holds. If `new` has tables, only up to a snapshot, at which it copies these. `position` moves with every commit.
+/// Follows the tables of `old` for as long as the connection holds. If `new` has tables, only up to
+/// a snapshot, at which it copies these. `position` moves with every commit.
 async fn go_on(
     old: &Source,
     new: &Source,

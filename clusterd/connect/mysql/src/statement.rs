@@ -1,4 +1,5 @@
-//! Statements in the log: those that begin and end transactions, and those that change tables without rows. What is not known to be harmless is not.
+//! Statements in the log: those that begin and end transactions, and those that change tables
+//! without rows. What is not known to be harmless is not.
 
 use connect::TableId;
 
@@ -27,7 +28,8 @@ const HARMLESS: [&str; 13] = [
     "uninstall",
 ];
 
-/// The first words of the parts of an ALTER TABLE that keep all values. REORGANIZE does not: it drops the rows that fit no new partition.
+/// The first words of the parts of an ALTER TABLE that keep all values. REORGANIZE does not: it
+/// drops the rows that fit no new partition.
 const HARMLESS_CHANGES: [&str; 33] = [
     "add",
     "algorithm",
@@ -295,7 +297,8 @@ impl Statement {
             .columns
             .iter()
             .find(|column| self.is_same(name, &column.name, true))?;
-        // Even with the same type it may change values: NOT NULL does, and so does another order of labels.
+        // Even with the same type it may change values: NOT NULL does, and so does another order of
+        // labels.
         Some(match verb {
             "modify" | "change" => Problem::ColumnChanged(column.name.clone()),
             _ => Problem::ColumnGone(column.name.clone()),
@@ -335,7 +338,8 @@ fn other_engine(first: &str, mut at: Cursor<'_>) -> Option<Problem> {
     }
 }
 
-/// Reads the variables of a query event as far as the client's character set. Returns whether that is UTF-8.
+/// Reads the variables of a query event as far as the client's character set. Returns whether that
+/// is UTF-8.
 fn session(mut variables: Input<'_>) -> Option<(Quoting, bool)> {
     let mut quoting = Quoting::default();
     loop {

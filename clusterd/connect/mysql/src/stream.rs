@@ -1,4 +1,5 @@
-//! The stream of changes after a copy. One loop reads the log, and collects whole transactions while those before them are being committed.
+//! The stream of changes after a copy. One loop reads the log, and collects whole transactions
+//! while those before them are being committed.
 
 use std::future::pending;
 use std::time::Duration;
@@ -18,15 +19,18 @@ use crate::server::{SILENCE_MAX, Session};
 use crate::watch::watch;
 use crate::{Place, Position, Source};
 
-/// Whole transactions are gathered into one commit up to this size. While a commit runs and as much is waiting, nothing is read from the socket.
+/// Whole transactions are gathered into one commit up to this size. While a commit runs and as much
+/// is waiting, nothing is read from the socket.
 pub(crate) const BATCH_BYTES: usize = 1 << 20;
-/// Without changes in the tables, the position is committed this often, so that it does not stay in a file that the server will delete.
+/// Without changes in the tables, the position is committed this often, so that it does not stay in
+/// a file that the server will delete.
 const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
 const TICK: Duration = Duration::from_secs(1);
 /// So many events that have arrived are taken in before the loop looks at its commit again.
 const EVENTS_AT_ONCE_MAX: usize = 1024;
 
-/// Follows the changes after `position`, and moves it with each commit, until it has reached `end`. What was received before an error is committed first.
+/// Follows the changes after `position`, and moves it with each commit, until it has reached `end`.
+/// What was received before an error is committed first.
 pub(crate) async fn stream(
     source: &Source,
     run: Run<'_>,
@@ -37,7 +41,8 @@ pub(crate) async fn stream(
 ) -> Result<(), Error> {
     let clock = run.clock;
     let cascades = Cascades::read(&mut session, source).await?;
-    // A runner that was replaced would take the log away from its successor, which has the same server id.
+    // A runner that was replaced would take the log away from its successor, which has the same
+    // server id.
     run.target.verify_claim().await?;
     let log = Log::follow(session, source.server_id, position).await?;
     if end.is_none() {

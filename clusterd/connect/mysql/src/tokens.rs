@@ -1,4 +1,5 @@
-//! Splits a statement of the upstream server into words, as far as it takes to see which tables and columns it names.
+//! Splits a statement of the upstream server into words, as far as it takes to see which tables and
+//! columns it names.
 
 /// The parts of `sql_mode` that change how a statement is split.
 #[derive(Clone, Copy, Default)]
@@ -24,7 +25,8 @@ impl Token {
     }
 }
 
-/// The tokens of a statement, without comments. Comments that the server executes count as part of the statement.
+/// The tokens of a statement, without comments. Comments that the server executes count as part of
+/// the statement.
 pub(crate) fn tokens(mut rest: &str, quoting: Quoting) -> impl Iterator<Item = Token> {
     let mut is_in_comment = false;
     std::iter::from_fn(move || {

@@ -32,7 +32,8 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Reads a type as the server shows it, such as `int(10) unsigned` or `varchar(20) character set latin1`. `None`: its values cannot be read.
+    /// Reads a type as the server shows it, such as `int(10) unsigned` or
+    /// `varchar(20) character set latin1`. `None`: its values cannot be read.
     pub(crate) fn parse(upstream_type: &str) -> Option<Kind> {
         let (ty, charset) = upstream_type
             .rsplit_once(CHARACTER_SET)

@@ -1,4 +1,5 @@
-//! A second look at the server while changes stream: how far its log has come, and whether tables were redefined without a trace in it.
+//! A second look at the server while changes stream: how far its log has come, and whether tables
+//! were redefined without a trace in it.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -17,7 +18,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// It compares the tables at every tenth of these.
 const TABLES_EVERY: u32 = 10;
 
-/// Looks until something is wrong with a table. While the server is away it goes on: the stream notices.
+/// Looks until something is wrong with a table. While the server is away it goes on: the stream
+/// notices.
 pub(crate) async fn watch(source: &Source, run: Run<'_>, mut applied: Receiver<Place>) -> Error {
     loop {
         let Err(error) = look(source, run, &mut applied).await;
@@ -36,7 +38,8 @@ async fn look(
 ) -> Result<Infallible, Error> {
     let mut session = Session::open(&source.server, run.clock).await?;
     let mut lag = Lag::default();
-    // The end of the log after a difference was seen. The stream gets there first: it applies what came before, and may know the cause.
+    // The end of the log after a difference was seen. The stream gets there first: it applies what
+    // came before, and may know the cause.
     let mut differs_at: Option<Place> = None;
     loop {
         for _ in 0..TABLES_EVERY {

@@ -25,12 +25,14 @@ pub use select::{KEYS_MAX, Selection};
 pub const REQUEST_BYTES_MAX: usize = 8 << 20;
 /// As in S3.
 const KEY_BYTES_MAX: usize = 1024;
-/// Of an endpoint, a credential, an ETag or the token of a listing. Longer ones do not fit a request.
+/// Of an endpoint, a credential, an ETag or the token of a listing. Longer ones do not fit a
+/// request.
 const WORD_BYTES_MAX: usize = 8192;
 /// With the default pauses, a request is given up after a few seconds of errors.
 const RETRIES_MAX: usize = 4;
 
-/// How to reach S3. Nothing else is used: neither the environment, nor files, nor a metadata service.
+/// How to reach S3. Nothing else is used: neither the environment, nor files, nor a metadata
+/// service.
 #[derive(Clone, Default)]
 pub struct Login {
     /// Without it, requests are not signed.

@@ -1,7 +1,8 @@
 //! The copy of tables: everything that was committed before a slot's first position.
 //!
-//! Several readers join the snapshot that came with the slot, and take parts of tables from a common list. They wait for the database when it is slow, and do not read from their
-//! sockets meanwhile. All that they stage becomes visible at once, with the position.
+//! Several readers join the snapshot that came with the slot, and take parts of tables from a
+//! common list. They wait for the database when it is slow, and do not read from their sockets
+//! meanwhile. All that they stage becomes visible at once, with the position.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use super::wire::{Connection, Purpose};
 use crate::error::{quote_name, quote_text};
 use crate::{Error, StatusSender, TableChanges, TableId, Target};
 
-/// Pages of a part: 32 MiB with PostgreSQL's usual pages. With larger pages the last parts are empty.
+/// Pages of a part: 32 MiB with PostgreSQL's usual pages. With larger pages the last parts are
+/// empty.
 const PART_PAGES: u64 = 4096;
 const PAGE_BYTES: u64 = 8192;
 /// How many bytes of rows a reader collects before it hands them over.
@@ -107,7 +109,8 @@ impl<'a> Readers<'a> {
     }
 }
 
-/// Keeps a table from being rewritten while the connection lasts. After TRUNCATE and some forms of ALTER TABLE it would look empty in the snapshot.
+/// Keeps a table from being rewritten while the connection lasts. After TRUNCATE and some forms of
+/// ALTER TABLE it would look empty in the snapshot.
 async fn hold(reader: &mut Connection, table: &FoundTable) -> Result<(), Error> {
     let lock = format!("select from {} limit 0", table.in_query());
     reader.query(&lock).await?;
@@ -124,8 +127,9 @@ async fn hold(reader: &mut Connection, table: &FoundTable) -> Result<(), Error> 
 
 /// A connection that sees the database as the snapshot does.
 ///
-/// It hardly waits for a lock, and the copy is tried again. It holds other tables meanwhile, so the server could end a user's transaction as a deadlock. Or it waits behind a
-/// TRUNCATE that waits for the first reader, which the server would never notice.
+/// It hardly waits for a lock, and the copy is tried again. It holds other tables meanwhile, so the
+/// server could end a user's transaction as a deadlock. Or it waits behind a TRUNCATE that waits
+/// for the first reader, which the server would never notice.
 async fn join(
     source: &Source,
     snapshot: &str,
@@ -219,7 +223,8 @@ impl Copy<'_> {
     }
 }
 
-/// A line of COPY's text format: values between tabs, `\N` for NULL, and a backslash before what would be mistaken.
+/// A line of COPY's text format: values between tabs, `\N` for NULL, and a backslash before what
+/// would be mistaken.
 #[derive(Default)]
 struct Line {
     text: Vec<u8>,

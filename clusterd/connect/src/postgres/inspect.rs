@@ -1,4 +1,5 @@
-//! What an upstream server offers, and whether its tables are still those that a source was made for.
+//! What an upstream server offers, and whether its tables are still those that a source was made
+//! for.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use super::wire::{Connection, Purpose, TextRow};
 use crate::Error;
 use crate::error::{KeyProblem, quote_name, quote_text};
 
-/// `server_version_num` of the first release with lists of columns and filters of rows in publications.
+/// `server_version_num` of the first release with lists of columns and filters of rows in
+/// publications.
 const VERSION_MIN: u32 = 150_000;
 
 /// A publication.
@@ -29,18 +31,21 @@ pub struct Found {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundTable {
     pub oid: u32,
-    /// The OID of what puts it into the publication. If that is another one than before, the table was left out for a while, or has another filter.
+    /// The OID of what puts it into the publication. If that is another one than before, the table
+    /// was left out for a while, or has another filter.
     pub published_by: u32,
     pub schema: String,
     pub name: String,
     /// Its published columns.
     pub columns: Vec<FoundColumn>,
-    /// Names of the columns by which PostgreSQL identifies a changed row. Not all need to be published.
+    /// Names of the columns by which PostgreSQL identifies a changed row. Not all need to be
+    /// published.
     pub key: Vec<String>,
     /// REPLICA IDENTITY FULL: the key is the primary one then.
     pub is_identity_full: bool,
     pub is_partitioned: bool,
-    /// Partitions whose replica identity lacks a column of `key`, by name. Their changes come under this table's name, but with their own identity.
+    /// Partitions whose replica identity lacks a column of `key`, by name. Their changes come under
+    /// this table's name, but with their own identity.
     pub partitions_without_key: Vec<FoundPartition>,
     /// The condition that published rows fulfil.
     pub filter: Option<String>,
@@ -83,7 +88,8 @@ pub async fn inspect(
 }
 
 impl FoundTable {
-    /// How a query names it. Tables that inherit from others are published on their own, partitions are not.
+    /// How a query names it. Tables that inherit from others are published on their own, partitions
+    /// are not.
     pub(super) fn in_query(&self) -> String {
         let only = if self.is_partitioned { "" } else { "only " };
         format!(
@@ -106,10 +112,12 @@ impl FoundTable {
         format!("{}.{}", self.schema, self.name)
     }
 
-    /// The table with its columns except those in `excluded`. Those in `as_text` become text, whatever their type.
+    /// The table with its columns except those in `excluded`. Those in `as_text` become text,
+    /// whatever their type.
     ///
     /// # Errors
-    /// If a column has a type that only works as text, if there is no column of a given name, or if the rows have no key.
+    /// If a column has a type that only works as text, if there is no column of a given name, or if
+    /// the rows have no key.
     pub fn select(&self, as_text: &[&str], excluded: &[&str]) -> Result<Table, Error> {
         let table = self.full_name();
         let is_column = |name: &str| self.columns.iter().any(|column| column.name == name);
@@ -193,7 +201,8 @@ impl Source {
     /// Whether the tables are still published as they were. New columns do not matter.
     ///
     /// # Errors
-    /// One for all tables that differ: a run that begins after it may take their state for the right one.
+    /// One for all tables that differ: a run that begins after it may take their state for the
+    /// right one.
     pub fn check(&self, tables: &[FoundTable]) -> Result<(), Error> {
         let mut changed = self.tables.iter().filter_map(|(id, table)| {
             let change = match tables.iter().find(|found| found.oid == table.oid) {
@@ -215,7 +224,8 @@ impl Source {
         Err(Error::Changed { ids, table, change })
     }
 
-    /// Gives the columns without a revision the one that they have now. The source has been checked.
+    /// Gives the columns without a revision the one that they have now. The source has been
+    /// checked.
     pub(super) fn assume_revisions(&mut self, found: &Found) {
         for table in self.tables.values_mut() {
             let found = &found.of(table).columns;
@@ -381,11 +391,13 @@ from pg_publication_tables p join pg_publication u on u.pubname = p.pubname
   join pg_namespace n on n.nspname = p.schemaname join pg_class c on c.relnamespace = n.oid and c.relname = p.tablename
 where p.pubname = $1 order by 2, 3";
 
-/// Index `i` has the key of table `c`. A deferrable key does not identify rows, nor does one that holds for some rows only.
+/// Index `i` has the key of table `c`. A deferrable key does not identify rows, nor does one that
+/// holds for some rows only.
 const IDENTITY_INDEX: &str = "i.indrelid = c.oid and i.indisvalid and i.indimmediate and i.indpred is null
   and case c.relreplident when 'i' then i.indisreplident when 'n' then false else i.indisprimary end";
 
-/// The type and modifier of column `a` without domains: it steps from a domain to the type below it, and from an array of domains to its element. An array of arrays has no OID.
+/// The type and modifier of column `a` without domains: it steps from a domain to the type below
+/// it, and from an array of domains to its element. An array of arrays has no OID.
 const BASE_TYPE: &str = "with recursive below (oid, typmod, arrays, depth) as (
     select a.atttypid, a.atttypmod, 0, 0
     union all
@@ -395,7 +407,8 @@ const BASE_TYPE: &str = "with recursive below (oid, typmod, arrays, depth) as (
   select case b.arrays when 0 then t.oid when 1 then t.typarray else 0 end as oid, b.typmod
   from below b join pg_type t on t.oid = b.oid order by b.depth desc limit 1";
 
-/// The published columns, and those of the key. Generated columns were listed, but never sent, before version 18.
+/// The published columns, and those of the key. Generated columns were listed, but never sent,
+/// before version 18.
 fn columns_query(quoted_publication: &str) -> String {
     format!(
         "select c.oid, a.attname,

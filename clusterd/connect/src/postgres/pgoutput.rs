@@ -1,4 +1,5 @@
-//! The messages of PostgreSQL's output plugin `pgoutput`, protocol version 1: a transaction is sent as a whole after its commit, as Begin, its changes and Commit.
+//! The messages of PostgreSQL's output plugin `pgoutput`, protocol version 1: a transaction is sent
+//! as a whole after its commit, as Begin, its changes and Commit.
 //!
 //! Reading is pure and borrows from the message. Any bytes give a message or an error.
 
@@ -13,7 +14,8 @@ pub enum Message<'a> {
     Commit { end: Lsn },
     /// The transaction came to the upstream server by replication.
     Origin,
-    /// What a table looks like from here on. Sent before its first change and after each change of its definition.
+    /// What a table looks like from here on. Sent before its first change and after each change of
+    /// its definition.
     Relation(Relation<'a>),
     /// The name of a type that is not built in.
     Type,
@@ -222,7 +224,8 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// `count` elements of at least `bytes_min` each: memory is only taken for as many as the message can hold.
+    /// `count` elements of at least `bytes_min` each: memory is only taken for as many as the
+    /// message can hold.
     fn list<T>(
         &mut self,
         count: usize,

@@ -23,10 +23,12 @@ impl FromStr for Lsn {
     }
 }
 
-/// Up to where a source has taken over the changes of an upstream server: every transaction whose commit record lies before `lsn`, and no other.
+/// Up to where a source has taken over the changes of an upstream server: every transaction whose
+/// commit record lies before `lsn`, and no other.
 ///
-/// An LSN means nothing on another server, nor on the same one after it was restored or has failed over to a standby that had received less. So a position names the server and
-/// the timeline, too. Its text form is for storage: `system:timeline:lsn`.
+/// An LSN means nothing on another server, nor on the same one after it was restored or has failed
+/// over to a standby that had received less. So a position names the server and the timeline, too.
+/// Its text form is for storage: `system:timeline:lsn`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Position {
     /// The identifier that `initdb` has given to the server and its standbys.

@@ -14,7 +14,8 @@ use crate::{Error, Lsn, TableId};
 pub(super) struct Received {
     /// Whole transactions.
     ready: Batch,
-    /// Everything that was committed upstream before this place is in `ready`, or was taken from it.
+    /// Everything that was committed upstream before this place is in `ready`, or was taken from
+    /// it.
     complete: Lsn,
     /// What `complete` was at the last `take`.
     taken: Lsn,
@@ -22,7 +23,8 @@ pub(super) struct Received {
     end: Lsn,
     /// The transaction that is being received.
     open: Option<Open>,
-    /// The published tables by OID, as they were described last; `None` for those that the source does not have.
+    /// The published tables by OID, as they were described last; `None` for those that the source
+    /// does not have.
     relations: BTreeMap<u32, Option<Arc<Described>>>,
     reader: RowReader,
 }
@@ -93,7 +95,8 @@ impl Received {
         }
     }
 
-    /// The server has sent everything before this place. While it sends a transaction, that does not include the transaction's end.
+    /// The server has sent everything before this place. While it sends a transaction, that does
+    /// not include the transaction's end.
     pub(super) fn keepalive(&mut self, end: Lsn) {
         if self.open.is_none() {
             self.complete = self.complete.max(end.min(self.end));
@@ -226,7 +229,8 @@ impl Described {
         Ok(move |column: usize| {
             let Place { at, in_key } = self.places[column];
             match (&new[at], old) {
-                // A large value is never NULL. A partition sends only its key, whatever its root's replica identity.
+                // A large value is never NULL. A partition sends only its key, whatever its root's
+                // replica identity.
                 (Value::Unchanged, Some(Old::Row(old))) if !matches!(old[at], Value::Null) => {
                     field(&old[at])
                 }
@@ -266,7 +270,8 @@ fn describe(source: &Source, relation: &Relation<'_>) -> Result<Option<Described
             in_key: found.in_key,
         });
     }
-    // With a key of more columns, two rows upstream could have one key here. REPLICA IDENTITY FULL names all columns.
+    // With a key of more columns, two rows upstream could have one key here. REPLICA IDENTITY FULL
+    // names all columns.
     let in_key = relation.columns.iter().filter(|found| found.in_key).count();
     if in_key != table.key.len() && in_key != relation.columns.len() {
         return Err(changed("its key has other columns".to_owned()));

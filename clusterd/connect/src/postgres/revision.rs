@@ -1,18 +1,23 @@
-//! Notices statements that change the values of a column, send no rows, and leave its name and type as they were: `ALTER COLUMN ... SET EXPRESSION` and `... TYPE ... USING`.
+//! Notices statements that change the values of a column, send no rows, and leave its name and type
+//! as they were: `ALTER COLUMN ... SET EXPRESSION` and `... TYPE ... USING`.
 //!
-//! A new expression is a new row of `pg_attrdef`, with another OID. A new type leaves less: one transaction has written the column's row of `pg_attribute`, and has then rebuilt the
-//! index of the key, as every rewrite of a table does. VACUUM FULL, TRUNCATE and REINDEX do only the second, SET NOT NULL and its like only the first. A transaction that does one of
-//! each counts, too, although the values stay. The trace is gone when either row is written again.
+//! A new expression is a new row of `pg_attrdef`, with another OID. A new type leaves less: one
+//! transaction has written the column's row of `pg_attribute`, and has then rebuilt the index of
+//! the key, as every rewrite of a table does. VACUUM FULL, TRUNCATE and REINDEX do only the second,
+//! SET NOT NULL and its like only the first. A transaction that does one of each counts, too,
+//! although the values stay. The trace is gone when either row is written again.
 //!
-//! Three statements write both rows for other reasons. Any rewrite clears the missing value of a column that was added with a default, but after the index. OWNER TO writes them in one
-//! command. ATTACH PARTITION also writes a row of `pg_inherits`.
+//! Three statements write both rows for other reasons. Any rewrite clears the missing value of a
+//! column that was added with a default, but after the index. OWNER TO writes them in one command.
+//! ATTACH PARTITION also writes a row of `pg_inherits`.
 
 /// What the upstream catalog says about the last statements that gave a column other values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Revision {
     /// The OID of the expression of a generated column.
     pub expression: Option<u32>,
-    /// The transactions that have altered the column while they rewrote the table, or one of its partitions.
+    /// The transactions that have altered the column while they rewrote the table, or one of its
+    /// partitions.
     pub rewrites: Vec<u32>,
 }
 

@@ -51,7 +51,8 @@ impl RowReader {
             })?);
         }
         if table.key.iter().any(|column| datums[*column].is_null()) {
-            // The table was without its key for a while, or a partition has another replica identity.
+            // The table was without its key for a while, or a partition has another replica
+            // identity.
             return Err(Error::Diverged {
                 id,
                 table: table.full_name(),

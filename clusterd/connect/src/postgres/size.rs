@@ -1,6 +1,7 @@
 //! How large a copy will be, before it begins.
 //!
-//! Files say little: they have dead rows, rows and columns that are not wanted, and compressed values. So a sample of the rows is measured.
+//! Files say little: they have dead rows, rows and columns that are not wanted, and compressed
+//! values. So a sample of the rows is measured.
 
 use repr::SqlType;
 

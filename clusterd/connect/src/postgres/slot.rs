@@ -1,7 +1,9 @@
-//! The replication slot of a source: the place up to which the upstream server keeps its log for it.
+//! The replication slot of a source: the place up to which the upstream server keeps its log for
+//! it.
 //!
-//! A slot has one reader, and a runner that was replaced may still be there, or come back. So whoever works with a slot holds an advisory lock in the same session, and has
-//! verified its claim after taking the lock. Its successor ends that session before it does anything.
+//! A slot has one reader, and a runner that was replaced may still be there, or come back. So
+//! whoever works with a slot holds an advisory lock in the same session, and has verified its claim
+//! after taking the lock. Its successor ends that session before it does anything.
 
 use std::sync::Arc;
 
@@ -17,12 +19,15 @@ use crate::{Error, Lsn, Position, Target};
 const LOCK_CLASS: i32 = 0x636c_7573;
 /// The same for the lock that the readers of a copy share.
 const READERS_CLASS: i32 = LOCK_CLASS + 1;
-/// How often the lock is tried. Its holder may be a runner that was just replaced and connects again.
+/// How often the lock is tried. Its holder may be a runner that was just replaced and connects
+/// again.
 const LOCK_ATTEMPTS: usize = 40;
-/// How long an attempt waits for the holder's end. A session whose client is frozen blocks while it says that it ends, and has to be told again.
+/// How long an attempt waits for the holder's end. A session whose client is frozen blocks while it
+/// says that it ends, and has to be told again.
 const END_WITHIN_MS: u32 = 300;
 
-/// Makes this session the only one that works with the slot. `target` is `None` if the source does not exist any more.
+/// Makes this session the only one that works with the slot. `target` is `None` if the source does
+/// not exist any more.
 pub(super) async fn take(
     connection: &mut Connection,
     slot: &str,
@@ -46,7 +51,8 @@ pub(super) async fn take(
     })
 }
 
-/// Lets the next runner find and end a reader of a copy. That of a frozen runner would keep the users' ALTER TABLE and TRUNCATE waiting for ever.
+/// Lets the next runner find and end a reader of a copy. That of a frozen runner would keep the
+/// users' ALTER TABLE and TRUNCATE waiting for ever.
 pub(super) async fn mark_reader(reader: &mut Connection, slot: &str) -> Result<(), Error> {
     let sql = format!(
         "select pg_advisory_lock_shared({READERS_CLASS}, hashtext({}))",
@@ -66,7 +72,8 @@ async fn end_holders(connection: &mut Connection, class: i32, slot: &str) -> Res
     connection.query(&sql).await.map(drop)
 }
 
-/// Creates the slot. Returns its position and the name of a snapshot of the database at that position, which others can join until this connection is used again.
+/// Creates the slot. Returns its position and the name of a snapshot of the database at that
+/// position, which others can join until this connection is used again.
 pub(super) async fn create(
     connection: &mut Connection,
     slot: &str,
@@ -80,7 +87,8 @@ pub(super) async fn create(
     export(connection, slot, "", failover).await
 }
 
-/// Lets the server synchronize an existing slot to its standbys. It may have been made by a release that did not ask for that, or on a standby.
+/// Lets the server synchronize an existing slot to its standbys. It may have been made by a release
+/// that did not ask for that, or on a standby.
 pub(super) async fn enable_failover(connection: &mut Connection, slot: &str) -> Result<(), Error> {
     if !can_fail_over(connection).await? {
         return Ok(());
@@ -106,7 +114,8 @@ async fn can_fail_over(connection: &mut Connection) -> Result<bool, Error> {
     Ok(text(&is_standby, 0)? == "f")
 }
 
-/// The same with a slot that ends with this connection, for the snapshot alone. The caller has taken `slot` and called [`end_temporary`].
+/// The same with a slot that ends with this connection, for the snapshot alone. The caller has
+/// taken `slot` and called [`end_temporary`].
 pub(super) async fn create_temporary(
     connection: &mut Connection,
     slot: &str,
@@ -159,7 +168,8 @@ pub(super) async fn drop_existing(connection: &mut Connection, slot: &str) -> Re
     }
 }
 
-/// Checks that the slot still has all changes after `position`. PostgreSQL would start at a later place without a word.
+/// Checks that the slot still has all changes after `position`. PostgreSQL would start at a later
+/// place without a word.
 pub(super) async fn check(
     connection: &mut Connection,
     slot: &str,
@@ -221,7 +231,8 @@ async fn check_timeline(
     }
 }
 
-/// Where a timeline ends, according to the history file of a later one: lines of a timeline, the position of the switch to the next one, and a reason.
+/// Where a timeline ends, according to the history file of a later one: lines of a timeline, the
+/// position of the switch to the next one, and a reason.
 fn end_of_timeline(history: &str, timeline: u32) -> Option<Lsn> {
     history.lines().find_map(|line| {
         let mut words = line.split_whitespace();
@@ -231,7 +242,8 @@ fn end_of_timeline(history: &str, timeline: u32) -> Option<Lsn> {
     })
 }
 
-/// Drops the slot of a source that is no longer needed, so that the upstream server does not keep its log for it. Ends its runner's session if there is one.
+/// Drops the slot of a source that is no longer needed, so that the upstream server does not keep
+/// its log for it. Ends its runner's session if there is one.
 ///
 /// # Errors
 /// If the server cannot be reached or does not drop it.

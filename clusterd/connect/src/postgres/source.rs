@@ -28,7 +28,8 @@ impl Source {
     }
 }
 
-/// A table as it was upstream when its copy here was created. [`super::FoundTable::select`] makes it.
+/// A table as it was upstream when its copy here was created. [`super::FoundTable::select`] makes
+/// it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Table {
     /// Its OID upstream: a new name does not matter, a new table of the same name does.
@@ -71,7 +72,8 @@ pub struct Limits {
     pub copy_bytes_max: u64,
     /// Connections that copy at the same time.
     pub copy_readers: usize,
-    /// Whole upstream transactions are gathered into one commit up to this size. While a commit runs and as much is waiting, nothing is read from the socket.
+    /// Whole upstream transactions are gathered into one commit up to this size. While a commit
+    /// runs and as much is waiting, nothing is read from the socket.
     pub batch_bytes: usize,
     /// Size of the changes of one upstream transaction. They are in memory until its end.
     pub transaction_bytes_max: usize,

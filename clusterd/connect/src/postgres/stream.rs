@@ -1,7 +1,8 @@
 //! The stream of changes after the first copy.
 //!
-//! One loop reads what the upstream server sends, and collects whole transactions while those before them are being committed. It answers the server also while a commit takes long,
-//! and tells it only of positions that are committed.
+//! One loop reads what the upstream server sends, and collects whole transactions while those
+//! before them are being committed. It answers the server also while a commit takes long, and tells
+//! it only of positions that are committed.
 
 use std::future::pending;
 use std::time::Duration;
@@ -14,19 +15,22 @@ use super::wire::Connection;
 use crate::error::quote_name;
 use crate::{Error, Lsn, Position, Target};
 
-/// How often the server hears from us. It ends connections that are silent for `wal_sender_timeout`, a minute by default.
+/// How often the server hears from us. It ends connections that are silent for
+/// `wal_sender_timeout`, a minute by default.
 const FEEDBACK_INTERVAL: Duration = Duration::from_secs(1);
 /// After this time without news we ask the server where it is.
 const ASK_AFTER: Duration = Duration::from_secs(5);
 /// After this time without an answer the connection is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
-/// Without changes in the tables, the position is committed this often, so that the server need not keep its log for us.
+/// Without changes in the tables, the position is committed this often, so that the server need not
+/// keep its log for us.
 const IDLE_COMMIT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Microseconds from 1970 to 2000, from where the server counts.
 const SERVER_EPOCH_US: u64 = 946_684_800_000_000;
 
-/// Follows the changes after `position`, and moves it with each commit, until it is `end`. An error may also come from `watch`; what was received before is committed first.
+/// Follows the changes after `position`, and moves it with each commit, until it is `end`. An error
+/// may also come from `watch`; what was received before is committed first.
 pub(super) async fn stream(
     surroundings: RunContext<'_>,
     mut connection: Connection,

@@ -1,5 +1,6 @@
-//! A second look at the upstream server while changes stream: how far its log has come, and whether the tables are still the same. A new type rewrites a table without a single
-//! message, and a dropped one is just silent.
+//! A second look at the upstream server while changes stream: how far its log has come, and whether
+//! the tables are still the same. A new type rewrites a table without a single message, and a
+//! dropped one is just silent.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -19,7 +20,8 @@ const TABLES_EVERY: u32 = 10;
 
 const END_OF_LOG: &str = "select case when pg_is_in_recovery() then pg_last_wal_replay_lsn() else pg_current_wal_lsn() end";
 
-/// Looks until something is wrong with the tables. While the server is away it goes on: the stream notices.
+/// Looks until something is wrong with the tables. While the server is away it goes on: the stream
+/// notices.
 pub(super) async fn watch(source: &Source, status: &StatusSender, clock: &Arc<dyn Clock>) -> Error {
     loop {
         let Err(error) = look(source, status, clock).await;

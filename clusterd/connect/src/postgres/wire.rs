@@ -1,4 +1,5 @@
-//! A connection to an upstream server: login, queries by text, COPY, and the two-way copy mode in which replication runs.
+//! A connection to an upstream server: login, queries by text, COPY, and the two-way copy mode in
+//! which replication runs.
 //!
 //! Connections for replication also run SQL, so one small client serves for all.
 
@@ -32,7 +33,8 @@ const MESSAGE_BYTES_MAX: usize = 256 << 20;
 /// How much is read from the socket at once.
 const READ_BYTES: usize = 64 << 10;
 
-/// Settings that the text forms of values depend on, and time limits that a long copy would hit. Those of the role and the database do not apply then.
+/// Settings that the text forms of values depend on, and time limits that a long copy would hit.
+/// Those of the role and the database do not apply then.
 const SETTINGS: &[(&str, &str)] = &[
     ("client_encoding", "UTF8"),
     ("DateStyle", "ISO, MDY"),
@@ -57,7 +59,8 @@ const SETTINGS: &[(&str, &str)] = &[
 /// What a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// SQL and commands of replication. The server allows few of these (`max_wal_senders`), and only to roles with the right to replicate.
+    /// SQL and commands of replication. The server allows few of these (`max_wal_senders`), and
+    /// only to roles with the right to replicate.
     Replication,
     /// SQL.
     Queries,
@@ -319,7 +322,8 @@ impl Connection {
         }
     }
 
-    /// The next message, if it has arrived as a whole. Reports of errors become errors; after one the connection is not used any more.
+    /// The next message, if it has arrived as a whole. Reports of errors become errors; after one
+    /// the connection is not used any more.
     fn parse(&mut self) -> Result<Option<Incoming>, Error> {
         loop {
             let Some(header) = Header::parse(&self.input).map_err(invalid)? else {

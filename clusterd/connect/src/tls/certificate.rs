@@ -1,4 +1,5 @@
-//! The fields of an X.509 certificate (RFC 5280). The TLS library reads only version 3, and returns few of them.
+//! The fields of an X.509 certificate (RFC 5280). The TLS library reads only version 3, and returns
+//! few of them.
 
 use std::ops::RangeInclusive;
 
@@ -80,7 +81,8 @@ impl<'a> Certificate<'a> {
         })
     }
 
-    /// The first common name of the subject. `None` also if it contains a zero byte, which would end the name in some programs.
+    /// The first common name of the subject. `None` also if it contains a zero byte, which would
+    /// end the name in some programs.
     pub fn common_name(&self) -> Option<&'a str> {
         let mut subject = Der(self.subject);
         while let Some((_, set)) = subject.element() {

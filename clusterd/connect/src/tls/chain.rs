@@ -1,7 +1,9 @@
-//! Verifies chains of certificates that OpenSSL accepts and the TLS library does not: with version 1, or with an authority's certificate at their start. The commands in PostgreSQL's
-//! manual make both.
+//! Verifies chains of certificates that OpenSSL accepts and the TLS library does not: with version
+//! 1, or with an authority's certificate at their start. The commands in PostgreSQL's manual make
+//! both.
 //!
-//! It searches depth first from the peer's certificate to a trusted one (RFC 5280, 6.1). What it does not implement, such as name constraints, it refuses.
+//! It searches depth first from the peer's certificate to a trusted one (RFC 5280, 6.1). What it
+//! does not implement, such as name constraints, it refuses.
 
 use std::time::Duration;
 

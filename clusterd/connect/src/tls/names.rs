@@ -1,4 +1,5 @@
-//! Whether a certificate is one for a host, by the rules of libpq (PostgreSQL, "Client Verification of Server Certificates").
+//! Whether a certificate is one for a host, by the rules of libpq (PostgreSQL, "Client Verification
+//! of Server Certificates").
 
 use std::net::IpAddr;
 
@@ -9,7 +10,8 @@ pub(super) const ALTERNATIVE_NAMES: &[u8] = &[0x55, 29, 17];
 const DNS_NAME: u8 = 0x82;
 const IP_ADDRESS: u8 = 0x87;
 
-/// The common name counts only if the certificate has no alternative name of the host's kind. `None` if these cannot be read.
+/// The common name counts only if the certificate has no alternative name of the host's kind.
+/// `None` if these cannot be read.
 pub(super) fn has(certificate: &Certificate<'_>, host: &str) -> Option<bool> {
     let (own_kind, address) = match host.parse() {
         Ok(IpAddr::V4(address)) => (IP_ADDRESS, Some(address.octets().to_vec())),

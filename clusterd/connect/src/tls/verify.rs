@@ -1,6 +1,7 @@
 //! Verifies the certificates of peers as libpq and PostgreSQL do.
 //!
-//! The TLS library decides first. It follows the rules of the web, so what it refuses gets a second look (`chain.rs`).
+//! The TLS library decides first. It follows the rules of the web, so what it refuses gets a second
+//! look (`chain.rs`).
 
 use std::sync::Arc;
 

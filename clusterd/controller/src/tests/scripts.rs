@@ -1,6 +1,6 @@
 //! Scripts in `tests/scripts`, one per property: events, and the controller's actions.
 
-use crate::{Action, PeekAttempt, Config, Controller, Desired, Event, Hold, Next};
+use crate::{Action, Config, Controller, Desired, Event, Hold, Next, PeekAttempt};
 use goldenscript::Context;
 use plan::Mfp;
 use plan::lir::{Dataflow, Export, ExportKind, IndexImport, SourceImport};

@@ -1,6 +1,6 @@
-//! ALTER NODE, DROP NODE, CREATE JOIN TOKEN and ALTER SYSTEM ROTATE: changes of the environment's members and their keys. They are
-//! separate commands in ENV's log, not parts of a transaction. They are idempotent, so a command
-//! whose outcome is unknown is sent again.
+//! ALTER NODE, DROP NODE, CREATE JOIN TOKEN and ALTER SYSTEM ROTATE: changes of the environment's
+//! members and their keys. They are separate commands in ENV's log, not parts of a transaction.
+//! They are idempotent, so a command whose outcome is unknown is sent again.
 
 mod departure;
 

@@ -6,7 +6,7 @@ use executor::transaction::references::check_references;
 use executor::transaction::rejection::key_text;
 use planner::plans::AlterPlan;
 use planner::statement::RowRules;
-use repr::error::{Result, ConstraintNames};
+use repr::error::{ConstraintNames, Result};
 use repr::{GlobalId, Row, SqlError, SqlState, Timestamp};
 use session::Session;
 use session::adapter::read_point::ReadPoint;

@@ -212,7 +212,7 @@ impl Rewrite {
             Ok(values)
         };
         let values = plan::guarded(evaluate)?;
-        Ok(self.new_rows.complete(Row::pack_slice(&values))?)
+        self.new_rows.complete(Row::pack_slice(&values))
     }
 }
 

@@ -76,7 +76,7 @@ impl<'a> Draft<'a> {
             .with_key(name)
             .any(|table| table.schema == *schema);
         if is_key || self.after.item_by_name(*schema, name).is_some() {
-            return Err(name_taken(name).into());
+            return Err(name_taken(name));
         }
         let id = GlobalId(self.after.next_id);
         let (item, rule) = table.item(&self.after, id, self.plan.source.id, self.owner);

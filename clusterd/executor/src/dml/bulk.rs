@@ -1,15 +1,15 @@
 //! DELETE and UPDATE of more rows than a session should hold in memory.
 //!
 //! A first scan of the table finds the rows that change, and checks the new ones. Deleted rows are
-//! identified by their positions in the table ([`state::Command::StageDeletes`]). This takes little space
-//! in the log, so it also works when the disk is nearly full. If all rows go, the table is
+//! identified by their positions in the table ([`state::Command::StageDeletes`]). This takes little
+//! space in the log, so it also works when the disk is nearly full. If all rows go, the table is
 //! truncated instead. For an UPDATE, a second scan computes the new rows and stages them in chunks.
 //! The commit then refers to the staged chunks, on condition that no other transaction has changed
 //! the table.
 //!
-//! If the rows are found by a query over several relations, that query runs first ([`session::transaction::bulk::found`]), and
-//! the scans recognize its rows. RETURNING computes its rows again while they are sent, if they are
-//! many ([`session::transaction::bulk::returned`]).
+//! If the rows are found by a query over several relations, that query runs first
+//! ([`session::transaction::bulk::found`]), and the scans recognize its rows. RETURNING computes
+//! its rows again while they are sent, if they are many ([`session::transaction::bulk::returned`]).
 //!
 //! In a transaction block, the changes are also applied to the block's own copy of the state, where
 //! its later statements read them (`block`). COMMIT sends them.
@@ -324,7 +324,6 @@ fn scan_changes(
                     (&bulk.changing, &mut answer, &refused)
                 {
                     let returned = returned_row(bulk.kind, bulk.arity, row.clone(), &bulk.new_rows);
-                    let returned = returned.map_err(SqlError::from);
                     refused = returned.and_then(|row| answer.add(&row, diff)).err();
                 }
                 bytes += row.byte_len() + ROW_BYTES;

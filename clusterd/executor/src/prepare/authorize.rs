@@ -103,7 +103,7 @@ pub(crate) fn check_cluster(compiled: &Compiled, view: &SessionView<'_>) -> Resu
 /// 42501 unless the role may make dataflows for its queries in the CLUSTER.
 pub fn check_usage(cluster: ClusterId, view: &SessionView<'_>) -> Result<()> {
     let guard = view.guard()?;
-    Ok(guard.check(Subject::Cluster(cluster), Privileges::USAGE)?)
+    guard.check(Subject::Cluster(cluster), Privileges::USAGE)
 }
 
 #[cfg(test)]

@@ -368,7 +368,7 @@ impl Compiler<'_> {
         self.values.cancel.check()?;
         self.volatile |= definitions.volatile.get();
         match (&exec.path, cluster) {
-            (SelectPath::Dataflow { .. }, Err(error)) => Err(error.into()),
+            (SelectPath::Dataflow { .. }, Err(error)) => Err(error),
             _ => Ok(exec),
         }
     }
@@ -407,6 +407,6 @@ pub fn evaluate_constant<T>(
     bound.bind(params);
     bound.fix_time(time);
     let arena = repr::RowArena::new();
-    let datum = plan::guarded(|| bound.eval(ctx, &[], &arena)).map_err(SqlError::from)?;
+    let datum = plan::guarded(|| bound.eval(ctx, &[], &arena))?;
     read(datum)
 }

@@ -1,8 +1,8 @@
 //! ORDER BY and LIMIT over an arrangement whose rows do not fit into one answer.
 //!
 //! A CLUSTER returns rows without an order. If that is too much although the statement wants few of
-//! them, the session reads twice more: first only the columns that the order compares, and then only
-//! the rows up to the last one that is wanted. Other values are computed only for those.
+//! them, the session reads twice more: first only the columns that the order compares, and then
+//! only the rows up to the last one that is wanted. Other values are computed only for those.
 
 use crate::query::Rows;
 use host::block_in_place;

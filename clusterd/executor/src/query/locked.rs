@@ -1,9 +1,9 @@
 //! Locks the rows of a query: FOR UPDATE and its like.
 //!
-//! The query runs first, and the rows that it has found are locked by their keys in ENV's state. If they
-//! have changed since, or if the session had to wait for them, the query runs again: the transaction then
-//! has the locks, so the second answer stays true. With SKIP LOCKED, more rows are read than the client
-//! wants, and ENV gives the session the first ones that nobody has.
+//! The query runs first, and the rows that it has found are locked by their keys in ENV's state. If
+//! they have changed since, or if the session had to wait for them, the query runs again: the
+//! transaction then has the locks, so the second answer stays true. With SKIP LOCKED, more rows are
+//! read than the client wants, and ENV gives the session the first ones that nobody has.
 //!
 //! What a transaction has read is checked at its commit. Of a locked table, only the rows that the
 //! client has got count as read: otherwise two workers of a job queue would always conflict.
@@ -23,12 +23,12 @@ use session::statement::params::Params;
 use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::{Block, ReadSet, Transaction};
 use state::State;
-use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, IfLocked, ReadRow};
+use state::lock::{IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, ReadRow};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// So many rows are read beyond those that are wanted and those that are known to be locked: others lock
-/// rows at the same time.
+/// So many rows are read beyond those that are wanted and those that are known to be locked: others
+/// lock rows at the same time.
 const SPARE_ROWS: u64 = 32;
 /// How often a statement looks for rows that others have changed and given back meanwhile.
 const MISSES_MAX: u32 = 3;

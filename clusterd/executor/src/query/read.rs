@@ -154,13 +154,13 @@ impl<'a> RowReader<'a> {
         if self.bytes > self.bytes_max {
             return Err(result_too_large());
         }
-        Ok(self.pool.hold(&mut self.share, self.bytes as usize)?)
+        self.pool.hold(&mut self.share, self.bytes as usize)
     }
 
     fn finish(mut self) -> Result<Rows> {
         self.check_size()?;
         match self.error {
-            Some(error) => Err(error.into()),
+            Some(error) => Err(error),
             None => Ok(self.rows),
         }
     }

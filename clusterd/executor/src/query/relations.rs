@@ -7,7 +7,7 @@
 use crate::introspection;
 use crate::query::Budget;
 use crate::query::view::TableView;
-use ::once::{self, KeyRange, Index, Next, OpenIndex, RowSink};
+use ::once::{self, Index, KeyRange, Next, OpenIndex, RowSink};
 use catalog::Catalog;
 use catalog::ItemKind;
 use plan::eval::Collections;
@@ -106,23 +106,21 @@ fn too_large(detail: String) -> SqlError {
 
 impl Collections for GatewayRelations<'_> {
     fn rows(&self, id: GlobalId) -> std::result::Result<Arc<Rows>, SqlError> {
-        let found = if id.is_system() {
+        if id.is_system() {
             self.system_rows(id)
         } else {
             self.table(id).map(Arc::new)
-        };
-        found
+        }
     }
 }
 
 impl once::Relations for GatewayRelations<'_> {
     fn size(&self, id: GlobalId) -> std::result::Result<u64, SqlError> {
-        let size = if id.is_system() {
+        if id.is_system() {
             self.system_rows(id).map(|rows| rows.len() as u64)
         } else {
             self.shard(id).map(|shard| shard.rows())
-        };
-        size
+        }
     }
 
     fn scan(&self, id: GlobalId, sink: RowSink<'_>) -> std::result::Result<Next, SqlError> {

@@ -25,14 +25,14 @@ pub struct Query {
 
 pub struct Planned {
     pub exec: DataflowExec,
-    /// If it reads tables only in case a constraint is dropped: its rows are the same from this time
-    /// up to that of the catalog.
+    /// If it reads tables only in case a constraint is dropped: its rows are the same from this
+    /// time up to that of the catalog.
     constant_since: Option<Timestamp>,
 }
 
 impl Planned {
-    /// The time at which the dataflow of a subscription as of `as_of` begins. A constant view retains
-    /// its history without that of its tables. Its rows were the present ones then.
+    /// The time at which the dataflow of a subscription as of `as_of` begins. A constant view
+    /// retains its history without that of its tables. Its rows were the present ones then.
     pub fn begin(&self, as_of: Timestamp, point: &ReadPoint) -> Timestamp {
         let is_kept = |shard: &ShardId| {
             point
@@ -50,9 +50,9 @@ impl Planned {
 }
 
 impl Query {
-    /// A dataflow that reads no table is complete at once, which tells the client that the rows never
-    /// change. That is wrong if they are constant only because of a constraint, which can be dropped.
-    /// Then the dataflow reads the tables after all.
+    /// A dataflow that reads no table is complete at once, which tells the client that the rows
+    /// never change. That is wrong if they are constant only because of a constraint, which can be
+    /// dropped. Then the dataflow reads the tables after all.
     pub fn plan(mut self, values: &StatementValues<'_>) -> Result<Planned> {
         let catalog = values.view.catalog;
         let exec = self.optimize(values)?;
@@ -92,13 +92,7 @@ impl Query {
         oracle.skipped.clone_from(&self.skipped);
         let name = format!("subscribe {}", self.export.id());
         let mir = self.mir.clone();
-        Ok(optimize_dataflow(
-            &name,
-            mir,
-            &self.export,
-            &oracle,
-            self.cluster,
-        )?)
+        optimize_dataflow(&name, mir, &self.export, &oracle, self.cluster)
     }
 
     /// Takes NOT NULL and keys from the relations of the query and of its views.

@@ -45,8 +45,8 @@ pub fn is_between_transactions(txn: &Transaction) -> bool {
     txn.block == Block::Auto
 }
 
-/// Begins an implicit transaction, which all statements up to `frontend::run::commit::finish_pipeline`
-/// share.
+/// Begins an implicit transaction, which all statements up to
+/// `frontend::run::commit::finish_pipeline` share.
 pub fn begin_pipeline(session: &mut Session) {
     if session.txn.block == Block::Auto {
         reset_transaction(session, Block::Implicit);

@@ -1,4 +1,5 @@
-//! Adds operations on the catalog to a transaction, and checks what they mean for history and sinks.
+//! Adds operations on the catalog to a transaction, and checks what they mean for history and
+//! sinks.
 
 use crate::transaction::scratch::apply_to_scratch;
 use crate::transaction::scratch::empty_txn;

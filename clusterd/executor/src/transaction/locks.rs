@@ -2,11 +2,11 @@
 //!
 //! Locks are in ENV's state, so each change of them is a log entry, and they end with the session
 //! whatever becomes of this node. A commit of a session with locks is conditional on still having
-//! them, and a read checks it in the state that it reads. So no statement takes effect at a time when
-//! another session had the lock.
+//! them, and a read checks it in the state that it reads. So no statement takes effect at a time
+//! when another session had the lock.
 //!
-//! A statement that has to wait ends its attempt and gives its snapshot back. It runs again when it has
-//! the lock.
+//! A statement that has to wait ends its attempt and gives its snapshot back. It runs again when it
+//! has the lock.
 
 use crate::transaction::block::reset_transaction;
 use crate::transaction::commit::next_token;
@@ -26,7 +26,7 @@ use session::transaction::failure::{Failure, LockRetry};
 use session::transaction::{Block, Queued, Transaction, consolidate};
 use session::{Session, limits};
 use state::command::{CatalogOp, Check, Write};
-use state::lock::{LockObject, LockRequest, LockScope, LockTarget, NotLocked, IfLocked, Unlock};
+use state::lock::{IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Unlock};
 use state::{Outcome, State, Txn};
 use std::collections::BTreeSet;
 use std::sync::Arc;

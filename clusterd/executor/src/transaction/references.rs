@@ -1,4 +1,5 @@
-//! Carries out the actions of foreign keys, and checks the keys. [`session::transaction::references`] explains what is noted, and why.
+//! Carries out the actions of foreign keys, and checks the keys.
+//! [`session::transaction::references`] explains what is noted, and why.
 
 mod actions;
 

@@ -135,7 +135,8 @@ fn unique_violation(
     error
 }
 
-/// Names the domain whose constraint a value has violated: the error was made while the value was computed, which knows only the message.
+/// Names the domain whose constraint a value has violated: the error was made while the value was
+/// computed, which knows only the message.
 pub fn with_domain(adapter: &Adapter, txn: &Transaction, error: SqlError) -> SqlError {
     if error.violated.is_some()
         || !matches!(

@@ -24,9 +24,9 @@ const ROWS_MAX: u64 = STORED_BYTES_MAX / ROW_OVERHEAD_BYTES;
 /// Adds changes to the transaction. If later statements can read them, they are also applied to
 /// the scratch state: then the statement that violates a key is the one that fails.
 ///
-/// For an updated row, `updates` has the old version directly followed by the new one, as often
-/// as the old one: that is how foreign keys tell an update from a deletion. So a [`session::transaction::gap`] stands
-/// between a deletion and an insertion.
+/// For an updated row, `updates` has the old version directly followed by the new one, as often as
+/// the old one: that is how foreign keys tell an update from a deletion. So a
+/// [`session::transaction::gap`] stands between a deletion and an insertion.
 pub fn write(
     session: &mut Session,
     point: &ReadPoint,
@@ -183,7 +183,7 @@ pub fn check_level<'a>(point: &ReadPoint, rows: impl IntoIterator<Item = &'a Row
     let level = point.state.catalog().level;
     let newer = |row: &Row| row.iter().any(|datum| datum.level() > level);
     if level < Level::NEWEST && rows.into_iter().any(newer) {
-        Err(SqlError::from(NumericError::Overflow).into())
+        Err(SqlError::from(NumericError::Overflow))
     } else {
         Ok(())
     }

@@ -110,8 +110,8 @@ impl Connection {
                 columns,
                 vec![out.encoder.format_code(); out.columns],
             )))?;
-        // The header line is a message of its own. The header of the binary format comes together with
-        // the first row or the trailer: drivers rely on it.
+        // The header line is a message of its own. The header of the binary format comes together
+        // with the first row or the trailer: drivers rely on it.
         let mut line = vec![];
         out.encoder.header(&mut line);
         if out.encoder.format_code() == 0

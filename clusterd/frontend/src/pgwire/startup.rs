@@ -138,7 +138,8 @@ async fn requested_tls(mut stream: Limited, tls: &Tls) -> io::Result<Stream> {
 
 /// Whether there are bytes behind the request for TLS, although the client has to wait for the
 /// answer. Somebody between client and server may have added them, and they would seem to come from
-/// the client if they were used after the handshake. Bytes that arrive later make the handshake fail.
+/// the client if they were used after the handshake. Bytes that arrive later make the handshake
+/// fail.
 fn has_sent_more(stream: &TcpStream) -> bool {
     let peeked = stream.peek(&mut [0]).now_or_never();
     matches!(peeked, Some(Ok(1..)))

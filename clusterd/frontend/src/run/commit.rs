@@ -1,4 +1,5 @@
-//! COMMIT. It is here because a block may have to run its statements again first ([`super::replay`]).
+//! COMMIT. It is here because a block may have to run its statements again first
+//! ([`super::replay`]).
 
 use crate::run::replay::commit_with_catalog;
 use executor::notify::{begin_to_listen, settle_listening};

@@ -1,7 +1,8 @@
 //! COPY (PostgreSQL 15, COPY, "File Formats").
 //!
-//! An attempt at the statement moves no data: it returns a [`CopyIn`] or a [`CopyOut`], and may be repeated. Then the connection exchanges the data with the client, or
-//! `transfer` with files or S3.
+//! An attempt at the statement moves no data: it returns a [`CopyIn`] or a [`CopyOut`], and may be
+//! repeated. Then the connection exchanges the data with the client, or `transfer` with files or
+//! S3.
 
 pub(super) mod transfer;
 

@@ -1,7 +1,8 @@
 //! DO: runs a block of PL/pgSQL.
 //!
-//! The statements run like those that clients send, in the transaction of the DO statement. Variables are their parameters (`variables`). A block with
-//! exception handlers is a savepoint: when one of them catches an error, what the block has done is undone first.
+//! The statements run like those that clients send, in the transaction of the DO statement.
+//! Variables are their parameters (`variables`). A block with exception handlers is a savepoint:
+//! when one of them catches an error, what the block has done is undone first.
 
 mod loops;
 mod raise;
@@ -398,7 +399,8 @@ async fn holds(session: &mut Session, condition: &Parsed, frame: &Frame) -> Resu
     Ok(text_value(session, condition, frame).await?.as_deref() == Some("t"))
 }
 
-/// Assigns the columns of a row: all to a record, else one to each target. Without a row they get NULL.
+/// Assigns the columns of a row: all to a record, else one to each target. Without a row they get
+/// NULL.
 async fn assign_row(
     session: &mut Session,
     targets: &[Target],

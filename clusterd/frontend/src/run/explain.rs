@@ -181,13 +181,7 @@ fn explain_plan(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> 
             _ => None,
         };
         oracle.built = finishing.is_some().then_some(&built.indexes);
-        return Ok(explain_optimized(
-            mir.clone(),
-            finishing,
-            &oracle,
-            cluster,
-            &names,
-        )?);
+        return explain_optimized(mir.clone(), finishing, &oracle, cluster, &names);
     }
     if let Plan::Ddl(DdlPlan::CreateMaterializedView(create)) = &*explain.target {
         let spec = optimizer::optimize::ExportSpec::MaterializedView {

@@ -7,8 +7,8 @@
 //! notice is the same, the client cannot tell the difference, and the new plans are committed.
 //! Planning is a pure function of the catalog and the statement, so this covers everything that a
 //! statement looks up, including names that did *not* exist. Reads of tables are checked by S as
-//! usual. Rows are not written or checked again, so the tables that they were checked for must be the
-//! same, with the same rules (`tables`).
+//! usual. Rows are not written or checked again, so the tables that they were checked for must be
+//! the same, with the same rules (`tables`).
 //!
 //! The client has also received the answers of statements that it has undone with ROLLBACK TO, and
 //! of those that have failed. So they are planned again like all others. Their changes of the

@@ -2,8 +2,8 @@
 //!
 //! Dropping objects and taking access away must always work. Such changes remove or replace small
 //! entries of the catalog, and the space that is reserved for the log has room for them. Changes of
-//! privileges and roles pass in both directions: a REVOKE sends the privileges that remain, and only
-//! the catalog that it was planned with would tell it from a GRANT.
+//! privileges and roles pass in both directions: a REVOKE sends the privileges that remain, and
+//! only the catalog that it was planned with would tell it from a GRANT.
 
 use catalog::Catalog;
 use catalog::settings::Values;

@@ -27,11 +27,11 @@ const RESERVE_PART: u64 = 32;
 const SHORT_PART: u64 = 4;
 /// A dataflow that uses less than this fraction of the limit is not given up.
 const VICTIM_PART: u64 = 64;
-/// New rows are refused while no dataflow is to be given up, until this fraction of the limit is free
-/// again.
+/// New rows are refused while no dataflow is to be given up, until this fraction of the limit is
+/// free again.
 const FREE_PART: u64 = 16;
-/// Interval between checks while new rows are refused: each check makes the allocator return memory,
-/// which takes time.
+/// Interval between checks while new rows are refused: each check makes the allocator return
+/// memory, which takes time.
 const LOOK_WHILE_LOW: Duration = Duration::from_millis(250);
 /// Time for freed memory to be returned to the system, before another dataflow is given up.
 const FREED_WITHIN: Duration = Duration::from_millis(500);
@@ -180,8 +180,8 @@ impl MemoryMonitor {
         }
     }
 
-    /// Gives up one dataflow, and waits for its memory to be freed before giving up another. Returns
-    /// false if there is none to give up.
+    /// Gives up one dataflow, and waits for its memory to be freed before giving up another.
+    /// Returns false if there is none to give up.
     fn relieve(
         &mut self,
         replicas: &[Arc<HostedReplica>],

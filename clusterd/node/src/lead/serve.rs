@@ -7,8 +7,8 @@ use super::local_replica::{peek_for_replica, peek_without_hold};
 use super::site::Site;
 use super::wire::{MessageReceiver, MessageSender};
 use super::{Clusters, PeekRequest, Rows, TransientQuery};
-use crate::replica::feed::{FEED_BYTES_MAX, Feed};
 use crate::replica::connection::NotAttached;
+use crate::replica::feed::{FEED_BYTES_MAX, Feed};
 use bytes::Bytes;
 use host::BoxFuture;
 use mesh::{CallHandler, Refusal as Refused, Request, Stream, StreamHandler};
@@ -18,7 +18,7 @@ use protocol::cluster::{
 };
 use protocol::{Command, Kind, Lane, Numbered, PeekResponse, PeekRows, Refusal, Response};
 use repr::codec::CodecError;
-use repr::{ClusterId, NodeId, SqlError};
+use repr::{ClusterId, NodeId};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -2,11 +2,11 @@
 //!
 //! ENV's state says which there are, and what each node has ([`state::keys`]). Every node follows
 //! it: it gets keys for secrets that it lacks from the others, trusts the authorities in the state,
-//! has its certificate signed by the newest one that all trust, and reports what it has. ENV's leader
-//! also makes a new key for secrets when one is due: in a new environment, after a node was removed,
-//! or when a user asks for it. It encrypts the secrets anew with that key, and replaces the authority
-//! after a node was removed. Each step follows from the state alone, so it does not matter where an
-//! earlier leader has stopped.
+//! has its certificate signed by the newest one that all trust, and reports what it has. ENV's
+//! leader also makes a new key for secrets when one is due: in a new environment, after a node was
+//! removed, or when a user asks for it. It encrypts the secrets anew with that key, and replaces
+//! the authority after a node was removed. Each step follows from the state alone, so it does not
+//! matter where an earlier leader has stopped.
 
 use crate::env::Env;
 use bootstrap::{Certificates, DataDir, KeyRing, MemberJoinHandler, OpenError};
@@ -32,7 +32,8 @@ use tls::{TlsError, issue};
 
 /// Interval between looks while something is to be done, or another node has to do it.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Interval between looks otherwise: a join token that delays a new authority expires without notice.
+/// Interval between looks otherwise: a join token that delays a new authority expires without
+/// notice.
 const SETTLED_LOOK_EVERY: Duration = Duration::from_secs(60);
 /// Time for another node to send keys.
 const ANSWER_WITHIN: Duration = Duration::from_secs(1);
@@ -410,12 +411,14 @@ impl KeyManager {
         self.reseal_secret(state).await
     }
 
-    /// Gives the environment its first server authority, or encrypts that with the key that is in use.
+    /// Gives the environment its first server authority, or encrypts that with the key that is in
+    /// use.
     async fn seal_server_authority(&self, state: &State) -> Result<bool, KeysError> {
         let keys = state.keys();
         let authority = match &keys.server {
             Some(sealed) if sealed.key.key == keys.current => None,
-            // One that cannot be read stays until a user replaces it: clients would have to be told.
+            // One that cannot be read stays until a user replaces it: clients would have to be
+            // told.
             Some(_) => self.server_authority(state).ok().flatten(),
             None => match state.server_authority() {
                 Some(unencrypted) => Some(unencrypted.clone()),
@@ -570,8 +573,8 @@ fn present(state: &State) -> impl Iterator<Item = &Arc<Node>> {
 }
 
 /// Passes the public keys of admitted nodes to the transport, now and whenever nodes change: a node
-/// that shows another one is refused. `before`: those that this node was told of when it was admitted
-/// itself.
+/// that shows another one is refused. `before`: those that this node was told of when it was
+/// admitted itself.
 pub async fn follow_admitted(storage: Storage, before: AdmittedKeys, quic: Arc<QuicTransport>) {
     let (_, mut changes) = storage.listen_for(|changes| changes.nodes_changed);
     loop {

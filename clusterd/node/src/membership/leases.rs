@@ -6,13 +6,13 @@
 //! is gone and takes a new one; if history has been compacted meanwhile, its transactions fail with
 //! 40001, and never read wrong data.
 //!
-//! Locks of its sessions keep other sessions waiting, so they end sooner. ENV knows from then on that
-//! these sessions have lost them: what they still try to commit is refused, and their connections end
-//! when the gateway applies the entry.
+//! Locks of its sessions keep other sessions waiting, so they end sooner. ENV knows from then on
+//! that these sessions have lost them: what they still try to commit is refused, and their
+//! connections end when the gateway applies the entry.
 //!
 //! Temporary objects end when their sessions do. The sessions of a dead gateway end when its node
-//! starts again or is removed. Until then they only take memory, so ENV's leader ends them later than
-//! the lease. A gateway that was only cut off ends these connections itself when it notices.
+//! starts again or is removed. Until then they only take memory, so ENV's leader ends them later
+//! than the lease. A gateway that was only cut off ends these connections itself when it notices.
 
 use super::Neighbours;
 use crate::env::Env;

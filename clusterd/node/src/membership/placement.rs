@@ -5,7 +5,9 @@ use super::Neighbours;
 use crate::env::Env;
 use crate::lead::Clusters;
 use crate::named;
-use controller::placement::{Handovers, Liveness, PATIENCE, ReplicaReport, LeaderlessGroups, decide};
+use controller::placement::{
+    Handovers, LeaderlessGroups, Liveness, PATIENCE, ReplicaReport, decide,
+};
 use host::{Host, Instant};
 use protocol::cluster::LedCluster;
 use repr::{ClusterId, NodeId, ReplicaId};

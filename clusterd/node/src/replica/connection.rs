@@ -7,7 +7,7 @@
 //! replaced.
 
 use super::memory::Standings;
-use compute::{ReplicaHandle, BuildPolicy};
+use compute::{BuildPolicy, ReplicaHandle};
 use parking_lot::Mutex;
 use protocol::{Command, Epoch, Numbered, Response};
 use repr::GlobalId;

@@ -1,7 +1,7 @@
 //! The memory limit of this node's replicas, and the record of dataflows that did not fit.
 
-use compute::{DataflowUse, BuildPolicy, is_temporary};
-use controller::builds::{Build, BuildOrder, Builds, Room, BuildStatus};
+use compute::{BuildPolicy, DataflowUse, is_temporary};
+use controller::builds::{Build, BuildOrder, BuildStatus, Builds, Room};
 use host::{Host, Instant, Memory, OpenMode};
 use parking_lot::Mutex;
 use plan::Dataflow;

@@ -22,7 +22,8 @@ use std::time::Duration;
 use syntax::name::quote;
 use tokio::sync::mpsc;
 
-/// The columns of a subscription before those of its relation: timestamp, whether it is progress, count.
+/// The columns of a subscription before those of its relation: timestamp, whether it is progress,
+/// count.
 const OWN_COLUMNS: usize = 3;
 /// A batch ends at the next timestamp when it has this size. One timestamp is never divided.
 const BATCH_BYTES: usize = 1 << 20;
@@ -179,8 +180,8 @@ impl Reader {
         Ok(())
     }
 
-    /// Sends the difference between the beginning of a span and now, as the changes of one timestamp.
-    /// Fails while the relation has an error.
+    /// Sends the difference between the beginning of a span and now, as the changes of one
+    /// timestamp. Fails while the relation has an error.
     async fn skip_error(&mut self, span: Span) -> Result<()> {
         let now = self.adapter.read_points.join().await?.ts;
         let mut updates = self.rows_at(now).await.map_err(|error| {
@@ -357,7 +358,8 @@ fn statement(
     Some((start, text))
 }
 
-/// Whether the subscription reads what the sink was made for. Its name may have gone to another relation meanwhile.
+/// Whether the subscription reads what the sink was made for. Its name may have gone to another
+/// relation meanwhile.
 fn check_same(
     adapter: &Adapter,
     named_in: &Catalog,

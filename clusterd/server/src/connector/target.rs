@@ -4,8 +4,8 @@
 //! commit replaces them together with the rows of the tables, on condition that nobody else has
 //! written them since. So a runner that was deposed, and does not know it, changes nothing.
 //!
-//! A runner that does not learn the outcome of a commit counts as deposed. The claim of the next one
-//! either sees that commit or makes it fail.
+//! A runner that does not learn the outcome of a commit counts as deposed. The claim of the next
+//! one either sees that commit or makes it fail.
 
 use super::RunnerSpec;
 use super::report::status_name;
@@ -333,7 +333,8 @@ impl Tables {
             truncate: false,
         });
         let (token, staged) = staged.unwrap_or_else(|| (self.token(known, self.runner.session), 0));
-        // It names no versions: the columns of these tables never change, and a dropped one has no shard.
+        // It names no versions: the columns of these tables never change, and a dropped one has no
+        // shard.
         let txn = Txn {
             token,
             schema: vec![],

@@ -4,7 +4,8 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
 /// The targets that filters may name, with the modules whose events they select. Events have the
-/// path of their module as target, so without this a filter would depend on the layout of the source.
+/// path of their module as target, so without this a filter would depend on the layout of the
+/// source.
 const ALIASES: &[(&str, &[&str])] = &[
     (
         "clusterd::adapter",

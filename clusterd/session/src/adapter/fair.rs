@@ -1,9 +1,9 @@
 //! Queues for single statements that write the same data.
 //!
-//! Writes take no locks. If two statements change one row at the same time, one of them fails
-//! its check at commit and is retried. Before the retry it waits in a queue, and later statements
-//! wait behind it (`frontend::run::retry`). A statement whose turn it is begins a [`Round`] together with
-//! those that are already waiting.
+//! Writes take no locks. If two statements change one row at the same time, one of them fails its
+//! check at commit and is retried. Before the retry it waits in a queue, and later statements wait
+//! behind it (`frontend::run::retry`). A statement whose turn it is begins a [`Round`] together
+//! with those that are already waiting.
 
 use crate::transaction::round::Round;
 use host::metrics::{IntGauge, gauge};

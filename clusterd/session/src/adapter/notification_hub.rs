@@ -1,8 +1,9 @@
-//! Delivers messages from ENV's log to sessions of this node: notifications, and changes of their locks.
+//! Delivers messages from ENV's log to sessions of this node: notifications, and changes of their
+//! locks.
 //!
-//! A session that listens, or has asked for a lock, has an [`Inbox`]. The thread that applies the log
-//! puts messages into it and never waits for a session. If a client reads so slowly that its inbox is
-//! full, its connection ends: no listener misses a notification without knowing it.
+//! A session that listens, or has asked for a lock, has an [`Inbox`]. The thread that applies the
+//! log puts messages into it and never waits for a session. If a client reads so slowly that its
+//! inbox is full, its connection ends: no listener misses a notification without knowing it.
 
 use catalog::session::Gateway;
 use parking_lot::Mutex;

@@ -10,7 +10,8 @@ use tokio::sync::Mutex;
 /// The session under which the node commits. Clients' sessions count up from 1.
 const SESSION: u64 = u64::MAX - 2;
 
-/// The number of the node's last commit. ENV remembers one outcome for each session, so they take turns.
+/// The number of the node's last commit. ENV remembers one outcome for each session, so they take
+/// turns.
 #[derive(Default)]
 pub struct OwnCommits(Mutex<u64>);
 

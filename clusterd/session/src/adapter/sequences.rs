@@ -21,16 +21,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The smallest and the largest range that is reserved ahead. After a crash, what is left of a range
-/// is lost.
+/// The smallest and the largest range that is reserved ahead. After a crash, what is left of a
+/// range is lost.
 const RANGE_MIN: u64 = 32;
 const RANGE_MAX: u64 = 1 << 16;
 /// A range is larger than the last one if half of that was used within this time...
 const SHORT: Duration = Duration::from_secs(1);
 /// ... and as small as at first if it took this long.
 const LONG: Duration = Duration::from_secs(10);
-/// A range has at most this part of the numbers that are left before the sequence ends: numbers that
-/// another node holds cannot be used here.
+/// A range has at most this part of the numbers that are left before the sequence ends: numbers
+/// that another node holds cannot be used here.
 const PART_OF_REST: u64 = 64;
 
 /// Numbers that one statement has taken: `first`, `first + increment`, ...
@@ -251,8 +251,8 @@ impl Sequences {
         held.ranges.extend(reserved.filter(|range| range.count > 0));
     }
 
-    /// The position of a sequence as a user sees it. If the numbers reserved last are all here, it is
-    /// that of the number given out last, as in PostgreSQL.
+    /// The position of a sequence as a user sees it. If the numbers reserved last are all here, it
+    /// is that of the number given out last, as in PostgreSQL.
     pub fn position(&self, id: GlobalId, value: &SequenceValue) -> SequencePosition {
         let held = self.held.read().get(&id).cloned();
         let unused = held.and_then(|held| {

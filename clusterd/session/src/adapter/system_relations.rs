@@ -1,7 +1,8 @@
-//! Rows of system relations that follow from the catalog alone. They are computed once for each version of the catalog, and queries find them by OID or name.
+//! Rows of system relations that follow from the catalog alone. They are computed once for each
+//! version of the catalog, and queries find them by OID or name.
 
 use catalog::Catalog;
-use once::{KeyRange, Index, Next, OpenIndex, RowSink};
+use once::{Index, KeyRange, Next, OpenIndex, RowSink};
 use planner::builtin;
 use repr::{Datum, Diff, GlobalId, Row, RowRef, SqlError, SqlType};
 use std::cmp::Ordering;
@@ -182,7 +183,12 @@ impl OpenIndex for SystemIndex {
         Ok(self.places(between).len() as u64)
     }
 
-    fn scan(&self, between: &KeyRange, backwards: bool, see: RowSink<'_>) -> Result<Next, SqlError> {
+    fn scan(
+        &self,
+        between: &KeyRange,
+        backwards: bool,
+        see: RowSink<'_>,
+    ) -> Result<Next, SqlError> {
         let rows = self.order()[self.places(between)].iter();
         if backwards {
             self.show(rows.rev(), see)

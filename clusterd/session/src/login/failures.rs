@@ -1,9 +1,9 @@
 //! Rate-limits failed logins.
 //!
-//! Each address may fail a few times. From then on its attempts take turns, one a second, until it has
-//! stopped for as long as it has failed often. Other addresses are not affected. Neither are roles that
-//! have logged in from the address before: they have a count of their own, so that nobody behind the same
-//! proxy can keep them out.
+//! Each address may fail a few times. From then on its attempts take turns, one a second, until it
+//! has stopped for as long as it has failed often. Other addresses are not affected. Neither are
+//! roles that have logged in from the address before: they have a count of their own, so that
+//! nobody behind the same proxy can keep them out.
 //!
 //! A node counts for itself and in memory. Refused logins are reported to ENV ([`super::refused`]).
 
@@ -90,8 +90,8 @@ impl Failures {
         }
     }
 
-    /// Whether to log that the address has failed in this way. The log gets a few lines a minute from
-    /// each address, and a few hundred in all.
+    /// Whether to log that the address has failed in this way. The log gets a few lines a minute
+    /// from each address, and a few hundred in all.
     pub fn may_log(&self, from: IpAddr, how: &str) -> bool {
         self.told.allows(from, how, self.clock.now())
     }

@@ -1,4 +1,5 @@
-//! The limit on sessions. Some slots are reserved for superusers, so that one can still log in and end other sessions when an application has taken the rest.
+//! The limit on sessions. Some slots are reserved for superusers, so that one can still log in and
+//! end other sessions when an application has taken the rest.
 
 use crate::registry::SESSIONS_MAX;
 use repr::error::Result;

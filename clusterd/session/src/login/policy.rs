@@ -8,7 +8,8 @@
 //! 4. The node may trust the client, see [`Policy::trusts`].
 //! 5. The client needs the role's password.
 //!
-//! A client on another machine also needs TLS, unless its rule says WITHOUT TLS or the node is insecure.
+//! A client on another machine also needs TLS, unless its rule says WITHOUT TLS or the node is
+//! insecure.
 
 use crate::adapter::SessionStart;
 use catalog::logins::{ClientOrigin, LoginRule, Method};
@@ -96,9 +97,9 @@ impl Policy {
     }
 
     /// Whether clients of a role are believed where no rule matches. A node on loopback believes
-    /// them until the first role gets a password, and never again: a proxy on the same machine makes
-    /// everybody local. With `--insecure` it goes on for roles without a password, until the first
-    /// superuser has one.
+    /// them until the first role gets a password, and never again: a proxy on the same machine
+    /// makes everybody local. With `--insecure` it goes on for roles without a password, until the
+    /// first superuser has one.
     pub fn trusts(&self, catalog: &Catalog, role: Option<RoleId>) -> bool {
         let access = &catalog.access;
         let is_open = self.insecure || self.is_private && !catalog.logins.had_password;

@@ -1,8 +1,8 @@
 //! Limits the connections whose clients have not logged in yet.
 //!
-//! They have places of their own, so that they take none from sessions. When all are taken, the address
-//! with the most of them loses its oldest one: however many somebody opens, clients at other addresses
-//! are not affected, and one at the same address needs only a moment.
+//! They have places of their own, so that they take none from sessions. When all are taken, the
+//! address with the most of them loses its oldest one: however many somebody opens, clients at
+//! other addresses are not affected, and one at the same address needs only a moment.
 
 use super::source::Source;
 use parking_lot::Mutex;

@@ -1,6 +1,7 @@
 //! Refused logins in `mz_audit_events`.
 //!
-//! A refused login causes no write of its own: each node counts them, and reports to ENV at most once a minute.
+//! A refused login causes no write of its own: each node counts them, and reports to ENV at most
+//! once a minute.
 
 use crate::adapter::Adapter;
 use parking_lot::Mutex;

@@ -41,7 +41,8 @@ pub struct Keys {
     salt: Vec<u8>,
     stored: Key,
     server: Key,
-    /// False for a role that cannot log in by password. Its exchange looks like any other, and fails.
+    /// False for a role that cannot log in by password. Its exchange looks like any other, and
+    /// fails.
     is_real: bool,
 }
 
@@ -94,7 +95,8 @@ pub fn verifier_of(password: &str) -> Verifier {
 /// An exchange after the client's first message.
 pub struct Exchange {
     keys: Keys,
-    /// What the client's last message has to repeat: its choice of channel binding, and the binding.
+    /// What the client's last message has to repeat: its choice of channel binding, and the
+    /// binding.
     binding: Vec<u8>,
     nonce: String,
     /// The messages that both sides sign.

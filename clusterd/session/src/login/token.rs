@@ -1,7 +1,7 @@
 //! Access tokens: what HTTP clients show in place of a role's password.
 //!
-//! A token has 256 random bits, so a plain hash is enough to store it, and a check takes a microsecond
-//! where that of a password takes milliseconds.
+//! A token has 256 random bits, so a plain hash is enough to store it, and a check takes a
+//! microsecond where that of a password takes milliseconds.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

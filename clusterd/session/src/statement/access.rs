@@ -7,7 +7,8 @@ use repr::GlobalId;
 use std::slice::from_ref;
 use syntax::ast::{Discard, NodeChange, ObjectKind, Statement};
 
-/// What a statement means for its transaction. The privileges that it needs are the planner's matter.
+/// What a statement means for its transaction. The privileges that it needs are the planner's
+/// matter.
 ///
 /// Queries inside COPY and DECLARE are not included: they are compiled and authorized separately.
 #[derive(Debug, Default)]

@@ -9,7 +9,7 @@ use planner::Plan;
 use planner::plans::{
     AsOfPlan, ControlPlan, DdlPlan, Effect, MergeClausePlan, Returning, SelectPlan,
 };
-use planner::statement::{RandomDefault, PAIRS, RowRules, RowSteps, SequenceCalls};
+use planner::statement::{PAIRS, RandomDefault, RowRules, RowSteps, SequenceCalls};
 use repr::{GlobalId, RelationDesc, ShardId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -118,8 +118,8 @@ pub enum DmlKind {
 pub struct CompiledDml {
     pub kind: DmlKind,
     pub table: GlobalId,
-    /// Returns the new rows (INSERT), old and new rows side by side (UPDATE), the old rows (DELETE),
-    /// or all of that with the number of a clause (MERGE).
+    /// Returns the new rows (INSERT), old and new rows side by side (UPDATE), the old rows
+    /// (DELETE), or all of that with the number of a clause (MERGE).
     pub exec: SelectExec,
     /// The order in which an INSERT writes its rows, by columns after those of the table.
     pub order_by: Vec<ColumnOrder>,
@@ -352,9 +352,9 @@ impl Compiled {
         }
     }
 
-    /// Whether this is an INSERT that reads no rows, or only those that have the keys of its own. It
-    /// needs no read point, because its commit checks everything that it relies on. For the catalog,
-    /// see [`Prepared::is_blind_insert`].
+    /// Whether this is an INSERT that reads no rows, or only those that have the keys of its own.
+    /// It needs no read point, because its commit checks everything that it relies on. For the
+    /// catalog, see [`Prepared::is_blind_insert`].
     ///
     /// [`Prepared::is_blind_insert`]: super::prepared::Prepared::is_blind_insert
     pub fn is_blind_insert(&self) -> bool {

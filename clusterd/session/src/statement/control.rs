@@ -1,4 +1,5 @@
-//! BEGIN, COMMIT, SAVEPOINT and their like: applications send them with every few statements, and they depend on nothing.
+//! BEGIN, COMMIT, SAVEPOINT and their like: applications send them with every few statements, and
+//! they depend on nothing.
 
 use crate::statement::prepared::Prepared;
 use crate::transaction::controls_transaction;

@@ -8,8 +8,8 @@ use crate::transaction::references::violated;
 use catalog::{Catalog, Item};
 use optimizer::optimize::looks_into_catalog;
 use plan::scalar::EvalCtx;
-use planner::statement::{RuleViolation, RowRules};
-use repr::error::{Result, ConstraintNames};
+use planner::statement::{RowRules, RuleViolation};
+use repr::error::{ConstraintNames, Result};
 use repr::{Row, SqlError};
 use std::sync::Arc;
 
@@ -97,12 +97,14 @@ impl NewRows {
             RuleViolation::NotNull(column) => (Some(columns[column].name.clone()), None),
             RuleViolation::Check(name) => (None, Some(name.to_owned())),
             // It is the domain's, not the table's.
-            RuleViolation::Domain(rule) => return rule.error().into(),
+            RuleViolation::Domain(rule) => return rule.error(),
         };
-        broken.error(&self.table, &values).with_violated(ConstraintNames {
-            column,
-            constraint,
-            ..violated(&self.catalog, &self.table)
-        })
+        broken
+            .error(&self.table, &values)
+            .with_violated(ConstraintNames {
+                column,
+                constraint,
+                ..violated(&self.catalog, &self.table)
+            })
     }
 }

@@ -132,8 +132,8 @@ impl Prepared {
     }
 }
 
-/// Maximum number of prepared statements, of portals, and of cursors in one session. Unnamed ones do
-/// not count: without them a client could not run anything.
+/// Maximum number of prepared statements, of portals, and of cursors in one session. Unnamed ones
+/// do not count: without them a client could not run anything.
 pub const NAMED_OBJECTS_MAX: usize = 10_000;
 
 /// The prepared statements of a session, by name. The unnamed one has the empty name.

@@ -94,7 +94,7 @@ impl ScannedRows {
         let ready = &mut self.ready;
         let take = |row, diff: Diff| ready.push_back((row, diff.max(0).unsigned_abs()));
         let read = || self.scan.read(ROWS_AT_A_TIME, take);
-        Ok(plan::interruptible(self.cancel.clone(), read)?)
+        plan::interruptible(self.cancel.clone(), read)
     }
 
     /// Reads on until a row passes the filter.

@@ -192,8 +192,8 @@ impl Subscription {
         self.start.is_none() && self.batch.is_none()
     }
 
-    /// The last time whose changes were all returned, by a progress row with this timestamp. `None` if
-    /// the initial rows may not be complete.
+    /// The last time whose changes were all returned, by a progress row with this timestamp. `None`
+    /// if the initial rows may not be complete.
     pub fn complete_through(&self, upper: Timestamp) -> Option<Timestamp> {
         let upper = self.up_to.map_or(upper, |up_to| upper.min(up_to));
         (upper > self.as_of).then(|| upper - 1)

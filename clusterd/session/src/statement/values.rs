@@ -1,4 +1,5 @@
-//! The values of functions that are constant within a statement, such as `now()` and `current_user`.
+//! The values of functions that are constant within a statement, such as `now()` and
+//! `current_user`.
 
 use crate::Session;
 use crate::context::TrackedCatalogFunctions;

@@ -1,4 +1,5 @@
-//! Changes of one statement that are too large to be held in memory: how to compute them again (`executor::dml::bulk`).
+//! Changes of one statement that are too large to be held in memory: how to compute them again
+//! (`executor::dml::bulk`).
 
 pub mod found;
 pub mod returned;

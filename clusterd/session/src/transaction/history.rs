@@ -1,4 +1,5 @@
-//! What the statements of a block have used of the catalog, so that they can be planned again at COMMIT (`frontend::run::replay`).
+//! What the statements of a block have used of the catalog, so that they can be planned again at
+//! COMMIT (`frontend::run::replay`).
 
 use crate::Session;
 use crate::adapter::read_point::ReadPoint;
@@ -155,7 +156,8 @@ impl PlannedStep {
     }
 }
 
-/// Records a statement that could not be planned. If the block is planned again, the statement must fail with the same error.
+/// Records a statement that could not be planned. If the block is planned again, the statement must
+/// fail with the same error.
 pub fn remember_refusal(session: &mut Session, source: &Source, error: &SqlError) {
     if survivor(&session.txn, Some(error)).is_some() {
         session.txn.reads.catalog = true;

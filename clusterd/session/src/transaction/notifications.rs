@@ -1,5 +1,5 @@
-//! What a transaction does with channels when it commits: it sends notifications, and begins or ends
-//! to listen.
+//! What a transaction does with channels when it commits: it sends notifications, and begins or
+//! ends to listen.
 
 use repr::error::Result;
 use repr::{SqlError, SqlState};

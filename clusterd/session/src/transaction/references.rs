@@ -1,9 +1,9 @@
 //! Foreign keys: what a transaction's writes owe to them.
 //!
-//! `executor::transaction::scratch::write` notes which keys a statement refers to and which it removes. At the end of the
-//! statement `executor::transaction::references::settle_references` carries out the actions of foreign keys (CASCADE and
-//! others), which are writes like any other, and then checks the keys, or leaves that to COMMIT if
-//! a foreign key is deferred.
+//! `executor::transaction::scratch::write` notes which keys a statement refers to and which it
+//! removes. At the end of the statement `executor::transaction::references::settle_references`
+//! carries out the actions of foreign keys (CASCADE and others), which are writes like any other,
+//! and then checks the keys, or leaves that to COMMIT if a foreign key is deferred.
 //!
 //! All this reads the transaction's snapshot. So the commit depends on conditions: nobody has
 //! removed a key that the transaction refers to, and nobody has referred to a key that it removes
@@ -43,7 +43,8 @@ pub struct References {
     reads_own: bool,
     /// PRIMARY KEY and UNIQUE constraints that are checked at COMMIT.
     unchecked: Arc<BTreeSet<(ShardId, u32)>>,
-    /// Those that were so at any write, each after its table: ROLLBACK TO may bring duplicates back.
+    /// Those that were so at any write, each after its table: ROLLBACK TO may bring duplicates
+    /// back.
     pub were_unchecked: BTreeSet<(GlobalId, GlobalId)>,
 }
 

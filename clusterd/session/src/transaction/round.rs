@@ -1,9 +1,9 @@
 //! Rounds: single statements that change the same rows run one after another and share one commit.
 //!
-//! The first statement in a queue ([`crate::adapter::fair`]) requests a read point when all others of the
-//! round are already waiting. It runs, and passes its transaction to the next one. Each session
-//! runs its own statement, which sees the writes of those before it. The last one commits. No
-//! client gets an answer before that: if the commit is rejected, all statements are retried.
+//! The first statement in a queue ([`crate::adapter::fair`]) requests a read point when all others
+//! of the round are already waiting. It runs, and passes its transaction to the next one. Each
+//! session runs its own statement, which sees the writes of those before it. The last one commits.
+//! No client gets an answer before that: if the commit is rejected, all statements are retried.
 //!
 //! So if many clients increment one row, a single log entry contains all increments that have
 //! arrived since the previous one.
@@ -41,7 +41,8 @@ pub enum RoundStatus {
     /// Another transaction has changed this table. Nothing was written.
     Conflict(Option<ShardId>),
     /// One of the statements cannot be committed, for example because of a duplicate key, or has to
-    /// wait for a lock. Nothing was written. Each statement is retried alone, so that only the failing one gets the error.
+    /// wait for a lock. Nothing was written. Each statement is retried alone, so that only the
+    /// failing one gets the error.
     Refused,
     /// The commit was not sent, its outcome is unknown, or the only statement was rejected. The
     /// error says which.

@@ -1,22 +1,23 @@
-//! What a transaction keeps for its savepoints. The statements are in `executor::transaction::savepoint`.
+//! What a transaction keeps for its savepoints. The statements are in
+//! `executor::transaction::savepoint`.
 //!
 //! A savepoint has what a rollback restores: pointers to the scratch state and to the settings, and
 //! the lengths of lists that only grow. What is written after a savepoint is collected apart from
 //! what was written before it: a rollback drops the later part, a release joins the two. So the
 //! cost of a savepoint does not depend on what the transaction has done, and nothing is sent to
-//! ENV. A block sends its writes to the log only at COMMIT, also those that `executor::transaction::stage` sends in chunks,
-//! so those that were undone never get there.
+//! ENV. A block sends its writes to the log only at COMMIT, also those that
+//! `executor::transaction::stage` sends in chunks, so those that were undone never get there.
 //!
 //! **A rollback does not undo what the client knows.** It has read rows, it was told that a key is
 //! free or taken, or that a table does not exist, and this may decide what it writes later. The
 //! transaction is serializable only if all of this is still true when it commits. So these remain
 //! until the transaction ends:
 //! - The reads of statements that were undone or have failed (`Transaction::reads`).
-//! - The keys of rows whose INSERT or UPDATE was undone or has failed. A row that is committed needs
-//!   no such check, because S refuses duplicates. For other rows the keys count as read.
+//! - The keys of rows whose INSERT or UPDATE was undone or has failed. A row that is committed
+//!   needs no such check, because S refuses duplicates. For other rows the keys count as read.
 //! - What undone and failed statements have used of the catalog (`Transaction::schema` and
-//!   `Transaction::history`). If the catalog has changed before COMMIT, `frontend::run::replay` plans
-//!   these statements again, too.
+//!   `Transaction::history`). If the catalog has changed before COMMIT, `frontend::run::replay`
+//!   plans these statements again, too.
 //!
 //! A transaction whose writes are all undone has nothing to commit and nothing to check: all its
 //! answers were true at its read point.
@@ -31,8 +32,8 @@ use state::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// If more rows than this are undone or refused at a time, the whole table counts as read instead of
-/// their keys.
+/// If more rows than this are undone or refused at a time, the whole table counts as read instead
+/// of their keys.
 const KEYS_MAX: usize = 1_000;
 
 /// Approximate memory of a savepoint, without the pointers to tables in its scratch state.

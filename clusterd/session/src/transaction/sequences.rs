@@ -1,8 +1,8 @@
 //! What a transaction has done with sequences.
 //!
 //! `nextval` and `setval` take effect at once, and a rollback does not undo them. Only what belongs
-//! to a change of the catalog waits for the commit: the numbers of sequences that the transaction has
-//! created or started again.
+//! to a change of the catalog waits for the commit: the numbers of sequences that the transaction
+//! has created or started again.
 
 use catalog::{Catalog, Sequence, SequencePosition};
 use repr::GlobalId;
@@ -88,8 +88,8 @@ impl OwnSequences {
             })
     }
 
-    /// Undoes what was done since `then`, except that numbers given out since remain used. `catalog`
-    /// is the transaction's own of that time.
+    /// Undoes what was done since `then`, except that numbers given out since remain used.
+    /// `catalog` is the transaction's own of that time.
     pub fn undo(&mut self, then: OwnSequences, catalog: Option<&Catalog>) {
         let now = std::mem::replace(&mut self.positions, then.positions);
         for (id, position) in &mut self.positions {

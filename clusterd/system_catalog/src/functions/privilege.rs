@@ -140,7 +140,8 @@ fn parse(text: &str, all: Privileges) -> Result<Vec<PrivilegeRequest>, SqlError>
         .collect()
 }
 
-/// `pg_has_role`. MEMBER: it could become the other role with SET ROLE. USAGE: it has the privileges of that.
+/// `pg_has_role`. MEMBER: it could become the other role with SET ROLE. USAGE: it has the
+/// privileges of that.
 fn membership(
     functions: &CatalogFunctions,
     role: RoleId,

@@ -1,4 +1,5 @@
-//! Clocks that are set wrong, or that run fast or slow: the environment's time must go on as if they were right.
+//! Clocks that are set wrong, or that run fast or slow: the environment's time must go on as if
+//! they were right.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +23,8 @@ struct Seen {
 }
 
 impl Field<'_> {
-    /// Makes the clock of one node wrong for some seconds: it is set, for good or for one second, or drifts.
+    /// Makes the clock of one node wrong for some seconds: it is set, for good or for one second,
+    /// or drifts.
     pub(super) async fn wrong_clock(&mut self, place: usize) -> Result<String> {
         let others = self.others(&[place]);
         let through = others[self.rng.random_range(0..others.len())];

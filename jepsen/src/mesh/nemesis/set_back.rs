@@ -1,4 +1,5 @@
-//! Disks that are set back to older copies, as by a restored backup or a virtual machine's snapshot.
+//! Disks that are set back to older copies, as by a restored backup or a virtual machine's
+//! snapshot.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -20,7 +21,8 @@ const KEEPS: &str = "is committed on this node";
 const CONTENT: &str = "select count(*), max(n) from pulse";
 
 impl Field<'_> {
-    /// Copies the disks of a minority, lets the clients work on, and sets those disks back: the others know better, and nothing is lost.
+    /// Copies the disks of a minority, lets the clients work on, and sets those disks back: the
+    /// others know better, and nothing is lost.
     pub(super) async fn set_back(&mut self) -> Result<String> {
         let mut places = self.all();
         places.shuffle(&mut self.rng);
@@ -49,8 +51,9 @@ impl Field<'_> {
     }
 }
 
-/// Sets all disks back, to copies made one after another while somebody writes. What was acknowledged since is lost, so this comes after everything else was judged: whoever serves must answer
-/// the same as the others, or keep what it has and say so.
+/// Sets all disks back, to copies made one after another while somebody writes. What was
+/// acknowledged since is lost, so this comes after everything else was judged: whoever serves must
+/// answer the same as the others, or keep what it has and say so.
 pub async fn all(mesh: &mut Mesh) -> Result<String> {
     for place in 0..mesh.count() {
         copy(mesh, place)?;
@@ -124,7 +127,8 @@ async fn ask(mesh: &Mesh, place: usize) -> Option<String> {
     tokio::time::timeout(super::TRY_WITHIN, asked).await.ok()?
 }
 
-/// Copies a node's disk. It stands still meanwhile: a copy of files that change would be no state that the disk ever had.
+/// Copies a node's disk. It stands still meanwhile: a copy of files that change would be no state
+/// that the disk ever had.
 fn copy(mesh: &Mesh, place: usize) -> Result<()> {
     let disk = mesh.node(place).data_dir();
     let copy = copy_of(disk);

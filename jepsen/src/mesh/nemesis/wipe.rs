@@ -1,4 +1,5 @@
-//! A node whose disk is lost: nobody takes what is left of it for the node that it was, and its place is taken by a new one.
+//! A node whose disk is lost: nobody takes what is left of it for the node that it was, and its
+//! place is taken by a new one.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,7 +13,8 @@ use super::{Field, READY_WITHIN, shown};
 /// A node that may not come back must say so within this.
 const SAID_WITHIN: Duration = Duration::from_secs(20);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
-/// What a node is told whose token has been used: by a founder, by another node when it is that of a later one, and when no founder is left.
+/// What a node is told whose token has been used: by a founder, by another node when it is that of
+/// a later one, and when no founder is left.
 const VOID: [&str; 3] = [
     "the token is void",
     "the join token was used by",
@@ -22,8 +24,9 @@ const VOID: [&str; 3] = [
 const REMOVED: [&str; 1] = ["was removed from the environment"];
 
 impl Field<'_> {
-    /// SIGKILL for one node. It must be refused with an empty disk, and after `node remove` with its own disk, too. With a token of its own it comes in as another node, which must
-    /// soon be all that the old one was.
+    /// SIGKILL for one node. It must be refused with an empty disk, and after `node remove` with
+    /// its own disk, too. With a token of its own it comes in as another node, which must soon be
+    /// all that the old one was.
     pub(super) async fn wipe(&mut self, place: usize) -> Result<String> {
         let old = self.names(&[place]);
         let others = self.others(&[place]);
@@ -59,7 +62,8 @@ impl Field<'_> {
         removed.context("removing the node whose disk is lost")
     }
 
-    /// Starts a node again as it was started before: it must say one of these reasons, and serve nothing. Whether it ends then is its own affair.
+    /// Starts a node again as it was started before: it must say one of these reasons, and serve
+    /// nothing. Whether it ends then is its own affair.
     fn comes_back_in_vain(&mut self, place: usize, how: &str, reasons: &[&str]) -> Result<()> {
         self.mesh.spawn(place)?;
         let node = self.mesh.node_mut(place);

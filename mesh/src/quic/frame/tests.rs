@@ -161,7 +161,8 @@ fn what_is_cut_or_unknown_is_an_error() {
     assert_eq!(unknown(&[0, 0, 0, 0]), Err(FrameError::Short));
 }
 
-/// Random bytes, and real frames with random damage: errors or frames, never a panic, and never more than was sent.
+/// Random bytes, and real frames with random damage: errors or frames, never a panic, and never
+/// more than was sent.
 #[test]
 fn noise_is_survived() {
     let rng = SimRng::new(0x6d65_7368);

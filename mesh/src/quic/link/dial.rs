@@ -22,7 +22,8 @@ pub(in crate::quic) const SILENT: &str = "it does not answer";
 /// QUIC's codes 0x100 to 0x1ff are TLS alerts.
 const TLS_ALERTS: std::ops::RangeInclusive<u64> = 0x100..=0x1ff;
 const ALERT_UNKNOWN_CA: u64 = 48;
-/// The other side does not offer the mesh protocol, like a node that is not part of an environment yet.
+/// The other side does not offer the mesh protocol, like a node that is not part of an environment
+/// yet.
 const ALERT_NO_APPLICATION_PROTOCOL: u64 = 120;
 
 /// Why a connection ended, or could not be made.
@@ -63,8 +64,9 @@ impl From<Rejection> for Reason {
     fn from(rejection: Rejection) -> Reason {
         let text = rejection.to_string();
         match rejection {
-            // Not a refusal, only an outdated address: a node that has joined anew still has its former id, at its own
-            // address, among its peers; and the address that a node has left may belong to another one.
+            // Not a refusal, only an outdated address: a node that has joined anew still has its
+            // former id, at its own address, among its peers; and the address that a node has left
+            // may belong to another one.
             Rejection::Itself | Rejection::OtherNode { .. } => Reason::Ended(text),
             // This node learns of the other one soon, and a third one relays for them until then.
             Rejection::Unknown(_) => Reason::Ended(text),
@@ -106,7 +108,8 @@ impl From<ConnectionError> for Reason {
                     .unwrap_or_else(|| Reason::Ended(error.to_string()))
             }
             ConnectionError::TimedOut => Reason::Ended("idle timeout".to_owned()),
-            // Also if this node was suspended or cut off for so long that the peer has dropped the connection.
+            // Also if this node was suspended or cut off for so long that the peer has dropped the
+            // connection.
             ConnectionError::Reset => {
                 Reason::Ended("it has restarted, or had dropped the connection".to_owned())
             }
@@ -118,7 +121,8 @@ impl From<ConnectionError> for Reason {
     }
 }
 
-/// The text for a TLS alert. `whose`: the environment whose authority should have signed the certificate.
+/// The text for a TLS alert. `whose`: the environment whose authority should have signed the
+/// certificate.
 fn alert(code: u64, who: &str, whose: &str) -> Option<Reason> {
     let alert = TLS_ALERTS.contains(&code).then_some(code & 0xff)?;
     if alert == ALERT_NO_APPLICATION_PROTOCOL {
@@ -158,8 +162,8 @@ impl Link {
         })
     }
 
-    /// Tries all addresses at which the peer may be, at once: an old one may not answer, or belong to another node now.
-    /// `why` collects the reasons for failures.
+    /// Tries all addresses at which the peer may be, at once: an old one may not answer, or belong
+    /// to another node now. `why` collects the reasons for failures.
     async fn try_dial(
         &self,
         why: &mut Option<Reason>,
@@ -209,8 +213,8 @@ impl Link {
         }
     }
 
-    /// Takes the connection if the expected peer is at its other end. If another node is, its address is noted for its
-    /// own link.
+    /// Takes the connection if the expected peer is at its other end. If another node is, its
+    /// address is noted for its own link.
     async fn meet(
         &self,
         greeted: EstablishedConnection,

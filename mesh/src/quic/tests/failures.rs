@@ -48,7 +48,8 @@ impl Drop for Process {
     }
 }
 
-/// A loopback address that no other test uses: otherwise another one could get the port while a killed process is away.
+/// A loopback address that no other test uses: otherwise another one could get the port while a
+/// killed process is away.
 fn own_address() -> SocketAddr {
     static NEXT: AtomicU8 = AtomicU8::new(2);
     SocketAddr::from(([127, 0, 0, NEXT.fetch_add(1, Relaxed)], 0))
@@ -96,7 +97,8 @@ async fn a_killed_peer_fails_its_calls_and_is_reached_again_when_it_is_back() {
     assert!(link(&one, NodeId(2), Lane::Peek).connects >= 2);
 }
 
-/// A peer that restarts within the idle timeout: it answers the first packet to the old connection with a reset.
+/// A peer that restarts within the idle timeout: it answers the first packet to the old connection
+/// with a reset.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_quick_restart_is_noticed_at_once() {
     let world = World::new(1);

@@ -59,8 +59,8 @@ async fn another_version_is_refused_in_words() {
     );
 }
 
-/// During an upgrade, nodes of two releases accept each other. Once the level is above that of the older release, it is
-/// refused with an explanation.
+/// During an upgrade, nodes of two releases accept each other. Once the level is above that of the
+/// older release, it is refused with an explanation.
 #[tokio::test(flavor = "multi_thread")]
 async fn older_releases_are_understood_until_the_level_rises() {
     for release in 0..Level::NEWEST.0 {
@@ -250,7 +250,8 @@ async fn a_later_start_is_refused_while_the_earlier_process_answers() {
     let one = world.start(1);
     let original = start_of_two(&world, 1, &one);
     assert!(echo(&original, NodeId(1), Lane::Control).await.is_ok());
-    // A copy of a running node's directory makes the next start, which is later than the node's own.
+    // A copy of a running node's directory makes the next start, which is later than the node's
+    // own.
     let copy = start_of_two(&world, 2, &one);
     let reason = rejection(echo(&copy, NodeId(1), Lane::Control).await);
     assert_eq!(reason, "the other side says: two nodes claim to be n2");
@@ -340,7 +341,8 @@ fn keys_of(configs: &[&QuicConfig]) -> AdmittedKeys {
     configs.iter().map(key).collect()
 }
 
-/// A node that was removed still has its copy of the authority's key, and can certify any key for any node.
+/// A node that was removed still has its copy of the authority's key, and can certify any key for
+/// any node.
 #[tokio::test]
 async fn a_certificate_for_a_key_that_was_not_admitted_is_refused_by_both_sides() {
     let world = World::new(1);
@@ -368,7 +370,8 @@ async fn a_certificate_for_a_key_that_was_not_admitted_is_refused_by_both_sides(
     assert!(echo(&two, NodeId(1), Lane::Raft).await.is_ok());
 }
 
-/// As between a removed node that comes back and the others, whose authority its removal has replaced.
+/// As between a removed node that comes back and the others, whose authority its removal has
+/// replaced.
 #[tokio::test]
 async fn an_admitted_key_needs_no_common_authority() {
     let (mut one, mut two) = (World::new(1).config(1), World::new(1).config(2));

@@ -232,7 +232,8 @@ fn nameless(credentials: &Credentials) -> ClientConfig {
     ClientConfig::new(Arc::new(crypto))
 }
 
-/// Early data can be replayed by whoever has seen it (RFC 8446, section 8): no session is resumed, so there is none.
+/// Early data can be replayed by whoever has seen it (RFC 8446, section 8): no session is resumed,
+/// so there is none.
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_can_send_early_data() {
     let world = World::new(1);
@@ -291,7 +292,8 @@ async fn a_certificate_for_a_client_is_refused_in_words() {
         Ok(connection) => connection.closed().await,
         Err(error) => error,
     };
-    // Refused by TLS, or by the node with a reason: either way the user learns that the certificate is the problem.
+    // Refused by TLS, or by the node with a reason: either way the user learns that the certificate
+    // is the problem.
     let heard = match closed {
         ConnectionError::ApplicationClosed(close) => {
             assert_eq!(close.error_code, CLOSED_REJECTED);

@@ -275,7 +275,8 @@ async fn many_slow_readers_together_stop_nobody_else() {
     let mut quick = open(Kind(300)).await.expect("a place for another stream");
     let answered = tokio::time::timeout(PATIENCE, quick.receiver.next());
     assert_eq!(answered.await.unwrap(), Some(Ok("opening".into())));
-    // A large message has its own QUIC stream, too. The pieces of Raft's snapshots are sent this way.
+    // A large message has its own QUIC stream, too. The pieces of Raft's snapshots are sent this
+    // way.
     let large = message(Lane::Bulk, ECHO, vec![1; 1 << 20]);
     let answer = one.call(NodeId(2), large, PATIENCE).await;
     assert_eq!(answer.unwrap().len(), 1 << 20);
@@ -307,7 +308,7 @@ async fn a_flood_of_bulk_does_not_hold_up_the_control_lane() {
     }
     flood.iter().for_each(|task| task.abort());
     pings.sort();
-    // If pings queued behind the flood, they would wait for 32 MiB in each direction. They may wait for the processor
-    // only.
+    // If pings queued behind the flood, they would wait for 32 MiB in each direction. They may wait
+    // for the processor only.
     assert!(pings[50] < Duration::from_millis(300), "{pings:?}");
 }

@@ -25,7 +25,8 @@ pub struct Arrangement {
 pub struct StoredRelation {
     pub shard: ShardId,
     pub types: Vec<ColumnType>,
-    /// The PRIMARY KEY and UNIQUE constraints and UNIQUE indexes; the position is the key space of the shard.
+    /// The PRIMARY KEY and UNIQUE constraints and UNIQUE indexes; the position is the key space of
+    /// the shard.
     pub keys: Vec<StoredKey>,
 }
 
@@ -33,7 +34,8 @@ pub struct StoredRelation {
 pub struct StoredKey {
     /// Over the columns of the relation.
     pub parts: Vec<ScalarExpr>,
-    /// The conditions of a UNIQUE index with a WHERE clause. The keys of the rows that satisfy all of them end with TRUE.
+    /// The conditions of a UNIQUE index with a WHERE clause. The keys of the rows that satisfy all
+    /// of them end with TRUE.
     pub conditions: Option<Vec<ScalarExpr>>,
 }
 
@@ -48,8 +50,8 @@ impl StoredKey {
 
 /// The optimizer's view of one version of the catalog. Equal answers give equal plans.
 pub trait OptimizerCatalog {
-    /// The query that defines a view or a materialized view, over other catalog objects; `None` for anything else. The columns of a plain view may
-    /// be followed by its sort keys.
+    /// The query that defines a view or a materialized view, over other catalog objects; `None` for
+    /// anything else. The columns of a plain view may be followed by its sort keys.
     fn definition(&self, id: GlobalId) -> Option<Result<Arc<Mir>, SqlError>>;
 
     /// How many columns of its own a plain view has; `None` for anything else.
@@ -60,11 +62,13 @@ pub trait OptimizerCatalog {
     /// The CLUSTER that maintains this materialized view; `None` for anything else.
     fn maintained_by(&self, id: GlobalId) -> Option<ClusterId>;
 
-    /// The indexes on a relation, and a materialized view's own arrangement (`arranged_by`), in id order.
+    /// The indexes on a relation, and a materialized view's own arrangement (`arranged_by`), in id
+    /// order.
     fn arrangements(&self, id: GlobalId) -> Vec<Arrangement>;
 
-    /// Whether the rows of a view are kept for everybody, in a materialized view or under an index, wherever that is. They are computed
-    /// with the default settings then, not with those of who reads them.
+    /// Whether the rows of a view are kept for everybody, in a materialized view or under an index,
+    /// wherever that is. They are computed with the default settings then, not with those of who
+    /// reads them.
     fn has_kept_rows(&self, id: GlobalId) -> bool {
         self.maintained_by(id).is_some() || !self.arrangements(id).is_empty()
     }
@@ -84,7 +88,8 @@ pub trait OptimizerCatalog {
     /// What every node understands: plans name no newer functions.
     fn level(&self) -> Level;
 
-    /// Whether whoever wants the plan still waits for it: asked now and then while it is made. An error ends the work and is its outcome.
+    /// Whether whoever wants the plan still waits for it: asked now and then while it is made. An
+    /// error ends the work and is its outcome.
     fn check(&self) -> Result<(), SqlError> {
         Ok(())
     }
@@ -93,7 +98,8 @@ pub trait OptimizerCatalog {
 /// Says whether a plan is still waited for.
 pub type Check<'a> = &'a dyn Fn() -> Result<(), SqlError>;
 
-/// Gives meaning to the SQL that the catalog keeps: planning of names and expressions is not the optimizer's.
+/// Gives meaning to the SQL that the catalog keeps: planning of names and expressions is not the
+/// optimizer's.
 pub trait Definitions {
     /// The planned query of a view or a materialized view.
     fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError>;
@@ -109,11 +115,14 @@ pub struct CatalogOracle<'a> {
     pub definitions: &'a dyn Definitions,
     /// Arrangements that do not count, such as indexes about to be dropped.
     pub hidden: BTreeSet<GlobalId>,
-    /// The only indexes on tables and materialized views that count, for a query that would have to wait for the others. None: all of them.
+    /// The only indexes on tables and materialized views that count, for a query that would have to
+    /// wait for the others. None: all of them.
     pub built: Option<&'a BTreeSet<GlobalId>>,
-    /// Indexes that lack the time which is read. Unlike hidden ones they exist, so their views keep the default settings.
+    /// Indexes that lack the time which is read. Unlike hidden ones they exist, so their views keep
+    /// the default settings.
     pub skipped: BTreeSet<GlobalId>,
-    /// Whether indexes count that may hold what an older release computed, and differently: for whoever plans stored plans again. A query would get an old answer.
+    /// Whether indexes count that may hold what an older release computed, and differently: for
+    /// whoever plans stored plans again. A query would get an old answer.
     pub with_outdated: bool,
     pub check: Check<'a>,
     /// The queries that were planned so far: one statement may read a view many times.
@@ -203,7 +212,8 @@ impl<'a> CatalogOracle<'a> {
                     }
                 })
                 .collect();
-            // An index whose key cannot be planned any more is of no use to a query; it must not make the query fail.
+            // An index whose key cannot be planned any more is of no use to a query; it must not
+            // make the query fail.
             if let Ok(key) = key
                 && !self.hidden.contains(&item.id)
             {
@@ -217,7 +227,8 @@ impl<'a> CatalogOracle<'a> {
         found
     }
 
-    /// Whether the arrangement has computed keys or rows that this release may compute differently, and is yet to be planned again.
+    /// Whether the arrangement has computed keys or rows that this release may compute differently,
+    /// and is yet to be planned again.
     fn is_outdated(&self, on: GlobalId, arrangement: &Arrangement) -> bool {
         let is_column = |key: &ScalarExpr| matches!(key, ScalarExpr::Column(_));
         let computes = matches!(self.kind(on), Some(ItemKind::View(_)))
@@ -274,7 +285,8 @@ impl OptimizerCatalog for CatalogOracle<'_> {
 
     fn arrangements(&self, id: GlobalId) -> Vec<Arrangement> {
         let mut found = self.all_arrangements(id);
-        // What is stored can be read as well without the index. Whoever reads a view would compute all of it.
+        // What is stored can be read as well without the index. Whoever reads a view would compute
+        // all of it.
         let is_stored = !matches!(self.kind(id), Some(ItemKind::View(_)));
         let is_built = |a: &Arrangement| {
             let counts = self.built.is_none_or(|built| built.contains(&a.export));
@@ -347,8 +359,8 @@ impl OptimizerCatalog for CatalogOracle<'_> {
     }
 }
 
-/// The catalog as an older object may see it: a maintained object reads no arrangement that was created after it, so that planning one
-/// anew never makes two dataflows wait for each other.
+/// The catalog as an older object may see it: a maintained object reads no arrangement that was
+/// created after it, so that planning one anew never makes two dataflows wait for each other.
 pub(crate) struct CreatedBefore<'a> {
     pub catalog: &'a dyn OptimizerCatalog,
     pub id: GlobalId,
@@ -373,7 +385,8 @@ impl OptimizerCatalog for CreatedBefore<'_> {
         found
     }
 
-    /// The whole plan is evaluated with the default settings: no part of it needs to be bound to them.
+    /// The whole plan is evaluated with the default settings: no part of it needs to be bound to
+    /// them.
     fn has_kept_rows(&self, _: GlobalId) -> bool {
         false
     }

@@ -17,7 +17,8 @@ pub enum KeyForm {
     Arranged,
 }
 
-/// The keys that the block's predicates select, and the block without those predicates. `key` is over the block's input columns.
+/// The keys that the block's predicates select, and the block without those predicates. `key` is
+/// over the block's input columns.
 pub fn lookup_keys(
     block: &Block,
     key: &[ScalarExpr],
@@ -258,7 +259,8 @@ fn narrowed(side: &ScalarExpr, part: &ScalarExpr, value: &ScalarExpr) -> Option<
     })
 }
 
-/// A literal where there is no parameter. An error stays an expression: it means that nothing matches.
+/// A literal where there is no parameter. An error stays an expression: it means that nothing
+/// matches.
 fn folded(e: ScalarExpr) -> ScalarExpr {
     let mut simple = e.clone();
     simple.fold(&EvalCtx::default());

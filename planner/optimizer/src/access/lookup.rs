@@ -9,8 +9,9 @@ use repr::{Datum, Row, RowArena, SqlError, SqlState, SqlType};
 /// More keys than this in one statement, and a scan is used.
 pub const KEYS_MAX: usize = 10_000;
 
-/// The keys of a lookup. A key with a NULL in it matches nothing. Values take the form of `types`: with a modifier, that of stored
-/// columns; without one, that of arrangements, where keys of different scales and lengths meet.
+/// The keys of a lookup. A key with a NULL in it matches nothing. Values take the form of `types`:
+/// with a modifier, that of stored columns; without one, that of arrangements, where keys of
+/// different scales and lengths meet.
 #[derive(Clone, Debug, PartialEq)]
 pub enum LookupKeys {
     /// Every combination of one value per key column.
@@ -37,7 +38,8 @@ pub enum KeyColumn {
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyExpr {
     pub expr: ScalarExpr,
-    /// The value was converted to the narrower type of the column: out of its range means that no row can match.
+    /// The value was converted to the narrower type of the column: out of its range means that no
+    /// row can match.
     pub narrowed: bool,
 }
 
@@ -85,7 +87,8 @@ impl LookupKeys {
         self
     }
 
-    /// Whether the keys are known only when the query runs: they depend on parameters or on the session's settings.
+    /// Whether the keys are known only when the query runs: they depend on parameters or on the
+    /// session's settings.
     pub fn are_late(&self) -> bool {
         let late = |e: &ScalarExpr| e.contains_param() || e.session_dependent();
         let of = |key: &KeyExpr| late(&key.expr);
@@ -112,7 +115,8 @@ impl LookupKeys {
     }
 }
 
-/// The value in the form that keys of this type have; `None` if no value of the type is equal to it.
+/// The value in the form that keys of this type have; `None` if no value of the type is equal to
+/// it.
 pub fn key_datum<'a>(datum: Datum<'a>, ty: &SqlType, arena: &'a RowArena) -> Option<Datum<'a>> {
     match (datum, ty) {
         (Datum::Numeric(_) | Datum::Decimal(_), SqlType::Numeric(Some(typmod))) => {
@@ -230,7 +234,8 @@ fn product(
     Ok(prefixes.iter().map(|key| Row::pack_slice(key)).collect())
 }
 
-/// The common case, one value per column, without intermediate vectors. The inner `None`: nothing can match.
+/// The common case, one value per column, without intermediate vectors. The inner `None`: nothing
+/// can match.
 fn single(
     columns: &[KeyColumn],
     types: &[SqlType],

@@ -1,6 +1,9 @@
-//! Lowers linear and delta joins to stages. The order is given; this decides what each stage looks up, checks and keeps.
+//! Lowers linear and delta joins to stages. The order is given; this decides what each stage looks
+//! up, checks and keeps.
 //!
-//! A *path* starts with the rows of one input, the *stream*. Each stage looks the stream up in an arrangement of one more input. A linear join is one path. A delta join has a path for each input, driven by that input's changes:
+//! A *path* starts with the rows of one input, the *stream*. Each stage looks the stream up in an
+//! arrangement of one more input. A linear join is one path. A delta join has a path for each
+//! input, driven by that input's changes:
 //!
 //! ```text
 //! Join on a.x = b.x, b.y = c.y
@@ -10,13 +13,20 @@
 //! changes of c  ->  b by y  ->  a by x
 //! ```
 //!
-//! A join is linear in each input, so its change is the sum of these paths, provided that simultaneous changes of two inputs meet in only one path. Crate `compute` ensures that when it renders the stages.
+//! A join is linear in each input, so its change is the sum of these paths, provided that
+//! simultaneous changes of two inputs meet in only one path. Crate `compute` ensures that when it
+//! renders the stages.
 //!
 //! Along a path:
 //!
-//! * The first available member of an equivalence class represents it. Every later member is either part of a lookup key or compared with the representative, so each path enforces every equality.
-//! * A predicate is checked at the first stage that has its columns. Predicates on `mz_now()` wait for the end.
-//! * A stage keeps only the columns that are read later. A key column is read from the stream's equal column, but not if equal values of its type can differ (1.0 and 1.00). Such keys are looked up in canonical form.
+//! * The first available member of an equivalence class represents it. Every later member is either
+//!   part of a lookup key or compared with the representative, so each path enforces every
+//!   equality.
+//! * A predicate is checked at the first stage that has its columns. Predicates on `mz_now()` wait
+//!   for the end.
+//! * A stage keeps only the columns that are read later. A key column is read from the stream's
+//!   equal column, but not if equal values of its type can differ (1.0 and 1.00). Such keys are
+//!   looked up in canonical form.
 //! * The last stage computes the join's output, so all paths produce the same columns.
 //!
 //! A join without an implementation is an error here: it had too many inputs to be ordered.
@@ -200,7 +210,8 @@ impl Shape {
             arrivals.push(self.arrive(&mut progress, *input, key)?);
         }
         if arranged && arrivals.len() > 1 {
-            // The arrangement is read as it is; the first stage checks what the start could have checked.
+            // The arrangement is read as it is; the first stage checks what the start could have
+            // checked.
             let early = std::mem::take(&mut arrivals[0].predicates);
             arrivals[1].predicates.splice(0..0, early);
         }
@@ -290,7 +301,8 @@ impl Shape {
         Ok(arrival)
     }
 
-    /// The columns that the stream has after each arrival, ascending; after the last one nothing is said here.
+    /// The columns that the stream has after each arrival, ascending; after the last one nothing is
+    /// said here.
     fn kept_columns(
         &self,
         order: &[usize],

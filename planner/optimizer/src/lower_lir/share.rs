@@ -7,7 +7,8 @@
 //!                                                Join (b, l)
 //! ```
 //!
-//! Structurally equal nodes have equal rows and keys. An arrangement must not move above a binding that it reads.
+//! Structurally equal nodes have equal rows and keys. An arrangement must not move above a binding
+//! that it reads.
 
 use crate::lower_lir::sources::{children, children_mut};
 use plan::lir::Node;
@@ -66,7 +67,8 @@ fn share_in_bodies(node: &mut Node, scope: &BTreeSet<u64>, next: &mut u64) {
         .for_each(|child| share_in_bodies(child, scope, next));
 }
 
-/// An arrangement that occurs at least twice and reads no binding but those in scope; the largest such.
+/// An arrangement that occurs at least twice and reads no binding but those in scope; the largest
+/// such.
 fn repeated_arrangement(node: &Node, scope: &BTreeSet<u64>) -> Option<Node> {
     let mut found = vec![];
     arrangements(node, &mut found);

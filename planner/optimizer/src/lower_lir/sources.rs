@@ -1,6 +1,8 @@
-//! Moves filters and projections into the imports of sources: rows and columns that no use needs never enter the dataflow.
+//! Moves filters and projections into the imports of sources: rows and columns that no use needs
+//! never enter the dataflow.
 //!
-//! All uses of a source share one import. It applies the predicates that all of them have and keeps the columns that any of them reads; each use does the rest.
+//! All uses of a source share one import. It applies the predicates that all of them have and keeps
+//! the columns that any of them reads; each use does the rest.
 //!
 //! ```text
 //! import t                              import t: filter a > 0, columns a, b, c
@@ -8,7 +10,8 @@
 //! use 2: filter a > 0, column c         use 2: column c
 //! ```
 //!
-//! Temporal filters stay with their uses. A source is left alone if an index on it is imported too, because the index has whole rows.
+//! Temporal filters stay with their uses. A source is left alone if an index on it is imported too,
+//! because the index has whole rows.
 
 use plan::lir::{IndexImport, Node, SourceImport};
 use plan::mir::Id;

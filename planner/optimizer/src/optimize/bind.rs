@@ -1,4 +1,5 @@
-//! Putting the parameters of one execution into a cached plan, and the session's settings into what runs in a CLUSTER.
+//! Putting the parameters of one execution into a cached plan, and the session's settings into what
+//! runs in a CLUSTER.
 //!
 //! A point lookup shares the plan's map-filter-project block and allocates only its keys.
 
@@ -13,8 +14,9 @@ use plan::{Finishing, Mfp, Mir, ScalarExpr};
 use repr::{ClusterId, Diff, FormatCtx, GlobalId, Row, ShardId, SqlError, SqlState, Timestamp};
 use std::sync::Arc;
 
-/// A query ready to run: no parameters are left. What the session itself evaluates goes by its settings as they are then; what a CLUSTER
-/// evaluates has them in the plan, because a dataflow knows no session.
+/// A query ready to run: no parameters are left. What the session itself evaluates goes by its
+/// settings as they are then; what a CLUSTER evaluates has them in the plan, because a dataflow
+/// knows no session.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BoundSelect {
     pub path: BoundPath,
@@ -53,7 +55,8 @@ pub enum BoundPath {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum BoundAccess {
-    /// Exactly these keys (canonical, sorted, without duplicates) of key space `space`; none: no row can qualify.
+    /// Exactly these keys (canonical, sorted, without duplicates) of key space `space`; none: no
+    /// row can qualify.
     Lookup {
         space: u32,
         keys: Vec<Row>,
@@ -65,7 +68,8 @@ impl SelectExec {
     /// Replaces parameters by values and computes lookup keys.
     ///
     /// # Errors
-    /// If an expression that gives a key fails, as evaluating the predicate would have, or if parameters are missing (08P01).
+    /// If an expression that gives a key fails, as evaluating the predicate would have, or if
+    /// parameters are missing (08P01).
     pub fn bind(&self, params: Params<'_>, ctx: &EvalCtx) -> Result<BoundSelect, SqlError> {
         if params.len() < self.param_count {
             let message = format!(
@@ -272,7 +276,8 @@ fn fill_lookups(node: &mut Node, keys: &[Vec<Row>]) {
         .for_each(|child| fill_lookups(child, keys));
 }
 
-/// Visits the expressions of a dataflow that can hold parameters or depend on settings: all but the keys of imported arrangements.
+/// Visits the expressions of a dataflow that can hold parameters or depend on settings: all but the
+/// keys of imported arrangements.
 pub(super) fn dataflow_exprs_mut(dataflow: &mut Dataflow, f: &mut dyn FnMut(&mut ScalarExpr)) {
     dataflow
         .sources

@@ -17,8 +17,8 @@ use std::collections::BTreeSet;
 /// What a dataflow is built for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExportSpec {
-    /// A materialized view: arranged by `preferred_key`, else by its shortest unique key, else by all columns that are cheap to
-    /// compare.
+    /// A materialized view: arranged by `preferred_key`, else by its shortest unique key, else by
+    /// all columns that are cheap to compare.
     MaterializedView {
         id: GlobalId,
         types: Vec<ColumnType>,
@@ -64,7 +64,8 @@ pub struct DataflowExec {
 /// Plans a maintained dataflow.
 ///
 /// # Errors
-/// If a view's definition cannot be planned, or the query cannot be maintained (system relations, `mz_now()` outside of comparisons).
+/// If a view's definition cannot be planned, or the query cannot be maintained (system relations,
+/// `mz_now()` outside of comparisons).
 pub fn optimize_dataflow(
     name: &str,
     mir: Mir,
@@ -287,7 +288,8 @@ impl ExportSpec {
     }
 }
 
-/// All columns but those that an arrangement would have to keep twice: as canonical key and as they are.
+/// All columns but those that an arrangement would have to keep twice: as canonical key and as they
+/// are.
 fn compact_key(types: &[ColumnType]) -> Vec<usize> {
     let plain: Vec<usize> = (0..types.len())
         .filter(|c| canonical_as(&types[*c].ty).is_none())

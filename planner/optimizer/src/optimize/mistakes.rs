@@ -1,7 +1,9 @@
 //! Stored plans that are known to be wrong.
 //!
-//! Plans are durable, so a planner that is corrected changes nothing for views that exist. A release says here how to recognise the plans that it knows to be wrong; ENV's leader
-//! has them made again once every member runs it. A plan that names a function which another one corrects needs no entry: it is recognised by that.
+//! Plans are durable, so a planner that is corrected changes nothing for views that exist. A
+//! release says here how to recognise the plans that it knows to be wrong; ENV's leader has them
+//! made again once every member runs it. A plan that names a function which another one corrects
+//! needs no entry: it is recognised by that.
 
 use crate::lower_lir::sources::children;
 use crate::optimize::bind::dataflow_exprs_mut;
@@ -11,10 +13,12 @@ use repr::Level;
 
 /// A kind of plans that earlier releases got wrong.
 struct Mistake {
-    /// From this level on plans are right. Each object is examined once, when this level is reached.
+    /// From this level on plans are right. Each object is examined once, when this level is
+    /// reached.
     corrected_at: Level,
     what: &'static str,
-    /// Whether an operator may show the mistake. If it does not, the new plan is the same, and nothing is built.
+    /// Whether an operator may show the mistake. If it does not, the new plan is the same, and
+    /// nothing is built.
     may_be_in: fn(&Node) -> bool,
 }
 
@@ -57,7 +61,8 @@ const MISTAKES: &[Mistake] = &[
     },
 ];
 
-/// What is wrong with a stored plan, as far as known, where every node understands `level`. Plans of releases below `examined` were looked through before.
+/// What is wrong with a stored plan, as far as known, where every node understands `level`. Plans
+/// of releases below `examined` were looked through before.
 pub fn mistake_of(dataflow: &Dataflow, examined: Level, level: Level) -> Option<String> {
     if let Some(func) = corrected_function(dataflow, level) {
         return Some(format!(

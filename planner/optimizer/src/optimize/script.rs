@@ -1,4 +1,5 @@
-//! Scripts of plans: `scripts/*` say what a query becomes over tables, views and indexes that they define.
+//! Scripts of plans: `scripts/*` say what a query becomes over tables, views and indexes that they
+//! define.
 
 use crate::access::catalog::OptimizerCatalog;
 use crate::optimize::{
@@ -223,7 +224,8 @@ impl Runner {
             .collect()
     }
 
-    /// table NAME 'COLUMN TYPE[?] ...' [key=COLUMN,...] [unique=COLUMN,...]: a question mark makes a column nullable.
+    /// table NAME 'COLUMN TYPE[?] ...' [key=COLUMN,...] [unique=COLUMN,...]: a question mark makes
+    /// a column nullable.
     fn table(&mut self, command: &Command) -> Result<String, Box<dyn Error>> {
         let mut args = command.consume_args();
         let name = args.next_pos().ok_or("no name")?;

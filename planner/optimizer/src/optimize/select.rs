@@ -1,13 +1,20 @@
 //! Chooses the execution path of a one-shot query.
 //!
-//! All paths give the same rows, but they differ widely in cost. After the logical rewrites, the first case that applies is taken:
+//! All paths give the same rows, but they differ widely in cost. After the logical rewrites, the
+//! first case that applies is taken:
 //!
-//! 1. The plan is a constant: that is the answer. If it reads no relation but is not folded, it is interpreted.
-//! 2. It only maps, filters and projects one table: a lookup by a stored key, else a peek by the key of an index, else a scan. A scan that an ordered index might shorten goes on to the cases below.
+//! 1. The plan is a constant: that is the answer. If it reads no relation but is not folded, it is
+//!    interpreted.
+//! 2. It only maps, filters and projects one table: a lookup by a stored key, else a peek by the
+//!    key of an index, else a scan. A scan that an ordered index might shorten goes on to the cases
+//!    below.
 //! 3. It does the same to a relation with an arrangement: a peek, by key if possible.
-//! 4. It reads system relations or the catalog, is recursive, or [`Execution::Interpreter`] is set: it is interpreted with all views inlined.
-//! 5. With [`Execution::Auto`], it reads only tables and no index on an expression finds its rows: it is interpreted.
-//! 6. Otherwise a temporary dataflow runs in the session's CLUSTER. It cannot import from another CLUSTER, so views maintained there are inlined.
+//! 4. It reads system relations or the catalog, is recursive, or [`Execution::Interpreter`] is set:
+//!    it is interpreted with all views inlined.
+//! 5. With [`Execution::Auto`], it reads only tables and no index on an expression finds its rows:
+//!    it is interpreted.
+//! 6. Otherwise a temporary dataflow runs in the session's CLUSTER. It cannot import from another
+//!    CLUSTER, so views maintained there are inlined.
 //!
 //! ```text
 //! SELECT * FROM t WHERE id = $1            Table, lookup by primary key
@@ -16,7 +23,9 @@
 //! SELECT k, count(*) FROM mv GROUP BY k    Dataflow
 //! ```
 //!
-//! An interpreted plan is run by crate `once` on the session's node. Arrangements lack a transaction's uncommitted writes, so a query that must see them sets [`SelectOptions::inline_materialized`].
+//! An interpreted plan is run by crate `once` on the session's node. Arrangements lack a
+//! transaction's uncommitted writes, so a query that must see them sets
+//! [`SelectOptions::inline_materialized`].
 
 use crate::access::catalog::{Arrangement, OptimizerCatalog, StoredRelation};
 use crate::access::extract::{KeyForm, lookup_keys};
@@ -40,16 +49,20 @@ use std::sync::Arc;
 /// What may be used to run a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelectOptions {
-    /// The session's CLUSTER: where a temporary dataflow would run, and whose indexes are preferred.
+    /// The session's CLUSTER: where a temporary dataflow would run, and whose indexes are
+    /// preferred.
     pub cluster: ClusterId,
     pub execution: Execution,
-    /// Reads materialized views through their definitions down to tables: for transactions that must see their own writes.
+    /// Reads materialized views through their definitions down to tables: for transactions that
+    /// must see their own writes.
     pub inline_materialized: bool,
     /// The id a temporary dataflow is exported under.
     pub transient: GlobalId,
-    /// How many rows of the answer's order are wanted, int8 without columns: no more are computed in full than needed.
+    /// How many rows of the answer's order are wanted, int8 without columns: no more are computed
+    /// in full than needed.
     pub rows_max: Option<ScalarExpr>,
-    /// Whether the rows are to be changed: those of one table are read one by one then, however many there are.
+    /// Whether the rows are to be changed: those of one table are read one by one then, however
+    /// many there are.
     pub changes_rows: bool,
 }
 
@@ -66,7 +79,8 @@ impl SelectOptions {
     }
 }
 
-/// How many operators the query has once its views are replaced: how long [`optimize_select`] takes grows with it.
+/// How many operators the query has once its views are replaced: how long [`optimize_select`] takes
+/// grows with it.
 pub fn select_size(mir: &Mir, catalog: &dyn OptimizerCatalog, options: &SelectOptions) -> usize {
     expanded_size(mir, catalog, options.keep())
 }
@@ -75,7 +89,8 @@ pub fn select_size(mir: &Mir, catalog: &dyn OptimizerCatalog, options: &SelectOp
 pub enum Execution {
     #[default]
     Auto,
-    /// Tables, too, are read in a CLUSTER, unless it is only one: it may have more memory than a query here.
+    /// Tables, too, are read in a CLUSTER, unless it is only one: it may have more memory than a
+    /// query here.
     Dataflow,
     /// No CLUSTER: everything from tables, row by row. Materialized views and views are inlined.
     Interpreter,
@@ -101,7 +116,8 @@ pub enum SelectPath {
     Constant {
         rows: Result<Vec<(Row, Diff)>, SqlError>,
     },
-    /// Optimized plan over system relations and tables, or over nothing but parameters, for crate `once`.
+    /// Optimized plan over system relations and tables, or over nothing but parameters, for crate
+    /// `once`.
     Interpret { mir: Arc<Mir> },
     /// One table, read from the gateway's own storage.
     Table {
@@ -131,7 +147,8 @@ pub enum SelectPath {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum TableAccess {
-    /// Rows with these values in the columns of key space `space`. Such a read is checked per key in a transaction.
+    /// Rows with these values in the columns of key space `space`. Such a read is checked per key
+    /// in a transaction.
     Lookup {
         space: u32,
         keys: LookupKeys,
@@ -260,7 +277,8 @@ impl SelectExec {
         }
     }
 
-    /// Whether running the plan looks into the session's catalog by a function, rather than by reading a system relation.
+    /// Whether running the plan looks into the session's catalog by a function, rather than by
+    /// reading a system relation.
     pub fn looks_into_catalog(&self) -> bool {
         match &self.path {
             SelectPath::Interpret { mir } => reads_catalog(mir),
@@ -285,7 +303,8 @@ impl Chooser<'_> {
     fn logical(&mut self, mir: Mir, keep: KeepViews) -> Result<Mir, SqlError> {
         let (mir, inlined) = inline_views(mir, self.catalog, keep)?;
         self.made_from.extend(inlined);
-        // The answer also depends on a table that is not read because its constraints tell the answer.
+        // The answer also depends on a table that is not read because its constraints tell the
+        // answer.
         let named = mir.depends_on().into_iter();
         self.made_from.extend(named.filter(|id| id.is_user()));
         optimize_while(mir, || self.catalog.check())
@@ -356,7 +375,8 @@ impl Chooser<'_> {
         }))
     }
 
-    /// Whether the order of an index may spare reading the whole table: that is seen when the query runs.
+    /// Whether the order of an index may spare reading the whole table: that is seen when the query
+    /// runs.
     fn may_be_ordered(&self, mfp: &Mfp) -> bool {
         let has_first_rows = self.options.rows_max.is_some() && !self.finishing.order_by.is_empty();
         let compares = |(_, predicate): &(usize, ScalarExpr)| {
@@ -424,7 +444,8 @@ impl Chooser<'_> {
         )
     }
 
-    /// Whether the query reads tables only, and no index that the node which was asked does not have: it does without a dataflow.
+    /// Whether the query reads tables only, and no index that the node which was asked does not
+    /// have: it does without a dataflow.
     fn reads_tables(&self, mir: &Mir) -> bool {
         let mut reads = mir.depends_on().into_iter();
         reads.all(|id| self.catalog.stored(id).is_some() && !self.is_found_by_value(id, mir))
@@ -453,7 +474,8 @@ impl Chooser<'_> {
         found
     }
 
-    /// Arrangements that may be peeked: of the session's CLUSTER, and of the one that maintains the relation.
+    /// Arrangements that may be peeked: of the session's CLUSTER, and of the one that maintains the
+    /// relation.
     fn arrangements(&self, id: GlobalId) -> Vec<Arrangement> {
         let home = self.catalog.maintained_by(id);
         let mut found = self.catalog.arrangements(id);
@@ -533,9 +555,11 @@ impl Chooser<'_> {
         Ok(self.exec(SelectPath::Interpret { mir: Arc::new(mir) }, reads))
     }
 
-    /// The plan without the rows that the answer leaves out. What is computed for each row, and not ordered by, is computed for the others only.
+    /// The plan without the rows that the answer leaves out. What is computed for each row, and not
+    /// ordered by, is computed for the others only.
     ///
-    /// Rows that the order does not tell apart come in the order of what they are made from, here and in the answer: else pages would repeat some and leave out others.
+    /// Rows that the order does not tell apart come in the order of what they are made from, here
+    /// and in the answer: else pages would repeat some and leave out others.
     fn first_rows(&mut self, mir: Mir) -> Result<Mir, SqlError> {
         let rows_max = self.options.rows_max.clone();
         let Some(mut rows_max) = rows_max.filter(|_| makes_rows(&mir)) else {
@@ -627,7 +651,8 @@ fn makes_rows(mir: &Mir) -> bool {
     found
 }
 
-/// What a plan makes of each row of the one relation that it reads; `None` if it does more than that.
+/// What a plan makes of each row of the one relation that it reads; `None` if it does more than
+/// that.
 pub fn row_by_row(mir: &Mir) -> Option<Arc<Mfp>> {
     is_row_by_row(mir).then(|| {
         let (mut block, _) = Block::extract(mir.clone());

@@ -486,8 +486,8 @@ fn a_table_is_looked_up_by_a_whole_key() {
     );
 }
 
-/// Workers know no session. A view shows what its reader's settings say; a materialized view shows the same to everybody, even where it is
-/// computed again.
+/// Workers know no session. A view shows what its reader's settings say; a materialized view shows
+/// the same to everybody, even where it is computed again.
 #[test]
 fn settings_are_part_of_what_a_cluster_runs() {
     let mut catalog = TestCatalog::random(&mut Dice::new(1));

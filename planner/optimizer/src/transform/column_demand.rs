@@ -1,6 +1,8 @@
 //! Projection pushdown: drops unused columns as close to the inputs as possible.
 //!
-//! Each operator is asked for a set of its columns. It asks its inputs for those and for the ones that its own expressions read. Unused Map expressions, aggregates, window functions, bindings and scalar subqueries are removed.
+//! Each operator is asked for a set of its columns. It asks its inputs for those and for the ones
+//! that its own expressions read. Unused Map expressions, aggregates, window functions, bindings
+//! and scalar subqueries are removed.
 //!
 //! ```text
 //! Project k, sum(a)                        Reduce by k: sum(a)
@@ -8,10 +10,13 @@
 //!     t                                        t
 //! ```
 //!
-//! A projection keeps multiplicities, so dropping a column that nothing reads changes no result. Some operators read columns without naming them, and those must stay:
+//! A projection keeps multiplicities, so dropping a column that nothing reads changes no result.
+//! Some operators read columns without naming them, and those must stay:
 //!
-//! * Threshold compares whole rows, and a recursion feeds whole rows to its next step. Both keep all columns, as does ArrangeBy.
-//! * TopK and Window break ties by the whole row. They keep all columns unless their keys include a unique key of the input or, for a Window, no function depends on ties.
+//! * Threshold compares whole rows, and a recursion feeds whole rows to its next step. Both keep
+//!   all columns, as does ArrangeBy.
+//! * TopK and Window break ties by the whole row. They keep all columns unless their keys include a
+//!   unique key of the input or, for a Window, no function depends on ties.
 //! * Reduce keeps its whole group key, which decides how many rows there are.
 //!
 //! Columns are renumbered, so a join loses its linear or delta implementation.
@@ -58,7 +63,8 @@ fn narrow(mir: Mir, demand: &Demand, uses: &mut Uses) -> Mir {
             ..
         } => {
             uses.entry(id).or_default().extend(demand);
-            // Always a projection, also of all columns: its numbers change when the binding is narrowed.
+            // Always a projection, also of all columns: its numbers change when the binding is
+            // narrowed.
             let outputs = demand
                 .iter()
                 .copied()
@@ -160,7 +166,8 @@ fn narrow(mir: Mir, demand: &Demand, uses: &mut Uses) -> Mir {
             limit,
             offset,
         } => {
-            // Ties are broken by the whole row: without a total order of its own, every column decides.
+            // Ties are broken by the whole row: without a total order of its own, every column
+            // decides.
             let order: Demand = group_key
                 .iter()
                 .copied()

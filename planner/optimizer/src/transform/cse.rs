@@ -1,4 +1,5 @@
-//! Common subplan elimination: binds a repeated subplan to a local name, so that it is computed once.
+//! Common subplan elimination: binds a repeated subplan to a local name, so that it is computed
+//! once.
 //!
 //! ```text
 //! Union                                 Let l = Join (a, b)
@@ -7,9 +8,12 @@
 //!                                           Filter q (l)
 //! ```
 //!
-//! Subplans are compared structurally, and the largest repeated one is bound first. Binding ids are unique, so equal subplans have equal rows, and bindings can move to the top of the plan.
+//! Subplans are compared structurally, and the largest repeated one is bound first. Binding ids are
+//! unique, so equal subplans have equal rows, and bindings can move to the top of the plan.
 //!
-//! Reads of a relation with only maps, filters and projections are too cheap to share. A negated subplan is shared below its Negate. Nothing is moved out of a recursive step, whose rows differ from one iteration to the next.
+//! Reads of a relation with only maps, filters and projections are too cheap to share. A negated
+//! subplan is shared below its Negate. Nothing is moved out of a recursive step, whose rows differ
+//! from one iteration to the next.
 
 use plan::Mir;
 use plan::mir::Id;
@@ -21,7 +25,8 @@ const NODES_MAX: usize = 500;
 /// At most so many subplans are shared.
 const SHARED_MAX: usize = 50;
 
-/// Binds repeated expensive subplans. All bindings move to the top of the plan, in the order of use.
+/// Binds repeated expensive subplans. All bindings move to the top of the plan, in the order of
+/// use.
 pub fn common_subplans(mir: Mir) -> Mir {
     let mut bindings = vec![];
     let body = hoist(mir, &mut bindings);

@@ -8,12 +8,15 @@
 //!     Join dependent (rows, subquery (Distinct rows))
 //! ```
 //!
-//! The other rewrites see two unrelated readers of `rows`, and a join that may drop or repeat rows. They would leave the subquery in place for all rows
-//! of `t`, with the errors that it raises for them. This one runs first, while lowering's [`JoinImplementation::Dependent`] still tells better:
-//! [`predicate_pushdown`] moves conditions into the binding, and [`column_demand`] removes a subquery whose value is not read. Then the joins become
-//! ordinary ones.
+//! The other rewrites see two unrelated readers of `rows`, and a join that may drop or repeat rows.
+//! They would leave the subquery in place for all rows of `t`, with the errors that it raises for
+//! them. This one runs first, while lowering's [`JoinImplementation::Dependent`] still tells
+//! better: [`predicate_pushdown`] moves conditions into the binding, and [`column_demand`] removes
+//! a subquery whose value is not read. Then the joins become ordinary ones.
 //!
-//! This is right because the subquery's result for one key does not depend on the other keys, and because a scalar subquery has exactly one row per key. A semijoin drops rows, so it is never removed.
+//! This is right because the subquery's result for one key does not depend on the other keys, and
+//! because a scalar subquery has exactly one row per key. A semijoin drops rows, so it is never
+//! removed.
 
 use crate::transform::column_demand::column_demand;
 use crate::transform::fuse::fuse;

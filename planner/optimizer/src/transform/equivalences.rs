@@ -1,6 +1,7 @@
 //! Normalizes the equivalence classes of joins, and propagates constants through them.
 //!
-//! Equality is transitive. So classes that share a member are merged, and a constant that one member is known to equal becomes a filter on the inputs of the others.
+//! Equality is transitive. So classes that share a member are merged, and a constant that one
+//! member is known to equal becomes a filter on the inputs of the others.
 //!
 //! ```text
 //! Join on a.x = b.x                 Join on a.x = b.x
@@ -8,7 +9,9 @@
 //!   b                                 Filter x = 5 (b)
 //! ```
 //!
-//! Literals and parameters count as constants. A constant that is itself a member leaves its class once filters check every other member. It must stay if a member reads several inputs, because no input can check that one.
+//! Literals and parameters count as constants. A constant that is itself a member leaves its class
+//! once filters check every other member. It must stay if a member reads several inputs, because no
+//! input can check that one.
 
 use crate::transform::facts;
 use plan::{Mir, ScalarExpr};
@@ -105,7 +108,8 @@ fn constants(inputs: &[Mir], offsets: &[usize]) -> BTreeMap<usize, ScalarExpr> {
     known
 }
 
-/// If the class has a constant member, or a member with a known constant value, gives that value to all inputs.
+/// If the class has a constant member, or a member with a known constant value, gives that value to
+/// all inputs.
 fn spread_constant(
     class: &mut Vec<ScalarExpr>,
     known: &BTreeMap<usize, ScalarExpr>,
@@ -140,7 +144,8 @@ fn spread_constant(
             }
         }
     }
-    // The filters above compare every member of a single input with the constant; then the constant itself is no longer needed.
+    // The filters above compare every member of a single input with the constant; then the constant
+    // itself is no longer needed.
     let all_compared = class
         .iter()
         .all(|e| is_constant(e) || single_input(offsets, e).is_some());

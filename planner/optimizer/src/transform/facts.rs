@@ -1,6 +1,8 @@
 //! Analyses that rewrites share: what is known about a plan's result besides its types and keys.
 //!
-//! After `Filter x = 5`, for example, [`constants`] reports that column `x` equals 5. The answers are conservative: a column that is not reported may still be constant. Equal does not mean identical (1.0 and 1.00); see [`equal_is_identical`].
+//! After `Filter x = 5`, for example, [`constants`] reports that column `x` equals 5. The answers
+//! are conservative: a column that is not reported may still be constant. Equal does not mean
+//! identical (1.0 and 1.00); see [`equal_is_identical`].
 
 use crate::block::Block;
 use plan::mir::Id;

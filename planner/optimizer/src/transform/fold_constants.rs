@@ -1,13 +1,17 @@
-//! Constant folding: evaluates operators whose inputs are constants, and propagates empty inputs upwards.
+//! Constant folding: evaluates operators whose inputs are constants, and propagates empty inputs
+//! upwards.
 //!
 //! ```text
 //! Filter x > 1 (Constant (1), (2))     ->     Constant (2)
 //! Join (t, Filter false (u))           ->     Constant, no rows
 //! ```
 //!
-//! The reference interpreter computes the rows, so they are right by definition. An evaluation error is stored in the constant, not raised here. An empty input makes a Reduce empty too: decorrelation adds the row of an aggregate without GROUP BY separately.
+//! The reference interpreter computes the rows, so they are right by definition. An evaluation
+//! error is stored in the constant, not raised here. An empty input makes a Reduce empty too:
+//! decorrelation adds the row of an aggregate without GROUP BY separately.
 //!
-//! An operator is not evaluated if it depends on parameters, the session or the catalog, if it is a recursion, or if its result is too large.
+//! An operator is not evaluated if it depends on parameters, the session or the catalog, if it is a
+//! recursion, or if its result is too large.
 
 use plan::eval::{Collections, Env, Limits};
 use plan::scalar::EvalCtx;

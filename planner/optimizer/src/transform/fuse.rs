@@ -1,4 +1,5 @@
-//! Operator fusion: brings every chain of Map, Filter and Project into the normal form Filter, Map, Filter, Project, and simplifies all expressions.
+//! Operator fusion: brings every chain of Map, Filter and Project into the normal form Filter, Map,
+//! Filter, Project, and simplifies all expressions.
 //!
 //! ```text
 //! Filter a > 0                        Map c = a + b
@@ -6,9 +7,11 @@
 //!     Filter b > 0 (t)                    t
 //! ```
 //!
-//! These operators work on one row at a time, so a chain of them is one function of the row. The normal form lets other rewrites match a single shape and compare plans structurally.
+//! These operators work on one row at a time, so a chain of them is one function of the row. The
+//! normal form lets other rewrites match a single shape and compare plans structurally.
 //!
-//! A Reduce absorbs the Map and Project below it, unless its expressions would grow too large. Two Negates cancel, and two Thresholds become one. Any other operator ends a chain.
+//! A Reduce absorbs the Map and Project below it, unless its expressions would grow too large. Two
+//! Negates cancel, and two Thresholds become one. Any other operator ends a chain.
 
 use crate::block::Block;
 use crate::transform::simplify::{simplify, simplify_predicates};
@@ -115,7 +118,7 @@ fn simplify_node(mir: Mir) -> Mir {
 fn absorb_into_reduce(mir: Mir) -> Mir {
     let Mir::Reduce {
         input,
-        mut group_key,
+        group_key,
         mut aggregates,
     } = mir
     else {

@@ -7,9 +7,11 @@
 //!     l
 //! ```
 //!
-//! Other rewrites can then optimize each use in its own context. Substitution is right because a plan has no side effects and no two bindings have the same id ([`unique_locals`]).
+//! Other rewrites can then optimize each use in its own context. Substitution is right because a
+//! plan has no side effects and no two bindings have the same id ([`unique_locals`]).
 //!
-//! An expensive value with several readers stays bound. A read inside a recursive step counts as several, because the step runs repeatedly.
+//! An expensive value with several readers stays bound. A read inside a recursive step counts as
+//! several, because the step runs repeatedly.
 
 use plan::Mir;
 use plan::mir::Id;

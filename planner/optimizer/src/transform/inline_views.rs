@@ -4,9 +4,13 @@
 //! Filter id = 1 (v)     ->     Filter id = 1 (Join (a, b))      where v is Join (a, b)
 //! ```
 //!
-//! A view has the rows of its definition, so either can be read. [`KeepViews`] says which materialized and indexed views are read from their arrangements instead. Such a view is still inlined if the query needs its sort keys, which arrangements lack.
+//! A view has the rows of its definition, so either can be read. [`KeepViews`] says which
+//! materialized and indexed views are read from their arrangements instead. Such a view is still
+//! inlined if the query needs its sort keys, which arrangements lack.
 //!
-//! A view that reads another one twice doubles the plan, so a few dozen small definitions can expand to millions of operators. The size is therefore computed and checked before anything is replaced.
+//! A view that reads another one twice doubles the plan, so a few dozen small definitions can
+//! expand to millions of operators. The size is therefore computed and checked before anything is
+//! replaced.
 
 use crate::access::catalog::OptimizerCatalog;
 use crate::block::Block;
@@ -19,24 +23,29 @@ use repr::{ClusterId, ColumnType, FormatCtx, GlobalId, SqlError, SqlState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Operators of a plan after its views were replaced (54001 beyond). A plan without views may have more: its size is that of its text.
+/// Operators of a plan after its views were replaced (54001 beyond). A plan without views may have
+/// more: its size is that of its text.
 const NODES_MAX: usize = 20_000;
 
-/// Relations of one join (54000 beyond): the search for an order keeps sets of inputs as bits of a word, with some left to itself.
+/// Relations of one join (54000 beyond): the search for an order keeps sets of inputs as bits of a
+/// word, with some left to itself.
 pub const JOINED_MAX: usize = 60;
 
 /// Which maintained relations are read as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeepViews {
-    /// All materialized views, wherever they are maintained, and the views with an index in this CLUSTER.
+    /// All materialized views, wherever they are maintained, and the views with an index in this
+    /// CLUSTER.
     Everything { cluster: ClusterId },
-    /// Materialized views and indexed views of this CLUSTER; others are computed from their definition.
+    /// Materialized views and indexed views of this CLUSTER; others are computed from their
+    /// definition.
     In { cluster: ClusterId },
     /// None.
     Nothing,
 }
 
-/// The plan over tables, sources, system relations and kept materialized views, and the views that were inlined. It names the functions of the catalog's level.
+/// The plan over tables, sources, system relations and kept materialized views, and the views that
+/// were inlined. It names the functions of the catalog's level.
 ///
 /// # Errors
 /// If a view's definition cannot be planned, or the plan would be too large: 54000, 54001.
@@ -59,7 +68,8 @@ pub fn inline_views(
     Ok((mir, inliner.inlined))
 }
 
-/// The operators of a plan once its views are replaced; none if they cannot be: whoever replaces them finds out why.
+/// The operators of a plan once its views are replaced; none if they cannot be: whoever replaces
+/// them finds out why.
 pub fn expanded_size(mir: &Mir, catalog: &dyn OptimizerCatalog, keep: KeepViews) -> usize {
     let size = Inliner::new(catalog, keep).size(mir);
     size.map_or(0, |size| size.nodes)
@@ -203,8 +213,9 @@ impl<'a> Inliner<'a> {
     }
 }
 
-/// The `own` columns of a view's definition, then the sort keys among the `wanted` columns. A key is NULL if the definition has none of its type: the
-/// reader has followed the order through fewer views than the definition.
+/// The `own` columns of a view's definition, then the sort keys among the `wanted` columns. A key
+/// is NULL if the definition has none of its type: the reader has followed the order through fewer
+/// views than the definition.
 fn with_sort_keys(definition: Mir, own: usize, wanted: &[ColumnType]) -> Mir {
     if definition.arity() == own && wanted.len() == own {
         return definition;

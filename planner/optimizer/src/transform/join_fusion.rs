@@ -7,9 +7,14 @@
 //!   c
 //! ```
 //!
-//! Every join in a plan is an inner join, and inner joins are associative. Maps, filters and projections between two joins move above the result; predicate pushdown then moves the filters down again. An input of one row without columns is dropped, and a join of one input becomes a filter.
+//! Every join in a plan is an inner join, and inner joins are associative. Maps, filters and
+//! projections between two joins move above the result; predicate pushdown then moves the filters
+//! down again. An input of one row without columns is dropped, and a join of one input becomes a
+//! filter.
 //!
-//! A nested join stays separate if any other operator lies between the two, or if the expressions between them are too large to substitute. The result has no implementation, so this must run after `dependent_joins` and before `join_implementation`.
+//! A nested join stays separate if any other operator lies between the two, or if the expressions
+//! between them are too large to substitute. The result has no implementation, so this must run
+//! after `dependent_joins` and before `join_implementation`.
 
 use crate::block::Block;
 use plan::mir::JoinImplementation;

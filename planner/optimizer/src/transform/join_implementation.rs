@@ -1,9 +1,16 @@
 //! Chooses how a dataflow computes each join, and which arrangements it reads.
 //!
-//! * A *delta join* has one path per input, which looks that input's changes up in arrangements of the others. It keeps no intermediate results. It is chosen if every arrangement that the paths need exists already.
-//! * A *linear join* is chosen otherwise. It joins one input after another, and arranges each intermediate result and each input that has no usable arrangement. `join_order` picks the order.
+//! * A *delta join* has one path per input, which looks that input's changes up in arrangements of
+//!   the others. It keeps no intermediate results. It is chosen if every arrangement that the paths
+//!   need exists already.
+//! * A *linear join* is chosen otherwise. It joins one input after another, and arranges each
+//!   intermediate result and each input that has no usable arrangement. `join_order` picks the
+//!   order.
 //!
-//! An existing arrangement is usable if the inputs joined so far provide its whole key. It holds the unfiltered relation, so the filters, maps and projections of that input move above the join. That is right for an inner join, and lowering applies each filter at the first stage that has its columns. With indexes on `a(x)` and `b(x)`:
+//! An existing arrangement is usable if the inputs joined so far provide its whole key. It holds
+//! the unfiltered relation, so the filters, maps and projections of that input move above the join.
+//! That is right for an inner join, and lowering applies each filter at the first stage that has
+//! its columns. With indexes on `a(x)` and `b(x)`:
 //!
 //! ```text
 //! Join on a.x = b.x               Filter p
@@ -12,7 +19,9 @@
 //!                                     ArrangeBy x (b)
 //! ```
 //!
-//! An input is not read this way if it filters on `mz_now()` or its expressions are too large to substitute. A delta join is not chosen if a filter selects rows of an input by an index key: a linear join that starts there reads less.
+//! An input is not read this way if it filters on `mz_now()` or its expressions are too large to
+//! substitute. A delta join is not chosen if a filter selects rows of an input by an index key: a
+//! linear join that starts there reads less.
 //!
 //! This runs after the logical rewrites, which would discard the choice.
 
@@ -125,7 +134,8 @@ struct Step {
 }
 
 impl Problem {
-    /// Members of connecting classes that input `i` offers, over its own columns, in the order of the classes.
+    /// Members of connecting classes that input `i` offers, over its own columns, in the order of
+    /// the classes.
     fn join_key(&self, i: usize, set: u64) -> Vec<ScalarExpr> {
         let mut key = vec![];
         for class in self.graph.connecting(i, set) {
@@ -226,8 +236,8 @@ impl Problem {
         )
     }
 
-    /// A path per input through existing arrangements only. Not where an index gives the few rows to start with: the paths of the other
-    /// inputs would read all of theirs.
+    /// A path per input through existing arrangements only. Not where an index gives the few rows
+    /// to start with: the paths of the other inputs would read all of theirs.
     fn delta(&self) -> Option<Vec<Vec<Step>>> {
         if self.graph.len() < 2 || !self.looked_up().is_empty() {
             return None;
@@ -291,7 +301,8 @@ fn implement(
     )
 }
 
-/// The join over the inputs as they are read: relations with an arrangement bare, others as they were.
+/// The join over the inputs as they are read: relations with an arrangement bare, others as they
+/// were.
 fn rebuild(
     block: Block,
     inputs: Vec<Mir>,
@@ -364,7 +375,8 @@ fn rebuild(
     all.into_mir(join)
 }
 
-/// The keys that the implementation looks input `i` up by; a delta path's source needs an arrangement too.
+/// The keys that the implementation looks input `i` up by; a delta path's source needs an
+/// arrangement too.
 fn keys_of(i: usize, implementation: &JoinImplementation) -> Vec<Vec<ScalarExpr>> {
     let steps: Vec<&(usize, Vec<ScalarExpr>)> = match implementation {
         JoinImplementation::Unimplemented | JoinImplementation::Dependent { .. } => vec![],

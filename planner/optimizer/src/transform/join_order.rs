@@ -1,8 +1,13 @@
 //! Join ordering for dataflows: finds the left-deep order with the smallest estimated state.
 //!
-//! Inner joins commute and associate, so the order affects only the cost. That is the sum of the intermediate results and of the inputs that need a new arrangement, which a linear join keeps in memory, plus a large penalty for each cross product. Small joins are searched by dynamic programming over sets of inputs, larger ones greedily.
+//! Inner joins commute and associate, so the order affects only the cost. That is the sum of the
+//! intermediate results and of the inputs that need a new arrangement, which a linear join keeps in
+//! memory, plus a large penalty for each cross product. Small joins are searched by dynamic
+//! programming over sets of inputs, larger ones greedily.
 //!
-//! There are no statistics: a plan depends only on the catalog. Sizes are estimated from unique keys. An input that is joined to another one's unique key is taken to reference it and to be ten times as large. Each filter has a fixed selectivity.
+//! There are no statistics: a plan depends only on the catalog. Sizes are estimated from unique
+//! keys. An input that is joined to another one's unique key is taken to reference it and to be ten
+//! times as large. Each filter has a fixed selectivity.
 //!
 //! ```text
 //! lineitem.order = orders.id, orders.customer = customer.id
@@ -11,14 +16,16 @@
 //! order:           customer, orders, lineitem
 //! ```
 //!
-//! Sets of inputs are bits of a `u64`, so callers must limit the number of inputs. Joins that run without a dataflow are ordered by crate `once`, which knows the real sizes.
+//! Sets of inputs are bits of a `u64`, so callers must limit the number of inputs. Joins that run
+//! without a dataflow are ordered by crate `once`, which knows the real sizes.
 
 use crate::transform::equivalences::{offsets, single_input};
 use plan::{Mir, ScalarExpr};
 use planner::mir::expr;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Up to this many inputs all left-deep orders are compared; beyond that the next best input is taken each time.
+/// Up to this many inputs all left-deep orders are compared; beyond that the next best input is
+/// taken each time.
 const EXHAUSTIVE_INPUTS_MAX: usize = 9;
 const REFERENCE_FACTOR: f64 = 10.0;
 const CROSS_PENALTY: f64 = 1e6;
@@ -112,7 +119,8 @@ impl JoinGraph {
             .any(|key| key.iter().all(|c| columns.contains(c)))
     }
 
-    /// `known` holds guesses made before; inputs on the way to `i` count as small, so that circles end.
+    /// `known` holds guesses made before; inputs on the way to `i` count as small, so that circles
+    /// end.
     fn guess_base(&self, i: usize, inputs: &[Mir], known: &mut BTreeMap<usize, f64>) -> f64 {
         if let Some(base) = known.get(&i) {
             return *base;
@@ -188,7 +196,8 @@ impl JoinGraph {
         } else {
             product
         };
-        // Where neither side is unique in what they are joined by, the result can be larger than both.
+        // Where neither side is unique in what they are joined by, the result can be larger than
+        // both.
         let bounded = keyed || self.is_referred_to(i, set);
         let factor = if bounded { 1.0 } else { REFERENCE_FACTOR };
         (factor * rows * self.filtered[i] / divisor).max(0.01)
@@ -216,8 +225,9 @@ impl JoinGraph {
         }
     }
 
-    /// The best left-deep order that begins with an input of `starts`. `exists` tells whether an input can be read through an
-    /// arrangement that exists, so that it costs nothing, once a set has been joined.
+    /// The best left-deep order that begins with an input of `starts`. `exists` tells whether an
+    /// input can be read through an arrangement that exists, so that it costs nothing, once a set
+    /// has been joined.
     pub fn order(&self, starts: &[usize], exists: &dyn Fn(usize, u64) -> bool) -> Vec<usize> {
         if self.len() <= EXHAUSTIVE_INPUTS_MAX {
             self.best_order(starts, exists)

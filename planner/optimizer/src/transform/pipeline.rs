@@ -1,6 +1,9 @@
 //! The order in which the rewrites run.
 //!
-//! Bindings get unique ids, and dependent joins are simplified. Then the rewrites of [`LOGICAL`] repeat until the plan stops changing, because one often enables another. Each preserves the result, so it is safe to stop after [`ROUNDS_MAX`] rounds. Those of [`FINAL`] run once: a subplan that is shared too early can no longer be optimized for each reader.
+//! Bindings get unique ids, and dependent joins are simplified. Then the rewrites of [`LOGICAL`]
+//! repeat until the plan stops changing, because one often enables another. Each preserves the
+//! result, so it is safe to stop after [`ROUNDS_MAX`] rounds. Those of [`FINAL`] run once: a
+//! subplan that is shared too early can no longer be optimized for each reader.
 //!
 //! A plan that reads no relation is only fused and folded.
 
@@ -90,7 +93,8 @@ pub fn optimize_while<E>(mut mir: Mir, check: impl Fn() -> Result<(), E>) -> Res
     Ok(mir)
 }
 
-/// A plan that reads nothing is only evaluated: an INSERT of many rows should not be rewritten over and over.
+/// A plan that reads nothing is only evaluated: an INSERT of many rows should not be rewritten over
+/// and over.
 fn optimize_constant(mut mir: Mir) -> Mir {
     inline_lets(&mut mir);
     fold_constants(fuse(mir))

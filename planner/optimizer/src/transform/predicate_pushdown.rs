@@ -1,6 +1,8 @@
-//! Predicate pushdown: moves filters towards the inputs, and turns equalities between inputs into join keys.
+//! Predicate pushdown: moves filters towards the inputs, and turns equalities between inputs into
+//! join keys.
 //!
-//! A row that is dropped early is not joined, grouped or kept in an arrangement. A filter directly on a relation can also become a key lookup.
+//! A row that is dropped early is not joined, grouped or kept in an arrangement. A filter directly
+//! on a relation can also become a key lookup.
 //!
 //! ```text
 //! Filter o.customer = c.id, c.id < 10, o.total > c.credit
@@ -20,25 +22,37 @@
 //!
 //! # Why it is right
 //!
-//! The pass walks down the plan with a list of conjuncts. A conjunct moves below an operator if the input rows that it drops affect only output rows that it would have dropped. Otherwise it stays above.
+//! The pass walks down the plan with a list of conjuncts. A conjunct moves below an operator if the
+//! input rows that it drops affect only output rows that it would have dropped. Otherwise it stays
+//! above.
 //!
-//! * Project, Negate, Union, Threshold: all conjuncts move. These operators treat each distinct row independently.
+//! * Project, Negate, Union, Threshold: all conjuncts move. These operators treat each distinct row
+//!   independently.
 //! * Map: a conjunct moves with the mapped expressions substituted, unless it would grow too large.
 //! * FlatMap: conjuncts over the input's columns move.
-//! * Reduce, TopK, Window: conjuncts over the group or partition key move, because they keep or drop whole groups. A bound on `row_number()` adds a TopK below the Window.
-//! * Join: a conjunct over one input moves to that input. An equality of two expressions of the same base type becomes an equivalence class, unless it reads `mz_now()`. Both forms reject NULL. Other conjuncts stay, but a disjunction may imply a weaker filter for an input.
+//! * Reduce, TopK, Window: conjuncts over the group or partition key move, because they keep or
+//!   drop whole groups. A bound on `row_number()` adds a TopK below the Window.
+//! * Join: a conjunct over one input moves to that input. An equality of two expressions of the
+//!   same base type becomes an equivalence class, unless it reads `mz_now()`. Both forms reject
+//!   NULL. Other conjuncts stay, but a disjunction may imply a weaker filter for an input.
 //! * Let: conjuncts that every reader of the binding applies move into its value.
 //!
-//! Outer joins need no rule: decorrelation has expanded them into inner joins, unions and negations.
+//! Outer joins need no rule: decorrelation has expanded them into inner joins, unions and
+//! negations.
 //!
 //! # Where it must not be applied
 //!
-//! * Below a TopK or a Window, for other columns than the key: that would change which rows are the first.
-//! * Below a Reduce, or across a join equality, if the conjunct can distinguish equal values, as a cast to text does with 1.0 and 1.00.
+//! * Below a TopK or a Window, for other columns than the key: that would change which rows are the
+//!   first.
+//! * Below a Reduce, or across a join equality, if the conjunct can distinguish equal values, as a
+//!   cast to text does with 1.0 and 1.00.
 //! * Into a recursion: a row that fails the filter may produce one that passes.
-//! * Into the subquery of a dependent join. Conjuncts move to the outer rows, from which the subquery's keys are computed.
+//! * Into the subquery of a dependent join. Conjuncts move to the outer rows, from which the
+//!   subquery's keys are computed.
 //!
-//! A conjunct that moves below a join sees rows that have no match, so it may raise an error that the original plan did not. The additional filters that are derived for a join's inputs are made only from conjuncts that cannot fail.
+//! A conjunct that moves below a join sees rows that have no match, so it may raise an error that
+//! the original plan did not. The additional filters that are derived for a join's inputs are made
+//! only from conjuncts that cannot fail.
 
 use crate::transform::equivalences::{offsets, single_input};
 use crate::transform::facts;
@@ -59,7 +73,8 @@ pub fn predicate_pushdown(mir: Mir) -> Mir {
 struct Uses {
     /// What all readers seen so far have in common.
     common: BTreeMap<u64, BTreeSet<ScalarExpr>>,
-    /// The conditions of a dependent join on its first input. The other reader of that binding only serves the join.
+    /// The conditions of a dependent join on its first input. The other reader of that binding only
+    /// serves the join.
     dependent: BTreeMap<u64, Vec<ScalarExpr>>,
 }
 
@@ -119,7 +134,8 @@ fn push(mir: Mir, predicates: Vec<ScalarExpr>, uses: &mut Uses) -> Mir {
             } = inputs[0]
                 && !equivalences.is_empty()
             {
-                // The subquery's keys come from the same binding, so filtering its value spares the subquery these rows too.
+                // The subquery's keys come from the same binding, so filtering its value spares the
+                // subquery these rows too.
                 uses.dependent.insert(id, std::mem::take(&mut down));
             }
             let inputs = inputs.into_iter().zip([down, vec![]]);
@@ -303,7 +319,8 @@ fn push_map(
 
 /// What all uses of the binding filter by is filtered once, in its value.
 fn push_let(id: u64, value: Mir, body: Mir, predicates: Vec<ScalarExpr>, uses: &mut Uses) -> Mir {
-    // The body comes first: the readers' common predicates are known only after all of them were visited.
+    // The body comes first: the readers' common predicates are known only after all of them were
+    // visited.
     let mut body = push(body, predicates, uses);
     let mut common: Vec<ScalarExpr> = uses.common.remove(&id).into_iter().flatten().collect();
     if !common.is_empty() {
@@ -394,7 +411,8 @@ fn localized(mut predicate: ScalarExpr, offset: usize) -> ScalarExpr {
     predicate
 }
 
-/// A comparison of one column with a constant holds for every column that the join makes equal to it.
+/// A comparison of one column with a constant holds for every column that the join makes equal to
+/// it.
 fn copy_to_equals(
     predicate: &ScalarExpr,
     classes: &[Vec<ScalarExpr>],
@@ -428,8 +446,8 @@ fn copy_to_equals(
     }
 }
 
-/// From `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` follow `a.x = 1 OR a.x = 3` and the same for `b`: weaker filters that
-/// the inputs can apply by themselves.
+/// From `(a.x = 1 AND b.y = 2) OR (a.x = 3 AND b.y = 4)` follow `a.x = 1 OR a.x = 3` and the same
+/// for `b`: weaker filters that the inputs can apply by themselves.
 fn push_implied_filters(
     predicate: &ScalarExpr,
     inputs: &[Mir],

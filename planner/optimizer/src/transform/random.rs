@@ -1,4 +1,5 @@
-//! Random plans over random relations, for tests: what the optimizer does must not change what the interpreter answers.
+//! Random plans over random relations, for tests: what the optimizer does must not change what the
+//! interpreter answers.
 
 mod window;
 
@@ -65,7 +66,8 @@ impl Collections for Relations {
     }
 }
 
-/// As they would be stored: large, so that indexes are worth it and orders are searched for, and with an index on every key and on the first column.
+/// As they would be stored: large, so that indexes are worth it and orders are searched for, and
+/// with an index on every key and on the first column.
 pub struct Stored<'a>(pub &'a Relations);
 
 impl once::Relations for Stored<'_> {
@@ -165,7 +167,8 @@ impl once::OpenIndex for Sorted {
 }
 
 impl Relations {
-    /// Three relations: `(id int4 key, ref int4, n numeric)`, `(a int4 key, n numeric(10,2) key, c char(2))`, `(x int4, t text)`.
+    /// Three relations: `(id int4 key, ref int4, n numeric)`,
+    /// `(a int4 key, n numeric(10,2) key, c char(2))`, `(x int4, t text)`.
     pub fn random(dice: &mut Dice) -> Relations {
         let int = |nullable| ColumnType::new(SqlType::Int32, nullable);
         let numeric = ColumnType::new(SqlType::Numeric(None), true);

@@ -1,19 +1,22 @@
 //! Removes a Reduce whose groups have one row each, such as a DISTINCT over distinct rows.
 //!
-//! If the group key includes a unique key of the input, each aggregate is an expression over that one row. With `id` unique:
+//! If the group key includes a unique key of the input, each aggregate is an expression over that
+//! one row. With `id` unique:
 //!
 //! ```text
 //! Reduce by id: max(a), count(*)     ->     Project id, a, n
 //!   t                                         Map n = 1 (t)
 //! ```
 //!
-//! It does not apply if equal values of a key's type can differ (1.0 and 1.00): a group shows the canonical value, and the row may hold another. Only count, min, max and the boolean and bitwise aggregates are replaced; any other keeps the Reduce.
+//! It does not apply if equal values of a key's type can differ (1.0 and 1.00): a group shows the
+//! canonical value, and the row may hold another. Only count, min, max and the boolean and bitwise
+//! aggregates are replaced; any other keeps the Reduce.
 
 use crate::block::Block;
 use crate::transform::facts;
 use plan::agg::AggregateFunc;
 use plan::{AggregateExpr, Mir, ScalarExpr};
-use planner::mir::{boxed, expr};
+use planner::mir::expr;
 use repr::{ColumnType, Datum, SqlType};
 
 pub fn reduce_elision(mir: &mut Mir) {

@@ -1,6 +1,7 @@
 //! Computes equal aggregates of one Reduce once; a projection repeats the column.
 //!
-//! Counting values that are never NULL is counting rows, so such counts become `count(*)` first. With `id` NOT NULL:
+//! Counting values that are never NULL is counting rows, so such counts become `count(*)` first.
+//! With `id` NOT NULL:
 //!
 //! ```text
 //! Reduce by k: count(id), count(*)     ->     Project k, n, n
@@ -52,7 +53,8 @@ fn count_rows(input: &Mir, aggregates: &mut [AggregateExpr]) {
     }
 }
 
-/// The different aggregates, and where each of the old ones is among them; `None` if no two are equal.
+/// The different aggregates, and where each of the old ones is among them; `None` if no two are
+/// equal.
 fn unique(aggregates: &[AggregateExpr]) -> Option<(Vec<AggregateExpr>, Vec<usize>)> {
     let mut unique: Vec<AggregateExpr> = vec![];
     let mut places = vec![];

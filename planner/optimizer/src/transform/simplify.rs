@@ -1,4 +1,5 @@
-//! Simplifies scalar expressions bottom-up: evaluates constants and brings boolean logic into a canonical form.
+//! Simplifies scalar expressions bottom-up: evaluates constants and brings boolean logic into a
+//! canonical form.
 //!
 //! ```text
 //! 1 + 2 < x                      ->     x > 3
@@ -7,9 +8,12 @@
 //! x::int8 = 5::int8              ->     x = 5              where x is int4
 //! ```
 //!
-//! Other rewrites then find more conjuncts to move, and more comparisons of a plain column with a constant. The rules of [`simplify()`] hold in three-valued logic. [`simplify_predicates`] also treats NULL as FALSE, so it is only for filters.
+//! Other rewrites then find more conjuncts to move, and more comparisons of a plain column with a
+//! constant. The rules of [`simplify()`] hold in three-valued logic. [`simplify_predicates`] also
+//! treats NULL as FALSE, so it is only for filters.
 //!
-//! Calls that depend on the session are not evaluated. A constant that fails becomes an error literal, which raises its error only if it is evaluated.
+//! Calls that depend on the session are not evaluated. A constant that fails becomes an error
+//! literal, which raises its error only if it is evaluated.
 
 use plan::ScalarExpr;
 use plan::scalar::{EvalCtx, Func};
@@ -17,8 +21,8 @@ use planner::mir::expr;
 use repr::{ColumnType, Datum, Row, RowArena, SqlType};
 use std::collections::BTreeSet;
 
-/// Simplifies an expression over columns of these types. The value stays the same for every row, errors included where the
-/// expression is evaluated at all.
+/// Simplifies an expression over columns of these types. The value stays the same for every row,
+/// errors included where the expression is evaluated at all.
 pub fn simplify(expr: &mut ScalarExpr, columns: &[ColumnType]) {
     for child in expr.children_mut() {
         simplify(child, columns);
@@ -26,7 +30,8 @@ pub fn simplify(expr: &mut ScalarExpr, columns: &[ColumnType]) {
     step(expr, columns);
 }
 
-/// Simplifies a predicate, for which NULL is as good as FALSE, into conjuncts. A conjunct that can never be true leaves only itself.
+/// Simplifies a predicate, for which NULL is as good as FALSE, into conjuncts. A conjunct that can
+/// never be true leaves only itself.
 pub fn simplify_predicates(predicates: Vec<ScalarExpr>, columns: &[ColumnType]) -> Vec<ScalarExpr> {
     let mut flat = vec![];
     for mut predicate in predicates {
@@ -152,8 +157,8 @@ const WIDENINGS: &[(&str, &str, SqlType)] = &[
     ),
 ];
 
-/// `widen(x) < constant` becomes `x < narrow(constant)` where the constant survives the way there and back: the row's value then
-/// need not be converted.
+/// `widen(x) < constant` becomes `x < narrow(constant)` where the constant survives the way there
+/// and back: the row's value then need not be converted.
 fn without_widening(func: Func, args: &[ScalarExpr]) -> Option<ScalarExpr> {
     let comparison = ["eq", "ne", "lt", "le", "gt", "ge"].contains(&func.name());
     let [

@@ -1,12 +1,17 @@
-//! Finds sums of numerics whose inputs all have the same display scale. Those can be kept as one integer per group.
+//! Finds sums of numerics whose inputs all have the same display scale. Those can be kept as one
+//! integer per group.
 //!
-//! Scales start at declared types and literals, and follow the rules of numeric arithmetic: addition takes the larger scale, multiplication the sum. With two columns of type `numeric(10, 2)`:
+//! Scales start at declared types and literals, and follow the rules of numeric arithmetic:
+//! addition takes the larger scale, multiplication the sum. With two columns of type
+//! `numeric(10, 2)`:
 //!
 //! ```text
 //! sum(price * discount), scale unknown     ->     sum(price * discount), scale 4
 //! ```
 //!
-//! Variances and standard deviations are annotated in the same way. The scale stays unknown wherever it can differ between rows: for an unconstrained numeric column, a parameter, a quotient, or branches with different scales.
+//! Variances and standard deviations are annotated in the same way. The scale stays unknown
+//! wherever it can differ between rows: for an unconstrained numeric column, a parameter, a
+//! quotient, or branches with different scales.
 
 use plan::agg::AggregateFunc;
 use plan::mir::Id;
@@ -103,7 +108,8 @@ fn scales(mir: &mut Mir, locals: &mut BTreeMap<u64, Vec<Scale>>) -> Vec<Scale> {
         } => {
             let types = input.types();
             let columns = scales(input, locals);
-            // A group's key is the canonical one of equal values, whose scale is its own unless the type fixes it.
+            // A group's key is the canonical one of equal values, whose scale is its own unless the
+            // type fixes it.
             let keys: Vec<Scale> = group_key.iter().map(|k| declared(&k.typ(&types))).collect();
             keys.into_iter()
                 .chain(aggregates.iter_mut().map(|a| aggregate(a, &columns)))

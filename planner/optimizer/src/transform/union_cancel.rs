@@ -1,12 +1,15 @@
 //! Flattens nested unions and cancels a branch against its own negation.
 //!
-//! Union adds multiplicities and Negate changes their sign, so such a pair contributes nothing. Pairs arise from the "all keys minus the matched keys" of decorrelation, once other rewrites have made both sides equal.
+//! Union adds multiplicities and Negate changes their sign, so such a pair contributes nothing.
+//! Pairs arise from the "all keys minus the matched keys" of decorrelation, once other rewrites
+//! have made both sides equal.
 //!
 //! ```text
 //! Union (a, Negate (Union (a, b)), c)     ->     Union (Negate (b), c)
 //! ```
 //!
-//! Branches must be structurally equal. Flattening stops at any other operator than Union and Negate.
+//! Branches must be structurally equal. Flattening stops at any other operator than Union and
+//! Negate.
 
 use plan::Mir;
 

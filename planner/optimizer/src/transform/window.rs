@@ -7,14 +7,18 @@
 //!     t
 //! ```
 //!
-//! The first rows of a partition have the same numbers and ranks without the later ones. So it applies only if every function of the Window is `row_number`, `rank` or `dense_rank`; others may read later rows. The bound must not depend on the row. A predicate `n = 3` is still applied above the Window.
+//! The first rows of a partition have the same numbers and ranks without the later ones. So it
+//! applies only if every function of the Window is `row_number`, `rank` or `dense_rank`; others may
+//! read later rows. The bound must not depend on the row. A predicate `n = 3` is still applied
+//! above the Window.
 
 use plan::scalar::{EvalCtx, Func};
 use plan::{Mir, ScalarExpr, WindowExpr, WindowFunc};
 use planner::mir::{boxed, expr};
 use repr::{Datum, SqlType};
 
-/// The window over the rows that a predicate on their number can keep, and the predicates that are still to be applied.
+/// The window over the rows that a predicate on their number can keep, and the predicates that are
+/// still to be applied.
 pub fn first_rows(window: Mir, mut predicates: Vec<ScalarExpr>) -> (Mir, Vec<ScalarExpr>) {
     let Mir::Window {
         input,

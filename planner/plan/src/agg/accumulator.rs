@@ -1,8 +1,9 @@
 //! Aggregates whose state has a fixed size and does not depend on the order of the values.
 //!
 //! Each keeps sums or counts, so a value can be taken away again (a window frame moves on) and two
-//! states can be added (threads of one query have each seen a part). `bit_and` counts how often each
-//! bit is set, for example: after 6 and 3 the counts are 1, 2, 1 of two values, and the result is 2.
+//! states can be added (threads of one query have each seen a part). `bit_and` counts how often
+//! each bit is set, for example: after 6 and 3 the counts are 1, 2, 1 of two values, and the result
+//! is 2.
 //!
 //! Numerics, floats, `min` and `max` are not here. Taking a value away from them needs more state
 //! than a query that only adds should keep for each group.

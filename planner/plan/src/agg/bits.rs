@@ -3,8 +3,8 @@
 use super::eval::count;
 use repr::{Datum, Diff, SqlError};
 
-/// The fold of integers, which are all of one type, or NULL over none. The last argument of `step` says whether the value occurs an odd
-/// number of times.
+/// The fold of integers, which are all of one type, or NULL over none. The last argument of `step`
+/// says whether the value occurs an odd number of times.
 pub(super) fn fold<'a>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
     step: impl Fn(i64, i64, bool) -> i64,

@@ -1,7 +1,8 @@
 //! What aggregates mean: the result over all values of a group.
 //!
-//! Results do not depend on the order of the values: where it matters (sums of floats, concatenations, the choice among values
-//! that are equal but not identical) the order of [`AggregateFunc::compare`] is taken.
+//! Results do not depend on the order of the values: where it matters (sums of floats,
+//! concatenations, the choice among values that are equal but not identical) the order of
+//! [`AggregateFunc::compare`] is taken.
 
 use super::{AggregateExpr, AggregateFunc, bits, spread};
 use repr::numeric::Precision;
@@ -14,7 +15,8 @@ use std::cmp::Ordering;
 pub const COLLECTED_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 impl AggregateExpr {
-    /// The aggregate of a group, from the argument's values and how often each occurs. Values may repeat.
+    /// The aggregate of a group, from the argument's values and how often each occurs. Values may
+    /// repeat.
     ///
     /// # Errors
     /// Overflow; a value that occurs a negative number of times.
@@ -120,7 +122,8 @@ impl AggregateFunc {
         }
     }
 
-    /// Whether the result is made of all values, one after another, and has a limit ([`COLLECTED_BYTES_MAX`]).
+    /// Whether the result is made of all values, one after another, and has a limit
+    /// ([`COLLECTED_BYTES_MAX`]).
     pub fn collects(&self) -> bool {
         matches!(
             self,

@@ -9,7 +9,8 @@ use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, SqlError, SqlState
 use std::collections::BTreeMap;
 
 impl Interpreter<'_> {
-    /// The output's group key is the canonical one: of numerics that differ in scale only, the shortest.
+    /// The output's group key is the canonical one: of numerics that differ in scale only, the
+    /// shortest.
     pub(super) fn reduce(
         &mut self,
         input: Rows,

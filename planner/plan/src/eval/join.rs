@@ -1,4 +1,5 @@
-//! Joins: one input after the other is looked up in a hash table by the expressions that tie it to those before.
+//! Joins: one input after the other is looked up in a hash table by the expressions that tie it to
+//! those before.
 
 use super::{Interpreter, Rows};
 use crate::memory::Held;
@@ -195,7 +196,8 @@ impl Interpreter<'_> {
         Ok(Some(packer.finish_row()))
     }
 
-    /// Drops rows that violate a class whose members have all come to be known since the last check.
+    /// Drops rows that violate a class whose members have all come to be known since the last
+    /// check.
     fn check_equivalences(
         &mut self,
         joined: &mut PartialJoin,
@@ -259,7 +261,8 @@ impl Interpreter<'_> {
     }
 }
 
-/// The classes that have a member over the rows joined so far and one over the input. `right` is over the input's own columns.
+/// The classes that have a member over the rows joined so far and one over the input. `right` is
+/// over the input's own columns.
 fn ties(
     joined: &PartialJoin,
     range: &Range<usize>,

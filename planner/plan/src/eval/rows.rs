@@ -6,7 +6,8 @@ use repr::{Diff, Row, SqlError};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// Rows with multiplicities, not necessarily consolidated, and the least error met on the way to them.
+/// Rows with multiplicities, not necessarily consolidated, and the least error met on the way to
+/// them.
 #[derive(Clone)]
 pub(super) struct Rows {
     pub rows: Arc<Vec<(Row, Diff)>>,
@@ -49,8 +50,8 @@ impl Rows {
         }
     }
 
-    /// Without rows that come and go: an outer join subtracts what it has matched, and evaluating over rows that are not there
-    /// could raise errors that nothing takes back.
+    /// Without rows that come and go: an outer join subtracts what it has matched, and evaluating
+    /// over rows that are not there could raise errors that nothing takes back.
     pub fn without_cancelled(self) -> Rows {
         if self.rows.iter().any(|(_, diff)| *diff <= 0) {
             self.consolidated()

@@ -1,4 +1,5 @@
-//! Window functions, by definition: for each row, all rows of its partition are asked whether they are in its frame.
+//! Window functions, by definition: for each row, all rows of its partition are asked whether they
+//! are in its frame.
 
 use super::{Interpreter, Rows};
 use crate::mir::ColumnOrder;

@@ -12,7 +12,8 @@ impl Mfp {
         self.input_arity + self.expressions.len()
     }
 
-    /// Appends scalars to the output. Scalar `i` may read the output columns and the scalars before it.
+    /// Appends scalars to the output. Scalar `i` may read the output columns and the scalars before
+    /// it.
     pub fn map(mut self, scalars: impl IntoIterator<Item = ScalarExpr>) -> Mfp {
         for mut scalar in scalars {
             scalar.permute(&|c| self.projection[c]);
@@ -93,7 +94,8 @@ impl Mfp {
         self
     }
 
-    /// Peels Map, Filter and Project off the top of a plan: the block that they are, and the plan below.
+    /// Peels Map, Filter and Project off the top of a plan: the block that they are, and the plan
+    /// below.
     pub fn extract_from(mir: &Mir) -> (Mfp, &Mir) {
         match mir {
             Mir::Map { input, scalars } => {
@@ -215,8 +217,9 @@ impl Mfp {
         needed
     }
 
-    /// Adapts the block to another layout of its input: input column `c` is found at `map(c)` of `input_arity` columns. `map` is
-    /// only asked for the columns in [`Mfp::demand`]; expressions that nothing needs are dropped.
+    /// Adapts the block to another layout of its input: input column `c` is found at `map(c)` of
+    /// `input_arity` columns. `map` is only asked for the columns in [`Mfp::demand`]; expressions
+    /// that nothing needs are dropped.
     pub fn permute_input(&mut self, map: &dyn Fn(usize) -> usize, input_arity: usize) {
         self.drop_unused();
         let old = self.input_arity;

@@ -15,7 +15,8 @@ impl Mfp {
         self.normalize_predicates(fails);
     }
 
-    /// Folds constants in every expression. Returns whether any column of the block can raise an error when it is read.
+    /// Folds constants in every expression. Returns whether any column of the block can raise an
+    /// error when it is read.
     fn fold(&mut self) -> bool {
         let ctx = EvalCtx::default();
         let mut fails = vec![false; self.input_arity];
@@ -37,7 +38,8 @@ impl Mfp {
         fails.contains(&true)
     }
 
-    /// Gives every computed subexpression a column, one for equal ones; [`Mfp::inline_single_uses`] undoes what was not shared.
+    /// Gives every computed subexpression a column, one for equal ones; [`Mfp::inline_single_uses`]
+    /// undoes what was not shared.
     fn share_subexpressions(&mut self) {
         let mut shared = Shared {
             input_arity: self.input_arity,
@@ -76,7 +78,8 @@ impl Mfp {
         uses
     }
 
-    /// Moves an expression that is read once to where it is read, and constants and columns to every place.
+    /// Moves an expression that is read once to where it is read, and constants and columns to
+    /// every place.
     fn inline_single_uses(&mut self) {
         let uses = self.uses();
         let input_arity = self.input_arity;
@@ -150,10 +153,11 @@ impl Mfp {
         self.projection.iter_mut().for_each(|c| *c = moved[*c]);
     }
 
-    /// Splits conjunctions, drops predicates that are always true or repeated, and orders the rest by what they need.
+    /// Splits conjunctions, drops predicates that are always true or repeated, and orders the rest
+    /// by what they need.
     ///
-    /// A conjunction that folding brought to light is split only if it cannot fail: the error of one conjunct beats the NULL of
-    /// another inside AND, but not between predicates.
+    /// A conjunction that folding brought to light is split only if it cannot fail: the error of
+    /// one conjunct beats the NULL of another inside AND, but not between predicates.
     fn normalize_predicates(&mut self, columns_fail: bool) {
         for (_, predicate) in std::mem::take(&mut self.predicates) {
             let fails = columns_fail || predicate.contains_error_potential();
@@ -195,7 +199,8 @@ impl Shared {
         column
     }
 
-    /// Replaces what the expression certainly evaluates by columns. What it may skip stays inside, so that it can be skipped.
+    /// Replaces what the expression certainly evaluates by columns. What it may skip stays inside,
+    /// so that it can be skipped.
     fn share_arguments(&mut self, expression: &mut ScalarExpr) {
         match expression {
             ScalarExpr::Call { func, args, .. } if is_lazy(*func) => {

@@ -1,8 +1,9 @@
 //! The fast path: a block prepared for running over packed rows.
 //!
-//! The row is walked twice at most: once to decode the columns that predicates need, and, if the row is kept, once more to decode
-//! what remaining expressions need and to find the bytes of the columns that are output as they are. Any error is left to
-//! [`Mfp::eval_temporal`], which knows whether it matters.
+//! The row is walked twice at most: once to decode the columns that predicates need, and, if the
+//! row is kept, once more to decode what remaining expressions need and to find the bytes of the
+//! columns that are output as they are. Any error is left to [`Mfp::eval_temporal`], which knows
+//! whether it matters.
 
 mod members;
 mod prepare;
@@ -29,7 +30,8 @@ impl MfpScratch {
     }
 }
 
-/// An [`Mfp`] prepared for evaluation. Expressions are renumbered to read the slots of decoded and computed values.
+/// An [`Mfp`] prepared for evaluation. Expressions are renumbered to read the slots of decoded and
+/// computed values.
 #[derive(Clone, Debug)]
 pub struct MfpPlan {
     mfp: Mfp,
@@ -175,7 +177,8 @@ impl MfpPlan {
         Ok(self.run(row, output, arena)?.map(|_| output.finish_row()))
     }
 
-    /// As [`MfpPlan::evaluate`], over the columns of several packed rows one after another (key and value of an arrangement).
+    /// As [`MfpPlan::evaluate`], over the columns of several packed rows one after another (key and
+    /// value of an arrangement).
     #[inline]
     pub fn evaluate_parts(
         &self,
@@ -200,8 +203,8 @@ impl MfpPlan {
             .map(|_| output.finish_row()))
     }
 
-    /// As [`MfpPlan::evaluate`], appending the output row's datums to `output`. Returns whether the row was kept; `output` is
-    /// unchanged if not.
+    /// As [`MfpPlan::evaluate`], appending the output row's datums to `output`. Returns whether the
+    /// row was kept; `output` is unchanged if not.
     #[inline]
     pub fn evaluate_into(
         &self,

@@ -5,7 +5,8 @@ use crate::scalar::{Func, ScalarExpr, Unmaterializable};
 use repr::{SqlError, SqlState, SqlType, Timestamp};
 
 impl Mfp {
-    /// Turns the predicates that compare `mz_now()` with an expression of the row into temporal bounds.
+    /// Turns the predicates that compare `mz_now()` with an expression of the row into temporal
+    /// bounds.
     ///
     /// # Errors
     /// 0A000 if `mz_now()` occurs anywhere else.
@@ -23,7 +24,8 @@ impl Mfp {
         if leftover { Err(unsupported()) } else { Ok(()) }
     }
 
-    /// Replaces `mz_now()` by a time and applies temporal bounds as ordinary predicates: for reads at one time.
+    /// Replaces `mz_now()` by a time and applies temporal bounds as ordinary predicates: for reads
+    /// at one time.
     pub fn fix_time(&mut self, time: Timestamp) {
         self.visit_expressions_mut(&mut |e| e.fix_time(time));
         let now = ScalarExpr::literal(repr::Datum::MzTimestamp(time), SqlType::MzTimestamp);

@@ -13,8 +13,9 @@ const KEYS_MAX: usize = 16;
 const CONSTANT_ROWS_MAX: usize = 1000;
 
 impl Mir {
-    /// Sets of columns, ascending, whose values (NULL being equal to NULL) no two rows share; every row then occurs once. The empty
-    /// set: there is at most one row. The list is not complete and has no set that includes another.
+    /// Sets of columns, ascending, whose values (NULL being equal to NULL) no two rows share; every
+    /// row then occurs once. The empty set: there is at most one row. The list is not complete and
+    /// has no set that includes another.
     pub fn keys(&self) -> Vec<Vec<usize>> {
         crate::budget::checkpoint();
         let keys = match self {
@@ -170,8 +171,9 @@ fn fixed_columns(predicate: &ScalarExpr, fixed: &mut BTreeSet<usize>) {
     }
 }
 
-/// Adds one input after the other. Where the columns that an input is joined by contain a key of it, each row of the other side
-/// meets at most one of its rows, and the other side's keys stay keys.
+/// Adds one input after the other. Where the columns that an input is joined by contain a key of
+/// it, each row of the other side meets at most one of its rows, and the other side's keys stay
+/// keys.
 fn joined(inputs: &[Mir], equivalences: &[Vec<ScalarExpr>]) -> Vec<Vec<usize>> {
     let mut keys: Vec<Vec<usize>> = vec![vec![]];
     let mut start = 0;
@@ -206,7 +208,8 @@ fn joined(inputs: &[Mir], equivalences: &[Vec<ScalarExpr>]) -> Vec<Vec<usize>> {
     keys
 }
 
-/// The columns in `of` that must equal an expression over columns in `by`, or over none (a constant).
+/// The columns in `of` that must equal an expression over columns in `by`, or over none (a
+/// constant).
 fn determined(
     equivalences: &[Vec<ScalarExpr>],
     of: std::ops::Range<usize>,

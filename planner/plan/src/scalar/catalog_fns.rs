@@ -1,7 +1,8 @@
 //! Functions that look something up in the catalog of the session.
 //!
-//! An evaluation finds the catalog in its [`EvalCtx`]; dataflows have none, and there these functions raise 0A000. What they mean
-//! is PostgreSQL's; names are resolved and printed along the session's search path.
+//! An evaluation finds the catalog in its [`EvalCtx`]; dataflows have none, and there these
+//! functions raise 0A000. What they mean is PostgreSQL's; names are resolved and printed along the
+//! session's search path.
 
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::{EvalResult, FuncDef};
@@ -76,14 +77,16 @@ pub enum FunctionPart {
 
 /// One catalog as one session sees it.
 ///
-/// OIDs that name nothing give `None`, which becomes NULL (or the bare number, where a name is printed).
+/// OIDs that name nothing give `None`, which becomes NULL (or the bare number, where a name is
+/// printed).
 pub trait CatalogFns: fmt::Debug + Send + Sync {
     /// The object that a name means, as written in SQL: folded, quoted, qualified.
     ///
     /// # Errors
     /// If the text is not a name, or names nothing (42P01, 42704, 42883).
     fn lookup(&self, kind: RegKind, name: &str) -> Result<u32, SqlError>;
-    /// The name as SQL would have to write it: quoted, and qualified where the search path does not lead to it.
+    /// The name as SQL would have to write it: quoted, and qualified where the search path does not
+    /// lead to it.
     fn display(&self, kind: RegKind, oid: u32) -> Option<String>;
     fn is_visible(&self, kind: Visible, oid: u32) -> Option<bool>;
     fn role_name(&self, oid: u32) -> Option<String>;
@@ -101,7 +104,8 @@ pub trait CatalogFns: fmt::Debug + Send + Sync {
     fn comment(&self, class: Option<&str>, object: u32, column: i32) -> Option<String>;
     /// An enum type with the labels that it has now.
     fn enum_type(&self, oid: u32) -> Option<Arc<EnumType>>;
-    /// Whether a role has one of the privileges `wanted`; without a role, that of the session. Roles and objects are given by OID or name.
+    /// Whether a role has one of the privileges `wanted`; without a role, that of the session.
+    /// Roles and objects are given by OID or name.
     ///
     /// # Errors
     /// If a name or privilege does not exist.
@@ -116,7 +120,8 @@ pub trait CatalogFns: fmt::Debug + Send + Sync {
     fn default_privileges(&self, kind: &str, owner: u32) -> Option<Vec<String>>;
     /// The value of a session setting.
     fn setting(&self, name: &str) -> Option<String>;
-    /// The full name of the sequence that belongs to a column. The table is written as in SQL, the column as it is.
+    /// The full name of the sequence that belongs to a column. The table is written as in SQL, the
+    /// column as it is.
     ///
     /// # Errors
     /// If there is no such table or column.
@@ -153,7 +158,8 @@ pub fn parse(catalog: &dyn CatalogFns, kind: RegKind, text: &str) -> Result<u32,
     }
 }
 
-/// Whether values of a type are written with names of the catalog: a reg* type, also within arrays and rows.
+/// Whether values of a type are written with names of the catalog: a reg* type, also within arrays
+/// and rows.
 pub fn has_names(ty: &SqlType) -> bool {
     match ty {
         SqlType::Array(element) => has_names(element),
@@ -200,7 +206,8 @@ pub fn with_names<'a>(
     }
 }
 
-/// The value that a text means in a type that [`has_names`], or in an enum type with the labels that it has now.
+/// The value that a text means in a type that [`has_names`], or in an enum type with the labels
+/// that it has now.
 ///
 /// # Errors
 /// Those of [`parse`], and of texts that are no arrays.
@@ -578,7 +585,8 @@ pub(super) static TABLE: &[FuncDef] = &[
     .corrects("description", Level(1)),
     // What release 0.1.0 has in its place: it knows no comments.
     FuncDef::strict("description", |_, _, _, _| Ok(Datum::Null)).nullable(),
-    // Definitions of kinds of objects that do not exist: triggers, partitions, extended statistics, grants.
+    // Definitions of kinds of objects that do not exist: triggers, partitions, extended statistics,
+    // grants.
     FuncDef::strict("no_such_object", |_, _, _, _| Ok(Datum::Null)).nullable(),
     // Kinds of relations that do not exist: published ones, those of other sessions.
     FuncDef::strict("never", |_, _, _, _| Ok(Datum::FALSE)),

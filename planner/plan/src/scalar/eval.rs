@@ -1,8 +1,9 @@
 //! Evaluation of scalar expressions.
 //!
-//! Errors and NULL follow three rules that make the result independent of the order in which an optimizer arranges things:
-//! a function evaluates all of its arguments, from left to right, before it looks for NULL; AND and OR are decided by a FALSE or
-//! a TRUE argument whatever the other arguments are, errors included, and else raise the least error of their arguments; CASE and
+//! Errors and NULL follow three rules that make the result independent of the order in which an
+//! optimizer arranges things: a function evaluates all of its arguments, from left to right, before
+//! it looks for NULL; AND and OR are decided by a FALSE or a TRUE argument whatever the other
+//! arguments are, errors included, and else raise the least error of their arguments; CASE and
 //! COALESCE evaluate only what they need.
 
 mod context;
@@ -46,9 +47,11 @@ impl ScalarExpr {
     /// The value over a row of these columns.
     ///
     /// # Errors
-    /// What the functions raise; parameters and statement values that were never replaced are internal errors.
+    /// What the functions raise; parameters and statement values that were never replaced are
+    /// internal errors.
     ///
-    /// A function with a bug panics: callers evaluate within [`crate::guarded`], once for as much work as can be given up together.
+    /// A function with a bug panics: callers evaluate within [`crate::guarded`], once for as much
+    /// work as can be given up together.
     #[inline]
     pub fn eval<'a>(
         &'a self,
@@ -185,12 +188,14 @@ fn run<'a>(
     Ok(value)
 }
 
-/// The longest text that a function makes, in bytes: one row has to fit into a message and into memory.
+/// The longest text that a function makes, in bytes: one row has to fit into a message and into
+/// memory.
 pub(crate) const TEXT_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// A value that is longer is worth a look at how much there is.
 const LONG_BYTES: usize = 4096;
 
-/// Calls within calls may each double a text, and a statement may have thousands of them side by side.
+/// Calls within calls may each double a text, and a statement may have thousands of them side by
+/// side.
 #[cold]
 fn check_memory(bytes: usize, arena: &RowArena) -> Result<(), SqlError> {
     if bytes > TEXT_BYTES_MAX {

@@ -1,11 +1,13 @@
 //! The scalar functions: tables of named implementations.
 //!
-//! A function is known by its stable name, which is the one that plans are encoded with: PostgreSQL's internal name
-//! (`pg_proc.prosrc`) where PostgreSQL has the function, else a descriptive one. Overloads are distinct functions; arguments
-//! already have the exact type that the implementation expects. Each family is one file with one table; [`all`] chains the tables.
+//! A function is known by its stable name, which is the one that plans are encoded with:
+//! PostgreSQL's internal name (`pg_proc.prosrc`) where PostgreSQL has the function, else a
+//! descriptive one. Overloads are distinct functions; arguments already have the exact type that
+//! the implementation expects. Each family is one file with one table; [`all`] chains the tables.
 //!
-//! What some functions return depends on settings such as the time zone. Those go by the settings of whoever evaluates them, until
-//! they are bound to some ([`Func::bound_to`]): then a plan means the same wherever it runs.
+//! What some functions return depends on settings such as the time zone. Those go by the settings
+//! of whoever evaluates them, until they are bound to some ([`Func::bound_to`]): then a plan means
+//! the same wherever it runs.
 
 use crate::scalar::eval::EvalCtx;
 use repr::format::FormatCtx;
@@ -41,8 +43,8 @@ pub use text::quote::{quote_ident, quote_literal};
 /// What an implementation returns.
 pub type EvalResult<'a> = Result<Datum<'a>, SqlError>;
 
-/// An implementation over evaluated arguments. `ty` is the result type of the call, typmod included; results that need memory
-/// borrow from the arena.
+/// An implementation over evaluated arguments. `ty` is the result type of the call, typmod
+/// included; results that need memory borrow from the arena.
 pub type EvalFn = for<'a> fn(
     ctx: &EvalCtx,
     ty: &SqlType,
@@ -87,7 +89,8 @@ pub struct FuncDef {
     pub introduces_nulls: bool,
     /// The function whose result is the negation of this one's (`lt` and `ge`), NULL going to NULL.
     pub negation: Option<&'static str>,
-    /// The function that gives the same result with its two arguments exchanged (`lt` and `gt`, `eq` and itself).
+    /// The function that gives the same result with its two arguments exchanged (`lt` and `gt`,
+    /// `eq` and itself).
     pub commuted: Option<&'static str>,
     /// Depends on settings (time zone, styles): not to be folded before it is known whose they are.
     session_dependent: bool,
@@ -194,7 +197,8 @@ impl FuncDef {
         }
     }
 
-    /// Marks a function that releases of lower levels do not have: below this level its use is refused.
+    /// Marks a function that releases of lower levels do not have: below this level its use is
+    /// refused.
     pub(crate) const fn since(self, level: Level) -> FuncDef {
         FuncDef {
             since: level,
@@ -202,8 +206,9 @@ impl FuncDef {
         }
     }
 
-    /// Marks a function that gives another result than `name`, which it replaces from this level on. `name` stays in its table, and does what it always did: a stored plan
-    /// means the same on every node. Only this one is used by the planner.
+    /// Marks a function that gives another result than `name`, which it replaces from this level
+    /// on. `name` stays in its table, and does what it always did: a stored plan means the same on
+    /// every node. Only this one is used by the planner.
     pub(crate) const fn corrects(self, name: &'static str, since: Level) -> FuncDef {
         FuncDef {
             since,
@@ -212,7 +217,8 @@ impl FuncDef {
         }
     }
 
-    /// Whether a call has a value only inside `with_operands`. It is no constant, although its argument is one.
+    /// Whether a call has a value only inside `with_operands`. It is no constant, although its
+    /// argument is one.
     pub fn is_operand(&self) -> bool {
         matches!(self.kind, Kind::Lazy(LazyKind::Operand))
     }
@@ -291,11 +297,13 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         .chain(super::catalog_fns::REG.iter().flatten())
 }
 
-/// A function of the tables, perhaps bound to settings. Identity, order and encoding go by the stable name and the settings.
+/// A function of the tables, perhaps bound to settings. Identity, order and encoding go by the
+/// stable name and the settings.
 #[derive(Clone, Copy)]
 pub struct Func {
     def: &'static FuncDef,
-    /// What it goes by in place of the evaluation's settings. Only functions that depend on settings have some.
+    /// What it goes by in place of the evaluation's settings. Only functions that depend on
+    /// settings have some.
     settings: Option<FormatCtx>,
 }
 
@@ -333,8 +341,8 @@ impl Func {
         self.def
     }
 
-    /// The function as it is under these settings, whoever evaluates it. One that is bound already stays as it is, and so does one that
-    /// looks into the catalog: that is not part of a plan.
+    /// The function as it is under these settings, whoever evaluates it. One that is bound already
+    /// stays as it is, and so does one that looks into the catalog: that is not part of a plan.
     pub fn bound_to(self, settings: &FormatCtx) -> Func {
         let binds = self.session_dependent() && !self.def.reads_catalog;
         Func {
@@ -363,7 +371,8 @@ impl Func {
         self.def.negation.map(Func::get)
     }
 
-    /// The function that stands for this one where all nodes understand `level` and no more; `None` if there is none.
+    /// The function that stands for this one where all nodes understand `level` and no more; `None`
+    /// if there is none.
     pub fn at_level(self, level: Level) -> Option<Func> {
         let mut func = self;
         while func.def.since > level {
@@ -375,7 +384,8 @@ impl Func {
         Some(func)
     }
 
-    /// The function that gets this one's result right: a plan that names this one has to be made again.
+    /// The function that gets this one's result right: a plan that names this one has to be made
+    /// again.
     pub fn corrected_by(self) -> Option<Func> {
         static INDEX: OnceLock<HashMap<&'static str, &'static str>> = OnceLock::new();
         let index = INDEX.get_or_init(|| {
@@ -511,7 +521,8 @@ mod tests {
         }
     }
 
-    /// Plans name functions; two of one name, or a dangling reference, would change what a stored plan means.
+    /// Plans name functions; two of one name, or a dangling reference, would change what a stored
+    /// plan means.
     #[test]
     fn names_are_unique_and_references_resolve() {
         let mut seen = std::collections::BTreeSet::new();

@@ -1,15 +1,18 @@
 //! Operands that an expression reads several times, but has and evaluates only once.
 //!
-//! `with_operands(a, b, body)` is the value of `body`, in which `operand(0)` stands for `a` and `operand(1)` for `b`:
+//! `with_operands(a, b, body)` is the value of `body`, in which `operand(0)` stands for `a` and
+//! `operand(1)` for `b`:
 //!
 //! ```text
 //! f(x) BETWEEN 1 AND 2    with_operands(f(x), operand(0) >= 1 AND operand(0) <= 2)
 //! ```
 //!
-//! An operand is evaluated when it is first read, and its value or error is kept. So the call means the same as `body` with copies of the operands.
+//! An operand is evaluated when it is first read, and its value or error is kept. So the call means
+//! the same as `body` with copies of the operands.
 //!
-//! `operand` refers to the innermost body around it. A rewrite may move or copy a whole call, and put other whole expressions into its body. It must not take a part
-//! that reads an operand out of the body, or evaluate it as a constant.
+//! `operand` refers to the innermost body around it. A rewrite may move or copy a whole call, and
+//! put other whole expressions into its body. It must not take a part that reads an operand out of
+//! the body, or evaluate it as a constant.
 
 use super::ScalarExpr;
 use super::eval::{Columns, EvalCtx};
@@ -34,8 +37,9 @@ impl ScalarExpr {
         }
     }
 
-    /// Replaces each `with_operands` by its body with copies of the operands, for nodes that do not know it. Returns false, and leaves an expression that is of no use,
-    /// if that would be too large.
+    /// Replaces each `with_operands` by its body with copies of the operands, for nodes that do not
+    /// know it. Returns false, and leaves an expression that is of no use, if that would be too
+    /// large.
     #[must_use]
     pub fn copy_operands(&mut self) -> bool {
         let mut copied = 0;

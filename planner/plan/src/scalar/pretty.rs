@@ -1,6 +1,7 @@
 //! Definitions without the parentheses that only a parser needs, as psql's `\d` shows them.
 
-/// Takes off the parentheses around the whole, around what is converted, and around the terms of AND, OR and NOT.
+/// Takes off the parentheses around the whole, around what is converted, and around the terms of
+/// AND, OR and NOT.
 pub fn pretty(text: &str) -> String {
     let pairs = pairs(text);
     let mut dropped = vec![];

@@ -1,7 +1,9 @@
 //! What the functions of sequences, of advisory locks, and `pg_notify` ask the session.
 //!
-//! `nextval` may have to wait until numbers are reserved, and evaluation never waits. So an evaluation that meets such a call ends, and tells what was asked. The session finds
-//! the answer and evaluates the expression again, with all answers so far. Each call is asked once: an expression is a function of its row and the answers.
+//! `nextval` may have to wait until numbers are reserved, and evaluation never waits. So an
+//! evaluation that meets such a call ends, and tells what was asked. The session finds the answer
+//! and evaluates the expression again, with all answers so far. Each call is asked once: an
+//! expression is a function of its row and the answers.
 
 use repr::{SqlError, SqlState};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -29,8 +31,8 @@ pub enum SequenceCall {
     UnlockAll,
     /// `pg_notify(channel, payload)`.
     Notify { channel: String, payload: String },
-    /// `pg_cancel_backend(pid)` or `pg_terminate_backend(pid)`; the answer is whether there was such a
-    /// session.
+    /// `pg_cancel_backend(pid)` or `pg_terminate_backend(pid)`; the answer is whether there was
+    /// such a session.
     Stop { pid: i32, terminate: bool },
 }
 
@@ -133,7 +135,8 @@ impl SequenceAnswers {
         self.asked().answers.push(value);
     }
 
-    /// The answer to a call, or an error that ends the evaluation. AND and OR pass over errors, so there may be further calls until it ends.
+    /// The answer to a call, or an error that ends the evaluation. AND and OR pass over errors, so
+    /// there may be further calls until it ends.
     pub(crate) fn ask(&self, call: SequenceCall) -> Result<Option<i64>, SqlError> {
         let mut asked = self.asked();
         let AnswerLog {

@@ -24,7 +24,8 @@ const PRIVILEGES: [(char, &str); 14] = [
     ('A', "ALTER SYSTEM"),
 ];
 
-/// A row for each privilege of each element: grantor, grantee (0: everybody), privilege, whether it may be granted on.
+/// A row for each privilege of each element: grantor, grantee (0: everybody), privilege, whether it
+/// may be granted on.
 pub(super) fn exploded(ctx: &EvalCtx, items: Datum<'_>) -> Result<TableRows, SqlError> {
     let mut rows: Vec<(Row, Diff)> = vec![];
     for item in items.unwrap_array().iter() {
@@ -71,7 +72,8 @@ pub(super) fn exploded(ctx: &EvalCtx, items: Datum<'_>) -> Result<TableRows, Sql
     Ok(Box::new(rows.into_iter()))
 }
 
-/// The role's name at the start, which is quoted if it has other characters than letters, and what follows.
+/// The role's name at the start, which is quoted if it has other characters than letters, and what
+/// follows.
 fn name(text: &str) -> Option<(String, &str)> {
     let Some(mut rest) = text.strip_prefix('"') else {
         let end = text.find(['=', '/']).unwrap_or(text.len());

@@ -1,4 +1,5 @@
-//! Functions that return their rows in step: `ROWS FROM (f(), g())`, and several in one select list.
+//! Functions that return their rows in step: `ROWS FROM (f(), g())`, and several in one select
+//! list.
 
 use super::{TableFunc, TableRows};
 use crate::scalar::eval::EvalCtx;

@@ -1,4 +1,5 @@
-//! Aggregates over frames. From one frame to the next rows come and go: most aggregates can take a value away again, and min and max remember what may still be best.
+//! Aggregates over frames. From one frame to the next rows come and go: most aggregates can take a
+//! value away again, and min and max remember what may still be best.
 
 use super::ORDERED_FLOATS_MAX;
 use super::exact::ExactSum;
@@ -53,7 +54,8 @@ pub(super) struct Floats {
     neg_infinities: i64,
 }
 
-/// The aggregate of a frame's values, which come in the order of the window. `moves`: see [`ORDERED_FLOATS_MAX`].
+/// The aggregate of a frame's values, which come in the order of the window. `moves`: see
+/// [`ORDERED_FLOATS_MAX`].
 pub(crate) fn aggregate<'a>(
     func: &AggregateFunc,
     moves: bool,
@@ -172,7 +174,8 @@ impl FrameState {
         Ok(true)
     }
 
-    /// Takes in the value at a position, behind all others of its part, or takes the first of a part away.
+    /// Takes in the value at a position, behind all others of its part, or takes the first of a
+    /// part away.
     fn change(
         &mut self,
         func: &AggregateFunc,

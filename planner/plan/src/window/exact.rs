@@ -7,7 +7,8 @@ const DIGITS: usize = 68;
 /// The exponent of the least bit.
 const LEAST: i32 = -1074;
 
-/// A sum of finite floats. Each digit has room for carries: they are passed on when the sum is read, which has to happen before 2^31 numbers were added or taken away.
+/// A sum of finite floats. Each digit has room for carries: they are passed on when the sum is
+/// read, which has to happen before 2^31 numbers were added or taken away.
 #[derive(Clone)]
 pub(super) struct ExactSum([i64; DIGITS]);
 
@@ -54,7 +55,8 @@ impl ExactSum {
             }
         }
         let highest = digits.iter().rposition(|digit| *digit != 0).unwrap_or(0);
-        // Three digits have more bits than a float; of those below only matters whether there are any.
+        // Three digits have more bits than a float; of those below only matters whether there are
+        // any.
         let lowest = highest.saturating_sub(2);
         let top = digits[lowest..=highest].iter().rev();
         let mut top = top.fold(0u128, |top, digit| top << DIGIT | u128::from(*digit));

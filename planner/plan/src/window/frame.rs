@@ -79,7 +79,8 @@ fn find(
     Ok(true)
 }
 
-/// Moves the edge to the first row that does not lie before what the current row reaches, or, as the end, to the first one that lies behind it.
+/// Moves the edge to the first row that does not lie before what the current row reaches, or, as
+/// the end, to the first one that lies behind it.
 fn search(
     edge: &mut usize,
     reach: &Operand,

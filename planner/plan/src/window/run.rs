@@ -21,7 +21,8 @@ pub struct Spec<'p> {
     pub functions: &'p [WindowExpr],
 }
 
-/// The state of a computation over one partition. It can stop anywhere and go on later, with the same rows.
+/// The state of a computation over one partition. It can stop anywhere and go on later, with the
+/// same rows.
 pub struct Evaluation {
     /// The position whose values come next.
     next: usize,
@@ -130,8 +131,9 @@ impl Evaluation {
         }
     }
 
-    /// Appends the functions' values at the next position to a row; false if the steps end before, and nothing was appended. A step is a row that is looked at: each position takes
-    /// one at least.
+    /// Appends the functions' values at the next position to a row; false if the steps end before,
+    /// and nothing was appended. A step is a row that is looked at: each position takes one at
+    /// least.
     ///
     /// # Errors
     /// Of the whole partition: it has no values then.

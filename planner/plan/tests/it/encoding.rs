@@ -503,7 +503,8 @@ fn unknown_functions_do_not_decode() {
     assert!(repr::codec::decode::<Func>(1..=1, LIMIT_BYTES, &unknown).is_err());
 }
 
-/// What could not be read again is not stored: a client may nest expressions, and the optimizer puts them into one another.
+/// What could not be read again is not stored: a client may nest expressions, and the optimizer
+/// puts them into one another.
 #[test]
 fn plans_that_nest_too_deeply_are_refused() {
     let nested = |depth: usize| {

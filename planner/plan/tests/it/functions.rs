@@ -1,5 +1,5 @@
-//! What functions return: one expression per line, its value or error below. Values agree with PostgreSQL 15 unless a comment in
-//! the script says otherwise.
+//! What functions return: one expression per line, its value or error below. Values agree with
+//! PostgreSQL 15 unless a comment in the script says otherwise.
 
 use crate::term;
 use plan::scalar::EvalCtx;

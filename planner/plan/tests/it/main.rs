@@ -1,5 +1,5 @@
-//! Tests of the crate from outside: golden scripts over a small notation for expressions and plans, and laws checked on random
-//! expressions.
+//! Tests of the crate from outside: golden scripts over a small notation for expressions and plans,
+//! and laws checked on random expressions.
 
 mod encoding;
 mod functions;

@@ -1,4 +1,5 @@
-//! The notation of the scripts: `int4pl(#0, 1)`, `'2020-01-01'::date`, `filter([gt(#1, 2)], get(t))`.
+//! The notation of the scripts: `int4pl(#0, 1)`, `'2020-01-01'::date`,
+//! `filter([gt(#1, 2)], get(t))`.
 
 use plan::agg::{AggregateExpr, AggregateFunc};
 use plan::mir::{ColumnOrder, Id, JoinImplementation, Mir};
@@ -169,7 +170,8 @@ fn literal(text: &str, ty: SqlType) -> ScalarExpr {
     }
 }
 
-/// A scalar expression. A call without type annotation has the type `text`, which only matters to functions that look at it.
+/// A scalar expression. A call without type annotation has the type `text`, which only matters to
+/// functions that look at it.
 pub fn scalar(term: &Term) -> ScalarExpr {
     match term {
         Term::Column(c) => ScalarExpr::Column(*c),

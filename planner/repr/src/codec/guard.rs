@@ -2,8 +2,8 @@
 //!
 //! bincode allocates strings and byte vectors by their claimed length before it looks at how many
 //! bytes there are. Asking it for borrowed strings and bytes instead makes it look first. Sequences
-//! are safe as they are: serde caps what it reserves for them. Maps of other crates may not, so here
-//! they are told of few entries.
+//! are safe as they are: serde caps what it reserves for them. Maps of other crates may not, so
+//! here they are told of few entries.
 
 use std::fmt;
 use std::marker::PhantomData;

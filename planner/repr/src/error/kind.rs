@@ -91,8 +91,8 @@ impl SqlError {
         )
     }
 
-    /// Whether computing a row can fail like this: a division by zero, a subquery with several rows,
-    /// a value outside of its domain, an argument that a function does not support.
+    /// Whether computing a row can fail like this: a division by zero, a subquery with several
+    /// rows, a value outside of its domain, an argument that a function does not support.
     pub fn may_be_of_a_row(&self) -> bool {
         let is_of_class = matches!(
             self.sqlstate.class(),

@@ -1,11 +1,13 @@
-//! SQLSTATE codes, with the names that PostgreSQL gives their conditions (PostgreSQL 15, appendix A).
+//! SQLSTATE codes, with the names that PostgreSQL gives their conditions (PostgreSQL 15, appendix
+//! A).
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 
 /// Five digits or capital letters. The first two are the class.
 ///
-/// Any such code can occur, not only those with a name here: RAISE and newer nodes choose their own.
+/// Any such code can occur, not only those with a name here: RAISE and newer nodes choose their
+/// own.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SqlState([u8; 5]);
 

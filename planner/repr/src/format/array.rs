@@ -17,7 +17,8 @@ fn malformed(text: &str, detail: &str) -> SqlError {
     }
 }
 
-/// The most elements that text may have: they are gathered before they are packed. More than functions make, so that each array can be read again.
+/// The most elements that text may have: they are gathered before they are packed. More than
+/// functions make, so that each array can be read again.
 const ELEMENTS_MAX: usize = 1 << 24;
 
 fn too_many_elements() -> SqlError {

@@ -122,8 +122,8 @@ pub(crate) fn parse_iso_date(text: &[u8]) -> Option<Date> {
     Date::from_civil(year, digits(&[m1, m2])?, digits(&[d1, d2])?).ok()
 }
 
-/// `YYYY-MM-DD[ HH:MM:SS[.ffffff][+HH[:MM]]]`: the local time and the seconds east of UTC. What does not
-/// look exactly like this, or is out of range, is left to the general way.
+/// `YYYY-MM-DD[ HH:MM:SS[.ffffff][+HH[:MM]]]`: the local time and the seconds east of UTC. What
+/// does not look exactly like this, or is out of range, is left to the general way.
 pub(crate) fn parse_iso_moment(text: &str) -> Option<(PgTimestamp, Option<i32>)> {
     let (date, rest) = text.as_bytes().split_at_checked(10)?;
     let midnight = parse_iso_date(date)?.to_timestamp().ok()?;
@@ -214,7 +214,8 @@ pub(super) fn parse_timestamptz(text: &str, ctx: &FormatCtx) -> Result<PgTimesta
     })
 }
 
-/// Reads a date and time; `place` turns it into the type's idea of a moment, given the zone in the text.
+/// Reads a date and time; `place` turns it into the type's idea of a moment, given the zone in the
+/// text.
 fn parse_moment(
     text: &str,
     ctx: &FormatCtx,
@@ -246,7 +247,8 @@ fn parse_moment(
     PgTimestamp::from_micros(placed.0).map_err(|_| out_of_range())
 }
 
-/// The zone of a timestamp that is given apart from it: an offset, whose sign is positive to the east, or a name.
+/// The zone of a timestamp that is given apart from it: an offset, whose sign is positive to the
+/// east, or a name.
 ///
 /// # Errors
 /// No such zone.

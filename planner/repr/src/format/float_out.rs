@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-/// Writes a `double precision`: with `extra_float_digits` above zero as few digits as tell it apart,
-/// else `15 + extra_float_digits` significant ones.
+/// Writes a `double precision`: with `extra_float_digits` above zero as few digits as tell it
+/// apart, else `15 + extra_float_digits` significant ones.
 ///
 /// # Errors
 /// Only those of `out`.
@@ -55,9 +55,9 @@ enum Precision {
     Double,
 }
 
-/// The shortest decimal that reads back as the same float, in Rust's scientific form. Postgres differs
-/// from Rust in two details: of two equally near decimals it takes the even one, and it never takes
-/// one that lies exactly between two floats.
+/// The shortest decimal that reads back as the same float, in Rust's scientific form. Postgres
+/// differs from Rust in two details: of two equally near decimals it takes the even one, and it
+/// never takes one that lies exactly between two floats.
 fn shortest(value: f64, precision: Precision) -> String {
     let (text, digits_max, ties_from, integer_bits) = match precision {
         Precision::Single => (format!("{:e}", value as f32), 9, 7, 24),

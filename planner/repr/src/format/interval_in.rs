@@ -1,5 +1,5 @@
-//! Intervals from text: PostgreSQL's verbose form and the SQL standard's; ISO 8601's is in `iso`. The rules are PostgreSQL 15's, with
-//! its tolerance for odd spellings.
+//! Intervals from text: PostgreSQL's verbose form and the SQL standard's; ISO 8601's is in `iso`.
+//! The rules are PostgreSQL 15's, with its tolerance for odd spellings.
 
 mod iso;
 

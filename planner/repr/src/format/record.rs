@@ -51,7 +51,8 @@ pub(super) fn parse<'a>(
     Ok(arena.make_datum(|packer| packer.push_record(fields)))
 }
 
-/// The text of a field without its quotes, and what follows it; `None` if the field does not end. Quotes may begin and end anywhere in it.
+/// The text of a field without its quotes, and what follows it; `None` if the field does not end.
+/// Quotes may begin and end anywhere in it.
 fn take_field(text: &str) -> Option<(String, &str)> {
     let (mut field, mut is_quoted) = (String::new(), false);
     let mut chars = text.char_indices().peekable();

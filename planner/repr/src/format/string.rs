@@ -103,7 +103,8 @@ pub fn name_fit(text: &str) -> &str {
     &text[..end]
 }
 
-/// The one byte of a `"char"` as its text form: none for zero, `\ooo` beyond ASCII. This is what a datum of the type holds.
+/// The one byte of a `"char"` as its text form: none for zero, `\ooo` beyond ASCII. This is what a
+/// datum of the type holds.
 pub fn char_of_byte(byte: u8, arena: &RowArena) -> &str {
     match byte {
         0 => "",

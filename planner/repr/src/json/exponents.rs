@@ -18,7 +18,8 @@ thread_local! {
     static SHARED: Cell<Option<ExponentBudget>> = const { Cell::new(None) };
 }
 
-/// Runs `work` on input of a sender who is not trusted. All JSON that it reads may have any one number, and one more digit for each byte.
+/// Runs `work` on input of a sender who is not trusted. All JSON that it reads may have any one
+/// number, and one more digit for each byte.
 pub fn limit_exponents<T>(input_bytes: usize, work: impl FnOnce() -> T) -> T {
     struct RestoreBudget(Option<ExponentBudget>);
     impl Drop for RestoreBudget {

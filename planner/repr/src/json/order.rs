@@ -1,4 +1,5 @@
-//! PostgreSQL's order of `jsonb`, and keys: Object > Array > Boolean > Number > String > null. Containers with more parts are greater.
+//! PostgreSQL's order of `jsonb`, and keys: Object > Array > Boolean > Number > String > null.
+//! Containers with more parts are greater.
 
 use crate::SqlError;
 use std::cmp::Ordering;
@@ -25,7 +26,8 @@ impl PartialOrd for JsonbRef<'_> {
 
 impl Ord for JsonbRef<'_> {
     fn cmp(&self, other: &Self) -> Ordering {
-        // PostgreSQL holds a scalar alone as an array of one element, so that an array without any comes before all scalars.
+        // PostgreSQL holds a scalar alone as an array of one element, so that an array without any
+        // comes before all scalars.
         match (self.value(), other.value()) {
             (JsonValue::Array(array), _) if array.is_empty() && !other.is_container() => {
                 Ordering::Less
@@ -96,7 +98,8 @@ impl Hash for JsonbRef<'_> {
 }
 
 impl<'a> JsonbRef<'a> {
-    /// The representative of all values equal to this one: no number has zeros at the end of its fraction.
+    /// The representative of all values equal to this one: no number has zeros at the end of its
+    /// fraction.
     pub(crate) fn key_canonical(self, arena: &'a RowArena) -> JsonbRef<'a> {
         if self.is_canonical() {
             return self;

@@ -1,6 +1,7 @@
 //! `jsonpath`: the language in which parts of a `jsonb` value are asked for.
 //!
-//! A value is held as its text in the one form in which PostgreSQL shows it. [`JsonPath::parse`] reads that, or any other text.
+//! A value is held as its text in the one form in which PostgreSQL shows it. [`JsonPath::parse`]
+//! reads that, or any other text.
 
 mod lex;
 mod parse;

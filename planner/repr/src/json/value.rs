@@ -4,9 +4,11 @@
 //!
 //! * `null`, `false`, `true` and numbers are the packed datums that rows have for them.
 //! * A string is its UTF-8.
-//! * Arrays and objects have their parts one after another, then where each part ends, counted from the first part on, then the number of elements or members. All
-//!   of these numbers are little-endian, of 1, 2 or 4 bytes, whichever is the first that holds the length of all parts: the tag says which. The parts of a member are its key and
-//!   its value. Keys differ and are sorted by length, then by bytes, as in PostgreSQL.
+//! * Arrays and objects have their parts one after another, then where each part ends, counted from
+//!   the first part on, then the number of elements or members. All of these numbers are
+//!   little-endian, of 1, 2 or 4 bytes, whichever is the first that holds the length of all parts:
+//!   the tag says which. The parts of a member are its key and its value. Keys differ and are
+//!   sorted by length, then by bytes, as in PostgreSQL.
 //!
 //! These bytes are stored: tags are only appended.
 

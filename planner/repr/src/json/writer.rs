@@ -10,9 +10,9 @@ use crate::row::RowPacker;
 use crate::types::SqlType;
 use crate::{SqlError, SqlState};
 
-/// Builds a `jsonb` value piece by piece: a scalar, or what is between [`JsonbWriter::begin_array`] or
-/// [`JsonbWriter::begin_object`] and its [`JsonbWriter::end`]. In an object, each value comes after its key; of several with one key
-/// the last counts.
+/// Builds a `jsonb` value piece by piece: a scalar, or what is between [`JsonbWriter::begin_array`]
+/// or [`JsonbWriter::begin_object`] and its [`JsonbWriter::end`]. In an object, each value comes
+/// after its key; of several with one key the last counts.
 #[derive(Default)]
 pub struct JsonbWriter {
     out: Vec<u8>,
@@ -42,7 +42,8 @@ impl JsonbWriter {
     /// What was read from a text.
     ///
     /// # Errors
-    /// 22003 for a number that no numeric can be; 54000, 54001 if the value is too large or nests too deeply.
+    /// 22003 for a number that no numeric can be; 54000, 54001 if the value is too large or nests
+    /// too deeply.
     pub fn event(&mut self, event: Event<'_>) -> Result<(), SqlError> {
         match event {
             Event::Null => self.null(),
@@ -205,7 +206,8 @@ impl JsonbWriter {
         let mut bytes = self.out;
         if self.disordered {
             let mut sorted = JsonbWriter::new();
-            // SAFETY: these are the bytes of a value, but for the order of its keys, which only a search by key needs.
+            // SAFETY: these are the bytes of a value, but for the order of its keys, which only a
+            // search by key needs.
             sorted.put_sorted(unsafe { JsonbRef::from_bytes_unchecked(&bytes) })?;
             bytes = sorted.out;
         }

@@ -174,7 +174,8 @@ pub(super) fn parse_timestamptz(text: &str, ctx: &FormatCtx) -> Result<PgTimesta
     })
 }
 
-/// Reads a date and time; `place` turns it into the type's idea of a moment, given the zone in the text.
+/// Reads a date and time; `place` turns it into the type's idea of a moment, given the zone in the
+/// text.
 fn parse_moment(
     text: &str,
     ctx: &FormatCtx,

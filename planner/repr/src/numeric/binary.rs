@@ -110,8 +110,8 @@ impl Numeric {
         let mut exponent = (i32::from(weight) + 1) * GROUP_DIGITS;
         for digit in groups {
             let digit = digit?;
-            // Digits beyond the declared scale are dropped below; those that start beyond it must not
-            // overflow.
+            // Digits beyond the declared scale are dropped below; those that start beyond it must
+            // not overflow.
             if exponent > -i32::from(scale) {
                 mantissa = append_group(mantissa, digit)?;
                 exponent -= GROUP_DIGITS;

@@ -1,9 +1,9 @@
 //! Numerics of any size that Postgres has: 131,072 digits before the point and 16,383 after it.
 //!
-//! Almost all values fit 38 digits. They are a [`Numeric`], which is copied like an integer. Calculations
-//! turn to a [`Decimal`], which allocates, only where an operand or the result is larger. In rows and
-//! datums such a value is a [`PackedDecimal`]. A value that fits 38 digits is never one: each value
-//! has one form only.
+//! Almost all values fit 38 digits. They are a [`Numeric`], which is copied like an integer.
+//! Calculations turn to a [`Decimal`], which allocates, only where an operand or the result is
+//! larger. In rows and datums such a value is a [`PackedDecimal`]. A value that fits 38 digits is
+//! never one: each value has one form only.
 
 mod arith;
 mod binary;
@@ -36,8 +36,8 @@ pub const WHOLE_DIGITS_MAX: u32 = 131_072;
 /// How many digits the results of `exp` and `power` may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Precision {
-    /// At most 38: where the scale that Postgres chooses would need more, it is a smaller one. Plans that
-    /// were stored by the first release count on it.
+    /// At most 38: where the scale that Postgres chooses would need more, it is a smaller one.
+    /// Plans that were stored by the first release count on it.
     Compact,
     /// As many as Postgres has.
     Full,
@@ -266,8 +266,8 @@ impl Hash for Decimal {
     }
 }
 
-/// A finite number of more than 38 digits, as rows hold it: two bytes of scale and the mantissa in as
-/// few bytes as its two's complement needs, both little-endian.
+/// A finite number of more than 38 digits, as rows hold it: two bytes of scale and the mantissa in
+/// as few bytes as its two's complement needs, both little-endian.
 #[derive(Clone, Copy)]
 pub struct PackedDecimal<'a> {
     bytes: &'a [u8],

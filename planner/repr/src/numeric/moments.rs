@@ -9,7 +9,8 @@ use super::{Decimal, NumericError, wide};
 /// Bits of one limb of a sum that is kept in several counters.
 const LIMB_BITS: u32 = 64;
 
-/// How many finite numbers there are, their sum and the sum of their squares: all that a variance needs. Mantissas are at one scale.
+/// How many finite numbers there are, their sum and the sum of their squares: all that a variance
+/// needs. Mantissas are at one scale.
 #[derive(Clone, Debug)]
 pub struct Moments {
     count: BigInt,
@@ -95,7 +96,8 @@ impl Moments {
         let Some((mantissa, scale)) = self.exact_variance(sample) else {
             return Ok(None);
         };
-        // Of the rounded variance, at its scale; in units of a tenth of the last digit, which decides how to round.
+        // Of the rounded variance, at its scale; in units of a tenth of the last digit, which
+        // decides how to round.
         let tenths = (mantissa * wide::big_ten_to(u32::from(scale) + 2)).sqrt();
         let root = wide::big_div_round(&tenths, &BigInt::from(10));
         Decimal::new(root, scale.into()).map(Some)
@@ -126,8 +128,9 @@ impl Moments {
 }
 
 impl Decimal {
-    /// The mantissa at a scale that is not smaller than the own, or its square, cut into limbs of 64 bits, the lowest first. All have the number's sign.
-    /// So numbers can be added up in several counters, and taken away again.
+    /// The mantissa at a scale that is not smaller than the own, or its square, cut into limbs of
+    /// 64 bits, the lowest first. All have the number's sign. So numbers can be added up in several
+    /// counters, and taken away again.
     pub fn limbs(&self, scale: u16, squared: bool) -> Vec<i128> {
         let digits = scale.checked_sub(self.scale());
         let digits = digits.expect("a number has no larger scale than its sum");
@@ -152,7 +155,8 @@ impl Decimal {
     }
 }
 
-/// The number that counters of its limbs make up. A counter may have grown beyond 64 bits, or below zero.
+/// The number that counters of its limbs make up. A counter may have grown beyond 64 bits, or below
+/// zero.
 fn whole(limbs: &[i128]) -> BigInt {
     let all = limbs.iter().rev();
     all.fold(BigInt::zero(), |high, limb| (high << LIMB_BITS) + limb)

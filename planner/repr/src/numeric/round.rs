@@ -10,8 +10,8 @@ pub(super) const ROUND_SCALES: RangeInclusive<i32> =
     -(WHOLE_DIGITS_MAX as i32) - 1..=SCALE_MAX as i32;
 
 impl Numeric {
-    /// Rounds half away from zero to `scale` digits after (if negative: before) the point; pads with
-    /// zeros where there are fewer.
+    /// Rounds half away from zero to `scale` digits after (if negative: before) the point; pads
+    /// with zeros where there are fewer.
     ///
     /// # Errors
     /// Overflow.

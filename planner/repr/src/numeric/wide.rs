@@ -169,8 +169,8 @@ fn mul_wide(a: u128, b: u128) -> (u128, u128) {
     (high, (mid2 << 64) | (low & HALF_MASK))
 }
 
-/// Schoolbook division of a 256-bit number by a 128-bit one in base 2^64. The quotient must fit, i.e.
-/// `high < divisor`.
+/// Schoolbook division of a 256-bit number by a 128-bit one in base 2^64. The quotient must fit,
+/// i.e. `high < divisor`.
 fn div_wide(high: u128, low: u128, divisor: u128) -> (u128, u128) {
     assert!(high < divisor, "quotient of div_wide must fit");
     let shift = divisor.leading_zeros();

@@ -153,8 +153,8 @@ impl<'a> DatumIter<'a> {
 impl<'a> DatumIter<'a> {
     /// Decodes the next datum into `slot` and tells whether there was one.
     ///
-    /// Faster than `next` where the datum is to stay in memory: its parts are written straight to their
-    /// place, instead of together and then moved, for which the processor would have to wait.
+    /// Faster than `next` where the datum is to stay in memory: its parts are written straight to
+    /// their place, instead of together and then moved, for which the processor would have to wait.
     #[inline]
     pub fn next_into(&mut self, slot: &mut Datum<'a>) -> bool {
         let Some(&tag) = self.rest.first() else {

@@ -46,8 +46,8 @@ pub(super) const BYTES: u8 = 0x39;
 pub(super) const BYTES_LONG: u8 = 0x3a;
 /// 4 bytes of length, above 127.
 pub(super) const STRING_LONG: u8 = 0x3b;
-/// 4 bytes of length, then a scale of 2 bytes and a mantissa above 38 digits. Nodes of the first release do not
-/// know it: below `Level(1)` no value may need it.
+/// 4 bytes of length, then a scale of 2 bytes and a mantissa above 38 digits. Nodes of the first
+/// release do not know it: below `Level(1)` no value may need it.
 pub(super) const NUMERIC_LARGE: u8 = 0x3c;
 /// 1 byte of length. Nodes of the first release know neither this nor the next one.
 pub(super) const JSONB: u8 = 0x3d;

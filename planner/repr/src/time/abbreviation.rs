@@ -11,7 +11,8 @@ pub(crate) enum Abbreviation {
     Daylight(i16),
     /// Its offset has changed over time: the region tells which one it had.
     Region(Tz),
-    /// The same, and the region itself uses the abbreviation, though not all the time: between it means what it meant last.
+    /// The same, and the region itself uses the abbreviation, though not all the time: between it
+    /// means what it meant last.
     Named(Tz),
 }
 

@@ -218,8 +218,8 @@ impl Time {
 }
 
 impl PgTimestamp {
-    /// A `timestamp` plus an interval: months, then days, then microseconds. A day that its new month
-    /// does not have becomes the month's last.
+    /// A `timestamp` plus an interval: months, then days, then microseconds. A day that its new
+    /// month does not have becomes the month's last.
     ///
     /// # Errors
     /// Out of range.

@@ -235,7 +235,8 @@ impl PgTimestamp {
         })
     }
 
-    /// `extract(unit from timestamptz)` in a zone; `None` (NULL) where an infinity has no such part.
+    /// `extract(unit from timestamptz)` in a zone; `None` (NULL) where an infinity has no such
+    /// part.
     ///
     /// # Errors
     /// Unknown unit.

@@ -1,4 +1,5 @@
-//! All time zones and abbreviations as they are at a moment: `pg_timezone_names`, `pg_timezone_abbrevs`.
+//! All time zones and abbreviations as they are at a moment: `pg_timezone_names`,
+//! `pg_timezone_abbrevs`.
 
 use super::abbreviation::{ABBREVIATIONS, Abbreviation};
 use super::zone::{abbreviation, last_use, naive};

@@ -33,8 +33,9 @@ impl TimeZone {
         (-OFFSET_SECS_END < east && east < OFFSET_SECS_END).then_some(TimeZone::Fixed(east))
     }
 
-    /// What `AT TIME ZONE`, `date_trunc` and their like mean by a name: an abbreviation, which is one offset all year, else what
-    /// [`TimeZone::parse_region`] accepts. So `CET` never has daylight saving, although there is a region of that name.
+    /// What `AT TIME ZONE`, `date_trunc` and their like mean by a name: an abbreviation, which is
+    /// one offset all year, else what [`TimeZone::parse_region`] accepts. So `CET` never has
+    /// daylight saving, although there is a region of that name.
     ///
     /// # Errors
     /// No such zone.
@@ -48,7 +49,8 @@ impl TimeZone {
         }
     }
 
-    /// As [`TimeZone::parse`], but an abbreviation whose offset has changed is the offset that it had at this moment (in UTC).
+    /// As [`TimeZone::parse`], but an abbreviation whose offset has changed is the offset that it
+    /// had at this moment (in UTC).
     ///
     /// # Errors
     /// No such zone.
@@ -76,8 +78,9 @@ impl TimeZone {
         }
     }
 
-    /// What the `TimeZone` setting accepts, and a name in a date: a region in any case, or a POSIX specification such as `UTC-3` or
-    /// `+05:30`, whose positive offsets are *west* of Greenwich. Abbreviations are none of these.
+    /// What the `TimeZone` setting accepts, and a name in a date: a region in any case, or a POSIX
+    /// specification such as `UTC-3` or `+05:30`, whose positive offsets are *west* of Greenwich.
+    /// Abbreviations are none of these.
     ///
     /// # Errors
     /// No such zone.
@@ -88,14 +91,16 @@ impl TimeZone {
         }
     }
 
-    /// What `SET TIME ZONE` accepts: a number of hours east, what [`TimeZone::parse_region`] accepts, or an abbreviation that is no region.
+    /// What `SET TIME ZONE` accepts: a number of hours east, what [`TimeZone::parse_region`]
+    /// accepts, or an abbreviation that is no region.
     ///
     /// # Errors
     /// No such zone.
     pub fn parse_setting(name: &str) -> Result<TimeZone, TimeError> {
         let east = match hours(name) {
             Some(hours) => (hours * 3600.0) as i32,
-            // PostgreSQL refuses abbreviations here; programs written for release 0.1.0 may use them.
+            // PostgreSQL refuses abbreviations here; programs written for release 0.1.0 may use
+            // them.
             None => match TimeZone::parse_region(name).or_else(|_| TimeZone::parse(name))? {
                 region @ TimeZone::Region(_) => return Ok(region),
                 TimeZone::Fixed(east) => east,
@@ -104,7 +109,8 @@ impl TimeZone {
         TimeZone::from_offset_secs(east).ok_or_else(|| TimeError::UnknownZone(name.to_owned()))
     }
 
-    /// How `SHOW TimeZone` prints what `SET TIME ZONE` was given: a region as it is spelled, a POSIX specification in upper case.
+    /// How `SHOW TimeZone` prints what `SET TIME ZONE` was given: a region as it is spelled, a
+    /// POSIX specification in upper case.
     ///
     /// # Errors
     /// No such zone.
@@ -143,8 +149,8 @@ impl TimeZone {
         }
     }
 
-    /// Seconds east of UTC at a local time. In the hour that is skipped the offset before it is taken,
-    /// in the hour that comes twice the second one.
+    /// Seconds east of UTC at a local time. In the hour that is skipped the offset before it is
+    /// taken, in the hour that comes twice the second one.
     pub fn offset_at_local(&self, local: PgTimestamp) -> i32 {
         if let TimeZone::Fixed(east) = self {
             return *east;
@@ -286,7 +292,8 @@ pub(crate) fn region(name: &str) -> Option<Tz> {
         .find(|tz| tz.name().eq_ignore_ascii_case(name))
 }
 
-/// `[name]offset`, whose positive offsets are to the west: `UTC-3`, `<-03>+03`, `+05:30`. In seconds east of UTC.
+/// `[name]offset`, whose positive offsets are to the west: `UTC-3`, `<-03>+03`, `+05:30`. In
+/// seconds east of UTC.
 fn posix(text: &str) -> Result<i32, TimeError> {
     let unknown = || TimeError::UnknownZone(text.to_owned());
     let name_end = match text.strip_prefix('<') {
@@ -319,13 +326,14 @@ fn posix(text: &str) -> Result<i32, TimeError> {
     }
 }
 
-/// What an abbreviation of a region's time means at a moment: the offset that it had last. Moscow's `MSK` was not in use in the summers
-/// that had `MSD`.
+/// What an abbreviation of a region's time means at a moment: the offset that it had last. Moscow's
+/// `MSK` was not in use in the summers that had `MSD`.
 fn offset_of_abbreviation(tz: Tz, name: &str, utc: PgTimestamp) -> i32 {
     TimeZone::Region(tz).offset_at_utc(last_use(tz, name, utc))
 }
 
-/// When a region used an abbreviation last, up to a moment; the moment itself if it did not within a year.
+/// When a region used an abbreviation last, up to a moment; the moment itself if it did not within
+/// a year.
 pub(super) fn last_use(tz: Tz, name: &str, utc: PgTimestamp) -> PgTimestamp {
     const STEP: i64 = 28 * USECS_PER_DAY;
     const STEPS_MAX: i64 = 13;

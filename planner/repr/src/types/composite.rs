@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::SqlType;
 
-/// A type whose values are records with named fields. It stays the same type when it or a field is renamed, so only the OID is compared.
+/// A type whose values are records with named fields. It stays the same type when it or a field is
+/// renamed, so only the OID is compared.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CompositeType {
     pub oid: u32,

@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::hash::{Hash, Hasher};
 
-/// An enum type with its labels. It stays the same type when it is renamed or gets more of them, so only the OID is compared.
+/// An enum type with its labels. It stays the same type when it is renamed or gets more of them, so
+/// only the OID is compared.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct EnumType {
     pub oid: u32,
@@ -56,7 +57,8 @@ impl EnumType {
         }
     }
 
-    /// A value of a type that is made of an older definition of this one, with the labels that it has now.
+    /// A value of a type that is made of an older definition of this one, with the labels that it
+    /// has now.
     pub fn renewed<'a>(&self, ty: &SqlType, value: Datum<'a>, arena: &'a RowArena) -> Datum<'a> {
         if !ty.mentions(self.oid) {
             return value;

@@ -11,7 +11,8 @@ pub struct IntervalTypmod {
     pub digits: Option<u8>,
 }
 
-/// The fields that a declaration names, the largest and the smallest. Serialized: append variants, never reorder them.
+/// The fields that a declaration names, the largest and the smallest. Serialized: append variants,
+/// never reorder them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum IntervalFields {
     /// None named: all are kept.

@@ -1,7 +1,8 @@
 //! Bit strings on the way from a text to a number.
 //!
-//! Job queues and migrations name their advisory locks by hashes: `('x' || substr(md5(name), 1, 16))::bit(64)::bigint`. There is no type `bit`, but such an expression ends as a
-//! number. In between, the value is a text of zeros and ones.
+//! Job queues and migrations name their advisory locks by hashes:
+//! `('x' || substr(md5(name), 1, 16))::bit(64)::bigint`. There is no type `bit`, but such an
+//! expression ends as a number. In between, the value is a text of zeros and ones.
 
 use crate::hir::HirScalar;
 use crate::query::expr::plan_expr;

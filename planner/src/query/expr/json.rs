@@ -217,8 +217,9 @@ fn json_argument(
     })
 }
 
-/// `json_to_record(value) AS t (a int, b text)`, and `json_populate_record(row, value)`. `defined`: the name and type of each column as given after AS;
-/// without them the columns are those of the row.
+/// `json_to_record(value) AS t (a int, b text)`, and `json_populate_record(row, value)`. `defined`:
+/// the name and type of each column as given after AS; without them the columns are those of the
+/// row.
 pub(crate) fn record_call(
     qcx: &QueryContext<'_>,
     name: &str,
@@ -422,7 +423,8 @@ fn row_as(qcx: &QueryContext<'_>, ctx: &Ctx<'_>, expr: &Expr) -> Result<Option<T
     }))
 }
 
-/// What the rest of a chain of subscripts and fields finds in a `json` or `jsonb` value; none for other values.
+/// What the rest of a chain of subscripts and fields finds in a `json` or `jsonb` value; none for
+/// other values.
 pub(super) fn json_part(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
@@ -540,7 +542,8 @@ pub(crate) fn jsonb_subscript(qcx: &QueryContext<'_>, index: Typed) -> Result<Hi
     }
 }
 
-/// `json_agg` and its relatives: records of sort keys and values are collected, then put in order and together.
+/// `json_agg` and its relatives: records of sort keys and values are collected, then put in order
+/// and together.
 pub(crate) fn json_aggregate(
     qcx: &QueryContext<'_>,
     name: &str,

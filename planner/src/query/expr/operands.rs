@@ -1,7 +1,9 @@
-//! Operands that an expression needs several times: those of NULLIF, simple CASE, BETWEEN, IN lists and the like.
+//! Operands that an expression needs several times: those of NULLIF, simple CASE, BETWEEN, IN lists
+//! and the like.
 //!
-//! A small operand is copied, because rewrites and index lookups understand `a >= 1 AND a <= 2`. But copies double with each level of nesting, and a copy of `nextval`
-//! draws another number. Such operands are bound once instead: see [`plan::scalar::operands`].
+//! A small operand is copied, because rewrites and index lookups understand `a >= 1 AND a <= 2`.
+//! But copies double with each level of nesting, and a copy of `nextval` draws another number. Such
+//! operands are bound once instead: see [`plan::scalar::operands`].
 
 use crate::hir::{Hir, HirScalar};
 use crate::statement::ddl::sequence::calls::asks;
@@ -12,8 +14,8 @@ use repr::{Datum, SqlType};
 /// Operands of up to so many nodes are copied.
 const COPIED_NODES_MAX: usize = 64;
 
-/// The operands of one expression. What [`Operands::add`] returns must only be used in the body that is given to [`Operands::around`], and not inside the body of
-/// other operands.
+/// The operands of one expression. What [`Operands::add`] returns must only be used in the body
+/// that is given to [`Operands::around`], and not inside the body of other operands.
 #[derive(Default)]
 pub(crate) struct Operands(Vec<HirScalar>);
 
@@ -57,7 +59,8 @@ pub(crate) fn binds_operands(expr: &HirScalar) -> bool {
     expr.any(&mut |e| matches!(e, HirScalar::Call { func, .. } if func.is("with_operands")))
 }
 
-/// Whether later stages look for a part of the expression by its place: temporal filters, and set-returning functions.
+/// Whether later stages look for a part of the expression by its place: temporal filters, and
+/// set-returning functions.
 fn stays_visible(expr: &HirScalar) -> bool {
     let is_time = |e: &HirScalar| matches!(e, HirScalar::Unmaterializable(Unmaterializable::MzNow));
     expr.has_table_func() || expr.any(&mut |e| is_time(e))

@@ -91,7 +91,8 @@ fn before_star(expr: &Expr) -> Option<Expr> {
     })
 }
 
-/// An expression in a place that wants a type. The fields of a row that is written out take their types from it, as a literal does.
+/// An expression in a place that wants a type. The fields of a row that is written out take their
+/// types from it, as a literal does.
 pub(crate) fn wanted(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
@@ -132,7 +133,8 @@ pub(crate) fn expanded(
     Ok(values)
 }
 
-/// The fields that an item `(record).*` of a select list stands for, with their names; none if it is no such item.
+/// The fields that an item `(record).*` of a select list stands for, with their names; none if it
+/// is no such item.
 pub(crate) fn all_fields(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,

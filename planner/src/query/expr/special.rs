@@ -491,7 +491,8 @@ fn in_values(
         let array = qcx.coercer().fold(array)?;
         return cast::call("any_eq", vec![value, array], SqlType::Bool);
     }
-    // So PostgreSQL does it with two or more items that name no columns; it makes a difference for floating-point numbers.
+    // So PostgreSQL does it with two or more items that name no columns; it makes a difference for
+    // floating-point numbers.
     let free = |i: &Typed| {
         let mut columns = false;
         i.expr.visit_columns(&mut |_| columns = true);
@@ -779,7 +780,8 @@ fn of_catalog(name: &str) -> impl FnOnce(SqlError) -> SqlError {
     }
 }
 
-/// A row is NULL if it is missing or all of its fields are, and not NULL if none is (PostgreSQL 15, 9.2).
+/// A row is NULL if it is missing or all of its fields are, and not NULL if none is (PostgreSQL 15,
+/// 9.2).
 fn row_test(test: &str, row: HirScalar, types: Vec<SqlType>) -> Result<HirScalar, SqlError> {
     let each = |fields: Vec<HirScalar>| -> Vec<HirScalar> {
         let fields = fields.into_iter();

@@ -252,8 +252,8 @@ pub(super) fn quantified_subquery(
     Ok(Typed::bool(value).at(at))
 }
 
-/// Whether some row makes the comparison NULL. For one pair of operands that is so if either is NULL: tests that do not pair
-/// every outer row with every inner one.
+/// Whether some row makes the comparison NULL. For one pair of operands that is so if either is
+/// NULL: tests that do not pair every outer row with every inner one.
 fn unknown_test(
     hir: &Hir,
     lefts: &[Typed],

@@ -104,8 +104,8 @@ fn system_column_at(
     Ok(Some(of_row(place, relation, oid, SqlType::Oid).at(at)))
 }
 
-/// 0 for rows that nobody deletes or locks. ON CONFLICT DO UPDATE locks the rows that it updates, but not those that it inserts: that is how
-/// applications tell one from the other.
+/// 0 for rows that nobody deletes or locks. ON CONFLICT DO UPDATE locks the rows that it updates,
+/// but not those that it inserts: that is how applications tell one from the other.
 fn xmax(place: Place<'_>, relation: &Rc<RelationName>) -> Typed {
     let transaction = |id| HirScalar::literal(Datum::Oid(id), SqlType::Xid);
     let written = place.ctx.scope.written.as_ref();

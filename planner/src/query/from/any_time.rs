@@ -1,11 +1,13 @@
 //! Relations in a query that is read at another time than that of its catalog.
 //!
-//! The catalog says what holds for the rows now. At the time of an AS OF clause a column may have had NULLs and a key duplicates: the
-//! constraint came later, or is gone by then. Such a query is planned as if its relations had neither. `count(v)` stays that, where it
-//! would become `count(*)`, and DISTINCT over a key is not left out.
+//! The catalog says what holds for the rows now. At the time of an AS OF clause a column may have
+//! had NULLs and a key duplicates: the constraint came later, or is gone by then. Such a query is
+//! planned as if its relations had neither. `count(v)` stays that, where it would become
+//! `count(*)`, and DISTINCT over a key is not left out.
 //!
-//! A value of an enum type contains its label, which may have been another one. It still compares equal to the constant with today's
-//! label, but has other bytes. So columns of such types are passed through an expression, which no lookup by key sees through.
+//! A value of an enum type contains its label, which may have been another one. It still compares
+//! equal to the constant with today's label, but has other bytes. So columns of such types are
+//! passed through an expression, which no lookup by key sees through.
 
 use crate::hir::{Hir, HirScalar};
 use crate::query::QueryContext;

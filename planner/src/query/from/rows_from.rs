@@ -1,4 +1,5 @@
-//! Functions in FROM: one, or several in step, with the columns that they return or that their alias defines.
+//! Functions in FROM: one, or several in step, with the columns that they return or that their
+//! alias defines.
 
 use super::{Item, alias_scope};
 use crate::builtin::{self, keywords};
@@ -55,7 +56,8 @@ enum Rows {
 /// A column and its name; none is that of the item.
 type Column = (Option<String>, SqlType);
 
-/// The calls that a FROM item means: one, those of ROWS FROM, or an `unnest` for each of several arrays.
+/// The calls that a FROM item means: one, those of ROWS FROM, or an `unnest` for each of several
+/// arrays.
 pub(super) fn written<'s>(
     name: &ObjectName,
     args: &'s [FunctionArg],
@@ -491,7 +493,8 @@ const VIEWS: [(&str, &str); 5] = [
     ),
 ];
 
-/// What PostgreSQL tells of partitioned tables and their parts, with its columns: no other table has rows here, and there are no such ones.
+/// What PostgreSQL tells of partitioned tables and their parts, with its columns: no other table
+/// has rows here, and there are no such ones.
 const PARTITIONS: [(&str, &[(&str, SqlType)]); 2] = [
     (
         "pg_partition_tree",

@@ -1,4 +1,5 @@
-//! Functions that the planner itself knows: of the session, the catalog, and with rules of their own for their arguments.
+//! Functions that the planner itself knows: of the session, the catalog, and with rules of their
+//! own for their arguments.
 
 use crate::func;
 use crate::hir::HirScalar;
@@ -377,7 +378,8 @@ fn session_function(
         Ok(Some(Typed::new(HirScalar::Unmaterializable(value), ty)))
     };
     match (name, args.len()) {
-        // All of them are the time at which the transaction began: a statement never sees time pass.
+        // All of them are the time at which the transaction began: a statement never sees time
+        // pass.
         ("now" | "transaction_timestamp" | "statement_timestamp" | "clock_timestamp", 0) => {
             session(Unmaterializable::Now)
         }
@@ -560,7 +562,8 @@ fn pg_sleep(
     Ok(Typed::new(nothing, SqlType::Void))
 }
 
-/// The type that the first argument of nullif takes from the second, if it does: where it has none, and where an integer meets another kind of number.
+/// The type that the first argument of nullif takes from the second, if it does: where it has none,
+/// and where an integer meets another kind of number.
 fn nullif_type(left: &SqlType, right: &SqlType) -> Option<SqlType> {
     let integer = |ty: &SqlType| matches!(ty, SqlType::Int16 | SqlType::Int32 | SqlType::Int64);
     let float = |ty: &SqlType| matches!(ty, SqlType::Float32 | SqlType::Float64);

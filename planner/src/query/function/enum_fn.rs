@@ -1,4 +1,5 @@
-//! `enum_first`, `enum_last` and `enum_range`: they ask for a type, and their arguments only say which.
+//! `enum_first`, `enum_last` and `enum_range`: they ask for a type, and their arguments only say
+//! which.
 
 use crate::func;
 use crate::hir::HirScalar;

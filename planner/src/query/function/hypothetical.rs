@@ -1,4 +1,5 @@
-//! `rank(...) WITHIN GROUP` and its like: the group's rows are collected, then the place of the given row among them is found.
+//! `rank(...) WITHIN GROUP` and its like: the group's rows are collected, then the place of the
+//! given row among them is found.
 
 use super::{collected, order_code};
 use crate::func;

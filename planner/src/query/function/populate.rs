@@ -1,6 +1,7 @@
 //! The domains in the rows that `json_populate_record` and its like make.
 //!
-//! These functions know only base types. So the conditions of the domains are checked on what they return, as after a cast.
+//! These functions know only base types. So the conditions of the domains are checked on what they
+//! return, as after a cast.
 
 use crate::hir::{Hir, HirScalar};
 use crate::names::Relation;
@@ -81,7 +82,8 @@ pub(super) fn populated_value(
     Ok(Typed { expr, ..call })
 }
 
-/// The call in FROM, where the fields are the first columns. They are checked whether they are used or not.
+/// The call in FROM, where the fields are the first columns. They are checked whether they are used
+/// or not.
 pub(crate) fn populated_rows(rows: Hir, populated: &DomainChecks) -> Result<Hir, SqlError> {
     let fields = populated.row.fields().unwrap_or_default();
     let fields = (0..fields.len()).map(HirScalar::column).collect();

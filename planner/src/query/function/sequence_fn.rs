@@ -1,7 +1,8 @@
 //! `nextval`, `currval`, `lastval`, `setval`, `pg_sequence_last_value`.
 //!
-//! Each call is counted: `statement::ddl::sequence::calls` takes them out of the plan, and has to find them all. `currval` and `lastval` of a known sequence may stay where nothing else
-//! in the statement changes their value.
+//! Each call is counted: `statement::ddl::sequence::calls` takes them out of the plan, and has to
+//! find them all. `currval` and `lastval` of a known sequence may stay where nothing else in the
+//! statement changes their value.
 
 use crate::builtin;
 use crate::hir::{Hir, HirScalar};
@@ -44,7 +45,8 @@ pub fn count_sequence_call(qcx: &QueryContext<'_>, by_row: bool) {
     });
 }
 
-/// Notes calls in a subquery that takes the place of its only expression. What does not read the rows around it is evaluated once.
+/// Notes calls in a subquery that takes the place of its only expression. What does not read the
+/// rows around it is evaluated once.
 pub(crate) fn note_subquery(qcx: &QueryContext<'_>, expr: &HirScalar) {
     let mut reads_rows = false;
     expr.visit_columns(&mut |_| reads_rows = true);
@@ -97,7 +99,8 @@ fn sequence_argument(qcx: &QueryContext<'_>, arg: Typed) -> Result<HirScalar, Sq
     let number = arg.constant_text().and_then(|text| text.parse().ok());
     let sequence = match (number, arg.constant_text()) {
         (Some(number), _) => known(GlobalId(number)),
-        // A name is a part of the plan, as that of a table is. Nobody has to look it up again while the plan is valid. A definition keeps the number, which the cast notes.
+        // A name is a part of the plan, as that of a table is. Nobody has to look it up again while
+        // the plan is valid. A definition keeps the number, which the cast notes.
         (None, Some(text)) if qcx.rewritten.is_none() && !qcx.stored => {
             let name = sequence_name(text, at)?;
             known(qcx.session.resolve(&name)?.id())

@@ -1,4 +1,5 @@
-//! Functions of the system's schemas that PostgreSQL defines in SQL, too: mostly those by which information_schema reads `pg_attribute`.
+//! Functions of the system's schemas that PostgreSQL defines in SQL, too: mostly those by which
+//! information_schema reads `pg_attribute`.
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::params::ParamTypes;
@@ -10,7 +11,8 @@ use crate::types::cast::CastContext;
 use crate::types::coerce::Typed;
 use repr::{SqlError, SqlType};
 
-/// A function: its name, the names and types of its arguments (a row has none), the type of its value, its definition.
+/// A function: its name, the names and types of its arguments (a row has none), the type of its
+/// value, its definition.
 struct Definition {
     name: &'static str,
     args: &'static [(&'static str, &'static str)],

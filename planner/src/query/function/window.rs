@@ -88,7 +88,8 @@ fn allowed<'e>(ctx: &Ctx<'e>, at: usize) -> Result<&'e [Window], SqlError> {
     Err(refused.at(at))
 }
 
-/// Plans a part of a call as if it stood by itself; what it does to its context, it does to that of the call.
+/// Plans a part of a call as if it stood by itself; what it does to its context, it does to that of
+/// the call.
 fn within<T>(
     ctx: &Ctx<'_>,
     change: impl FnOnce(&mut Ctx<'_>),
@@ -131,7 +132,8 @@ pub(super) fn window_function(
         within(
             ctx,
             |inner| {
-                // Outside of a select list the inner one is refused for the same reason as the outer one.
+                // Outside of a select list the inner one is refused for the same reason as the
+                // outer one.
                 if matches!(inner.windows, Windows::Allowed(_)) {
                     inner.windows = Windows::Nested;
                 }
@@ -537,7 +539,8 @@ impl Window {
         }))
     }
 
-    /// Looks through the window for the aggregates that a call was planned as. Those in its arguments are the query's.
+    /// Looks through the window for the aggregates that a call was planned as. Those in its
+    /// arguments are the query's.
     fn take_aggregates(&self, expr: &mut HirScalar) {
         if let HirScalar::Aggregate(aggregate) = expr {
             let func = WindowFunc::Aggregate(aggregate.func.clone());
@@ -552,8 +555,8 @@ impl Window {
     }
 }
 
-/// Computes the window functions of expressions over a query's rows, and puts the columns with their values in their place. `order` is that of
-/// the rows.
+/// Computes the window functions of expressions over a query's rows, and puts the columns with
+/// their values in their place. `order` is that of the rows.
 pub(crate) fn expand_windows<'s>(
     mut hir: Hir,
     mut columns: Vec<ColumnType>,
@@ -595,7 +598,8 @@ pub(crate) fn expand_windows<'s>(
     (hir.project(outputs), columns)
 }
 
-/// `depth`: how far inside of subqueries the expression is. A call there is the left side of IN, ANY or ALL.
+/// `depth`: how far inside of subqueries the expression is. A call there is the left side of IN,
+/// ANY or ALL.
 fn take_calls(expr: &mut HirScalar, depth: usize, arity: usize, calls: &mut Vec<HirWindow>) {
     if let HirScalar::Window(_) = expr
         && let Some(HirScalar::Window(call)) = expr.raised(depth)

@@ -1,4 +1,5 @@
-//! `percentile_cont(0.5) WITHIN GROUP (ORDER BY x)` and its like: the group's values are collected in their order, then one of them is looked up.
+//! `percentile_cont(0.5) WITHIN GROUP (ORDER BY x)` and its like: the group's values are collected
+//! in their order, then one of them is looked up.
 
 use super::{ARGUMENT, array_of, refuse_outer_aggregate};
 use crate::func;

@@ -1,5 +1,5 @@
-//! How the text of a definition keeps its meaning when what it reads gets more columns: stars, NATURAL and names without a relation are written out, as in PostgreSQL's
-//! `pg_get_viewdef`.
+//! How the text of a definition keeps its meaning when what it reads gets more columns: stars,
+//! NATURAL and names without a relation are written out, as in PostgreSQL's `pg_get_viewdef`.
 
 use crate::query::{Ctx, NameUse, NaturalUse, Place, QueryContext};
 use crate::scope::Scope;
@@ -35,7 +35,8 @@ pub(crate) fn keep_columns(
     }
 }
 
-/// The column that a name without a relation means, where another relation could get one of that name.
+/// The column that a name without a relation means, where another relation could get one of that
+/// name.
 pub(crate) fn keep_column(
     qcx: &QueryContext<'_>,
     ctx: &Ctx<'_>,
@@ -49,7 +50,8 @@ pub(crate) fn keep_column(
     if qcx.rewritten.is_none() || start == 0 || alone {
         return;
     }
-    // A nearer relation of the same name hides the one that is meant, unless the schema tells them apart.
+    // A nearer relation of the same name hides the one that is meant, unless the schema tells them
+    // apart.
     let mut is_hidden = false;
     if let Some(relation) = &scope.columns[column].relation {
         let nearer = || ctx.places().take_while(|p| p.level < place.level);
@@ -96,7 +98,8 @@ pub(crate) fn keep_natural(
     });
 }
 
-/// The first character of a FROM item's name or query and the one after the item; none where the library does not tell.
+/// The first character of a FROM item's name or query and the one after the item; none where the
+/// library does not tell.
 fn place_of(item: &TableFactor) -> Option<(usize, usize)> {
     let (start, alias, end) = match item {
         TableFactor::Table {

@@ -1,11 +1,14 @@
 //! The order of rows where no ORDER BY of their own query says it.
 //!
-//! PostgreSQL passes rows on in the order in which they come, and programs rely on it: `select .. from (select .. order by y) x limit 1`,
-//! `json_agg(e) from unnest(a) e`. Nothing here comes in an order by itself, so the columns that tell it are kept, hidden, in `Scope::order`. LIMIT,
-//! DISTINCT ON, window functions, collecting aggregates, INSERT and the answer to the client sort by them; the optimizer drops those that nobody reads.
+//! PostgreSQL passes rows on in the order in which they come, and programs rely on it:
+//! `select .. from (select .. order by y) x limit 1`, `json_agg(e) from unnest(a) e`. Nothing here
+//! comes in an order by itself, so the columns that tell it are kept, hidden, in `Scope::order`.
+//! LIMIT, DISTINCT ON, window functions, collecting aggregates, INSERT and the answer to the client
+//! sort by them; the optimizer drops those that nobody reads.
 //!
-//! The order of a sorted subquery, WITH query or view is always passed on. Rows of functions and of VALUES have to be numbered for it, and are only
-//! where something observes their order (`in_order`, `keeps_order`).
+//! The order of a sorted subquery, WITH query or view is always passed on. Rows of functions and of
+//! VALUES have to be numbered for it, and are only where something observes their order
+//! (`in_order`, `keeps_order`).
 
 use crate::hir::{Hir, HirScalar, HirWindow};
 use crate::query::{PlannedQuery, QueryContext, as_relation};
@@ -28,7 +31,8 @@ pub(crate) fn is_collector(aggregate: &str) -> bool {
         || crate::query::expr::json::is_json_aggregate(aggregate)
 }
 
-/// Whether the order of the rows of FROM decides about the result. In a rare place that is overlooked: then rows of functions go by their values.
+/// Whether the order of the rows of FROM decides about the result. In a rare place that is
+/// overlooked: then rows of functions go by their values.
 pub(crate) fn observes_order(select: &Select) -> bool {
     matches!(select.distinct, Some(Distinct::On(_)))
         || select.projection.iter().any(|item| match item {
@@ -39,7 +43,8 @@ pub(crate) fn observes_order(select: &Select) -> bool {
         })
 }
 
-/// Whether FROM makes several rows of one, by a function or a lateral subquery. Their order decides the ties of an ORDER BY.
+/// Whether FROM makes several rows of one, by a function or a lateral subquery. Their order decides
+/// the ties of an ORDER BY.
 pub(crate) fn expands_rows(select: &Select) -> bool {
     let joined = select.from.iter().flat_map(|tree| &tree.joins);
     let later = select.from.iter().skip(1).map(|tree| &tree.relation);
@@ -66,7 +71,8 @@ pub(crate) fn any_observes_order(query: &Query) -> bool {
     queries.any(|query| matches!(&*query.body, SetExpr::Select(select) if observes_order(select)))
 }
 
-/// Lets the order of the input decide between the peers of a window, where that leaves its frames as they are.
+/// Lets the order of the input decide between the peers of a window, where that leaves its frames
+/// as they are.
 pub(crate) fn follow_input(call: &mut HirWindow, input: &[ColumnOrder]) {
     let reads_frame = match &call.func {
         WindowFunc::Rank
@@ -144,7 +150,8 @@ fn collects(expr: &Expr) -> bool {
     }
 }
 
-/// Adds a column with the number of each row to the rows of a function, if they have an order of their own.
+/// Adds a column with the number of each row to the rows of a function, if they have an order of
+/// their own.
 pub(crate) fn number_rows(session: &SessionView<'_>, hir: &mut Hir) -> bool {
     let Hir::FlatMap {
         func, args, types, ..
@@ -178,7 +185,8 @@ pub(crate) fn with_order_of_rows(qcx: &QueryContext<'_>, hir: &mut Hir, mut scop
     scope
 }
 
-/// A query in FROM or WITH, with its order. Sort keys that are not among its columns follow them, without names.
+/// A query in FROM or WITH, with its order. Sort keys that are not among its columns follow them,
+/// without names.
 pub(crate) fn as_source(mut planned: PlannedQuery) -> Result<(Hir, Scope), SqlError> {
     let (arity, mut order) = (planned.arity, planned.order_by.clone());
     let limit = planned.limit.as_ref().and_then(HirScalar::as_literal);

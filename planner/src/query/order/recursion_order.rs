@@ -1,7 +1,9 @@
-//! The order of a recursive query with UNION ALL: the rows of one step after those of the step before.
+//! The order of a recursive query with UNION ALL: the rows of one step after those of the step
+//! before.
 //!
-//! The rows get a hidden column with the number of their step. All rows that a step reads have the same number, so its result is joined with that
-//! number plus one, and the step itself stays as it is. Sorting needs all rows, so a query that a LIMIT may end early gets no order.
+//! The rows get a hidden column with the number of their step. All rows that a step reads have the
+//! same number, so its result is joined with that number plus one, and the step itself stays as it
+//! is. Sorting needs all rows, so a query that a LIMIT may end early gets no order.
 
 use super::input::any_observes_order;
 use crate::hir::{Hir, HirScalar, JoinKind};

@@ -1,7 +1,7 @@
 //! The order of UNION ALL: the rows of one branch after those of another, each in its own order.
 //!
-//! Every branch gets hidden columns for its number and its sort keys. Branches share a column where type and direction agree, and have NULL in the
-//! others.
+//! Every branch gets hidden columns for its number and its sort keys. Branches share a column where
+//! type and direction agree, and have NULL in the others.
 
 use super::input::is_cut;
 use crate::hir::{Hir, HirScalar};
@@ -34,8 +34,8 @@ pub(crate) fn branches(body: &SetExpr) -> Option<Vec<&SetExpr>> {
     (found.len() > 1).then_some(found)
 }
 
-/// Plans the union. It has an order if a branch has one, or with `in_order`. A single row, such as a heading or a total, counts as sorted, and so do
-/// the first rows of anything.
+/// Plans the union. It has an order if a branch has one, or with `in_order`. A single row, such as
+/// a heading or a total, counts as sorted, and so do the first rows of anything.
 pub(crate) fn plan(
     planner: &QueryContext<'_>,
     branches: &[&SetExpr],

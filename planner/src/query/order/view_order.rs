@@ -1,7 +1,8 @@
 //! The order of a view's rows.
 //!
-//! A view stays a name until the optimizer puts its definition in place, so the query that reads it plans the view's text once more to learn its order.
-//! If the view is sorted by values that are not among its columns, the `Get` has further columns for them, as
+//! A view stays a name until the optimizer puts its definition in place, so the query that reads it
+//! plans the view's text once more to learn its order. If the view is sorted by values that are not
+//! among its columns, the `Get` has further columns for them, as
 //! [`plan_ordered_query`](crate::statement::plan_ordered_query) has.
 
 use crate::hir::Hir;
@@ -45,7 +46,8 @@ pub(crate) fn in_order(
     };
     let arity = types.len();
     let ViewOrder { mut keys, hidden } = order_of(planner, item, arity);
-    // Rows that are kept have no hidden columns. An index is passed over only if the order decides about more than how the rows are shown.
+    // Rows that are kept have no hidden columns. An index is passed over only if the order decides
+    // about more than how the rows are shown.
     let is_decisive = planner.keeps_order.get() || planner.root_keeps_order.get();
     let is_indexed = || planner.session.catalog.indexes_on(item.id).next().is_some();
     if matches!(item.kind, ItemKind::View(_)) && (is_decisive || !is_indexed()) {

@@ -16,12 +16,14 @@ use syntax::ast::sql::{Expr, GroupByExpr, Spanned};
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
 
-/// The keys and aggregates of a query's Reduce, and the rewriting of expressions over its input to ones over its output.
+/// The keys and aggregates of a query's Reduce, and the rewriting of expressions over its input to
+/// ones over its output.
 pub(super) struct Grouping<'s> {
     scope: &'s Scope,
     pub keys: Vec<HirScalar>,
     pub aggregates: Vec<HirAggregate>,
-    /// The sets of keys that are grouped by, if there are several. The groups' first column is the number of their set then.
+    /// The sets of keys that are grouped by, if there are several. The groups' first column is the
+    /// number of their set then.
     pub sets: Option<Sets>,
     /// See [`GroupKeys::outputs`].
     outputs: Vec<Option<usize>>,
@@ -33,7 +35,8 @@ pub(super) struct Grouping<'s> {
 pub(super) struct GroupKeys {
     /// Each is over the query's FROM.
     pub exprs: Vec<HirScalar>,
-    /// With several sets: the output column that each key is. Equal output columns are different keys, since a set may have one and lack the other.
+    /// With several sets: the output column that each key is. Equal output columns are different
+    /// keys, since a set may have one and lack the other.
     outputs: Vec<Option<usize>>,
     /// If there are several.
     sets: Option<Sets>,
@@ -149,8 +152,9 @@ fn group_alias(
     }
 }
 
-/// Visits the columns that stand outside of aggregates and keys. Others must not become keys: at the time of an AS OF clause the
-/// primary key may not determine them, and they would divide its groups.
+/// Visits the columns that stand outside of aggregates and keys. Others must not become keys: at
+/// the time of an AS OF clause the primary key may not determine them, and they would divide its
+/// groups.
 fn visit_ungrouped(expr: &HirScalar, keys: &[HirScalar], f: &mut dyn FnMut(ColumnRef)) {
     if matches!(expr, HirScalar::Aggregate(_)) || keys.contains(expr) {
         return;
@@ -166,7 +170,8 @@ fn visit_ungrouped(expr: &HirScalar, keys: &[HirScalar], f: &mut dyn FnMut(Colum
 }
 
 impl<'s> Grouping<'s> {
-    /// `exprs` are all expressions that will be rewritten: the columns that they need and the key determines become part of the key.
+    /// `exprs` are all expressions that will be rewritten: the columns that they need and the key
+    /// determines become part of the key.
     pub fn new(
         scope: &'s Scope,
         group_keys: GroupKeys,
@@ -284,8 +289,9 @@ impl<'s> Grouping<'s> {
         }
     }
 
-    /// Rewrites a part of a subquery, `depth` levels inside. It may name grouped columns of this query. It also has the left side of IN, ANY or ALL,
-    /// and with it grouped expressions and aggregates of this query: those of the subquery itself have become operators.
+    /// Rewrites a part of a subquery, `depth` levels inside. It may name grouped columns of this
+    /// query. It also has the left side of IN, ANY or ALL, and with it grouped expressions and
+    /// aggregates of this query: those of the subquery itself have become operators.
     fn rewrite_nested(&mut self, expr: &mut HirScalar, depth: usize) -> Result<(), SqlError> {
         let is_own = matches!(expr, HirScalar::Aggregate(_) | HirScalar::Grouping(_));
         let mut keys = self.keys.iter();

@@ -1,7 +1,8 @@
 //! GROUPING SETS, ROLLUP, CUBE and GROUPING().
 //!
-//! Each set of keys is a grouping of its own over the same rows. All of them have the columns of all keys, NULL where a set lacks the key, and the number of the set, by which
-//! GROUPING() tells them apart.
+//! Each set of keys is a grouping of its own over the same rows. All of them have the columns of
+//! all keys, NULL where a set lacks the key, and the number of the set, by which GROUPING() tells
+//! them apart.
 
 use crate::hir::{Hir, HirAggregate, HirScalar};
 use crate::query::function::function_args;
@@ -172,7 +173,8 @@ pub(crate) fn grouping_call(
     Ok(Typed::new(HirScalar::Grouping(keys), SqlType::Int32).at(at))
 }
 
-/// The value of `GROUPING(args)` over the groups, whose first column is the number of the set; `args` are numbers of keys.
+/// The value of `GROUPING(args)` over the groups, whose first column is the number of the set;
+/// `args` are numbers of keys.
 pub(super) fn mask(args: &[usize], sets: &Sets) -> Result<HirScalar, SqlError> {
     let lacks = |keys: &Vec<usize>| {
         let bits = args.iter().map(|arg| i32::from(!keys.contains(arg)));
@@ -200,7 +202,8 @@ pub(super) struct GroupInput {
 }
 
 impl GroupInput {
-    /// The groups of all sets: the number of the set from 1 on, the keys, the aggregates. The rows are bound as `binding` if that can be.
+    /// The groups of all sets: the number of the set from 1 on, the keys, the aggregates. The rows
+    /// are bound as `binding` if that can be.
     pub fn by(self, sets: &Sets, binding: u64) -> Hir {
         let GroupInput {
             input,

@@ -1,7 +1,8 @@
 //! Set-returning functions in a select list: the rows are multiplied by what the functions return.
 //!
-//! Functions that stand side by side return their rows in step, padded with NULL. A function in an argument of another one comes first, and the outer one
-//! is called for each of its rows (PostgreSQL 15, 38.5.9).
+//! Functions that stand side by side return their rows in step, padded with NULL. A function in an
+//! argument of another one comes first, and the outer one is called for each of its rows
+//! (PostgreSQL 15, 38.5.9).
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::query::{Ctx, PlannedQuery, QueryContext, rows_of};
@@ -16,7 +17,8 @@ use repr::{ColumnType, SqlError, SqlState, SqlType};
 /// Where the functions may be moved to.
 const HINT: &str = "You might be able to move the set-returning function into a LATERAL FROM item.";
 
-/// Applies the functions in these expressions, and lets the expressions refer to the columns that they add.
+/// Applies the functions in these expressions, and lets the expressions refer to the columns that
+/// they add.
 pub(super) fn expand(
     mut hir: Hir,
     mut columns: Vec<ColumnType>,
@@ -44,8 +46,9 @@ pub(super) fn expand(
     }
 }
 
-/// Output columns with set-returning functions that are evaluated after DISTINCT ON has chosen its rows. PostgreSQL does so if the query has
-/// an ORDER BY, and neither that nor DISTINCT ON calls such a function.
+/// Output columns with set-returning functions that are evaluated after DISTINCT ON has chosen its
+/// rows. PostgreSQL does so if the query has an ORDER BY, and neither that nor DISTINCT ON calls
+/// such a function.
 #[derive(Default)]
 pub(super) struct LateOutputs {
     /// The place of each, and its expression over the columns of the finished query.
@@ -53,7 +56,8 @@ pub(super) struct LateOutputs {
 }
 
 impl LateOutputs {
-    /// Leaves NULL in their places. Also returns what they read of the input's columns: that has to follow the select list as hidden columns.
+    /// Leaves NULL in their places. Also returns what they read of the input's columns: that has to
+    /// follow the select list as hidden columns.
     pub fn take(list: &mut [Typed], input: &[ColumnType]) -> (LateOutputs, Vec<Typed>) {
         let arity = list.len();
         let (mut outputs, mut read) = (vec![], vec![]);
@@ -165,7 +169,8 @@ fn in_step(input: Hir, calls: Vec<HirScalar>, columns: &mut Vec<ColumnType>) -> 
     }
 }
 
-/// The relation of a VALUES list of one row with set-returning functions; `columns` has one expression for each column.
+/// The relation of a VALUES list of one row with set-returning functions; `columns` has one
+/// expression for each column.
 pub(crate) fn rows_of_functions(
     columns: Vec<Vec<HirScalar>>,
     types: Vec<SqlType>,
@@ -200,7 +205,8 @@ pub(crate) fn no_table_function(ctx: &Ctx<'_>, at: usize) -> SqlError {
     SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(at)
 }
 
-/// Refuses set-returning functions in what is not evaluated for every row: the branches of a CASE, the arguments of COALESCE.
+/// Refuses set-returning functions in what is not evaluated for every row: the branches of a CASE,
+/// the arguments of COALESCE.
 pub(crate) fn refuse_table_functions<'e>(
     qcx: &QueryContext<'_>,
     mut exprs: impl Iterator<Item = &'e HirScalar>,

@@ -1,7 +1,8 @@
 //! WITH queries as relations, and WITH RECURSIVE.
 //!
-//! The queries of a WITH RECURSIVE see each other. Each is planned when another one names it first, so that they are bound in the order in which they
-//! need each other. One that names itself is planned in two parts: the rows that it begins with, and the step that makes more of them.
+//! The queries of a WITH RECURSIVE see each other. Each is planned when another one names it first,
+//! so that they are bound in the order in which they need each other. One that names itself is
+//! planned in two parts: the rows that it begins with, and the step that makes more of them.
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::query::from::cte_scope;
@@ -30,7 +31,8 @@ pub(crate) struct Planned {
 #[derive(Clone)]
 enum Rows {
     Bound(u64),
-    /// It reads enclosing rows, so each use of it is a copy. `depth`: how many scopes were outside of it.
+    /// It reads enclosing rows, so each use of it is a copy. `depth`: how many scopes were outside
+    /// of it.
     Copied {
         hir: Hir,
         depth: usize,

@@ -1,4 +1,5 @@
-//! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN, and whether a database accepts sessions.
+//! CREATE and DROP of AUTHENTICATION RULE and ACCESS TOKEN, and whether a database accepts
+//! sessions.
 
 use crate::session::SessionView;
 use crate::statement::RolePlan;

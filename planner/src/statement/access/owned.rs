@@ -9,8 +9,8 @@ use crate::statement::ddl::sequence::check_not_identity;
 use catalog::Subject;
 use catalog::grants::Grant;
 use repr::{GlobalId, RoleId, SchemaId, SqlError, SqlState};
-use syntax::ast::sql::Ident;
 use std::collections::BTreeSet;
+use syntax::ast::sql::Ident;
 use syntax::ast::{Drop, ObjectKind};
 
 fn owners(

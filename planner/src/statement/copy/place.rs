@@ -153,7 +153,8 @@ fn file_bytes(option: &WithOption) -> Result<u64, SqlError> {
     bytes.ok_or_else(|| invalid("MAX FILE SIZE must be a size from '1kB' to '64GB'"))
 }
 
-/// A pattern of names: `*` is any text, also with slashes, `?` any character, `[a-f]` and `[!a-f]` one of a set.
+/// A pattern of names: `*` is any text, also with slashes, `?` any character, `[a-f]` and `[!a-f]`
+/// one of a set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyPattern(Vec<Part>);
 

@@ -63,7 +63,8 @@ pub(crate) fn create_cluster(
     })))
 }
 
-/// The number of replicas and what each may hold change in place; with other WORKERS all replicas are made anew, with another PLACEMENT those that it does not allow.
+/// The number of replicas and what each may hold change in place; with other WORKERS all replicas
+/// are made anew, with another PLACEMENT those that it does not allow.
 pub(crate) fn alter_cluster(
     session: &SessionView<'_>,
     name: &Ident,

@@ -405,7 +405,8 @@ fn check_schemas(
     Ok(())
 }
 
-/// Adds what depends on the items, dependents first. An index goes with its relation; other dependents need CASCADE. `cascaded` are items that nobody has named.
+/// Adds what depends on the items, dependents first. An index goes with its relation; other
+/// dependents need CASCADE. `cascaded` are items that nobody has named.
 fn close_under_dependents(
     session: &SessionView<'_>,
     drop: &Drop,
@@ -671,7 +672,8 @@ pub(crate) fn truncate(session: &SessionView<'_>, truncate: &Truncate) -> Result
     }))
 }
 
-/// Whether an item is dropped with what it depends on, without CASCADE: an index, and the sequence of a column.
+/// Whether an item is dropped with what it depends on, without CASCADE: an index, and the sequence
+/// of a column.
 fn goes_along(item: &Item) -> bool {
     matches!(item.kind, ItemKind::Index(_) | ItemKind::Sequence(_))
 }

@@ -165,7 +165,8 @@ pub(crate) fn create_index(
     })))
 }
 
-/// The order of the keys, unless it is the usual one, or a node runs a release that does not know it.
+/// The order of the keys, unless it is the usual one, or a node runs a release that does not know
+/// it.
 pub(super) fn index_order(
     session: &SessionView<'_>,
     create: &CreateIndex,
@@ -265,7 +266,8 @@ fn check_unique_in_view(keys: &[IndexKey], desc: &RelationDesc) -> Result<(), Sq
     ))
 }
 
-/// What the columns of an index are called: a column as in its table, an expression (`Err`) by its function, if it is a call. Names that would repeat get numbers.
+/// What the columns of an index are called: a column as in its table, an expression (`Err`) by its
+/// function, if it is a call. Names that would repeat get numbers.
 pub fn index_column_names<'k>(keys: impl Iterator<Item = Result<&'k str, &'k str>>) -> Vec<String> {
     let mut names: Vec<String> = vec![];
     for key in keys {

@@ -115,12 +115,14 @@ fn retained_us(session: &SessionView<'_>, interval: &str) -> Result<u64, SqlErro
     Ok(for_us)
 }
 
-/// Whether RETAIN HISTORY applies to the item. The rows of sinks and some sources are their progress.
+/// Whether RETAIN HISTORY applies to the item. The rows of sinks and some sources are their
+/// progress.
 pub fn can_retain(item: &Item) -> bool {
     item.plan().is_some() || item.shard().is_some() && !item.has_progress()
 }
 
-/// Adds the item's RETAIN HISTORY to the statement that creates it. The stored text does not have it.
+/// Adds the item's RETAIN HISTORY to the statement that creates it. The stored text does not have
+/// it.
 pub(crate) fn with_retention(catalog: &Catalog, item: &Item, sql: String) -> String {
     let Some(retention) = catalog.retentions.get(&item.id) else {
         return sql;

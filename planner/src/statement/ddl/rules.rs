@@ -1,7 +1,7 @@
 //! Rules of tables: CHECK constraints, foreign keys, generated columns, UNIQUE indexes.
 //!
-//! A statement that defines rules is planned into [`Rule`]s, which the catalog keeps as SQL. A statement that writes rows gets them as
-//! [`RowRules`], planned once, which every new row passes.
+//! A statement that defines rules is planned into [`Rule`]s, which the catalog keeps as SQL. A
+//! statement that writes rows gets them as [`RowRules`], planned once, which every new row passes.
 
 pub(super) mod constraint;
 pub(crate) mod dependents;
@@ -10,7 +10,7 @@ pub(super) mod key;
 mod row;
 
 pub use key::{KeyPart, key_parts};
-pub use row::{RuleViolation, RowRules, default_value, generated_columns};
+pub use row::{RowRules, RuleViolation, default_value, generated_columns};
 
 use crate::lower::lower_scalar;
 use crate::names::item_desc;
@@ -353,7 +353,8 @@ fn plan_generated(
     Ok(GeneratedColumn { column, sql })
 }
 
-/// The constraint as `pg_get_constraintdef` shows it. PostgreSQL's `pretty` form leaves parentheses out.
+/// The constraint as `pg_get_constraintdef` shows it. PostgreSQL's `pretty` form leaves parentheses
+/// out.
 pub fn check_definition(check: &CheckRule, pretty: bool) -> String {
     let CheckRule {
         sql,
@@ -372,7 +373,8 @@ pub fn check_definition(check: &CheckRule, pretty: bool) -> String {
     text
 }
 
-/// An expression without the parentheses around it: whoever shows it writes some, and each dump and load would add others.
+/// An expression without the parentheses around it: whoever shows it writes some, and each dump and
+/// load would add others.
 pub(super) fn without_parentheses(mut expr: &Expr) -> &Expr {
     while let Expr::Nested(inner) = expr {
         expr = inner;

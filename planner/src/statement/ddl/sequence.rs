@@ -1,7 +1,7 @@
 //! CREATE SEQUENCE and ALTER SEQUENCE.
 //!
-//! `column` makes the sequences of serial and identity columns, `calls` takes calls of `nextval` out of plans, and [`text`] has the texts in which defaults and
-//! sequences are stored and shown.
+//! `column` makes the sequences of serial and identity columns, `calls` takes calls of `nextval`
+//! out of plans, and [`text`] has the texts in which defaults and sequences are stored and shown.
 
 pub(crate) mod calls;
 pub(crate) mod column;
@@ -308,7 +308,8 @@ fn item(id: GlobalId, schema: SchemaId, name: String, owner: RoleId, sequence: S
     }
 }
 
-/// Tables whose defaults call one of these sequences and that are not dropped with them, each with those columns.
+/// Tables whose defaults call one of these sequences and that are not dropped with them, each with
+/// those columns.
 pub(super) fn users(catalog: &Catalog, dropped: &[GlobalId]) -> Vec<(Arc<Item>, Vec<usize>)> {
     let is_sequence = |id: &&GlobalId| catalog.item(**id).is_some_and(|i| i.sequence().is_some());
     let sequences: Vec<GlobalId> = dropped.iter().filter(is_sequence).copied().collect();

@@ -334,8 +334,8 @@ pub(super) fn column_option(
     Ok(())
 }
 
-/// Checks that the default gives a value of the column's type. `None` for NULL, which is no default unless it takes the place of
-/// a domain's.
+/// Checks that the default gives a value of the column's type. `None` for NULL, which is no default
+/// unless it takes the place of a domain's.
 pub(super) fn check_default(
     session: &SessionView<'_>,
     expr: &Expr,

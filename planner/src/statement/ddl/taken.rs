@@ -1,4 +1,5 @@
-//! The names in a schema that a new object must not have, and the names that objects get without one.
+//! The names in a schema that a new object must not have, and the names that objects get without
+//! one.
 
 use super::rules::constraint::joined;
 use crate::session::SessionView;
@@ -6,7 +7,8 @@ use catalog::Catalog;
 use repr::SchemaId;
 use std::collections::BTreeSet;
 
-/// Names of relations and of key constraints in a schema: they share one name space. Looked up one by one: a schema may have thousands.
+/// Names of relations and of key constraints in a schema: they share one name space. Looked up one
+/// by one: a schema may have thousands.
 pub(crate) struct TakenNames<'a> {
     catalog: &'a Catalog,
     schema: SchemaId,

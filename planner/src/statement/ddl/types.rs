@@ -1,6 +1,7 @@
 //! CREATE, ALTER and DROP of enum types, composite types and domains.
 //!
-//! Each kind of type has its file; what they have in common is here. [`usage`] finds what uses a type.
+//! Each kind of type has its file; what they have in common is here. [`usage`] finds what uses a
+//! type.
 
 mod cascade;
 mod composite;
@@ -267,7 +268,8 @@ fn renamed_type(
     with_texts(session, new, &old.name, |_| true)
 }
 
-/// The change of a type with everything whose text has the word and means the type or a label by it.
+/// The change of a type with everything whose text has the word and means the type or a label by
+/// it.
 fn with_texts(
     session: &SessionView<'_>,
     new: UserType,

@@ -300,9 +300,9 @@ pub(super) fn empty_plan(cluster: repr::ClusterId) -> StoredPlan {
     }
 }
 
-/// The text of a planned definition as it means the same to every session: relations are named with their schema, and constants that
-/// depend on settings (`'2024-01-01 00:00'::timestamptz`) have the form that the default ones understand. `start` is the position of the
-/// text's first character.
+/// The text of a planned definition as it means the same to every session: relations are named with
+/// their schema, and constants that depend on settings (`'2024-01-01 00:00'::timestamptz`) have the
+/// form that the default ones understand. `start` is the position of the text's first character.
 pub(crate) fn independent_text(
     text: &str,
     start: usize,

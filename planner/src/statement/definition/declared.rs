@@ -1,5 +1,6 @@
-//! What objects are declared with that changes no answer: storage parameters, collations, access methods, operator classes and the columns
-//! that an index includes. The catalog keeps it for dumps, and for those who ask.
+//! What objects are declared with that changes no answer: storage parameters, collations, access
+//! methods, operator classes and the columns that an index includes. The catalog keeps it for
+//! dumps, and for those who ask.
 
 use super::method::{self, BTREE};
 use crate::session::SessionView;
@@ -59,7 +60,8 @@ const OF_INDEXES: &[(&str, Values)] = &[
     ("autosummarize", Values::Bool),
 ];
 
-/// Other operator classes than those of the types. All of them order by bytes, as text does here anyway.
+/// Other operator classes than those of the types. All of them order by bytes, as text does here
+/// anyway.
 const CLASSES: [&str; 4] = [
     "text_pattern_ops",
     "varchar_pattern_ops",

@@ -1,7 +1,8 @@
 //! The access methods of PostgreSQL's indexes, and their operator classes.
 //!
-//! Every index is an arrangement by its keys, whatever its method: a method changes no answer. What PostgreSQL would refuse when the index is
-//! created is refused here, too, so that dumps load there. The types of keys that are expressions are not checked.
+//! Every index is an arrangement by its keys, whatever its method: a method changes no answer. What
+//! PostgreSQL would refuse when the index is created is refused here, too, so that dumps load
+//! there. The types of keys that are expressions are not checked.
 
 use crate::types::cast::is_string;
 use repr::{SqlError, SqlState, SqlType};
@@ -111,7 +112,8 @@ pub(super) fn check_options(method: &str, create: &CreateIndex) -> Result<(), Sq
     Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_hint("Leave USING out."))
 }
 
-/// The class of a key as the catalog keeps it: empty if it is the default. `ty` is `None` for an expression.
+/// The class of a key as the catalog keeps it: empty if it is the default. `ty` is `None` for an
+/// expression.
 pub(super) fn operator_class(
     method: &str,
     written: Option<&str>,

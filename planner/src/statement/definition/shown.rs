@@ -1,4 +1,5 @@
-//! Expressions of definitions as PostgreSQL shows them: operators in parentheses, constants with their types, conversions written out.
+//! Expressions of definitions as PostgreSQL shows them: operators in parentheses, constants with
+//! their types, conversions written out.
 //!
 //! Whatever this does not know is shown as it is stored, which means the same.
 

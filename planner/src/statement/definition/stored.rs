@@ -64,8 +64,9 @@ pub(crate) fn stored_view_session<T>(
     stored_session(catalog, database_of(catalog, view), f)
 }
 
-/// The query of a view or a materialized view. Relations in it are named with their schema. Its columns are those that the view was stored with, and have the same
-/// types: an older release may have found others, and whatever reads the view relies on them.
+/// The query of a view or a materialized view. Relations in it are named with their schema. Its
+/// columns are those that the view was stored with, and have the same types: an older release may
+/// have found others, and whatever reads the view relies on them.
 pub fn plan_stored_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Mir, SqlError> {
     let view = catalog.item(id).and_then(|item| item_desc(item));
     let database = database_of(catalog, id);
@@ -78,8 +79,8 @@ pub fn plan_stored_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<M
     )
 }
 
-/// As [`plan_stored_query`]. The columns of a plain view are followed by the sort keys that are not among them. `any_time`: for a statement
-/// with AS OF, whose plan must rely on no constraint.
+/// As [`plan_stored_query`]. The columns of a plain view are followed by the sort keys that are not
+/// among them. `any_time`: for a statement with AS OF, whose plan must rely on no constraint.
 pub fn plan_ordered_query(
     catalog: &Catalog,
     id: GlobalId,
@@ -103,7 +104,8 @@ struct ViewReadOptions {
     any_time: bool,
 }
 
-/// The text of a stored query with its stars written out: release 0.1.0 stored them. It means the same when what it reads gets more columns.
+/// The text of a stored query with its stars written out: release 0.1.0 stored them. It means the
+/// same when what it reads gets more columns.
 pub fn stable_query(catalog: &Catalog, id: GlobalId, sql: &str) -> Result<String, SqlError> {
     let query = syntax::parse::parse_query(sql)?;
     stored_session(catalog, database_of(catalog, id), |session| {
@@ -179,7 +181,8 @@ fn plan_as(
     })
 }
 
-/// The view's own columns where a star has come to stand for more: release 0.1.0 let views grow below one.
+/// The view's own columns where a star has come to stand for more: release 0.1.0 let views grow
+/// below one.
 fn stored_columns(desc: &RelationDesc, stored: &RelationDesc) -> Vec<usize> {
     let place = |name: &String| desc.names.iter().position(|n| n == name);
     let by_name: Option<Vec<usize>> = stored.names.iter().map(place).collect();
@@ -281,7 +284,8 @@ pub fn plan_stored_expr(
     })
 }
 
-/// The text of an expression that a definition keeps, as it means the same to every session. `plan` plans it as it is used.
+/// The text of an expression that a definition keeps, as it means the same to every session. `plan`
+/// plans it as it is used.
 pub(crate) fn independent_expr<'a>(
     session: &'a SessionView<'a>,
     sql: String,
@@ -304,7 +308,8 @@ pub(crate) fn plan_default(
         return next_number(statement, sequence, ty);
     }
     let expr = syntax::parse::parse_expr(sql)?;
-    // Constants are what they were when the default was made; functions go by the session that runs the plan.
+    // Constants are what they were when the default was made; functions go by the session that runs
+    // the plan.
     let eval = EvalCtx::default();
     let session = SessionView {
         eval: &eval,

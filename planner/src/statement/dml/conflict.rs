@@ -1,7 +1,7 @@
 //! INSERT ... ON CONFLICT.
 //!
-//! The plan does not look for existing rows: whoever runs it finds them by their keys, and gives each with the proposed row to the query
-//! of DO UPDATE.
+//! The plan does not look for existing rows: whoever runs it finds them by their keys, and gives
+//! each with the proposed row to the query of DO UPDATE.
 
 use super::Target;
 use super::session_relations::PAIRS;
@@ -107,8 +107,8 @@ fn find_arbiters(
     arbiters(target, on)
 }
 
-/// The keys with these elements, in any order, whose WHERE clause follows from the given one. Without one, a key contains every row, and
-/// is enough alone.
+/// The keys with these elements, in any order, whose WHERE clause follows from the given one.
+/// Without one, a key contains every row, and is enough alone.
 fn inferred(
     session: &SessionView<'_>,
     planner: &QueryContext<'_>,
@@ -181,7 +181,8 @@ fn no_arbiter() -> SqlError {
     SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message)
 }
 
-/// The constraints that ON CONFLICT names. Of several over the same columns one is enough: they are violated together.
+/// The constraints that ON CONFLICT names. Of several over the same columns one is enough: they are
+/// violated together.
 fn arbiters(target: &Target<'_>, on: Option<&ConflictTarget>) -> Result<Vec<usize>, SqlError> {
     let keys = &target.table.keys;
     match on {

@@ -22,7 +22,8 @@ pub struct LockedRows {
     pub keys: usize,
     pub tables: Vec<LockedTable>,
     pub otherwise: LockWait,
-    /// The parameter (int8) that tells how many rows the session may have to skip. The client does not know it.
+    /// The parameter (int8) that tells how many rows the session may have to skip. The client does
+    /// not know it.
     pub spare: usize,
 }
 
@@ -120,9 +121,11 @@ impl SelectPlan {
     }
 }
 
-/// Whether a statement finds the rows that it changes by keys of rows that a WITH query has locked. Then others cannot change what it reads of the table.
+/// Whether a statement finds the rows that it changes by keys of rows that a WITH query has locked.
+/// Then others cannot change what it reads of the table.
 ///
-/// `rows` is the lowered statement, `conditions` are over the columns of `scope`, of which the first are those of the table.
+/// `rows` is the lowered statement, `conditions` are over the columns of `scope`, of which the
+/// first are those of the table.
 pub(super) fn finds_locked(
     scx: &StatementContext<'_>,
     item: &Item,

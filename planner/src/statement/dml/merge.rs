@@ -1,7 +1,7 @@
 //! MERGE.
 //!
-//! Each row of the source is joined with the rows of the table that match it, or with none. For each pair the query computes which clause
-//! applies, and the row that this clause makes.
+//! Each row of the source is joined with the rows of the table that match it, or with none. For
+//! each pair the query computes which clause applies, and the row that this clause makes.
 
 use super::{INSERTED, Target, check_count, is_default};
 use crate::hir::{Hir, HirScalar, JoinKind};
@@ -24,8 +24,8 @@ use syntax::ast::{Merge, MergeAction, MergeClause, position};
 use syntax::name::Name;
 use syntax::parse::fold;
 
-/// The scopes in which the clauses are planned. All have the columns of the join: those of the table, a marker that is NULL without a
-/// match, and those of the source.
+/// The scopes in which the clauses are planned. All have the columns of the join: those of the
+/// table, a marker that is NULL without a match, and those of the source.
 struct Scopes {
     matched: Scope,
     /// Without a match, the table's columns have no names.

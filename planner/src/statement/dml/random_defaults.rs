@@ -1,7 +1,8 @@
 //! Defaults that draw random numbers, where a query gives the rows of an INSERT.
 //!
-//! `random()` is a function of its row ([`plan::scalar::Unmaterializable::Random`]), but a query may give equal rows, and each of them needs a value of its own. So the plan has NULL in
-//! these columns, and who runs it counts the rows and completes each.
+//! `random()` is a function of its row ([`plan::scalar::Unmaterializable::Random`]), but a query
+//! may give equal rows, and each of them needs a value of its own. So the plan has NULL in these
+//! columns, and who runs it counts the rows and completes each.
 
 use crate::hir::HirScalar;
 use crate::lower::lower_scalar;

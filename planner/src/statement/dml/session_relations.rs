@@ -1,17 +1,18 @@
 //! Relations whose rows the session computes while the statement runs.
 //!
-//! A query reads them like system relations: on the node that runs the statement, never in a dataflow. Their ids lie between those of
-//! built-in relations and those of users.
+//! A query reads them like system relations: on the node that runs the statement, never in a
+//! dataflow. Their ids lie between those of built-in relations and those of users.
 
 use repr::{GlobalId, SqlError};
 
 const FIRST: GlobalId = GlobalId(16_000);
 
-/// For INSERT ... ON CONFLICT DO UPDATE: each stored row whose key is taken, followed by the row proposed for insertion, and the number
-/// of this pair (int8).
+/// For INSERT ... ON CONFLICT DO UPDATE: each stored row whose key is taken, followed by the row
+/// proposed for insertion, and the number of this pair (int8).
 pub const PAIRS: GlobalId = FIRST;
 
-/// The rows that a data-modifying WITH query returns. `number` counts such queries of the statement.
+/// The rows that a data-modifying WITH query returns. `number` counts such queries of the
+/// statement.
 pub(super) fn returned_by(number: usize) -> Result<GlobalId, SqlError> {
     let id = GlobalId(FIRST.0 + 1 + number as u64);
     if is_session_relation(id) {
@@ -33,7 +34,11 @@ mod tests {
     #[test]
     fn no_built_in_relation_has_such_an_id() {
         assert!(is_session_relation(PAIRS));
-        assert!(crate::builtin::all().iter().all(|r| !is_session_relation(r.id)));
+        assert!(
+            crate::builtin::all()
+                .iter()
+                .all(|r| !is_session_relation(r.id))
+        );
         assert!(returned_by(0).is_ok_and(|id| id != PAIRS));
         assert!(returned_by(1000).is_err());
     }

@@ -1,4 +1,5 @@
-//! Fields of composite columns as targets: `UPDATE t SET place.zip = ...`, `INSERT INTO t (place.zip)`.
+//! Fields of composite columns as targets: `UPDATE t SET place.zip = ...`,
+//! `INSERT INTO t (place.zip)`.
 
 use super::{Target, is_default};
 use crate::hir::HirScalar;
@@ -15,7 +16,8 @@ use syntax::ast::sql::{
 use syntax::error::unsupported_feature;
 use syntax::parse::fold;
 
-/// The column and the fields in it that a name of several parts means; none if it does not begin with a column.
+/// The column and the fields in it that a name of several parts means; none if it does not begin
+/// with a column.
 pub(super) fn field_target<'s>(
     target: &Target<'_>,
     name: &'s ObjectName,

@@ -122,7 +122,8 @@ pub(crate) fn plan_with(
         let message = "AS OF is not allowed in a statement that changes rows";
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
-    // What the main query reads runs before it, the rest after it, as in PostgreSQL. That decides who changes a row that several want to change.
+    // What the main query reads runs before it, the rest after it, as in PostgreSQL. That decides
+    // who changes a row that several want to change.
     let mut read = given_to(&main);
     for query in written.iter().rev() {
         if read.contains(&query.returned) {
@@ -263,7 +264,8 @@ fn of_taken(cte: &Cte, error: SqlError) -> SqlError {
     }
 }
 
-/// Whether a query only passes on rows of one relation, in any order, until it has as many as it wants.
+/// Whether a query only passes on rows of one relation, in any order, until it has as many as it
+/// wants.
 fn takes_first(plan: &Plan, relation: GlobalId) -> bool {
     let Plan::Query(QueryPlan::Select(select)) = plan else {
         return false;

@@ -1,7 +1,8 @@
 //! Views that can be written: INSERT, UPDATE and DELETE change the table that they show.
 //!
-//! Such a view has columns of one table, or of another such view, and may have a WHERE clause. The statement is planned for the table; the view only says
-//! which names its columns have, and which rows there are.
+//! Such a view has columns of one table, or of another such view, and may have a WHERE clause. The
+//! statement is planned for the table; the view only says which names its columns have, and which
+//! rows there are.
 
 use super::Target;
 use crate::func::is_aggregate;
@@ -88,7 +89,8 @@ impl ViewMapping {
     }
 }
 
-/// Tells whether INSERT, UPDATE and DELETE take the name of a relation. Each view is parsed once, also in long chains.
+/// Tells whether INSERT, UPDATE and DELETE take the name of a relation. Each view is parsed once,
+/// also in long chains.
 #[derive(Default)]
 pub struct WritableRelations(BTreeMap<GlobalId, bool>);
 
@@ -220,7 +222,8 @@ pub(super) fn shown_table<'a>(
     Ok(target)
 }
 
-/// The parts of a view's query if it shows the rows of one relation as they are; otherwise the reason, in PostgreSQL's words.
+/// The parts of a view's query if it shows the rows of one relation as they are; otherwise the
+/// reason, in PostgreSQL's words.
 fn plain(query: &Query) -> Result<(&Select, &TableFactor), &'static str> {
     if query.with.is_some() {
         return Err("Views containing WITH");

@@ -136,8 +136,8 @@ impl Needs {
         self.add(Holder::Session, relation, enough, AccessKind::Lock);
     }
 
-    /// A privilege on the table of a statement that names it through `views`: the session needs it on
-    /// the first view, and the owner of each view on what is below.
+    /// A privilege on the table of a statement that names it through `views`: the session needs it
+    /// on the first view, and the owner of each view on what is below.
     pub(crate) fn write(
         &mut self,
         catalog: &Catalog,

@@ -1,4 +1,5 @@
-//! SHOW lists that are queries of system relations, because the catalog does not know what they show.
+//! SHOW lists that are queries of system relations, because the catalog does not know what they
+//! show.
 
 use super::super::StatementContext;
 use crate::params::ParamTypes;

@@ -1,6 +1,7 @@
 //! The code of a DO statement.
 //!
-//! Expressions are queries for them. All queries see the variables of the blocks around them, except those whose text EXECUTE makes.
+//! Expressions are queries for them. All queries see the variables of the blocks around them,
+//! except those whose text EXECUTE makes.
 
 use crate::parse::Parsed;
 use repr::SqlState;
@@ -10,7 +11,8 @@ pub struct Block {
     pub label: Option<String>,
     pub variables: Vec<Declaration>,
     pub statements: Vec<BlockStatement>,
-    /// If there are any, an error undoes what the block has done and goes to the first one that names it.
+    /// If there are any, an error undoes what the block has done and goes to the first one that
+    /// names it.
     pub handlers: Vec<Handler>,
 }
 

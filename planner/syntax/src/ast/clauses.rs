@@ -1,9 +1,9 @@
 //! Clauses of PostgreSQL for which sqlparser's tree has no field, as typed values.
 //!
-//! sqlparser's dialect hooks reach statements, operators and operands, but not the inside of a query. So
-//! these clauses are rewritten into tokens that it reads, and their content travels in its tree. How is
-//! private to this crate. Each encoding uses a kind of quote, a part of a name or a character that no
-//! SQL text can produce, so no identifier of a user is taken for one.
+//! sqlparser's dialect hooks reach statements, operators and operands, but not the inside of a
+//! query. So these clauses are rewritten into tokens that it reads, and their content travels in
+//! its tree. How is private to this crate. Each encoding uses a kind of quote, a part of a name or
+//! a character that no SQL text can produce, so no identifier of a user is taken for one.
 //!
 //! | SQL | read it with |
 //! |---|---|

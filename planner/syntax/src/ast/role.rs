@@ -16,8 +16,8 @@ pub enum RoleStatement {
         name: Ident,
         options: Vec<RoleOption>,
     },
-    /// `ALTER ROLE name IN DATABASE name SET setting`, `ALTER DATABASE name SET setting`, or RESET of
-    /// one or all. `None`: of all roles, or of all databases.
+    /// `ALTER ROLE name IN DATABASE name SET setting`, `ALTER DATABASE name SET setting`, or RESET
+    /// of one or all. `None`: of all roles, or of all databases.
     Setting {
         role: Option<Ident>,
         database: Option<Ident>,

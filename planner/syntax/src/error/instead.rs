@@ -1,6 +1,7 @@
 //! What to do in place of a feature that PostgreSQL has, but not this server.
 //!
-//! These are the hints of features that are refused in several places, or by the parser. Others are given where the feature is refused.
+//! These are the hints of features that are refused in several places, or by the parser. Others are
+//! given where the feature is refused.
 
 /// How a refused feature begins, and the hint. The first that fits counts.
 const INSTEAD: &[(&str, &str)] = &[

@@ -1,7 +1,8 @@
 //! PostgreSQL's operators: how strongly they bind.
 //!
-//! The library's dialect of PostgreSQL is right about nearly everything else, so all other questions are passed on to it. It is asked
-//! method by method: a new version of the library may have more of them, and each has a default that suits no database in particular.
+//! The library's dialect of PostgreSQL is right about nearly everything else, so all other
+//! questions are passed on to it. It is asked method by method: a new version of the library may
+//! have more of them, and each has a default that suits no database in particular.
 
 mod operand;
 
@@ -19,7 +20,8 @@ pub(super) struct Postgres;
 
 const LIBRARY: PostgreSqlDialect = PostgreSqlDialect {};
 
-/// Signs bind more strongly than COLLATE, AT TIME ZONE and `^`, and less than subscripts and `::` (PostgreSQL 15, 4.1.6).
+/// Signs bind more strongly than COLLATE, AT TIME ZONE and `^`, and less than subscripts and `::`
+/// (PostgreSQL 15, 4.1.6).
 const SIGN: u8 = 125;
 /// Every operator without a level of its own, and each written `OPERATOR(...)`.
 const OTHER: u8 = 70;
@@ -211,7 +213,8 @@ impl Dialect for Postgres {
         LIBRARY.is_table_alias(keyword, parser)
     }
 
-    /// WITH queries may end with FROM and a name: so they are told about SEARCH and CYCLE, see `rewrite::search_cycle`.
+    /// WITH queries may end with FROM and a name: so they are told about SEARCH and CYCLE, see
+    /// `rewrite::search_cycle`.
     fn supports_from_first_insert(&self) -> bool {
         true
     }
@@ -263,7 +266,8 @@ impl Dialect for Postgres {
     );
 }
 
-/// All of `a OR b OR c`, or of ANDs, as a balanced tree: generated conditions have thousands of terms, and trees are walked by recursion.
+/// All of `a OR b OR c`, or of ANDs, as a balanced tree: generated conditions have thousands of
+/// terms, and trees are walked by recursion.
 fn chain(
     parser: &mut Parser,
     first: &Expr,
@@ -296,7 +300,8 @@ fn chain(
     Ok(terms.remove(0))
 }
 
-/// `LIKE ALL (`, or a variant of it, as the number of its words and the operator that it stands for. The library knows LIKE ANY.
+/// `LIKE ALL (`, or a variant of it, as the number of its words and the operator that it stands
+/// for. The library knows LIKE ANY.
 fn like_all(parser: &Parser) -> Option<(usize, BinaryOperator)> {
     let word = |n| keyword(parser.peek_nth_token_ref(n));
     let negated = word(0) == Some(Keyword::NOT);
@@ -313,7 +318,8 @@ fn like_all(parser: &Parser) -> Option<(usize, BinaryOperator)> {
     is_all.then_some((at + 2, op))
 }
 
-/// Whether `IN ((` comes next: a query in more parentheses than needed, or a list of which the first item begins with one. The library expects the query.
+/// Whether `IN ((` comes next: a query in more parentheses than needed, or a list of which the
+/// first item begins with one. The library expects the query.
 fn begins_list(parser: &Parser) -> bool {
     let word = |n| keyword(parser.peek_nth_token_ref(n));
     let at = usize::from(word(0) == Some(Keyword::NOT));
@@ -363,7 +369,8 @@ fn all_of(parser: &mut Parser, left: &Expr, op: BinaryOperator) -> Result<Expr, 
     })
 }
 
-/// An operator, ANY, SOME or ALL, and what follows them. The library knows them only after comparisons, and only some queries in them.
+/// An operator, ANY, SOME or ALL, and what follows them. The library knows them only after
+/// comparisons, and only some queries in them.
 fn any_or_all(parser: &mut Parser, left: &Expr) -> Result<Expr, ParserError> {
     let op = match parser.next_token().token {
         Token::Eq | Token::DoubleEq => BinaryOperator::Eq,
@@ -394,7 +401,8 @@ pub(super) fn is_isnull(token: &Token) -> bool {
     matches!(token, Token::Word(w) if w.quote_style.is_none() && w.value.eq_ignore_ascii_case("isnull"))
 }
 
-/// Whether an operator was written `OPERATOR(pg_catalog.*)`: the token is the plain operator, but its place in the text is longer.
+/// Whether an operator was written `OPERATOR(pg_catalog.*)`: the token is the plain operator, but
+/// its place in the text is longer.
 fn is_spelled_out(token: &TokenWithSpan) -> bool {
     let span = token.span;
     let length = span.end.column.saturating_sub(span.start.column);
@@ -410,7 +418,8 @@ mod tests {
     use crate::ast::sql::Expr;
     use crate::parse::parse_expr;
 
-    /// PostgreSQL 15, 4.1.6, table 4.2, from the strongest on; those of the marked levels do not associate.
+    /// PostgreSQL 15, 4.1.6, table 4.2, from the strongest on; those of the marked levels do not
+    /// associate.
     const LEVELS: [(&[&str], bool); 10] = [
         (&["at time zone"], true),
         (&["^"], true),

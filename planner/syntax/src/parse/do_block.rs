@@ -1,6 +1,7 @@
 //! DO: blocks of PL/pgSQL.
 //!
-//! A block has variables, statements, IF, loops, RAISE, nested blocks and exception handlers. Expressions are parsed as queries for their values.
+//! A block has variables, statements, IF, loops, RAISE, nested blocks and exception handlers.
+//! Expressions are parsed as queries for their values.
 
 mod declare;
 mod loops;

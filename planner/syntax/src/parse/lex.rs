@@ -16,7 +16,8 @@ pub(crate) struct Source<'s> {
     bytes: Vec<usize>,
 }
 
-/// The tokens of a text, spans rewritten so that the column counts characters from the start of the text.
+/// The tokens of a text, spans rewritten so that the column counts characters from the start of the
+/// text.
 pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), SqlError> {
     let (is_ascii, lines) = (sql.is_ascii(), sql.matches('\n').count());
     let offsets = lines + if is_ascii { 0 } else { sql.len() };
@@ -77,7 +78,8 @@ pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), Sq
         return Err(error);
     }
     let mut tokens = source.continued_strings(tokens);
-    // Each blank is a token. Passes that look for the neighbours of every token would take quadratic time for a run of them.
+    // Each blank is a token. Passes that look for the neighbours of every token would take
+    // quadratic time for a run of them.
     tokens.dedup_by(|next, first| !is_significant(&&*next) && !is_significant(&&*first));
     let tokens = unicode::decoded(tokens)?;
     let tokens = super::rewrite::fetch_first::plain_fetch(plain_names(tokens));
@@ -93,7 +95,8 @@ pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), Sq
     Ok((source, tokens))
 }
 
-/// Words that mean something to other databases only: here they are names, such as `top` and `settings`. `substr` is a function like any other.
+/// Words that mean something to other databases only: here they are names, such as `top` and
+/// `settings`. `substr` is a function like any other.
 fn plain_word(token: Token) -> Token {
     use Keyword::{
         ANTI, ASOF, CONNECT, DISTRIBUTE, FORMAT, GLOBAL, MATCH_CONDITION, MATCH_RECOGNIZE, MINUS,
@@ -167,7 +170,8 @@ fn plain_interval(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// A word after a period is a name, whatever it means elsewhere: `pg_catalog.substring(...)`, `t.order`.
+/// A word after a period is a name, whatever it means elsewhere: `pg_catalog.substring(...)`,
+/// `t.order`.
 fn plain_names(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut follows_period = false;
     for token in tokens.iter_mut().map(|t| &mut t.token) {
@@ -203,7 +207,8 @@ fn plain_national(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// Takes a sign off the end of an operator, which it belongs to only after one of some characters (PostgreSQL 15, 4.1.3): `x>-1` compares with -1.
+/// Takes a sign off the end of an operator, which it belongs to only after one of some characters
+/// (PostgreSQL 15, 4.1.3): `x>-1` compares with -1.
 fn signs_apart(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let with_sign = |t: &TokenWithSpan| match &t.token {
         Token::CustomBinaryOperator(name) => {
@@ -277,7 +282,8 @@ fn plain_operator(operator: &str) -> Option<Token> {
     })
 }
 
-/// Replaces `OPERATOR(pg_catalog.=)` by `=`, which is parsed in more places. All operators are of that schema.
+/// Replaces `OPERATOR(pg_catalog.=)` by `=`, which is parsed in more places. All operators are of
+/// that schema.
 fn plain_operators(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_word = |t: &TokenWithSpan, word: &str| matches!(&t.token, Token::Word(w) if w.value.eq_ignore_ascii_case(word));
     if !tokens.iter().any(|t| is_word(t, "operator")) {
@@ -317,7 +323,8 @@ fn spelled_out(tokens: &[TokenWithSpan]) -> Option<(&Token, usize)> {
     is_operator.then_some((&operator.token, close))
 }
 
-/// Replaces `BETWEEN SYMMETRIC`, which the library does not know, by `BETWEEN NOT`, which nothing else means; and drops ASYMMETRIC.
+/// Replaces `BETWEEN SYMMETRIC`, which the library does not know, by `BETWEEN NOT`, which nothing
+/// else means; and drops ASYMMETRIC.
 fn plain_between(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is = |t: &TokenWithSpan, word: &str| {
         matches!(&t.token, Token::Word(w)
@@ -348,7 +355,8 @@ fn plain_between(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     plain
 }
 
-/// Writes `substring(x SIMILAR y ESCAPE z)`, which the library does not know, as `substring(x FROM y FOR z)`: of texts that means the same.
+/// Writes `substring(x SIMILAR y ESCAPE z)`, which the library does not know, as
+/// `substring(x FROM y FOR z)`: of texts that means the same.
 fn plain_substring(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     if !tokens.iter().any(|t| keyword(t) == Some(Keyword::SIMILAR)) {
         return tokens;
@@ -388,14 +396,16 @@ fn plain_substring(mut tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     tokens
 }
 
-/// Replaces the command `TABLE name` by `SELECT * FROM name`: the library's own parser of it swallows the words that follow.
+/// Replaces the command `TABLE name` by `SELECT * FROM name`: the library's own parser of it
+/// swallows the words that follow.
 fn plain_tables(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let is_table = |t: &TokenWithSpan| keyword(t) == Some(Keyword::TABLE);
     if !tokens.iter().any(is_table) {
         return tokens;
     }
     let mut plain: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len() + 2);
-    // The first AS of these is followed by a query or statement; any other may be followed by a name.
+    // The first AS of these is followed by a query or statement; any other may be followed by a
+    // name.
     let mut expects_as = false;
     let mut inserts = false;
     // The statement is EXPLAIN or DECLARE.
@@ -529,7 +539,8 @@ impl<'s> Source<'s> {
             })
     }
 
-    /// Refuses names and parameters that the library takes. Stored definitions are not checked: they may have such a name.
+    /// Refuses names and parameters that the library takes. Stored definitions are not checked:
+    /// they may have such a name.
     pub(super) fn check_names(&self, tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
         for token in tokens {
             let what = match &token.token {
@@ -562,7 +573,8 @@ impl<'s> Source<'s> {
         Ok(())
     }
 
-    /// Puts strings together that only white space with a line break separates (PostgreSQL 15, 4.1.2.1).
+    /// Puts strings together that only white space with a line break separates (PostgreSQL 15,
+    /// 4.1.2.1).
     fn continued_strings(&self, tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
         let strings = tokens.iter().filter(|t| string_value(&t.token).is_some());
         if strings.count() < 2 {

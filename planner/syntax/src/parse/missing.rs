@@ -1,4 +1,5 @@
-//! Syntax of PostgreSQL that is not supported and that the parser does not read: its syntax error becomes 0A000.
+//! Syntax of PostgreSQL that is not supported and that the parser does not read: its syntax error
+//! becomes 0A000.
 
 use super::rewrite::records::{is_no_alias, is_rows_from};
 use crate::error::unsupported_feature;
@@ -6,7 +7,8 @@ use repr::{SqlError, SqlState};
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
-/// The words that a statement begins with, words that it has, and what is not supported. A `_` stands for any token.
+/// The words that a statement begins with, words that it has, and what is not supported. A `_`
+/// stands for any token.
 const MISSING: &[(&str, &str, &str)] = &[
     ("CREATE", "PARTITION OF", "a partitioned table"),
     ("CREATE", ") PARTITION BY", "a partitioned table"),
@@ -97,7 +99,8 @@ fn has_element_target(words: &[String]) -> bool {
     opens && target.find(|word| matches!(*word, "[" | "(" | ")" | "SELECT")) == Some("[")
 }
 
-/// Whether a statement that is not supported goes on after its semicolon: the body of a rule or a function has some.
+/// Whether a statement that is not supported goes on after its semicolon: the body of a rule or a
+/// function has some.
 pub(super) fn continues(statement: &[TokenWithSpan]) -> bool {
     let count = |wanted: Token| statement.iter().filter(|t| t.token == wanted).count();
     count(Token::LParen) > count(Token::RParen)

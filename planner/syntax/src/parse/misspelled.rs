@@ -9,7 +9,8 @@ const VERBS: &str = "SELECT INSERT UPDATE DELETE MERGE VALUES WITH CREATE ALTER 
 /// What may follow CREATE, ALTER and DROP.
 const KINDS: &str = "TABLE VIEW MATERIALIZED INDEX UNIQUE TEMPORARY SEQUENCE SCHEMA DATABASE TYPE DOMAIN ROLE USER CLUSTER SOURCE SECRET CONNECTION EXTENSION";
 
-/// A syntax error at `token`, with a hint if that resembles a keyword that may follow the tokens `before` it.
+/// A syntax error at `token`, with a hint if that resembles a keyword that may follow the tokens
+/// `before` it.
 pub(super) fn with_hint(
     error: SqlError,
     before: &[&TokenWithSpan],

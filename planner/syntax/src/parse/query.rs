@@ -17,7 +17,8 @@ pub(super) fn query_statement(parser: &mut StatementParser<'_>) -> Parse<Stateme
     select_into(query)
 }
 
-/// A query and its AS OF. The library would take `AS` for an alias, so the tokens are cut there first.
+/// A query and its AS OF. The library would take `AS` for an alias, so the tokens are cut there
+/// first.
 pub(super) fn query(parser: &mut StatementParser<'_>) -> Parse<QueryStatement> {
     let start = parser.sqlparser.index();
     let Some(cut) = find_as_of(&parser.tokens, start) else {

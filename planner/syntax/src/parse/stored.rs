@@ -12,8 +12,8 @@ pub fn has_subquery(sql: &str) -> Result<bool, SqlError> {
     Ok(tokens.iter().any(|t| super::is_keyword(t, Keyword::SELECT)))
 }
 
-/// An expression over the columns of a table without the table's name: `t.a` becomes `a`. So it keeps its meaning when the table is
-/// renamed.
+/// An expression over the columns of a table without the table's name: `t.a` becomes `a`. So it
+/// keeps its meaning when the table is renamed.
 pub fn without_table(sql: &str, table: &str) -> Result<String, SqlError> {
     let (source, tokens) = lex::tokenize(sql)?;
     let tokens: Vec<&TokenWithSpan> = tokens

@@ -1,5 +1,5 @@
-//! A clock for tests. Monotonic time and sleeping are tokio's, so they follow `tokio::time::pause` and `advance`; the
-//! wall clock is set by hand and runs on from there.
+//! A clock for tests. Monotonic time and sleeping are tokio's, so they follow `tokio::time::pause`
+//! and `advance`; the wall clock is set by hand and runs on from there.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;

@@ -31,7 +31,8 @@ pub enum CrashStyle {
     /// The process dies, but the machine does not: nothing is lost yet, but the last write may be
     /// cut at any byte, and unsynced writes are not durable.
     Kill,
-    /// Power loss on a disk that writes in order: a prefix of the unsynced writes survives, the last cut at any byte.
+    /// Power loss on a disk that writes in order: a prefix of the unsynced writes survives, the
+    /// last cut at any byte.
     PowerInOrder,
     /// Power loss on a disk that reorders writes: each sector of each unsynced write survives or
     /// not independently.
@@ -208,7 +209,8 @@ impl SimDisk {
         lock(&self.inner).faults = faults;
     }
 
-    /// Limits the disk to `bytes`; allocation beyond that fails with `StorageFull`. `None` lifts the limit.
+    /// Limits the disk to `bytes`; allocation beyond that fails with `StorageFull`. `None` lifts
+    /// the limit.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         lock(&self.inner).capacity_bytes = bytes;
     }

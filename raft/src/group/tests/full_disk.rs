@@ -31,8 +31,8 @@ async fn a_full_disk_is_relieved_by_snapshots() {
     node.stop().await;
 }
 
-/// Something else has filled the disk, so that the snapshot of a full table cannot be written. Once the table is empty,
-/// its snapshot can.
+/// Something else has filled the disk, so that the snapshot of a full table cannot be written. Once
+/// the table is empty, its snapshot can.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_disk_that_is_filled_and_cleaned_again_and_again_has_room_each_time() {
     let disk = SimDisk::new(1);

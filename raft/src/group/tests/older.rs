@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Three members. The disks of two were set back, so that they lack the last ten commands, and these two run. The third
-/// has all commands, and does not run.
+/// Three members. The disks of two were set back, so that they lack the last ten commands, and
+/// these two run. The third has all commands, and does not run.
 async fn two_set_back(config: impl Fn(u64) -> GroupConfig) -> Three {
     let mut three = Three::new(&config).await;
     for i in 0..10 {

@@ -1,4 +1,5 @@
-//! Read positions: which votes confirm a leader, and that no reader gets a position behind what others have seen.
+//! Read positions: which votes confirm a leader, and that no reader gets a position behind what
+//! others have seen.
 
 use super::*;
 use crate::Witness;
@@ -14,7 +15,8 @@ async fn position(group: &RaftGroup<Toy>, witness: Option<Witness>) -> Option<Lo
         .ok()
 }
 
-/// Asks a leader that is cut off for positions, with witnesses that must count and others that must not.
+/// Asks a leader that is cut off for positions, with witnesses that must count and others that must
+/// not.
 async fn witnesses() -> Result<(), String> {
     let three = Three::new(config).await;
     let leader = three.propose(command(0)).await;

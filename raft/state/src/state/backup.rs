@@ -12,7 +12,8 @@ use catalog::Catalog;
 impl State {
     /// The catalog and the tables at the last timestamp. Copies only pointers. Leaves out
     /// everything that belongs to the nodes of this environment: the nodes themselves, join tokens,
-    /// the authorities' keys, sessions with their temporary objects, locks, leases, holds and placements.
+    /// the authorities' keys, sessions with their temporary objects, locks, leases, holds and
+    /// placements.
     #[must_use]
     pub fn for_backup(&self) -> State {
         let members = Members {

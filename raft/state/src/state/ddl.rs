@@ -636,8 +636,8 @@ impl State {
         let is_new = |key: &&KeyConstraint| before.keys.iter().all(|old| old.id != key.id);
         let mut new = after.keys.iter().filter(is_new);
         new.try_for_each(|key| ids.take(key.id.0))?;
-        // A foreign key needs the key that it refers to. Those of the table itself may go later in the
-        // transaction.
+        // A foreign key needs the key that it refers to. Those of the table itself may go later in
+        // the transaction.
         let stays = |id| after.keys.iter().any(|key| key.id == id);
         let references = self.catalog.rules.references_to(item.id);
         let mut others = references.filter(|(from, _)| *from != item.id);

@@ -44,8 +44,8 @@ impl State {
     }
 
     /// Whether the authority should be replaced now. A new one makes join tokens void, so it waits
-    /// until those that there are have been used or have expired. It also waits until all nodes have
-    /// the newest key for secrets, which shows that none is off and would hold it up half-way.
+    /// until those that there are have been used or have expired. It also waits until all nodes
+    /// have the newest key for secrets, which shows that none is off and would hold it up half-way.
     pub fn authority_is_due(&self) -> bool {
         let keys = self.keys();
         let is_open =
@@ -66,7 +66,8 @@ impl State {
         secrets.filter(move |(_, value)| value.key != Sealed::LOST && value.key < current)
     }
 
-    /// Gives a restored environment its first key for secrets, and the values that are encrypted with it.
+    /// Gives a restored environment its first key for secrets, and the values that are encrypted
+    /// with it.
     pub fn restore_secrets(&mut self, key: KeyHash, values: Vec<(GlobalId, Sealed)>) {
         let keys = self.keys_mut();
         keys.secrets.insert(1, key);
@@ -186,8 +187,8 @@ impl State {
         self.settle_keys();
     }
 
-    /// Takes a new key into use when enough nodes have it, and forgets the earlier authority when no
-    /// node needs it any more.
+    /// Takes a new key into use when enough nodes have it, and forgets the earlier authority when
+    /// no node needs it any more.
     fn settle_keys(&mut self) {
         let keys = self.keys();
         let (newest, authority) = (keys.newest(), keys.newest_authority());

@@ -14,7 +14,7 @@ use super::{Signal, State};
 use crate::audit::Audit;
 use crate::command::{CatalogOp, Outcome, Txn};
 use crate::lock::{
-    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, IfLocked, Unlock,
+    AdvisoryKey, IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Unlock,
 };
 use crate::shard::Shard;
 use catalog::lock_mode::LockMode;
@@ -210,8 +210,8 @@ impl Locks {
         held.chain(wanted)
     }
 
-    /// Which session waits for which others, as pairs of their pids: for those that hold what it wants in a mode that excludes its own,
-    /// and for those that asked for it before.
+    /// Which session waits for which others, as pairs of their pids: for those that hold what it
+    /// wants in a mode that excludes its own, and for those that asked for it before.
     pub fn waits(&self) -> BTreeSet<(i32, i32)> {
         let mut waits = BTreeSet::new();
         for (place, waiting) in &self.waiting {
@@ -651,7 +651,8 @@ impl State {
         Ok(())
     }
 
-    /// Whether the row is still the one that the session has read. Only rows with a key are checked.
+    /// Whether the row is still the one that the session has read. Only rows with a key are
+    /// checked.
     pub fn is_as_read(&self, target: &LockTarget) -> bool {
         match (&target.object, &target.read) {
             (LockObject::Row { shard, space, .. }, Some(read)) => {

@@ -1,4 +1,5 @@
-//! History beyond the read window, for single objects: RETAIN HISTORY, and what sinks have not sent.
+//! History beyond the read window, for single objects: RETAIN HISTORY, and what sinks have not
+//! sent.
 //!
 //! [`State::retained_from`] is the only place that decides. The since of a shard follows from it
 //! here. A CLUSTER's leader keeps the grant of a dataflow at or below it, and with the grant the
@@ -12,7 +13,8 @@ use super::State;
 use crate::command::Outcome;
 use catalog::{Item, ItemKind, Retention};
 
-/// How long changes are kept for a sink that stands still: 6 hours. Its outage must not fill the memory.
+/// How long changes are kept for a sink that stands still: 6 hours. Its outage must not fill the
+/// memory.
 const UNSENT_US_MAX: u64 = 6 * 3_600_000_000;
 
 impl State {

@@ -9,8 +9,8 @@ use super::build::{
 use crate::command::{CatalogOp, Check, Command, NodeOp, Outcome, Txn, Write};
 use crate::keys::{KeyOp, NodeKeys, SealedAuthority};
 use crate::lock::{
-    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Notification,
-    IfLocked, ReadRow, Unlock,
+    AdvisoryKey, IfLocked, LockObject, LockRequest, LockScope, LockTarget, NotLocked, Notification,
+    ReadRow, Unlock,
 };
 use crate::node::{Authority, NodeStatus, Placement};
 use crate::state::{DEFAULT_DATABASE, DEFAULT_REPLICA, DEFAULT_SCHEMA, ReservedNumbers, State};

@@ -16,7 +16,7 @@ use super::build::{
 use crate::command::{CatalogOp, Check, Command, NodeOp, Outcome, Token, Txn, Write};
 use crate::keys::{KeyOp, Keys, NodeKeys, SealedAuthority};
 use crate::lock::{
-    AdvisoryKey, LockObject, LockRequest, LockScope, LockTarget, Notification, IfLocked, ReadRow,
+    AdvisoryKey, IfLocked, LockObject, LockRequest, LockScope, LockTarget, Notification, ReadRow,
     Unlock,
 };
 use crate::node::{Authority, Leaving, Node, NodeStatus, Placement};
@@ -376,8 +376,8 @@ impl Runner {
         }
     }
 
-    /// `7` and `7s` are an advisory lock and its shared form, `t:5@2000` is the row with key 5 as it
-    /// was at 2000.
+    /// `7` and `7s` are an advisory lock and its shared form, `t:5@2000` is the row with key 5 as
+    /// it was at 2000.
     fn target(&self, text: &str) -> Result<LockTarget> {
         let (text, mode) = match text.strip_suffix('s') {
             Some(text) => (text, LockMode::Share),

@@ -10,8 +10,9 @@ use super::{PATIENCE, SOURCE, STATUS, Servers};
 use crate::goals::Goals;
 use crate::measure::{load_average, must};
 
-/// The first two sum before they join. Each transaction changes the balance of a branch and of a teller, and a join with their
-/// single accounts or moves would have to replace all those rows: 100,000 for a branch.
+/// The first two sum before they join. Each transaction changes the balance of a branch and of a
+/// teller, and a join with their single accounts or moves would have to replace all those rows:
+/// 100,000 for a branch.
 const VIEWS: [(&str, &str); 3] = [
     (
         "by_branch",
@@ -94,7 +95,8 @@ pub(super) async fn run(servers: &Servers, pg_bin: &Path, seconds: u64) -> Resul
         looks += 1;
     };
     ensure!(status.success(), "pgbench: {status}");
-    // The upstream server needs seconds for the queries of the views, so first only the end is awaited.
+    // The upstream server needs seconds for the queries of the views, so first only the end is
+    // awaited.
     let moves = upstream.one("select max(id) from pgbench_history").await?;
     let arrived = "select least((select sum(moves) from by_teller), (select sum(moves) from by_home)) from by_branch limit 1";
     clusterd

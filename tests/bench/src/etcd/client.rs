@@ -1,6 +1,8 @@
-//! As much of etcd's v3 API as the comparison needs: put and linearizable get, over gRPC as etcd's own clients speak it.
+//! As much of etcd's v3 API as the comparison needs: put and linearizable get, over gRPC as etcd's
+//! own clients speak it.
 //!
-//! The messages are two fields long, so they are written by hand: no code generator, no second runtime in the load program.
+//! The messages are two fields long, so they are written by hand: no code generator, no second
+//! runtime in the load program.
 
 use std::net::SocketAddr;
 

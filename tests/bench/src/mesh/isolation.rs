@@ -1,7 +1,9 @@
-//! One CLUSTER's trouble and another's reads: what a flood of reads and a runaway query on CLUSTER a do to reads of CLUSTER b and to DDL on other nodes.
+//! One CLUSTER's trouble and another's reads: what a flood of reads and a runaway query on CLUSTER
+//! a do to reads of CLUSTER b and to DDL on other nodes.
 //!
-//! Node and clients of a have one core, everything else the other, in every phase. The flood runs on a: what its sessions cannot answer by a peek runs there too,
-//! for the session's CLUSTER is a. (The default CLUSTER has replicas on all nodes: a flood of that would not be a's trouble.)
+//! Node and clients of a have one core, everything else the other, in every phase. The flood runs
+//! on a: what its sessions cannot answer by a peek runs there too, for the session's CLUSTER is a.
+//! (The default CLUSTER has replicas on all nodes: a flood of that would not be a's trouble.)
 
 use std::path::Path;
 use std::sync::Arc;
@@ -99,7 +101,8 @@ pub async fn isolation(options: &Options, dir: &Path, goals: &mut Goals) -> Resu
     )
     .await?;
     let env_leader = mesh.roles(0, None).await?.env_leader;
-    // One after the other, until two CLUSTERs are on nodes that do not lead ENV: what is measured is the CLUSTER's trouble, not a leader's.
+    // One after the other, until two CLUSTERs are on nodes that do not lead ENV: what is measured
+    // is the CLUSTER's trouble, not a leader's.
     let mut placed: Vec<(String, u64)> = vec![];
     for number in 0..6 {
         let name = format!("c{number}");
@@ -225,7 +228,8 @@ fn statements(node: &Server) -> Result<f64> {
         .context("the node does not count its statements")
 }
 
-/// Reads of a view by key, with a pause of a millisecond between two of a client, and DDL beside them.
+/// Reads of a view by key, with a pause of a millisecond between two of a client, and DDL beside
+/// them.
 async fn probe(target: &Target, view: &str, time: Duration) -> Result<Seen> {
     let stop = Arc::new(AtomicBool::new(false));
     let next = Arc::new(AtomicU64::new(1));

@@ -1,7 +1,10 @@
-//! A network of its own for each node: network namespaces on one bridge, cut by the kernel's packet filter.
+//! A network of its own for each node: network namespaces on one bridge, cut by the kernel's packet
+//! filter.
 //!
-//! What the nodes see is what a broken switch does: packets vanish, in one direction or both, and nobody is told. Needs root, `ip` (iproute2) and `nft` (nftables), and a kernel that lets
-//! a process make namespaces. The addresses are those of a private /24 that only this machine sees; the test itself is at the bridge and never cut off.
+//! What the nodes see is what a broken switch does: packets vanish, in one direction or both, and
+//! nobody is told. Needs root, `ip` (iproute2) and `nft` (nftables), and a kernel that lets a
+//! process make namespaces. The addresses are those of a private /24 that only this machine sees;
+//! the test itself is at the bridge and never cut off.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -31,7 +34,8 @@ pub enum NamespaceError {
     Refused { command: String, reason: String },
 }
 
-/// Namespaces of nodes, by place. Dropping it takes all of them away; their processes must have ended.
+/// Namespaces of nodes, by place. Dropping it takes all of them away; their processes must have
+/// ended.
 #[derive(Debug)]
 pub struct Namespaces {
     /// Of this process, as it begins every name.
@@ -41,7 +45,8 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
-    /// Makes one namespace for each of `count` nodes, and takes away what a process that was killed has left.
+    /// Makes one namespace for each of `count` nodes, and takes away what a process that was killed
+    /// has left.
     ///
     /// # Errors
     /// If the machine does not let this process do so, or a program is missing.
@@ -97,7 +102,8 @@ impl Namespaces {
         SocketAddr::new(IpAddr::V4(self.ip(host)), port)
     }
 
-    /// What a command line begins with so that it runs in the namespace at `place`, as the same process.
+    /// What a command line begins with so that it runs in the namespace at `place`, as the same
+    /// process.
     pub fn wrapper(&self, place: usize) -> Vec<String> {
         let words = format!("ip netns exec {}", self.name(place));
         words.split(' ').map(str::to_owned).collect()

@@ -15,7 +15,8 @@ pub struct Roles {
 }
 
 impl Roles {
-    /// Asks the node of this session. `view` is a materialized view, served by the CLUSTER whose leader is wanted.
+    /// Asks the node of this session. `view` is a materialized view, served by the CLUSTER whose
+    /// leader is wanted.
     ///
     /// # Errors
     /// If the statement fails, or says something else than is known here.

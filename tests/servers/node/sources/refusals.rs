@@ -213,7 +213,8 @@ fn logins_use_passwords_and_tls_and_no_password_is_shown() {
         change(&upstream, "grant select on t to cdc").await;
         all(&sql, &[source]).await;
         soon(&sql, "select id from t", "1").await;
-        // After its copy the source logs in again. A login that is under way would outlive the old password.
+        // After its copy the source logs in again. A login that is under way would outlive the old
+        // password.
         soon(&sql, &status("status", "s"), "running").await;
 
         change(

@@ -1,4 +1,5 @@
-//! The node of a runner is killed, frozen and cut off while the upstream server is written to, and runners follow the replicas of their CLUSTER.
+//! The node of a runner is killed, frozen and cut off while the upstream server is written to, and
+//! runners follow the replicas of their CLUSTER.
 
 use std::cell::Cell;
 use std::time::Duration;

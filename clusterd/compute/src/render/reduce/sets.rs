@@ -1,6 +1,9 @@
-//! Groups that keep individual values: for min and max in SQL order, for DISTINCT each value once, for lists all of them.
+//! Groups that keep individual values: for min and max in SQL order, for DISTINCT each value once,
+//! for lists all of them.
 //!
-//! A value is kept with its multiplicity, and is removed when that reaches zero. So the aggregate can be computed again after any deletion. Memory grows with the number of distinct values, which is why plans with only accumulable aggregates do not use this.
+//! A value is kept with its multiplicity, and is removed when that reaches zero. So the aggregate
+//! can be computed again after any deletion. Memory grows with the number of distinct values, which
+//! is why plans with only accumulable aggregates do not use this.
 //!
 //! ```text
 //! min(v) of one group

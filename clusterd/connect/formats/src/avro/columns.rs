@@ -21,7 +21,8 @@ pub(super) fn shape(schema: &Schema, id: NodeId) -> Shape {
     Shape::record(columns.collect())
 }
 
-/// The schema of Debezium's events without the fields that are not needed, and the columns of the row in them.
+/// The schema of Debezium's events without the fields that are not needed, and the columns of the
+/// row in them.
 pub(super) fn event(whole: &Schema) -> Result<(Schema, Shape), Error> {
     let id = whole.without_null(whole.root).0;
     let Some((id, Kind::Record(fields))) = id.map(|id| (id, whole.kind(id))) else {
@@ -32,7 +33,8 @@ pub(super) fn event(whole: &Schema) -> Result<(Schema, Shape), Error> {
     let shape = shape.filter(|shape| shape.is_record);
     let needed = (fields.iter()).filter(|field| debezium::is_needed(&field.name));
     let mut schema = whole.clone();
-    // With its default, a message of some other schema that has no `after` would pass for a deletion.
+    // With its default, a message of some other schema that has no `after` would pass for a
+    // deletion.
     let needed = needed.map(|field| Field {
         default: field
             .default
@@ -72,7 +74,8 @@ fn sql_type(schema: &Schema, id: NodeId) -> SqlType {
     ty.unwrap_or(SqlType::Jsonb)
 }
 
-/// Refuses types that contain themselves or nest too deeply. What walks a reader's schema relies on this.
+/// Refuses types that contain themselves or nest too deeply. What walks a reader's schema relies on
+/// this.
 pub(super) fn check_nesting(schema: &Schema) -> Result<(), Error> {
     let mut visits = vec![Visit::Never; schema.nodes.len()];
     height(schema, schema.root, 0, &mut visits).map(drop)

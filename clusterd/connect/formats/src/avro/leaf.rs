@@ -195,7 +195,8 @@ fn decimal(json: &Json) -> Result<Option<Logical>, Error> {
     }
 }
 
-/// A decimal that Avro's own type does not describe: it has no precision, or a scale that is negative or above the precision.
+/// A decimal that Avro's own type does not describe: it has no precision, or a scale that is
+/// negative or above the precision.
 fn connect_decimal(parameters: &Json) -> Option<Logical> {
     let number = |name: &str| parameters[name].as_str()?.parse::<i16>().ok();
     let is_valid = |number: &i16| u64::from(number.unsigned_abs()) <= PRECISION_MAX;

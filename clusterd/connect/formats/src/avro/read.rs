@@ -149,7 +149,8 @@ impl<'a> Reading<'a> {
         choice.ok_or_else(|| Error::new(format!("an enum or a union has no index {index}")))
     }
 
-    /// Calls `item` for each item of an array or a map. Their count is not trusted: nothing is reserved for it.
+    /// Calls `item` for each item of an array or a map. Their count is not trusted: nothing is
+    /// reserved for it.
     fn blocks(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Result<(), Error>,

@@ -1,4 +1,5 @@
-//! Writes rows as JSON objects. Numerics are strings, because most readers of JSON would round them.
+//! Writes rows as JSON objects. Numerics are strings, because most readers of JSON would round
+//! them.
 
 use std::fmt::{self, Write};
 

@@ -1,4 +1,5 @@
-//! Files that Confluent's registry lets schemas import without a reference: its own, and Google's common types.
+//! Files that Confluent's registry lets schemas import without a reference: its own, and Google's
+//! common types.
 
 /// It defines the options that Confluent's tools write, such as `confluent.field_meta`.
 pub(super) const META: &str = "confluent/meta.proto";

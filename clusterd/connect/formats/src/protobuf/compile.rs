@@ -13,7 +13,8 @@ use crate::{Error, Registered};
 /// The name of the schema itself, which a registry does not keep.
 const MAIN: &str = "registered-schema.proto";
 
-/// Whether the schema needs none of what feature level 2 has added: Google's common types, and Confluent's options without an import.
+/// Whether the schema needs none of what feature level 2 has added: Google's common types, and
+/// Confluent's options without an import.
 pub fn is_protobuf_of_level_1(schema: &Registered) -> bool {
     let is_added = |name: &str| {
         let mut given = schema.references.iter();
@@ -56,7 +57,8 @@ fn open(texts: BTreeMap<String, String>) -> Result<FileDescriptor, protox::Error
     Ok(file.expect("it was compiled"))
 }
 
-/// Confluent's converter uses options such as `confluent.field_meta` without importing them. An import may be the last statement.
+/// Confluent's converter uses options such as `confluent.field_meta` without importing them. An
+/// import may be the last statement.
 fn with_meta(name: &str, text: &str) -> String {
     let imports_it = |file: File| {
         file.file_descriptor_proto()

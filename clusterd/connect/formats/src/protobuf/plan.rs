@@ -130,7 +130,8 @@ impl Plan {
             let mut numbers = Vec::new();
             for (at, field) in self.types[id].fields.iter().enumerate() {
                 let Some(written) = writer.get_field_by_name(&field.name) else {
-                    // Without `after` an event would pass for a deletion, and without one of its fields a key for another.
+                    // Without `after` an event would pass for a deletion, and without one of its
+                    // fields a key for another.
                     if id == 0 {
                         return Err(misfit(field, "the writer's schema lacks it"));
                     }
@@ -180,7 +181,8 @@ impl Plan {
                 .logical
                 .map(Logical::sql_type)
                 .or_else(|| self.scalar_type(&field.content));
-            // An empty string is no value of a logical type. It is what a converter leaves of a null.
+            // An empty string is no value of a logical type. It is what a converter leaves of a
+            // null.
             let can_be_empty =
                 field.logical.is_some() && matches!(field.content, Content::Scalar(Scalar::String));
             let (ty, nullable) = match &field.count {
@@ -374,7 +376,8 @@ fn misfit(field: &Field, message: &str) -> Error {
     )
 }
 
-/// The type of a field as a schema writes it, without packages. Integers of both sizes are stored alike, and reading checks that they fit.
+/// The type of a field as a schema writes it, without packages. Integers of both sizes are stored
+/// alike, and reading checks that they fit.
 fn declared(field: &FieldDescriptor) -> String {
     let ty = match field.kind() {
         Kind::Message(message) => message.name().to_owned(),

@@ -322,7 +322,8 @@ fn wire_type(content: &Content) -> u64 {
 }
 
 fn scalar<'a>(ty: Scalar, input: &mut Input<'a>) -> Result<Datum<'a>, Error> {
-    // Other readers cut off the upper bits when a writer has widened a field. That would be a wrong number.
+    // Other readers cut off the upper bits when a writer has widened a field. That would be a wrong
+    // number.
     let too_wide = |_| Error::new("an integer has more than 32 bits");
     Ok(match ty {
         Scalar::Double => Datum::Float64(f64::from_le_bytes(input.fixed()?)),

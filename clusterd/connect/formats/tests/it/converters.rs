@@ -1,4 +1,5 @@
-//! Writes a message of Kafka Connect's JSON converter as Confluent's converters for Avro and Protobuf would.
+//! Writes a message of Kafka Connect's JSON converter as Confluent's converters for Avro and
+//! Protobuf would.
 
 use std::collections::BTreeSet;
 
@@ -110,7 +111,8 @@ pub fn avro(schema: &Json, value: &Json) -> Vec<u8> {
     }
 }
 
-/// As with `optional.for.nullables=true`. `has_names`: the options have the names of logical types, which Confluent's converter leaves out.
+/// As with `optional.for.nullables=true`. `has_names`: the options have the names of logical types,
+/// which Confluent's converter leaves out.
 pub fn protobuf_schema(schema: &Json, has_names: bool) -> String {
     let message = message(schema, has_names);
     format!(

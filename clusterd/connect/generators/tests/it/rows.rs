@@ -112,7 +112,8 @@ async fn the_largest_scale_factor_fits_one_transaction() {
     }
 }
 
-/// Stored sources go on with the rows that an earlier release began. A new version of tpchgen must not change them either.
+/// Stored sources go on with the rows that an earlier release began. A new version of tpchgen must
+/// not change them either.
 #[tokio::test]
 async fn the_rows_never_change() {
     let mut hashes = Vec::new();

@@ -36,7 +36,8 @@ pub(crate) enum Place {
     Oldest,
     /// Behind the newest message, even if its transaction is open.
     End,
-    /// At the first message that is not older than this, in milliseconds since the Unix epoch. Its offset is negative if there is none.
+    /// At the first message that is not older than this, in milliseconds since the Unix epoch. Its
+    /// offset is negative if there is none.
     Time(i64),
 }
 

@@ -38,12 +38,14 @@ pub(crate) struct Consumer {
 /// What a consumer finds. Those of one partition come in order.
 pub(crate) enum Item {
     Message(Message),
-    /// For now there is nothing more before `offset`. It may be far behind the last message: marks of transactions and aborted messages have offsets, too.
+    /// For now there is nothing more before `offset`. It may be far behind the last message: marks
+    /// of transactions and aborted messages have offsets, too.
     End {
         partition: i32,
         offset: i64,
     },
-    /// The partition does not have the offset that comes next. It is negative if a new leader lacks messages that were read.
+    /// The partition does not have the offset that comes next. It is negative if a new leader lacks
+    /// messages that were read.
     OutOfRange {
         partition: i32,
         offset: i64,
@@ -108,7 +110,8 @@ impl Consumer {
         Ok(consumer)
     }
 
-    /// The next item, if one comes within a moment. After an error the consumer must not be used: librdkafka goes on behind messages that it cannot read.
+    /// The next item, if one comes within a moment. After an error the consumer must not be used:
+    /// librdkafka goes on behind messages that it cannot read.
     pub(crate) fn next(&self) -> Result<Option<Item>, Failure> {
         self.poll(SLICE_MS)
     }
@@ -153,12 +156,14 @@ impl Consumer {
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        // SAFETY: these partitions were started, and the reference to the topic is ours. The client is dropped afterwards.
+        // SAFETY: these partitions were started, and the reference to the topic is ours. The client
+        // is dropped afterwards.
         unsafe {
             for partition in 0..self.started {
                 c::rd_kafka_consume_stop(self.topic.as_ptr(), partition);
             }
-            // What is left in the queue refers to the partitions, and would keep the client from ending.
+            // What is left in the queue refers to the partitions, and would keep the client from
+            // ending.
             while self.client.queue.poll(0).is_some() {}
             c::rd_kafka_topic_destroy(self.topic.as_ptr());
         }

@@ -37,7 +37,8 @@ pub(crate) struct Producer {
     is_in_transaction: bool,
 }
 
-/// One of the calls that begin or end a transaction, with a time limit. Calling it again resumes it.
+/// One of the calls that begin or end a transaction, with a time limit. Calling it again resumes
+/// it.
 type Step = unsafe extern "C" fn(*mut c::rd_kafka_t, c_int) -> *mut c::rd_kafka_error_t;
 
 impl Producer {
@@ -95,7 +96,8 @@ impl Producer {
             let ((key, key_len), (value, value_len)) = (parts(&record.key), parts(&record.value));
             let mut wait = None;
             loop {
-                // SAFETY: each tag is followed by the types that it demands, and all bytes are copied.
+                // SAFETY: each tag is followed by the types that it demands, and all bytes are
+                // copied.
                 let code = unsafe {
                     c::rd_kafka_producev(
                         self.client.ptr(),
@@ -122,7 +124,8 @@ impl Producer {
                     break;
                 };
                 if error.code == Code::State {
-                    // The transaction has failed. If an earlier message is the cause, its event tells why.
+                    // The transaction has failed. If an earlier message is the cause, its event
+                    // tells why.
                     self.flush(topic)?;
                     error.reason = self.client.take_trouble().unwrap_or(error.reason);
                 }
@@ -137,7 +140,8 @@ impl Producer {
         Ok(())
     }
 
-    /// Waits until the brokers have all messages, or the transaction has failed. Then the next call fails.
+    /// Waits until the brokers have all messages, or the transaction has failed. Then the next call
+    /// fails.
     pub(crate) fn flush(&self, topic: &str) -> Result<(), Failure> {
         let doing = format!("write to topic \"{topic}\"");
         let mut wait = self.client.wait(&doing, DELIVERY_TIME_MAX);
@@ -181,7 +185,8 @@ impl Producer {
 }
 
 impl Drop for Producer {
-    /// An open transaction keeps readers of the topic waiting, until it times out or a successor ends it.
+    /// An open transaction keeps readers of the topic waiting, until it times out or a successor
+    /// ends it.
     fn drop(&mut self) {
         let client = self.client.ptr();
         for _ in (0..ABORT_SLICES_MAX).take_while(|_| self.is_in_transaction) {

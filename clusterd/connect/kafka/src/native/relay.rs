@@ -1,14 +1,20 @@
 //! Stands between a consumer and a broker, so that their fetches have no leader hints.
 //!
-//! A broker that refuses a fetch may name the partition's leader in its answer (KIP-951). Two such answers crash librdkafka 2.16:
+//! A broker that refuses a fetch may name the partition's leader in its answer (KIP-951). Two such
+//! answers crash librdkafka 2.16:
 //!
-//! * The topic's id is zero. It then looks for the topic by a name that is null. tansu answers so for a deleted topic.
-//! * One hint names a broker and another says that there is no leader. It then takes the number of a partition from memory that it has not filled. Apache Kafka can answer so.
+//! * The topic's id is zero. It then looks for the topic by a name that is null. tansu answers so
+//!   for a deleted topic.
+//! * One hint names a broker and another says that there is no leader. It then takes the number of
+//!   a partition from memory that it has not filled. Apache Kafka can answer so.
 //!
-//! Answers up to version 11 have no room for hints. librdkafka has no setting for versions: it takes the newest that the broker offers in the first answer of a connection. So the
-//! relay lowers that offer, and then copies bytes in both directions. The offer is encrypted like everything else, so the relay also does the consumer's TLS.
+//! Answers up to version 11 have no room for hints. librdkafka has no setting for versions: it
+//! takes the newest that the broker offers in the first answer of a connection. So the relay lowers
+//! that offer, and then copies bytes in both directions. The offer is encrypted like everything
+//! else, so the relay also does the consumer's TLS.
 //!
-//! A hint only saves a round trip: the error that comes with it makes librdkafka ask for the leaders anyway.
+//! A hint only saves a round trip: the error that comes with it makes librdkafka ask for the
+//! leaders anyway.
 
 use std::io;
 use std::net::SocketAddr;
@@ -23,7 +29,8 @@ const FETCH: i16 = 1;
 const API_VERSIONS: i16 = 18;
 /// The last version without tagged fields. Kafka has it since 2.3.
 const FETCH_VERSION_MAX: i16 = 11;
-/// From this version of ApiVersions on, its answer has counts of variable length, and tagged fields.
+/// From this version of ApiVersions on, its answer has counts of variable length, and tagged
+/// fields.
 const FLEXIBLE_VERSION_MIN: i16 = 3;
 /// A list of versions has about 1 KiB.
 const GREETING_BYTES_MAX: u32 = 64 << 10;
@@ -42,8 +49,9 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    /// Ends when either side closes the connection. `report` hears of an error before librdkafka sees its socket close. [`io::ErrorKind::InvalidData`] says that the broker has
-    /// answered, but cannot be used.
+    /// Ends when either side closes the connection. `report` hears of an error before librdkafka
+    /// sees its socket close. [`io::ErrorKind::InvalidData`] says that the broker has answered, but
+    /// cannot be used.
     pub(super) async fn run(self, report: impl FnOnce(io::Error)) {
         let mut consumer = match tokio::net::UnixStream::from_std(self.consumer) {
             Ok(consumer) => consumer,
@@ -64,7 +72,8 @@ impl Relay {
     }
 }
 
-/// Runs a step while the consumer waits for versions. It sends nothing meanwhile, and closes its socket when it gives up.
+/// Runs a step while the consumer waits for versions. It sends nothing meanwhile, and closes its
+/// socket when it gives up.
 async fn while_waiting<T>(
     consumer: &mut tokio::net::UnixStream,
     step: impl Future<Output = io::Result<T>>,
@@ -94,7 +103,8 @@ async fn relay(
     }
 }
 
-/// Passes on requests for versions until one succeeds: a broker refuses a request that is too new, and librdkafka then sends an older one.
+/// Passes on requests for versions until one succeeds: a broker refuses a request that is too new,
+/// and librdkafka then sends an older one.
 async fn greet(
     mut request: Vec<u8>,
     consumer: &mut tokio::net::UnixStream,

@@ -1,4 +1,5 @@
-//! Makes every connection of a client, so that the guard sees the very address that is used, and consumers get their relays.
+//! Makes every connection of a client, so that the guard sees the very address that is used, and
+//! consumers get their relays.
 
 use std::ffi::{c_char, c_int, c_void};
 use std::io;
@@ -50,7 +51,8 @@ impl Relays {
         })
     }
 
-    /// Gives librdkafka's socket, with its options, to a new relay. librdkafka finds a connection to that relay under the same number.
+    /// Gives librdkafka's socket, with its options, to a new relay. librdkafka finds a connection
+    /// to that relay under the same number.
     ///
     /// # Safety
     /// `socket` is open, and nobody else uses it during the call.

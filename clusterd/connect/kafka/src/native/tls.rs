@@ -1,4 +1,5 @@
-//! TLS for the relay. It uses OpenSSL as librdkafka does for the other clients, so that all of them accept the same certificates and keys.
+//! TLS for the relay. It uses OpenSSL as librdkafka does for the other clients, so that all of them
+//! accept the same certificates and keys.
 
 use std::io;
 use std::net::IpAddr;

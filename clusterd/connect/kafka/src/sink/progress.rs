@@ -1,6 +1,8 @@
-//! How far a sink has come, as the progress topic has it. Every later release has to read these records.
+//! How far a sink has come, as the progress topic has it. Every later release has to read these
+//! records.
 //!
-//! The key is the sink's id. The value `{"topic":"t","upper":5}` says that the topic with this id, which may be null, has all changes before time 5.
+//! The key is the sink's id. The value `{"topic":"t","upper":5}` says that the topic with this id,
+//! which may be null, has all changes before time 5.
 
 use std::time::Duration;
 
@@ -40,7 +42,8 @@ impl Progress {
 
 /// The sink's last committed record before `end`.
 ///
-/// `end` has to count open transactions. One of another sink hides all that follows it, also committed records of this one, so reading waits for it.
+/// `end` has to count open transactions. One of another sink hides all that follows it, also
+/// committed records of this one, so reading waits for it.
 pub(super) async fn read(sink: &Sink, end: i64) -> Result<Option<Progress>, Failure> {
     if end == 0 {
         return Ok(None);

@@ -88,7 +88,8 @@ impl Writer {
         Ok(client.offsets(&self.progress_topic, 1, Place::End)?[0])
     }
 
-    /// Creates the topic if nothing was written yet. Otherwise it has to be the one that was written to.
+    /// Creates the topic if nothing was written yet. Otherwise it has to be the one that was
+    /// written to.
     pub(super) fn prepare_topic(&mut self, progress: Option<Progress>) -> Result<(), Failure> {
         let (client, name) = (&self.producer.client, &self.topic);
         self.topic_id = match (client.topic(name)?, progress) {
@@ -124,7 +125,8 @@ impl Writer {
             let header = (TIMESTAMP_HEADER, time.as_bytes());
             self.producer.send(&self.topic, None, header, &records)?;
         }
-        // Some brokers show aborted records. With this order they can cause repetitions, but no loss.
+        // Some brokers show aborted records. With this order they can cause repetitions, but no
+        // loss.
         self.producer.flush(&self.topic)?;
         let progress = Progress {
             topic: self.topic_id.clone(),
@@ -141,7 +143,8 @@ impl Writer {
         self.producer.commit()
     }
 
-    /// A producer would go on with a new topic of the same name. It also shows soon that no broker answers.
+    /// A producer would go on with a new topic of the same name. It also shows soon that no broker
+    /// answers.
     fn check_topic(&self) -> Result<(), Failure> {
         match self.producer.client.topic(&self.topic)? {
             None => Err(absent(&self.topic)),

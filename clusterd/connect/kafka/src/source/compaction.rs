@@ -1,18 +1,23 @@
 //! Notices that compaction may have removed a tombstone before a table has read it.
 //!
-//! Compaction keeps a tombstone for `delete.retention.ms` after it was written, at least. Then nothing shows that its key was deleted, and a table that has the key's row would keep
-//! it for ever. All that is left is a gap in the offsets. But overwritten messages and the marks of transactions leave the same gaps, so only their age can tell.
+//! Compaction keeps a tombstone for `delete.retention.ms` after it was written, at least. Then
+//! nothing shows that its key was deleted, and a table that has the key's row would keep it for
+//! ever. All that is left is a gap in the offsets. But overwritten messages and the marks of
+//! transactions leave the same gaps, so only their age can tell.
 //!
-//! The source asks where the partitions end about once a second. Whatever follows these ends was written after the question. So a table that has reached them is *current as of*
-//! that time, and a gap is harmless while that time is less than the retention ago. Otherwise the table fails. For example, with a retention of one hour:
+//! The source asks where the partitions end about once a second. Whatever follows these ends was
+//! written after the question. So a table that has reached them is *current as of* that time, and a
+//! gap is harmless while that time is less than the retention ago. Otherwise the table fails. For
+//! example, with a retention of one hour:
 //!
 //! | the table is current as of | it finds a gap at | result |
 //! |---|---|---|
 //! | 10:00 | 10:50 | it goes on |
 //! | 10:00 | 11:10 | it fails |
 //!
-//! A new table is current as of its beginning: a tombstone that was about to expire then had no row left to delete. The timestamps of messages are the producers' choice, so they
-//! count only for a table whose position has no time.
+//! A new table is current as of its beginning: a tombstone that was about to expire then had no row
+//! left to delete. The timestamps of messages are the producers' choice, so they count only for a
+//! table whose position has no time.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,9 +28,11 @@ use super::topic::Ends;
 use crate::native::{Config, TopicConfig};
 use crate::transient;
 
-/// A shorter retention counts as this one. A table that keeps up is current as of up to two surveys ago.
+/// A shorter retention counts as this one. A table that keeps up is current as of up to two surveys
+/// ago.
 const RETENTION_MIN: Duration = Duration::from_secs(3);
-/// Times are remembered and stored in steps of this part of the retention. A table may fail two steps earlier than it has to.
+/// Times are remembered and stored in steps of this part of the retention. A table may fail two
+/// steps earlier than it has to.
 const STEPS: u64 = 32;
 
 /// Offsets that a table passes without a message.
@@ -78,7 +85,8 @@ impl Compaction {
         self.surveys.push_back(ends);
     }
 
-    /// The time to store for a table that goes on at the offsets `next`. It moves in steps, because each change costs a commit.
+    /// The time to store for a table that goes on at the offsets `next`. It moves in steps, because
+    /// each change costs a commit.
     pub(super) fn advance(&self, stored_ms: Option<u64>, next: &[i64]) -> Option<u64> {
         let is_reached = |ends: &&Ends| {
             let next = next.iter().chain(std::iter::repeat(&0));
@@ -129,7 +137,8 @@ impl Compaction {
                 ))
             }
             Config::Known(_) | Config::Absent => Ok(()),
-            // Failing the table would be wrong for a topic that is not compacted, and REFRESH would then lose expired messages.
+            // Failing the table would be wrong for a topic that is not compacted, and REFRESH would
+            // then lose expired messages.
             Config::Refused => {
                 let message = format!(
                     "cannot tell whether compaction has removed tombstones: {}",

@@ -1,6 +1,7 @@
 //! Decodes messages into the next batch.
 //!
-//! Each table has offsets of its own, which move together with its changes. So a batch is valid at every moment, even in the middle of a message that only some tables have seen.
+//! Each table has offsets of its own, which move together with its changes. So a batch is valid at
+//! every moment, even in the middle of a message that only some tables have seen.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -20,11 +21,14 @@ use crate::{format_failure, permanent};
 const BATCH_BYTES: usize = 1 << 20;
 /// What a row takes in a batch on top of its bytes. It also limits the number of small rows.
 const ROW_BYTES: usize = 32;
-/// How many schemas that cannot be used are remembered for a table, so that their messages cost no request.
+/// How many schemas that cannot be used are remembered for a table, so that their messages cost no
+/// request.
 const UNUSABLE_MAX: usize = 1000;
-/// A row has to fit into one entry of the database's log, which has 16 MiB, together with some others.
+/// A row has to fit into one entry of the database's log, which has 16 MiB, together with some
+/// others.
 const ROW_BYTES_MAX: usize = 15 << 20;
-/// How much of a key or a value, and of the reason, a row of errors keeps. Together they stay below [`ROW_BYTES_MAX`].
+/// How much of a key or a value, and of the reason, a row of errors keeps. Together they stay below
+/// [`ROW_BYTES_MAX`].
 const KEPT_BYTES_MAX: usize = 7 << 20;
 const WHY_BYTES_MAX: usize = 64 << 10;
 
@@ -88,7 +92,8 @@ struct Follower<'a> {
     table: &'a Table,
     decoder: Decoder,
     unusable: BTreeMap<u32, formats::Error>,
-    /// The request for a schema with its id. It outlives a step that is dropped, or a slow registry would never get to answer.
+    /// The request for a schema with its id. It outlives a step that is dropped, or a slow registry
+    /// would never get to answer.
     request: Option<(u32, Request<'a>)>,
     changes: Changes,
 }
@@ -144,7 +149,8 @@ impl<'a> Gather<'a> {
         })
     }
 
-    /// Whether the batch should be committed now. Offsets that have moved without messages can wait.
+    /// Whether the batch should be committed now. Offsets that have moved without messages can
+    /// wait.
     pub(super) fn is_ready(&self) -> bool {
         let is_new = |follower: &Follower<'_>| follower.changes.is_new;
         self.bytes > 0 || self.stop.is_some() || self.tables.iter().any(is_new)

@@ -1,7 +1,10 @@
-//! How far the tables of a source have come. Its text is stored, so every later release has to read it.
+//! How far the tables of a source have come. Its text is stored, so every later release has to read
+//! it.
 //!
-//! `{"cluster":"c","tables":{"16384":[5,7]},"topic":"t"}` has the ids of cluster and topic, or null, and for each table the next offset of each partition.
-//! From feature level 2 on, `"current_as_of_ms":{"16384":1700000000000}` has a time for each table with a key (`compaction.rs`).
+//! `{"cluster":"c","tables":{"16384":[5,7]},"topic":"t"}` has the ids of cluster and topic, or
+//! null, and for each table the next offset of each partition. From feature level 2 on,
+//! `"current_as_of_ms":{"16384":1700000000000}` has a time for each table with a key
+//! (`compaction.rs`).
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,12 +22,14 @@ pub(super) struct Position {
     pub topic: Option<String>,
     /// While a source runs, all have the same number of partitions.
     pub tables: BTreeMap<TableId, Vec<i64>>,
-    /// A table has all messages that were written before this time, in milliseconds since the Unix epoch.
+    /// A table has all messages that were written before this time, in milliseconds since the Unix
+    /// epoch.
     pub current_as_of_ms: BTreeMap<TableId, u64>,
 }
 
 impl Position {
-    /// The position of the tables that go on. If there are none, nothing ties the source to the topic that it has read.
+    /// The position of the tables that go on. If there are none, nothing ties the source to the
+    /// topic that it has read.
     pub(super) fn stored(claim: &Claim, tables: &[TableId]) -> Result<Position, Failure> {
         if tables.is_empty() {
             return Ok(Position::default());

@@ -34,7 +34,8 @@ impl<'a> Progress<'a> {
         }
     }
 
-    /// An error stays in the status until reading works: brokers may answer questions and refuse fetches.
+    /// An error stays in the status until reading works: brokers may answer questions and refuse
+    /// fetches.
     pub(super) fn note_reading(&mut self, gather: &Gather<'_>) {
         if !self.is_streaming && gather.works() {
             self.is_streaming = true;
@@ -50,7 +51,8 @@ impl<'a> Progress<'a> {
         (rows, bytes): (u64, u64),
         message_bytes_mean: Option<u64>,
     ) {
-        // On a busy topic the newest ends are always ahead. The tables are behind if they have not reached the ones before.
+        // On a busy topic the newest ends are always ahead. The tables are behind if they have not
+        // reached the ones before.
         let has_caught_up = behind(position, &self.ends) == 0;
         let mut behind_since_us = None;
         if let Some(ends) = ends {

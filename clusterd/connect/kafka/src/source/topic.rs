@@ -1,4 +1,5 @@
-//! Makes sure that the topic is the one that the tables have read, and that it has what they need next.
+//! Makes sure that the topic is the one that the tables have read, and that it has what they need
+//! next.
 
 use catalog::topic::Start;
 use connect::{Failure, FailureKind, TableId};
@@ -30,7 +31,8 @@ pub(super) struct Ends {
     pub asked_ms: u64,
 }
 
-/// Asks the brokers about the topic. It has a client of its own, whose questions do not wait behind fetches.
+/// Asks the brokers about the topic. It has a client of its own, whose questions do not wait behind
+/// fetches.
 pub(super) struct Inspector<'a> {
     client: Worker<Client>,
     name: &'a str,
@@ -93,7 +95,8 @@ impl<'a> Inspector<'a> {
         ))
     }
 
-    /// Fails if the topic is another one by now. Returns where its partitions end, if that is wanted.
+    /// Fails if the topic is another one by now. Returns where its partitions end, if that is
+    /// wanted.
     pub(super) async fn verify(
         &self,
         position: &Position,
@@ -230,7 +233,8 @@ impl<'a> Inspector<'a> {
         Ok(())
     }
 
-    /// Stands in for the id of a topic. With one, only a fetch decides that an offset is gone: some brokers report ends that are too low.
+    /// Stands in for the id of a topic. With one, only a fetch decides that an offset is gone: some
+    /// brokers report ends that are too low.
     fn check_ends(&self, position: &Position, ends: &[i64]) -> Result<(), Failure> {
         if position.topic.is_some() {
             return Ok(());
@@ -264,7 +268,8 @@ fn spoiled(tables: Vec<TableId>, message: String) -> Failure {
     Failure::new(FailureKind::Tables(tables), message).with_hint(REFRESH_TABLE)
 }
 
-/// The failure of tables is stored. That of a source is not, and its next runner would see nothing wrong once the topic has grown.
+/// The failure of tables is stored. That of a source is not, and its next runner would see nothing
+/// wrong once the topic has grown.
 fn all_spoiled(position: &Position, message: String) -> Failure {
     spoiled(position.tables.keys().copied().collect(), message).with_hint(REFRESH)
 }

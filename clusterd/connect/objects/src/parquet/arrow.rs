@@ -1,7 +1,9 @@
-//! What integers mean for which Parquet has no type, by the Arrow schema that writers add to a file: durations, and times in units that Parquet lacks.
+//! What integers mean for which Parquet has no type, by the Arrow schema that writers add to a
+//! file: durations, and times in units that Parquet lacks.
 //!
-//! The schema is a FlatBuffer (`Message.fbs` and `Schema.fbs` of Arrow) in base64. Its fields without children are the leaf columns of the file, in their order. Arrow's own reader
-//! would bring a dozen crates for these few numbers.
+//! The schema is a FlatBuffer (`Message.fbs` and `Schema.fbs` of Arrow) in base64. Its fields
+//! without children are the leaf columns of the file, in their order. Arrow's own reader would
+//! bring a dozen crates for these few numbers.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -134,7 +136,8 @@ impl<'a> FlatBufferCursor<'a> {
         self.plus(self.number()?)
     }
 
-    /// A field of the table here. The table points to a list of offsets, which begins with two sizes.
+    /// A field of the table here. The table points to a list of offsets, which begins with two
+    /// sizes.
     fn field(self, index: usize) -> Option<FlatBufferCursor<'a>> {
         let back = isize::try_from(i32::from_le_bytes(self.array()?)).ok()?;
         let at = self.at.checked_add_signed(back.checked_neg()?)?;

@@ -98,7 +98,8 @@ impl Column {
         }
     }
 
-    /// The repetition level of the next value. Zero at the end of the batch, as at the start of a row.
+    /// The repetition level of the next value. Zero at the end of the batch, as at the start of a
+    /// row.
     pub fn repetition(&self) -> i16 {
         self.levels.repetition.get(self.level).copied().unwrap_or(0)
     }

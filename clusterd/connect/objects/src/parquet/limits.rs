@@ -1,4 +1,5 @@
-//! Checks the sizes that a file claims. The decoder allocates and recurses by them, and neither can be caught like a panic.
+//! Checks the sizes that a file claims. The decoder allocates and recurses by them, and neither can
+//! be caught like a panic.
 
 use std::io::{self, Read};
 
@@ -66,7 +67,8 @@ pub(super) fn check_pages(
             match (id, kind) {
                 (2, I32) => bytes = size(thrift.integer()?)?,
                 (3, I32) => stored = size(thrift.integer()?)?,
-                // The headers of data pages, versions 1 and 2. The levels of the second are not compressed.
+                // The headers of data pages, versions 1 and 2. The levels of the second are not
+                // compressed.
                 (5, STRUCT) => values = values.max(size(thrift.integers([1])?[0])?),
                 (8, STRUCT) => {
                     let [count, definitions, repetitions] = thrift.integers([1, 5, 6])?;

@@ -254,7 +254,8 @@ impl SelectedColumn {
         };
         let scalar = match (*scalar, &self.ty) {
             (Scalar::Binary | Scalar::String | Scalar::Json, SqlType::Bytea) => Scalar::Binary,
-            // Older writers do not mark their texts. A text for a JSON column is read as JSON, as in CSV.
+            // Older writers do not mark their texts. A text for a JSON column is read as JSON, as
+            // in CSV.
             (Scalar::Binary | Scalar::String | Scalar::Json, _) => Scalar::String,
             (_, SqlType::Json | SqlType::Jsonb) => {
                 shape.write(&self.name, columns, &mut text)?;

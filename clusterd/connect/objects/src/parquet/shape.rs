@@ -1,4 +1,5 @@
-//! Puts nested values together from their leaf columns, as JSON (parquet-format, "Nested Encoding" and "Logical Types").
+//! Puts nested values together from their leaf columns, as JSON (parquet-format, "Nested Encoding"
+//! and "Logical Types").
 
 use std::ops::Range;
 
@@ -131,7 +132,8 @@ impl Shape {
         }
     }
 
-    /// Gives plain integers their meaning where they go into dates, times or intervals. Other types get the number. `counts`: by the positions of leaves.
+    /// Gives plain integers their meaning where they go into dates, times or intervals. Other types
+    /// get the number. `counts`: by the positions of leaves.
     pub fn count_for(&mut self, ty: &SqlType, counts: &[IntegerMeaning]) {
         match (self, ty) {
             (Shape::Optional { value, .. }, _) => value.count_for(ty, counts),
@@ -235,7 +237,8 @@ impl Shape {
     }
 }
 
-/// Whether the next value reaches a definition level. If not, it has one entry in each leaf, which is read.
+/// Whether the next value reaches a definition level. If not, it has one entry in each leaf, which
+/// is read.
 fn is_defined(definition: i16, leaves: &mut [Column]) -> Result<bool, Error> {
     if leaves[0].definition()? >= definition {
         return Ok(true);

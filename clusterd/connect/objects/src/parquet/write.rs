@@ -26,7 +26,8 @@ pub type TextOf<'a> = &'a dyn Fn(&SqlType, Datum<'_>) -> String;
 pub struct Writer {
     file: SerializedFileWriter<Vec<u8>>,
     columns: Vec<Column>,
-    /// Of the rows that wait for their row group: about their size in the file before compression, and in memory.
+    /// Of the rows that wait for their row group: about their size in the file before compression,
+    /// and in memory.
     pending: usize,
     held: usize,
 }

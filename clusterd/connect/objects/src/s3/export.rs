@@ -13,7 +13,8 @@ use crate::Error;
 /// So that a manifest is read with one request, and several exports can be listed together.
 const FILES_MAX: usize = 10_000;
 
-/// An export that is being written. If it is dropped before [`Export::finish`], a task removes its files.
+/// An export that is being written. If it is dropped before [`Export::finish`], a task removes its
+/// files.
 pub struct Export {
     bucket: Bucket,
     spawn: Arc<dyn host::Spawn>,
@@ -105,7 +106,8 @@ impl Export {
         let body = serde_json::to_vec_pretty(&ours).expect("a manifest is JSON");
         let (bucket, url) = (&self.bucket, self.bucket.prefix_url());
         let key = bucket.below(manifest::NAME)?;
-        // From here on a manifest may name the files. They stay unless it is certain that none does.
+        // From here on a manifest may name the files. They stay unless it is certain that none
+        // does.
         let written = std::mem::take(&mut self.written);
         let put = bucket
             .store

@@ -11,10 +11,12 @@ use super::manifest::{self, Layout, Manifest};
 use super::{Bucket, KEY_BYTES_MAX, Object, REQUEST_BYTES_MAX, failure, is_word};
 use crate::Error;
 
-/// The most keys below a prefix, whether they match or not. They are in memory together, and listing them takes a request for each thousand.
+/// The most keys below a prefix, whether they match or not. They are in memory together, and
+/// listing them takes a request for each thousand.
 pub const KEYS_MAX: usize = 100_000;
 
-/// Folders in which Delta Lake and Hudi note which files belong to a table. The others have old versions of its rows.
+/// Folders in which Delta Lake and Hudi note which files belong to a table. The others have old
+/// versions of its rows.
 const TABLE_LOGS: [&str; 2] = ["_delta_log", ".hoodie"];
 
 /// What a statement says besides the address.
@@ -28,7 +30,8 @@ pub struct Selection<'a> {
 }
 
 impl Bucket {
-    /// The object with the statement's key, or else those below it, in the order of their keys. At least one.
+    /// The object with the statement's key, or else those below it, in the order of their keys. At
+    /// least one.
     pub async fn select(&self, selection: &Selection<'_>) -> Result<Vec<Object>, Error> {
         if !selection.files.is_empty() {
             let mut objects = vec![];

@@ -193,7 +193,8 @@ async fn what_cannot_stand_in_a_request_is_refused() {
     }
 }
 
-/// Exports one file to a server that answers the manifest with `status`, and then has `found`. Returns also whether the file was deleted.
+/// Exports one file to a server that answers the manifest with `status`, and then has `found`.
+/// Returns also whether the file was deleted.
 async fn export(status: u16, found: fn(&str) -> Option<String>) -> (Result<(), Error>, bool) {
     let (sent, deleted) = (Mutex::new(None), Arc::new(AtomicUsize::new(0)));
     let counter = Arc::clone(&deleted);

@@ -1,6 +1,7 @@
 //! Moves the data of a COPY from or to files or S3.
 //!
-//! Decoding and encoding go in steps. Other tasks leave the thread during a step, and a cancellation is noticed between two.
+//! Decoding and encoding go in steps. Other tasks leave the thread during a step, and a
+//! cancellation is noticed between two.
 
 use crate::run::commit::finish_pipeline;
 use crate::run::copy::{check_copied, finish_copy};
@@ -53,7 +54,10 @@ pub(super) fn remote(
         None => Box::new(Files::of(&adapter.config, &adapter.host)?),
         Some(id) => {
             let state = session.txn.view(point).0;
-            objects::s3(Options::by_id(adapter.upstream_context(state), id)?, &adapter.host)?
+            objects::s3(
+                Options::by_id(adapter.upstream_context(state), id)?,
+                &adapter.host,
+            )?
         }
     };
     Ok(Some(Remote {
@@ -71,7 +75,8 @@ pub(crate) async fn run_copy(
     prepared: Arc<Prepared>,
     params: &Params,
 ) -> Result<Output> {
-    // The rows of DELETE ... RETURNING must not be lost with a failed export, so the commit comes after it.
+    // The rows of DELETE ... RETURNING must not be lost with a failed export, so the commit comes
+    // after it.
     let commits_last =
         matches!(copy.source, CopySource::Statement(_)) && session.txn.block == Block::Auto;
     if commits_last {

@@ -1,9 +1,10 @@
 //! Whether rows that a block has written or checked are still right when it is planned again.
 //!
-//! Planning a block again does not look at rows. But the same statements may now give a table another
-//! definition: a domain of its columns has another condition, an enum type another label, the table
-//! that LIKE copies another constraint, or REFERENCES names another table. The version of a table that
-//! the block creates does not show that. So everything that its rows had to satisfy is compared.
+//! Planning a block again does not look at rows. But the same statements may now give a table
+//! another definition: a domain of its columns has another condition, an enum type another label,
+//! the table that LIKE copies another constraint, or REFERENCES names another table. The version of
+//! a table that the block creates does not show that. So everything that its rows had to satisfy is
+//! compared.
 
 use catalog::rules::{ForeignKey, Rule};
 use catalog::types::DomainType;

@@ -8,7 +8,7 @@ use crate::lead::local_replica::{peek_for_replica, send_peek};
 use crate::lead::remote_read::{read_of, send_read};
 use crate::lead::{PeekRequest, Rows};
 use compute::ReplicaHandle;
-use controller::{PeekAttempt, Hold, HoldError, Next, Route};
+use controller::{Hold, HoldError, Next, PeekAttempt, Route};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use host::{BoxFuture, Instant};
@@ -235,7 +235,6 @@ impl Lead {
 
     fn not_running(&self, export: GlobalId) -> SqlError {
         let failure = self.failures.lock().get(&export).cloned();
-        let failure = failure;
         // If a memory limit is the reason, return that error, because it says which limit.
         if let Some(limit) = &failure
             && limit.kind() == ErrorKind::OutOfMemory

@@ -90,7 +90,8 @@ impl Basis {
             redefined = redefined.or((old.query_sql() != new.query_sql()).then_some(old));
             is_replaced |= old.plan().map(|plan| plan.hash) != new.plan().map(|plan| plan.hash);
         }
-        // It goes on reading a dataflow that was replaced. After DROP INDEX that has the right rows.
+        // It goes on reading a dataflow that was replaced. After DROP INDEX that has the right
+        // rows.
         let changed = if is_replaced {
             weaker.or(redefined)
         } else {

@@ -42,8 +42,8 @@ impl ReturningRows {
     }
 }
 
-/// The row for RETURNING, made of a result of the plan: the deleted row, or the new version as it is
-/// stored, with the columns that follow.
+/// The row for RETURNING, made of a result of the plan: the deleted row, or the new version as it
+/// is stored, with the columns that follow.
 pub fn returned_row(
     kind: DmlKind,
     arity: usize,
@@ -108,15 +108,15 @@ impl Answer {
         Ok(())
     }
 
-    /// The collected rows, and their part of the memory for queries. `None`: they are to be computed
-    /// while they are sent.
+    /// The collected rows, and their part of the memory for queries. `None`: they are to be
+    /// computed while they are sent.
     pub fn collected(&mut self) -> Option<(Vec<Row>, Option<Share>)> {
         (!self.is_left_out).then(|| (std::mem::take(&mut self.rows), self.share.take()))
     }
 }
 
-/// The returned rows, computed from the table as it was before the statement. The scan keeps what it
-/// needs of the old table.
+/// The returned rows, computed from the table as it was before the statement. The scan keeps what
+/// it needs of the old table.
 pub struct ReturnedRows {
     walk: Walk,
     kind: DmlKind,

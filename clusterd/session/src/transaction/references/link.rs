@@ -6,7 +6,7 @@ use crate::transaction::references::violated;
 use catalog::rules::ForeignKey;
 use catalog::{Catalog, Item, ItemKind, Table};
 use optimizer::optimize::key_datum;
-use repr::error::{Result, ConstraintNames};
+use repr::error::{ConstraintNames, Result};
 use repr::{
     Datum, Diff, GlobalId, Row, RowArena, RowRef, ShardId, SqlError, SqlState, SqlType, Timestamp,
 };

@@ -75,8 +75,8 @@ impl Transaction {
         }
         let references = &mut self.references;
         if truncate {
-            // All tables that refer to this one are truncated, too, with what others have written to
-            // them. But nobody may refer to its rows from now on.
+            // All tables that refer to this one are truncated, too, with what others have written
+            // to them. But nobody may refer to its rows from now on.
             for link in &others {
                 let removed = references.removed.entry(link.constraint());
                 removed.or_default().add_all(Timestamp::MAX);

@@ -1,4 +1,5 @@
-//! Tests whether a value is in a list that is known, `= ANY` and `<> ALL`: the elements are hashed once, not compared with each row.
+//! Tests whether a value is in a list that is known, `= ANY` and `<> ALL`: the elements are hashed
+//! once, not compared with each row.
 
 use crate::mfp::{Mfp, TemporalBound};
 use crate::scalar::ScalarExpr;
@@ -70,8 +71,9 @@ fn parts(call: &ScalarExpr) -> Option<(&ScalarExpr, ArrayRef<'_>, bool)> {
     }
 }
 
-/// The block with each such test inside a larger expression as an expression of its own, where it can be hashed. Only tests that never fail and that read the input: they are
-/// computed also where the larger expression would not have asked.
+/// The block with each such test inside a larger expression as an expression of its own, where it
+/// can be hashed. Only tests that never fail and that read the input: they are computed also where
+/// the larger expression would not have asked.
 pub(super) fn apart(mfp: &Mfp) -> Cow<'_, Mfp> {
     let mut tests: Vec<ScalarExpr> = vec![];
     let mut collect = |whole: &ScalarExpr| {

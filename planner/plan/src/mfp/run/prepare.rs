@@ -1,4 +1,5 @@
-//! Preparing a block: which columns are decoded when, which expression fills which slot, which bytes are copied.
+//! Preparing a block: which columns are decoded when, which expression fills which slot, which
+//! bytes are copied.
 
 use super::{MfpPlan, Output, Step, Value, Visit, members};
 use crate::mfp::{Mfp, TemporalBound};
@@ -143,7 +144,8 @@ impl<'m> Planner<'m> {
         }
     }
 
-    /// The stops of the second walk, and for each input column the copying stop that begins with it, if any.
+    /// The stops of the second walk, and for each input column the copying stop that begins with
+    /// it, if any.
     fn walk(
         &self,
         decoded: &BTreeSet<usize>,

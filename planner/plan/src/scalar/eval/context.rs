@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 /// What an evaluation may know of its session.
 ///
-/// The default (time zone UTC, ISO styles) is what materialized views and indexes are computed with, so that their content does not
-/// depend on who made or reads them. Dataflows know no other: what a query runs there carries its session's settings in the plan
+/// The default (time zone UTC, ISO styles) is what materialized views and indexes are computed
+/// with, so that their content does not depend on who made or reads them. Dataflows know no other:
+/// what a query runs there carries its session's settings in the plan
 /// ([`ScalarExpr::bind_settings`]).
 ///
 /// [`ScalarExpr::bind_settings`]: crate::ScalarExpr::bind_settings
@@ -18,7 +19,8 @@ pub struct EvalCtx {
     pub format: FormatCtx,
     /// The catalog, for the functions that look into it; dataflows have none.
     pub catalog: Option<Arc<dyn CatalogFns>>,
-    /// The session's answers, for the functions of sequences; only where a statement calls them row by row.
+    /// The session's answers, for the functions of sequences; only where a statement calls them row
+    /// by row.
     pub sequences: Option<Arc<SequenceAnswers>>,
 }
 

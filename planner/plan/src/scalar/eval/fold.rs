@@ -11,12 +11,14 @@ use std::collections::BTreeSet;
 impl ScalarExpr {
     /// Evaluates the parts that do not depend on the row and simplifies logic around the rest.
     ///
-    /// With `ctx` of a session the result is valid for that session only if the expression is [`ScalarExpr::session_dependent`].
+    /// With `ctx` of a session the result is valid for that session only if the expression is
+    /// [`ScalarExpr::session_dependent`].
     pub fn fold(&mut self, ctx: &EvalCtx) {
         self.fold_over(ctx, &|_| false);
     }
 
-    /// As [`ScalarExpr::fold`], over columns of which some raise an error when they are read (see [`crate::mfp`]).
+    /// As [`ScalarExpr::fold`], over columns of which some raise an error when they are read (see
+    /// [`crate::mfp`]).
     pub(crate) fn fold_over(&mut self, ctx: &EvalCtx, column_fails: &dyn Fn(usize) -> bool) {
         self.visit_mut_post(&mut |e| fold_node(e, ctx, column_fails));
     }
@@ -129,7 +131,8 @@ fn fold_if(e: &mut ScalarExpr, column_fails: &dyn Fn(usize) -> bool) {
         ScalarExpr::Literal(Ok(row), _) if row.iter().next() == Some(Datum::TRUE) => then,
         ScalarExpr::Literal(Ok(_), _) => els,
         ScalarExpr::Literal(Err(error), _) => {
-            // The type is that of the branches, which needs no input columns only if a branch is a literal.
+            // The type is that of the branches, which needs no input columns only if a branch is a
+            // literal.
             let error = error.clone();
             if let ScalarExpr::Literal(_, ty) = &**then {
                 *e = ScalarExpr::Literal(Err(error), ty.clone());
@@ -154,7 +157,8 @@ fn fold_not(e: &mut ScalarExpr) {
     }
 }
 
-/// AND (`decides` is FALSE) or OR (TRUE): flattens, drops neutral and repeated arguments, stops at a deciding one.
+/// AND (`decides` is FALSE) or OR (TRUE): flattens, drops neutral and repeated arguments, stops at
+/// a deciding one.
 fn fold_connective(e: &mut ScalarExpr, decides: bool) {
     let ScalarExpr::Call { func, args, .. } = e else {
         return;

@@ -6,7 +6,8 @@ use repr::format::FormatCtx;
 use repr::{ColumnType, SqlType};
 
 impl ScalarExpr {
-    /// The type over input columns of these types. `nullable` is false only if the value can never be NULL.
+    /// The type over input columns of these types. `nullable` is false only if the value can never
+    /// be NULL.
     pub fn typ(&self, input: &[ColumnType]) -> ColumnType {
         match self {
             ScalarExpr::Column(index) => input[*index].clone(),
@@ -67,7 +68,8 @@ impl ScalarExpr {
         }
     }
 
-    /// Whether the value depends on the settings, such as the time zone, of whoever evaluates the expression.
+    /// Whether the value depends on the settings, such as the time zone, of whoever evaluates the
+    /// expression.
     pub fn session_dependent(&self) -> bool {
         let mut found = false;
         self.visit(&mut |e| {

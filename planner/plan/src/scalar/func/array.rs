@@ -91,8 +91,9 @@ pub(super) fn check_size<'d, 'a: 'd>(
     check_bytes(bytes)
 }
 
-/// What quotes and backslashes take at most in the text of a container with these parts, if each quote around a part is written `times` times. Each level of nesting
-/// doubles them, so a record of a few bytes can have a text of gigabytes, and printing cannot fail.
+/// What quotes and backslashes take at most in the text of a container with these parts, if each
+/// quote around a part is written `times` times. Each level of nesting doubles them, so a record of
+/// a few bytes can have a text of gigabytes, and printing cannot fail.
 fn quoting_bytes(parts: &mut dyn Iterator<Item = Datum<'_>>, times: usize) -> usize {
     let doubled = times.saturating_mul(2);
     let inside = |part: Datum<'_>| match part {
@@ -123,7 +124,8 @@ pub(super) fn check_bytes(bytes: usize) -> Result<(), SqlError> {
     }
 }
 
-/// Fails if a list of so many elements, which have so many bytes together, would be larger than a value may be. To be asked while they are gathered: each takes some bytes, too.
+/// Fails if a list of so many elements, which have so many bytes together, would be larger than a
+/// value may be. To be asked while they are gathered: each takes some bytes, too.
 pub(super) fn check_elements(count: usize, bytes: usize) -> Result<(), SqlError> {
     check_bytes(bytes.saturating_add(count.saturating_mul(size_of::<Datum<'_>>())))
 }
@@ -143,7 +145,8 @@ fn dim(a: &[Datum<'_>]) -> Option<ArrayDim> {
     a[0].unwrap_array().dims().nth(number)
 }
 
-/// An array of these elements; of arrays, which must have equal dimensions, one with another dimension.
+/// An array of these elements; of arrays, which must have equal dimensions, one with another
+/// dimension.
 pub(super) fn make_array<'a>(a: &[Datum<'a>], arena: &'a RowArena) -> EvalResult<'a> {
     check_size(a)?;
     if !a.iter().any(|d| matches!(d, Datum::Array(_))) {
@@ -332,7 +335,8 @@ mod tests {
     use crate::agg::{AggregateExpr, AggregateFunc};
     use crate::scalar::{Func, ScalarExpr};
 
-    /// What is longer than a row can say would be a panic, and the end of the process if a dataflow computes it.
+    /// What is longer than a row can say would be a panic, and the end of the process if a dataflow
+    /// computes it.
     #[test]
     fn much_text_in_one_value_is_an_error() {
         let text = "x".repeat(60 << 20);

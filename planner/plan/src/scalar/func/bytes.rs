@@ -127,7 +127,8 @@ fn unrecognized(format: &str) -> SqlError {
     )
 }
 
-/// `ends_lines`: the last line of base64 has its line break too if it is full. Level 0 leaves it out.
+/// `ends_lines`: the last line of base64 has its line break too if it is full. Level 0 leaves it
+/// out.
 fn encode<'a>(a: &[Datum<'a>], arena: &'a RowArena, ends_lines: bool) -> EvalResult<'a> {
     let (bytes, format) = (a[0].unwrap_bytes(), a[1].unwrap_str());
     if bytes.len() > super::text::TEXT_BYTES_MAX / 4 {
@@ -214,7 +215,8 @@ fn base64(bytes: &[u8]) -> String {
     text
 }
 
-/// Where the text goes on after its padding, each further group has as few bytes as the padded one: PostgreSQL's rule.
+/// Where the text goes on after its padding, each further group has as few bytes as the padded one:
+/// PostgreSQL's rule.
 fn unbase64(text: &str) -> Result<Vec<u8>, SqlError> {
     let mut bytes = Vec::with_capacity(text.len() / 4 * 3);
     let (mut word, mut digits, mut group_bytes) = (0u32, 0, 3);

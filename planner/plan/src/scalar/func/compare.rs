@@ -1,4 +1,5 @@
-//! Comparisons. One implementation serves all types: datums of one type are ordered as SQL orders them.
+//! Comparisons. One implementation serves all types: datums of one type are ordered as SQL orders
+//! them.
 //!
 //! Only `character(n)` needs its own: trailing spaces do not count there.
 
@@ -69,7 +70,8 @@ pub(super) static TABLE: &[FuncDef] = &[
         Ok(a[0].key_canonical(ty, arena))
     })
     .nullable(),
-    // A value's bytes: equal for identical values only, NULL included. And back; the type is the call's.
+    // A value's bytes: equal for identical values only, NULL included. And back; the type is the
+    // call's.
     FuncDef::null_aware("identity", |_, _, a, arena| {
         Ok(Datum::Bytes(
             arena.push_bytes(Row::pack_slice(&a[..1]).as_bytes()),

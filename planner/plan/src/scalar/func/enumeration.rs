@@ -1,4 +1,5 @@
-//! The labels of enum types. The planner passes them as the first argument: a value does not tell the others of its type.
+//! The labels of enum types. The planner passes them as the first argument: a value does not tell
+//! the others of its type.
 
 use super::{EvalResult, FuncDef};
 use crate::scalar::eval::EvalCtx;

@@ -1,4 +1,5 @@
-//! `nextval` and the other functions of sequences. Only a session can evaluate them: see [`crate::scalar::sequence_calls`].
+//! `nextval` and the other functions of sequences. Only a session can evaluate them: see
+//! [`crate::scalar::sequence_calls`].
 
 use super::{EvalResult, FuncDef};
 use crate::scalar::eval::EvalCtx;

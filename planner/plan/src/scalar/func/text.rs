@@ -381,7 +381,8 @@ fn chr<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], arena: &'a RowArena) -> Ev
     }
 }
 
-/// `translate(text, from, to)`: character by character; those of `from` without partner in `to` are removed.
+/// `translate(text, from, to)`: character by character; those of `from` without partner in `to` are
+/// removed.
 fn translate<'a>(_: &EvalCtx, _: &SqlType, a: &[Datum<'a>], arena: &'a RowArena) -> EvalResult<'a> {
     let mut to = a[2].unwrap_str().chars();
     // Of a character that is there twice the first place counts.

@@ -13,7 +13,8 @@ pub(in crate::format) struct Clock {
     pub(in crate::format) micros: i32,
 }
 
-/// `hh:mm[:ss[.fraction]]`, or `mm:ss.fraction`; without a fraction, `minute_first` makes it `mm:ss` too. A part without digits is 0.
+/// `hh:mm[:ss[.fraction]]`, or `mm:ss.fraction`; without a fraction, `minute_first` makes it
+/// `mm:ss` too. A part without digits is 0.
 pub(in crate::format) fn read(text: &str, minute_first: bool) -> Result<Clock, Problem> {
     let (first, rest) = leading_i64(text)?;
     let rest = rest.strip_prefix(':').ok_or(Problem::Syntax)?;

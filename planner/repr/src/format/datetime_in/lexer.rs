@@ -5,8 +5,8 @@
 pub(crate) enum Field {
     /// Digits, with one point at most: `20200102`, `1.5`, `.5`
     Number(String),
-    /// Something with separators that is probably a date: `2020-01-02`, `1/2/20`, `2-jan-2020`; also a
-    /// zone's name: `america/new_york`
+    /// Something with separators that is probably a date: `2020-01-02`, `1/2/20`, `2-jan-2020`;
+    /// also a zone's name: `america/new_york`
     Date(String),
     /// Digits and colons: `12:34:56.7`
     Time(String),

@@ -1,6 +1,8 @@
-//! Reading a date and time field by field, from left to right. What a field means depends on those before it.
+//! Reading a date and time field by field, from left to right. What a field means depends on those
+//! before it.
 //!
-//! The rules are those of PostgreSQL 15, with its tolerance for odd spellings. A time alone has rules of its own, in `time_of_day`.
+//! The rules are those of PostgreSQL 15, with its tolerance for odd spellings. A time alone has
+//! rules of its own, in `time_of_day`.
 
 use super::lexer::{self, Field};
 use super::number::{digits, leading_i32, offset, subsecond};

@@ -1,4 +1,5 @@
-//! Times without a date. Some texts with a date are accepted for its zone's sake, as PostgreSQL does.
+//! Times without a date. Some texts with a date are accepted for its zone's sake, as PostgreSQL
+//! does.
 
 use super::Problem;
 use super::lexer::Field;

@@ -7,7 +7,8 @@ use crate::json::{Event, JsonbWriter, too_deep};
 use crate::row::Row;
 use crate::{SqlError, SqlState};
 
-/// How deep expressions may nest, and how many items a path may have: items are walked by recursion.
+/// How deep expressions may nest, and how many items a path may have: items are walked by
+/// recursion.
 const DEPTH_MAX: usize = 200;
 const ITEMS_MAX: usize = 2000;
 

@@ -14,7 +14,8 @@ impl Decimal {
         Numeric::special(kind).into()
     }
 
-    /// What stands for this one where the other operand is NaN or an infinity: only its sign matters.
+    /// What stands for this one where the other operand is NaN or an infinity: only its sign
+    /// matters.
     fn stand_in(&self) -> Numeric {
         match self.kind {
             Kind::Finite => Numeric::from(match self.mantissa.signum().is_zero() {
@@ -26,7 +27,8 @@ impl Decimal {
         }
     }
 
-    /// The result of an operation with NaN or an infinity, which the compact form calculates as well.
+    /// The result of an operation with NaN or an infinity, which the compact form calculates as
+    /// well.
     pub(super) fn by_sign(
         &self,
         other: &Decimal,
@@ -167,7 +169,8 @@ impl Decimal {
 
     /// The greatest common divisor, at the larger scale; NaN unless both are finite.
     ///
-    /// The longest numbers take seconds. `go_on` is told after how many words of work it is asked again.
+    /// The longest numbers take seconds. `go_on` is told after how many words of work it is asked
+    /// again.
     ///
     /// # Errors
     /// That of `go_on`.
@@ -222,7 +225,8 @@ impl Decimal {
     }
 }
 
-/// The greatest common divisor, by subtraction and halving: numbers of many thousand digits take far longer by divisions.
+/// The greatest common divisor, by subtraction and halving: numbers of many thousand digits take
+/// far longer by divisions.
 fn gcd<E>(
     x: BigUint,
     y: BigUint,
@@ -253,7 +257,8 @@ fn gcd<E>(
     Ok(a << common)
 }
 
-/// The product of the integers of a range. Halves of similar size multiply faster than one after the other.
+/// The product of the integers of a range. Halves of similar size multiply faster than one after
+/// the other.
 fn product(first: i64, last: i64) -> BigInt {
     match last - first {
         0 => first.into(),

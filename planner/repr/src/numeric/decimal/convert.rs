@@ -5,8 +5,8 @@ use crate::datum::Datum;
 use crate::numeric::{Numeric, NumericError};
 
 impl Decimal {
-    /// Rounded half away from zero to an integer, or the outermost one that fits 38 digits: the integer types,
-    /// which are far smaller, refuse it.
+    /// Rounded half away from zero to an integer, or the outermost one that fits 38 digits: the
+    /// integer types, which are far smaller, refuse it.
     pub fn to_whole(&self) -> Numeric {
         let whole = self.round(0).ok().and_then(|whole| whole.to_compact());
         whole.unwrap_or_else(|| {
@@ -34,7 +34,8 @@ impl Decimal {
         }
     }
 
-    /// The nearest `double precision`: an infinite one for what is too large, and zero for what is too small.
+    /// The nearest `double precision`: an infinite one for what is too large, and zero for what is
+    /// too small.
     pub fn nearest_f64(&self) -> f64 {
         match self.to_compact() {
             Some(compact) => compact.to_f64(),

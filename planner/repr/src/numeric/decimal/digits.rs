@@ -28,8 +28,8 @@ pub(super) fn log10(value: &BigUint) -> f64 {
     leading.log10() + cut as f64 * std::f64::consts::LOG10_2
 }
 
-/// The first of Postgres's base-10000 digits that is not zero, and its weight (0: the units); zeros for
-/// zero.
+/// The first of Postgres's base-10000 digits that is not zero, and its weight (0: the units); zeros
+/// for zero.
 pub(in crate::numeric) fn leading_group(mantissa: &BigUint, scale: u32) -> (i32, u32) {
     let scale = scale as i32;
     let exponent = match digit_count(mantissa) {
@@ -46,8 +46,8 @@ pub(in crate::numeric) fn leading_group(mantissa: &BigUint, scale: u32) -> (i32,
     (weight, group.to_u32().expect("a group has four digits"))
 }
 
-/// The scale of a quotient of numbers, each as mantissa and scale: at least 16 significant digits, and no
-/// fewer digits after the point than either has.
+/// The scale of a quotient of numbers, each as mantissa and scale: at least 16 significant digits,
+/// and no fewer digits after the point than either has.
 pub(in crate::numeric) fn quotient_scale(
     dividend: (&BigUint, u32),
     divisor: (&BigUint, u32),

@@ -18,8 +18,8 @@ pub(super) fn bits_for(digits: u32) -> u64 {
 pub(super) fn ln(value: &Decimal, bits: u64) -> BigInt {
     let work = bits + GUARD_BITS;
     let unit = BigInt::one() << work;
-    // value = y * 2^doublings with y in [0.7, 1.5), or value = y if it is close to one: no constant that
-    // must cancel out, then.
+    // value = y * 2^doublings with y in [0.7, 1.5), or value = y if it is close to one: no constant
+    // that must cancel out, then.
     let quotient = scaled(value, work);
     let (y, doublings, tens) = if quotient > &unit * 7u8 / 10u8 && quotient < &unit * 3u8 / 2u8 {
         (quotient, 0, 0)
@@ -54,8 +54,8 @@ fn shifted(value: &BigInt, left: i64) -> BigInt {
 
 fn ln_near_one(mut y: BigInt, bits: u64) -> BigInt {
     let one = BigInt::one() << bits;
-    // Each square root halves the logarithm, so that the series needs fewer terms. Not worth it for short numbers, nor where y is
-    // very close to one.
+    // Each square root halves the logarithm, so that the series needs fewer terms. Not worth it for
+    // short numbers, nor where y is very close to one.
     let closeness = bits.saturating_sub((&y - &one).bits());
     let roots = (bits.isqrt() / 4).saturating_sub(closeness);
     // Every root costs one bit of precision.

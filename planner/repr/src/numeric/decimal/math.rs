@@ -1,4 +1,5 @@
-//! Roots, exponentials and logarithms, at the scale that Postgres chooses and correctly rounded at it.
+//! Roots, exponentials and logarithms, at the scale that Postgres chooses and correctly rounded at
+//! it.
 
 use std::f64::consts::{LN_10, LOG10_E};
 
@@ -156,7 +157,8 @@ pub(super) fn scale_for_weight(weight: f64) -> i32 {
     SIG_DIGITS_MIN - weight.clamp(-WEIGHT_MAX, WEIGHT_MAX) as i32
 }
 
-/// e to the power of about `estimate` at a scale; `argument` makes the exact power in units of `2^-bits`.
+/// e to the power of about `estimate` at a scale; `argument` makes the exact power in units of
+/// `2^-bits`.
 pub(super) fn exp_at_scale(
     scale: u16,
     precision: Precision,
@@ -194,7 +196,8 @@ impl Precision {
     pub(super) fn fit(self, scale: u16, whole_digits: u32) -> Result<u16, NumericError> {
         match self {
             Precision::Full => Ok(scale),
-            // A number below one has no digits before the point, but its scale counts the zeros after it.
+            // A number below one has no digits before the point, but its scale counts the zeros
+            // after it.
             Precision::Compact if whole_digits == 0 => Ok(scale),
             Precision::Compact => {
                 let room = 38u32.checked_sub(whole_digits);

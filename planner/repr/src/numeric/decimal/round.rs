@@ -48,7 +48,8 @@ impl Decimal {
         }
     }
 
-    /// This finite number divided by `10^power`, rounded half away from zero to `scale` digits after the point.
+    /// This finite number divided by `10^power`, rounded half away from zero to `scale` digits
+    /// after the point.
     ///
     /// # Errors
     /// Overflow.

@@ -278,7 +278,8 @@ fn computed_from(session: &SessionView<'_>, draft: &Draft, column: usize) -> Vec
     uses.map(|generated| generated.column).collect()
 }
 
-/// Whether an expression over the columns of the table names this one. An expression that cannot be planned may.
+/// Whether an expression over the columns of the table names this one. An expression that cannot be
+/// planned may.
 pub(super) fn uses_own_column(
     session: &SessionView<'_>,
     draft: &Draft,

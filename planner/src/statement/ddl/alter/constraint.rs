@@ -275,8 +275,8 @@ pub(super) fn drop_constraint(
     )
 }
 
-/// Takes keys from the table, and the foreign keys that refer to them. Returns these as reasons not to do it without CASCADE. `on`:
-/// what they depend on; otherwise, it is the index.
+/// Takes keys from the table, and the foreign keys that refer to them. Returns these as reasons not
+/// to do it without CASCADE. `on`: what they depend on; otherwise, it is the index.
 pub(super) fn remove_keys(
     session: &SessionView<'_>,
     draft: &mut Draft,

@@ -1,4 +1,5 @@
-//! Sequences that come and go with columns: identity columns, and serial columns of tables with rows.
+//! Sequences that come and go with columns: identity columns, and serial columns of tables with
+//! rows.
 
 use super::Draft;
 use crate::func;

@@ -63,8 +63,8 @@ pub(super) fn with_new_texts(
 type Retold = (Vec<Item>, Vec<(GlobalId, Vec<Rule>)>);
 
 /// Items and rules of tables whose texts are others after a type has another name, or one of its
-/// labels or fields. Those that do not have the old word in their texts are not looked at. `is_meant`:
-/// whether the texts of a domain may mean the type by it.
+/// labels or fields. Those that do not have the old word in their texts are not looked at.
+/// `is_meant`: whether the texts of a domain may mean the type by it.
 pub(crate) fn after_type_change(
     before: &Catalog,
     after: &Catalog,

@@ -291,7 +291,8 @@ impl Draft {
         Ok(())
     }
 
-    /// After all changes of types: CHECK constraints must have a meaning for the new types, and hold for the new values.
+    /// After all changes of types: CHECK constraints must have a meaning for the new types, and
+    /// hold for the new values.
     pub(super) fn recheck(&mut self, after: &Catalog) -> Result<(), SqlError> {
         let names_one = |rule: &&Rule| match rule {
             Rule::Check(check) => check.columns.iter().any(|c| self.typed.contains(c)),

@@ -1,4 +1,5 @@
-//! What other statements have to know of foreign keys and UNIQUE indexes: DROP, TRUNCATE, SET CONSTRAINTS.
+//! What other statements have to know of foreign keys and UNIQUE indexes: DROP, TRUNCATE, SET
+//! CONSTRAINTS.
 
 use super::key::remove_key;
 use crate::names::PathEntry;

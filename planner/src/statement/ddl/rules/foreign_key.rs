@@ -349,7 +349,8 @@ pub(crate) fn deferral(syntax: Option<ConstraintCharacteristics>) -> Result<Defe
     }
 }
 
-/// The constraint as `pg_get_constraintdef` shows it. `with_schema`: the referenced table is named with its schema.
+/// The constraint as `pg_get_constraintdef` shows it. `with_schema`: the referenced table is named
+/// with its schema.
 pub fn foreign_key_definition(
     catalog: &Catalog,
     table: &Table,

@@ -1,8 +1,9 @@
 //! Keys of tables as their definitions have them.
 //!
-//! A UNIQUE index may have expressions and a WHERE clause. Each expression is a hidden column of the table, which is generated like any
-//! other generated column. So is the *mark* of an index with a WHERE clause, its last column: it is NULL in rows that the index does not
-//! contain, and a key with a NULL conflicts with nothing.
+//! A UNIQUE index may have expressions and a WHERE clause. Each expression is a hidden column of
+//! the table, which is generated like any other generated column. So is the *mark* of an index with
+//! a WHERE clause, its last column: it is NULL in rows that the index does not contain, and a key
+//! with a NULL conflicts with nothing.
 
 use super::{generation_of, predicate_of};
 use catalog::rules::Rule;

@@ -1,9 +1,12 @@
 //! Calls of sequence functions, taken out of a plan.
 //!
-//! `nextval` gives another number each time it is evaluated, but a plan is a function of its input: it may be evaluated in any order, twice, or on several replicas. So the plan
-//! has NULL in the columns that call such functions, and passes on what the calls read. The session computes the values when it has the rows, for one after another.
+//! `nextval` gives another number each time it is evaluated, but a plan is a function of its input:
+//! it may be evaluated in any order, twice, or on several replicas. So the plan has NULL in the
+//! columns that call such functions, and passes on what the calls read. The session computes the
+//! values when it has the rows, for one after another.
 //!
-//! That is only the same as in PostgreSQL for columns of the statement's own rows. Whatever else calls such a function is refused: each planned call has to be found here.
+//! That is only the same as in PostgreSQL for columns of the statement's own rows. Whatever else
+//! calls such a function is refused: each planned call has to be found here.
 
 use crate::hir::{ColumnRef, Hir, HirScalar};
 use crate::lower::lower_scalar;
@@ -29,7 +32,8 @@ pub struct SequenceCalls {
 #[derive(Clone, Debug, PartialEq)]
 pub struct CalledColumn {
     pub column: usize,
-    /// The column (int4) that tells which of the values it is; where that is NULL, the row has its value already. `None`: the first one for all rows.
+    /// The column (int4) that tells which of the values it is; where that is NULL, the row has its
+    /// value already. `None`: the first one for all rows.
     pub which: Option<usize>,
     pub values: Vec<CalledValue>,
 }
@@ -60,7 +64,8 @@ impl SequenceCalls {
         })
     }
 
-    /// Whether all that they call are functions of advisory locks, whose meaning no catalog changes.
+    /// Whether all that they call are functions of advisory locks, whose meaning no catalog
+    /// changes.
     pub fn are_advisory_locks(&self) -> bool {
         let mut values = self.columns.iter().flat_map(|column| &column.values);
         values.all(|value| match value {
@@ -143,8 +148,8 @@ impl DraftColumn {
 /// By column: its value, over the columns of the same relation.
 type ColumnCalls = BTreeMap<usize, HirScalar>;
 
-/// Takes the calls out of the columns of a relation, which may get further columns. `planned` is what was planned for it; without a call that has to be evaluated for each
-/// row nothing changes.
+/// Takes the calls out of the columns of a relation, which may get further columns. `planned` is
+/// what was planned for it; without a call that has to be evaluated for each row nothing changes.
 pub(crate) fn take_calls(hir: Hir, planned: SequenceUse) -> Result<(Hir, Option<Draft>), SqlError> {
     if !planned.by_row {
         return Ok((hir, None));
@@ -243,7 +248,8 @@ pub(crate) fn lower_parts(
     Ok((mir, Some(Effect::Sequences(calls))))
 }
 
-/// Lowers the rows of an INSERT: the first `arity` columns are those of the table. Others may follow.
+/// Lowers the rows of an INSERT: the first `arity` columns are those of the table. Others may
+/// follow.
 pub(crate) fn lower_rows(
     planner: &QueryContext<'_>,
     hir: Hir,
@@ -452,7 +458,8 @@ fn type_of(scalar: &HirScalar) -> Option<SqlType> {
 /// Equal values are found among so many that come before. Usually there are one or two.
 const NEAR: usize = 8;
 
-/// A list of VALUES: each row may have calls of its own. A further column for each column with several says which one a row has.
+/// A list of VALUES: each row may have calls of its own. A further column for each column with
+/// several says which one a row has.
 fn rows(inputs: Vec<Hir>) -> Result<(Hir, Vec<DraftColumn>), SqlError> {
     let mut taken = vec![];
     for input in inputs {

@@ -94,7 +94,8 @@ pub(crate) fn identity_option(option: &ColumnOption) -> Option<(Identity, Vec<Se
     Some((identity, identity_options(options)))
 }
 
-/// The sequence that a column comes with, if it is a serial or an identity column; it is NOT NULL then. Its default has to be [`text::default_of`] the sequence.
+/// The sequence that a column comes with, if it is a serial or an identity column; it is NOT NULL
+/// then. Its default has to be [`text::default_of`] the sequence.
 pub(crate) fn column_sequence(
     session: &SessionView<'_>,
     def: &ColumnDef,
@@ -138,7 +139,8 @@ pub(crate) fn column_sequence(
     ColumnSequence::new(index, &column.ty, identity, &given).map(Some)
 }
 
-/// The sequences of a new table as items, to be made after it. Their ids begin at `first`, their names are none of `taken`.
+/// The sequences of a new table as items, to be made after it. Their ids begin at `first`, their
+/// names are none of `taken`.
 pub(crate) fn sequence_items(
     sequences: Vec<ColumnSequence>,
     first: u64,

@@ -1,9 +1,11 @@
 //! Functions of locks in conditions and below LIMIT.
 //!
-//! `SELECT id FROM jobs WHERE pg_try_advisory_lock(id) LIMIT 1` has to take one lock and no other. So the plan ends below the first operator that calls such a function. The
-//! session does what is above it, for one row after another in their order, until it has as many rows as are wanted.
+//! `SELECT id FROM jobs WHERE pg_try_advisory_lock(id) LIMIT 1` has to take one lock and no other.
+//! So the plan ends below the first operator that calls such a function. The session does what is
+//! above it, for one row after another in their order, until it has as many rows as are wanted.
 //!
-//! Only operators that look at one row at a time can be done so. A WITH query that is read once is done in place, as PostgreSQL reads it row by row.
+//! Only operators that look at one row at a time can be done so. A WITH query that is read once is
+//! done in place, as PostgreSQL reads it row by row.
 
 use super::calls::{asks, refused, take_subqueries};
 use crate::hir::{ColumnRef, Hir, HirScalar};
@@ -32,7 +34,8 @@ pub struct RowSteps {
 pub enum RowStep {
     /// Appends values, which do not depend on one another.
     Map(Vec<ScalarExpr>),
-    /// Keeps rows for which all conditions hold. Those after the first that does not are not evaluated.
+    /// Keeps rows for which all conditions hold. Those after the first that does not are not
+    /// evaluated.
     Filter(Vec<ScalarExpr>),
     Project(Vec<usize>),
     /// Keeps some of the rows that come so far.
@@ -400,7 +403,8 @@ fn reads_of_scalar(scalar: &HirScalar, id: u64) -> usize {
     scalars + relations
 }
 
-/// Replaces what reads a WITH query by the query. It reads no enclosing row, so it means the same at any depth.
+/// Replaces what reads a WITH query by the query. It reads no enclosing row, so it means the same
+/// at any depth.
 fn put_in_place(hir: &mut Hir, id: u64, value: &Hir) -> bool {
     let mut is_done = false;
     hir.visit_mut(0, &mut |node, _| {

@@ -1,6 +1,7 @@
 //! Sequences in stored and shown texts.
 //!
-//! A default keeps the number of its sequence, `nextval('16400'::regclass)`, which stays the same when the sequence is renamed. Users see the name.
+//! A default keeps the number of its sequence, `nextval('16400'::regclass)`, which stays the same
+//! when the sequence is renamed. Users see the name.
 
 use catalog::{Catalog, Identity, Item, ItemKind, Sequence, SequenceOwner, Table};
 use plan::scalar::func::quote_literal;
@@ -22,7 +23,8 @@ pub(crate) fn sequence_of(default: &str) -> Option<GlobalId> {
     number.parse().ok().map(GlobalId)
 }
 
-/// Gives numbers in calls of sequence functions their type, in the form that [`default_of`] has: a name may have been written without one, or with `::REGCLASS`.
+/// Gives numbers in calls of sequence functions their type, in the form that [`default_of`] has: a
+/// name may have been written without one, or with `::REGCLASS`.
 pub(crate) fn with_types(sql: &str) -> String {
     let mut out = sql.to_owned();
     for function in ["nextval('", "currval('"] {
@@ -68,7 +70,8 @@ pub fn relations_in(sql: &str) -> impl Iterator<Item = GlobalId> {
     numbers(sql).map(|(_, id)| id)
 }
 
-/// A stored text with names in place of numbers. `is_visible` tells whether a relation is found without its schema.
+/// A stored text with names in place of numbers. `is_visible` tells whether a relation is found
+/// without its schema.
 pub fn with_names<'a>(
     catalog: &Catalog,
     sql: &'a str,
@@ -119,7 +122,8 @@ pub fn owner_column(table: &Table, sequence: GlobalId, owner: SequenceOwner) -> 
     default.map_or(owner.column, |default| default.column)
 }
 
-/// CREATE TABLE with columns as they are usually written: serial, GENERATED AS IDENTITY. `sql` has their stored defaults.
+/// CREATE TABLE with columns as they are usually written: serial, GENERATED AS IDENTITY. `sql` has
+/// their stored defaults.
 pub(crate) fn create_table(catalog: &Catalog, item: &Item, sql: String) -> String {
     let ItemKind::Table(table) = &item.kind else {
         return sql;

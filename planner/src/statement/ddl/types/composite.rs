@@ -1,6 +1,7 @@
 //! Composite types: records whose fields have names.
 //!
-//! Their values are stored as records, field by field. So a field cannot be added or removed while a column has the type.
+//! Their values are stored as records, field by field. So a field cannot be added or removed while
+//! a column has the type.
 
 use super::usage::{has_name, texts_of_type, users};
 use super::{AlterTypePlan, TypePlan};
@@ -26,7 +27,8 @@ use syntax::parse::fold;
 /// How deep composite types contain each other. Rows may nest a little deeper.
 const DEPTH_MAX: usize = 16;
 
-/// The fields of an attribute, at all levels. They may multiply with each level, and much goes through all of them.
+/// The fields of an attribute, at all levels. They may multiply with each level, and much goes
+/// through all of them.
 const NESTED_FIELDS_MAX: usize = 10_000;
 
 fn nested_fields(ty: &SqlType) -> usize {

@@ -1,7 +1,7 @@
 //! Domains: types with the values of another one that keep some conditions.
 //!
-//! An expression never has a domain as its type: the value is one of the base type, and was checked when it was cast. A column of a
-//! domain has a rule, which every new value passes.
+//! An expression never has a domain as its type: the value is one of the base type, and was checked
+//! when it was cast. A column of a domain has a rule, which every new value passes.
 
 use super::{AlterTypePlan, TypePlan};
 use crate::hir::{ColumnRef, HirScalar};
@@ -113,7 +113,8 @@ fn put(expr: &mut HirScalar, value: &HirScalar) {
     }
 }
 
-/// What a value of the domain has to satisfy, in PostgreSQL's order: first NOT NULL, then what the domains below demand.
+/// What a value of the domain has to satisfy, in PostgreSQL's order: first NOT NULL, then what the
+/// domains below demand.
 pub(crate) fn conditions(catalog: &Catalog, id: GlobalId) -> Result<Vec<Condition>, SqlError> {
     let (mut required, mut checks) = (vec![], vec![]);
     let base = catalog.types.get(id).and_then(|ty| ty.as_domain());
@@ -137,7 +138,8 @@ pub(crate) fn conditions(catalog: &Catalog, id: GlobalId) -> Result<Vec<Conditio
     Ok(required)
 }
 
-/// What a value of a composite type has to satisfy because of the domains of its fields. NULL has no fields.
+/// What a value of a composite type has to satisfy because of the domains of its fields. NULL has
+/// no fields.
 pub(crate) fn field_conditions(
     catalog: &Catalog,
     ty: &SqlType,

@@ -151,7 +151,8 @@ pub(super) fn alter_enum(
     }
 }
 
-/// Whether the texts of a domain may have values of an enum type: it is made of the type, or names one that is.
+/// Whether the texts of a domain may have values of an enum type: it is made of the type, or names
+/// one that is.
 fn may_have_values(catalog: &Catalog, domain: &UserType, of: &UserType) -> bool {
     let texts = texts_of_type(domain);
     let types = catalog.types.iter();

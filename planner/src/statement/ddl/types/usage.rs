@@ -44,7 +44,8 @@ pub(crate) fn texts_of_type(ty: &UserType) -> Vec<&str> {
     checks.chain(domain.default.as_deref()).collect()
 }
 
-/// Whether a full name stands in a text, and not in a string or comment, or as a part of a longer one.
+/// Whether a full name stands in a text, and not in a string or comment, or as a part of a longer
+/// one.
 pub(super) fn has_name(text: &str, name: &str) -> bool {
     let goes_on = |c: char| c.is_alphanumeric() || matches!(c, '_' | '$' | '.');
     if !text.contains(name) {

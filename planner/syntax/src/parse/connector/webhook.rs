@@ -113,8 +113,8 @@ fn check_variable(parser: &mut StatementParser<'_>) -> Parse<CheckVariable> {
     })
 }
 
-/// Turns `headers->` into `headers->>`. The headers are jsonb here, but a map of text in Materialize,
-/// whose conditions should work as they are.
+/// Turns `headers->` into `headers->>`. The headers are jsonb here, but a map of text in
+/// Materialize, whose conditions should work as they are.
 fn with_headers_as_text(sql: &str, variables: &[CheckVariable]) -> Parse<String> {
     let is_headers = |token: &Token| {
         let Token::Word(word) = token else {

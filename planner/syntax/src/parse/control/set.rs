@@ -127,7 +127,8 @@ fn set_item(parser: &mut StatementParser<'_>) -> Parse<String> {
     Ok(value)
 }
 
-/// `SET TIME ZONE INTERVAL '+05:30' HOUR TO MINUTE`: an offset to the east, unlike that of a zone's name.
+/// `SET TIME ZONE INTERVAL '+05:30' HOUR TO MINUTE`: an offset to the east, unlike that of a zone's
+/// name.
 fn zone_of_interval(parser: &mut StatementParser<'_>) -> Parse<String> {
     let text = parser.string()?;
     let fields = if parser.accept(&["HOUR", "TO", "MINUTE"]) {

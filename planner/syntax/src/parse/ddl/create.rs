@@ -105,7 +105,8 @@ pub(super) fn create(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }
 }
 
-/// What these bring is built in. Dumps ask for the language of PostgreSQL's functions even if they have none.
+/// What these bring is built in. Dumps ask for the language of PostgreSQL's functions even if they
+/// have none.
 fn create_extension(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("CREATE")?;
     parser.expect("EXTENSION")?;
@@ -121,7 +122,8 @@ fn create_extension(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }))
 }
 
-/// Passes over options that say what is so anyway, or that nothing depends on yet; returns the first other one.
+/// Passes over options that say what is so anyway, or that nothing depends on yet; returns the
+/// first other one.
 fn database_options(
     parser: &mut StatementParser<'_>,
     owner: &mut Option<Ident>,
@@ -331,8 +333,8 @@ fn create_index(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     }))
 }
 
-/// `(expr [class] [ASC|DESC] [NULLS FIRST|LAST], ...)`: the keys. Their order as `indoption` has it, and their operator classes, change
-/// no answer: an arrangement has no order.
+/// `(expr [class] [ASC|DESC] [NULLS FIRST|LAST], ...)`: the keys. Their order as `indoption` has
+/// it, and their operator classes, change no answer: an arrangement has no order.
 fn index_keys(
     parser: &mut StatementParser<'_>,
     options: &mut Vec<u8>,

@@ -10,7 +10,8 @@ use repr::SqlError;
 use sqlparser::ast::{Expr, ObjectName, Query, SetExpr};
 use sqlparser::tokenizer::Token;
 
-/// Whether CREATE TABLE is followed by a query: after the name come only names of columns, and later AS.
+/// Whether CREATE TABLE is followed by a query: after the name come only names of columns, and
+/// later AS.
 pub(super) fn peek_create_table_as(parser: &StatementParser<'_>) -> bool {
     let token = |n: usize| &parser.sqlparser.peek_nth_token_ref(n).token;
     let word = |n: usize| parser.word(n).unwrap_or_default();

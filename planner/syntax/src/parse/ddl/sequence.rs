@@ -1,6 +1,7 @@
 //! Sequences and identity columns.
 //!
-//! The library wants the options of a sequence in one order, and knows no OVERRIDING. So both are read here.
+//! The library wants the options of a sequence in one order, and knows no OVERRIDING. So both are
+//! read here.
 
 use crate::ast::{
     AlterSequence, CreateSequence, ObjectKind, Overriding, Rename, SequenceChange, SequenceOption,

@@ -91,8 +91,8 @@ fn ahead<'p>(parser: &'p Parser) -> impl Iterator<Item = &'p TokenWithSpan> {
     tokens.filter(is_significant)
 }
 
-/// Whether a parenthesis comes next that has a query in it: also `(VALUES (1))` and `((SELECT 1) UNION (SELECT 2))`, but not
-/// `((SELECT 1) + 2)`.
+/// Whether a parenthesis comes next that has a query in it: also `(VALUES (1))` and
+/// `((SELECT 1) UNION (SELECT 2))`, but not `((SELECT 1) + 2)`.
 pub(super) fn opens_query(parser: &Parser) -> bool {
     let mut tokens = ahead(parser).peekable();
     let mut depth = 0;
@@ -139,7 +139,8 @@ fn subquery(parser: &mut Parser) -> Result<Expr, ParserError> {
     Ok(Expr::Subquery(query))
 }
 
-/// `inet '10.0.0.1'`, `interval(2) '1.234'`: the library reads such constants only of the types that it knows, and not of all of those.
+/// `inet '10.0.0.1'`, `interval(2) '1.234'`: the library reads such constants only of the types
+/// that it knows, and not of all of those.
 fn typed_constant(parser: &mut Parser) -> Result<Option<Expr>, ParserError> {
     if !begins_constant(parser) {
         return Ok(None);

@@ -109,7 +109,8 @@ impl Body<'_> {
     }
 }
 
-/// What stands before and after the first `what` outside of quotes and parentheses. Any white space is a blank.
+/// What stands before and after the first `what` outside of quotes and parentheses. Any white space
+/// is a blank.
 fn split<'t>(text: &'t str, what: &str) -> Option<(&'t str, &'t str)> {
     let (mut depth, mut quote) = (0usize, None);
     for (at, byte) in text.bytes().enumerate() {

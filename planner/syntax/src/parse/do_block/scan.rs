@@ -102,7 +102,8 @@ impl Body<'_> {
         self.peek().is_some_and(|t| t.token == *token)
     }
 
-    /// Skips tokens up to a semicolon or what `is_end` says, which also gets the number of open parentheses and CASEs.
+    /// Skips tokens up to a semicolon or what `is_end` says, which also gets the number of open
+    /// parentheses and CASEs.
     pub(super) fn skip(&mut self, is_end: impl Fn(&Self, usize) -> bool) {
         let mut depth = 0usize;
         while self.peek().is_some() && !self.ends(&Token::SemiColon) && !is_end(self, depth) {
@@ -136,7 +137,8 @@ impl Body<'_> {
         Ok(text)
     }
 
-    /// A query for the value of an expression, which ends with one of these words or, if there are none, with a semicolon.
+    /// A query for the value of an expression, which ends with one of these words or, if there are
+    /// none, with a semicolon.
     pub(super) fn value(&mut self, ends: &[&str]) -> Parse<Parsed> {
         let value = self.expression(ends, false)?;
         match ends {
@@ -147,7 +149,8 @@ impl Body<'_> {
         Ok(value)
     }
 
-    /// A query for the value of an expression up to one of these words, a semicolon or, in a list, a comma, which are not read.
+    /// A query for the value of an expression up to one of these words, a semicolon or, in a list,
+    /// a comma, which are not read.
     pub(super) fn expression(&mut self, ends: &[&str], in_list: bool) -> Parse<Parsed> {
         let from = self.at;
         self.skip(|body, depth| {

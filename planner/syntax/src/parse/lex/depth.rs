@@ -1,8 +1,9 @@
 //! Bounds the depth of a syntax tree before it is built.
 //!
-//! The library limits its own recursion, but builds chains in loops: `a + b + c`, `int[][][]` and `q UNION r UNION s` become trees as deep as they are long. `Clone`,
-//! `Drop` and `Display` of such a tree recurse and cannot fail. So the tokens are counted first. The count is an upper bound: the depth at one level of brackets is
-//! that of its chains plus that of the deepest level inside.
+//! The library limits its own recursion, but builds chains in loops: `a + b + c`, `int[][][]` and
+//! `q UNION r UNION s` become trees as deep as they are long. `Clone`, `Drop` and `Display` of such
+//! a tree recurse and cannot fail. So the tokens are counted first. The count is an upper bound:
+//! the depth at one level of brackets is that of its chains plus that of the deepest level inside.
 
 use super::{is_significant, keyword};
 use repr::SqlError;
@@ -16,11 +17,13 @@ pub const CHAIN_MAX: usize = 1000;
 /// The depth of a whole statement. Set operations and WITH queries have no other limit.
 const DEPTH_MAX: usize = 3000;
 
-/// So many set operations count as one level: generated scripts have thousands, and most passes take them in a loop.
+/// So many set operations count as one level: generated scripts have thousands, and most passes
+/// take them in a loop.
 const SET_OPERATIONS_PER_LEVEL: usize = 4;
 
-/// A join that comes before the condition of another one is nested in it. The library recurses for that without a limit, and with large frames. Names can hide
-/// such joins from the count, so the dialect also measures the stack at each one.
+/// A join that comes before the condition of another one is nested in it. The library recurses for
+/// that without a limit, and with large frames. Names can hide such joins from the count, so the
+/// dialect also measures the stack at each one.
 const LEVELS_PER_NESTED_JOIN: usize = 30;
 
 /// Conditions joined by AND and OR are planned by going through all pairs of them here and there.
@@ -179,7 +182,8 @@ fn begins_branch(token: &TokenWithSpan) -> bool {
         )
 }
 
-/// Called before each operand. The library would take AND, OR and the set operators for names there, and [`check`] relies on their ending a chain.
+/// Called before each operand. The library would take AND, OR and the set operators for names
+/// there, and [`check`] relies on their ending a chain.
 pub(crate) fn begin_operand(parser: &Parser) -> Result<(), ParserError> {
     plan::budget::checkpoint();
     let token = parser.peek_token_ref();

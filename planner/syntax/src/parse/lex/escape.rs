@@ -1,5 +1,5 @@
-//! Strings behind E as PostgreSQL reads them (15, 4.1.2.2). The library's tokenizer knows no bytes (`E'\xc3\xa4'`) and no surrogate pairs: where
-//! it gives a string up, it is read here.
+//! Strings behind E as PostgreSQL reads them (15, 4.1.2.2). The library's tokenizer knows no bytes
+//! (`E'\xc3\xa4'`) and no surrogate pairs: where it gives a string up, it is read here.
 
 use repr::format::text_of;
 use repr::{SqlError, SqlState};
@@ -12,7 +12,8 @@ pub(super) struct StringLiteral {
     pub bytes: usize,
 }
 
-/// Reads the string that `text` begins with; `None` if it is no string of this kind, or has no end. `at` is its position, from 1.
+/// Reads the string that `text` begins with; `None` if it is no string of this kind, or has no end.
+/// `at` is its position, from 1.
 pub(super) fn escaped_string(text: &str, at: usize) -> Result<Option<StringLiteral>, SqlError> {
     if !text.starts_with("E'") && !text.starts_with("e'") {
         return Ok(None);

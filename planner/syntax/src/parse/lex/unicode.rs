@@ -1,6 +1,8 @@
-//! Strings and identifiers with Unicode escapes: `U&'d\0061ta'`, `U&"d!0061ta" UESCAPE '!'` (PostgreSQL 15, 4.1.1 and 4.1.2.3).
+//! Strings and identifiers with Unicode escapes: `U&'d\0061ta'`, `U&"d!0061ta" UESCAPE '!'`
+//! (PostgreSQL 15, 4.1.1 and 4.1.2.3).
 //!
-//! The library's tokenizer gives three tokens for each: `U`, `&` and what is quoted. They become one here.
+//! The library's tokenizer gives three tokens for each: `U`, `&` and what is quoted. They become
+//! one here.
 
 use super::is_significant;
 use crate::parse::is_word;

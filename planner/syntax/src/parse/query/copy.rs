@@ -1,4 +1,5 @@
-//! COPY, in the syntax of options in parentheses and in the older one of bare keywords. BACKUP, whose answer comes in the same way.
+//! COPY, in the syntax of options in parentheses and in the older one of bare keywords. BACKUP,
+//! whose answer comes in the same way.
 
 use crate::ast::{Copy, CopyDirection, CopySource, OptionValue, Statement, WithOption};
 use crate::parse;

@@ -41,7 +41,8 @@ fn peek_query_in_parentheses(parser: &StatementParser<'_>) -> bool {
     ) || parser.sqlparser.peek_nth_token_ref(1).token == Token::LParen
 }
 
-/// PostgreSQL's `EXPLAIN (FORMAT JSON, VERBOSE, ...)`; options that only change what is printed are accepted.
+/// PostgreSQL's `EXPLAIN (FORMAT JSON, VERBOSE, ...)`; options that only change what is printed are
+/// accepted.
 fn explain_options(parser: &mut StatementParser<'_>, explain: &mut Explain) -> Parse<()> {
     for option in parenthesized_options(parser)? {
         let value = option.value.as_ref().and_then(|v| v.as_str());

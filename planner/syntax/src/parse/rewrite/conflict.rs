@@ -1,7 +1,7 @@
 //! Targets of ON CONFLICT that the library does not read: expressions, and a WHERE clause.
 //!
-//! Each is taken out of the tokens before the library reads them. A constraint stands in its place, whose name is replaced by the
-//! expressions afterwards.
+//! Each is taken out of the tokens before the library reads them. A constraint stands in its place,
+//! whose name is replaced by the expressions afterwards.
 
 use crate::ast::position;
 use crate::ast::sql::{
@@ -136,7 +136,8 @@ pub(crate) fn put_back(insert: &mut Insert, taken: &[ConflictInference]) {
     }
 }
 
-/// The next target in parentheses from a token on: that of its first parenthesis, and the one after its last token.
+/// The next target in parentheses from a token on: that of its first parenthesis, and the one after
+/// its last token.
 fn target(tokens: &[TokenWithSpan], from: usize) -> Option<(usize, usize)> {
     let significant: Vec<usize> = (from..tokens.len())
         .filter(|i| is_significant(&&tokens[*i]))
@@ -176,7 +177,8 @@ fn parts(target: &[TokenWithSpan]) -> (usize, Option<usize>) {
     (close, condition.map(|at| at + 1))
 }
 
-/// Whether these are names of columns, separated by commas, or something that is not understood either way.
+/// Whether these are names of columns, separated by commas, or something that is not understood
+/// either way.
 fn is_list_of_names(tokens: &[TokenWithSpan]) -> bool {
     let tokens: Vec<&TokenWithSpan> = tokens.iter().filter(is_significant).collect();
     let is_name = |element: &[&TokenWithSpan]| {

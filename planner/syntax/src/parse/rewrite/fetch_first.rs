@@ -1,6 +1,7 @@
 //! FETCH FIRST with an expression, where the library reads only a constant.
 //!
-//! `FETCH FIRST n ROWS ONLY` becomes `LIMIT (n)`. With ties, a FETCH clause stays beside the LIMIT, with [`LIMIT`] as its count.
+//! `FETCH FIRST n ROWS ONLY` becomes `LIMIT (n)`. With ties, a FETCH clause stays beside the LIMIT,
+//! with [`LIMIT`] as its count.
 
 use crate::parse::lex::{is_significant, keyword};
 use sqlparser::ast::{Expr, Value};

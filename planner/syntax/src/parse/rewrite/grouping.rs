@@ -1,4 +1,5 @@
-//! GROUP BY, in words that the library knows. Its own grammar of grouping sets lacks nesting, and elements that begin with a parenthesis.
+//! GROUP BY, in words that the library knows. Its own grammar of grouping sets lacks nesting, and
+//! elements that begin with a parenthesis.
 //!
 //! | text | what the library reads |
 //! |---|---|

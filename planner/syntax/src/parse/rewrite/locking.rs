@@ -1,7 +1,9 @@
 //! FOR UPDATE and its like.
 //!
-//! The library knows two of the four kinds, one table after OF, and such a clause only behind LIMIT. So each clause is written anew: it stands at the end of its query, and what
-//! the library does not know is in the name after OF. `FOR KEY SHARE OF a, b` becomes `FOR SHARE OF "FOR KEY SHARE".a.b`.
+//! The library knows two of the four kinds, one table after OF, and such a clause only behind
+//! LIMIT. So each clause is written anew: it stands at the end of its query, and what the library
+//! does not know is in the name after OF. `FOR KEY SHARE OF a, b` becomes
+//! `FOR SHARE OF "FOR KEY SHARE".a.b`.
 
 use crate::ast::sql::{LockClause, NonBlock, ObjectNamePart};
 use crate::parse::lex::{is_significant, keyword};
@@ -101,7 +103,8 @@ fn put_late(out: &mut Vec<TokenWithSpan>, late: &mut Vec<(usize, Vec<Token>)>, d
     clauses.into_iter().for_each(|(_, clause)| put(out, clause));
 }
 
-/// Adds tokens where the last one stands, so that the places of a statement's first and last token stay true.
+/// Adds tokens where the last one stands, so that the places of a statement's first and last token
+/// stay true.
 fn put(out: &mut Vec<TokenWithSpan>, clause: Vec<Token>) {
     let last = out.iter().rfind(is_significant);
     let Some(span) = last.map(|token| token.span) else {

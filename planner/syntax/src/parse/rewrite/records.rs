@@ -182,7 +182,8 @@ fn defines_columns(ahead: &mut dyn Iterator<Item = &TokenWithSpan>) -> bool {
         && ty.is_some_and(|t| matches!(t.token, Token::Word(_)))
 }
 
-/// Whether `rows` before FROM is the first word of ROWS FROM, and no name: it stands where a FROM item does, and calls follow.
+/// Whether `rows` before FROM is the first word of ROWS FROM, and no name: it stands where a FROM
+/// item does, and calls follow.
 fn begins_item(
     before: Option<&TokenWithSpan>,
     ahead: &mut dyn Iterator<Item = &TokenWithSpan>,

@@ -145,7 +145,8 @@ fn around_name(tokens: &[&TokenWithSpan]) -> Vec<usize> {
     }
 }
 
-/// The parentheses of `INTO t (VALUES (1))` and `INTO t (WITH ...)`, which the library takes for those of columns.
+/// The parentheses of `INTO t (VALUES (1))` and `INTO t (WITH ...)`, which the library takes for
+/// those of columns.
 fn around_source(tokens: &[&TokenWithSpan]) -> Vec<usize> {
     let word = |at: usize| tokens.get(at).and_then(|t| keyword(t));
     let mut open = 1 + name_length(&tokens[1..]);

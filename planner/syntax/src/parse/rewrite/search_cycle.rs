@@ -1,4 +1,5 @@
-//! SEARCH and CYCLE behind a recursive WITH query, in words that the library knows: `FROM name`, where the name, in backticks, holds the clauses.
+//! SEARCH and CYCLE behind a recursive WITH query, in words that the library knows: `FROM name`,
+//! where the name, in backticks, holds the clauses.
 
 use super::records::{QUOTE, word};
 use crate::ast::position;

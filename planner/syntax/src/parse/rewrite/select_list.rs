@@ -1,4 +1,5 @@
-//! `SELECT` without a select list, which the library reads only before FROM: elsewhere one row is what it selects from.
+//! `SELECT` without a select list, which the library reads only before FROM: elsewhere one row is
+//! what it selects from.
 
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan, Whitespace, Word};

@@ -1,4 +1,5 @@
-//! `SET j['a'][0] = value`, which the library does not know: the subscripts are taken out of the tokens before it reads them, and put behind the column's name afterwards.
+//! `SET j['a'][0] = value`, which the library does not know: the subscripts are taken out of the
+//! tokens before it reads them, and put behind the column's name afterwards.
 
 use crate::ast::position;
 use crate::ast::sql::{
@@ -70,7 +71,8 @@ fn targets(tokens: &[TokenWithSpan], place: AssignmentScope) -> Vec<(usize, usiz
         .collect();
     let token = |n: usize| significant.get(n).map(|i| &tokens[*i]);
     let mut found = vec![];
-    // How many parentheses are around an UPDATE whose SET comes next, and around a SET. Each comma that is in no others begins a target.
+    // How many parentheses are around an UPDATE whose SET comes next, and around a SET. Each comma
+    // that is in no others begins a target.
     let (mut depth, mut update, mut set) = (0usize, None, None);
     for n in 0..significant.len() {
         let this = &tokens[significant[n]];

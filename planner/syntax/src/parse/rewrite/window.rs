@@ -1,7 +1,9 @@
 //! The heads of window specifications.
 //!
-//! The library knows no EXCLUDE, no window whose name is a word of some database, and takes a string in a frame for an interval. So each specification begins with a name in
-//! brackets, which no text for PostgreSQL has: it says what is excluded and which window is extended, and stands where the parenthesis does.
+//! The library knows no EXCLUDE, no window whose name is a word of some database, and takes a
+//! string in a frame for an interval. So each specification begins with a name in brackets, which
+//! no text for PostgreSQL has: it says what is excluded and which window is extended, and stands
+//! where the parenthesis does.
 
 use crate::ast::position;
 use crate::parse::fold;
@@ -176,7 +178,8 @@ fn before(tokens: &[TokenWithSpan]) -> impl Iterator<Item = (usize, &TokenWithSp
     tokens.filter(|(_, t)| !matches!(t.token, Token::Whitespace(_)))
 }
 
-/// Whether a parenthesis behind these tokens begins a window specification, and if so, whether one with a name.
+/// Whether a parenthesis behind these tokens begins a window specification, and if so, whether one
+/// with a name.
 fn begins_spec(tokens: &[TokenWithSpan], last_named: Option<usize>) -> Option<bool> {
     let mut before = before(tokens);
     let (_, last) = before.next()?;

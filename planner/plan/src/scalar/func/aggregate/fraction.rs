@@ -5,21 +5,24 @@ use crate::scalar::func::{EvalResult, FuncDef};
 use repr::{ArrayDim, Datum, Interval, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(crate) static TABLE: &[FuncDef] = &[
-    // array_percentile_disc(values, fraction, whether they are read backwards): the first value that so much of the group is not after.
+    // array_percentile_disc(values, fraction, whether they are read backwards): the first value
+    // that so much of the group is not after.
     FuncDef::null_aware("array_percentile_disc", |_, _, a, arena| {
         at_fractions(a, arena, &discrete)
     })
     .nullable()
     .erring()
     .since(Level(1)),
-    // array_percentile_cont(values, fraction, whether they are read backwards): between two values where the place is.
+    // array_percentile_cont(values, fraction, whether they are read backwards): between two values
+    // where the place is.
     FuncDef::null_aware("array_percentile_cont", |_, _, a, arena| {
         at_fractions(a, arena, &continuous)
     })
     .nullable()
     .erring()
     .since(Level(1)),
-    // array_mode(values, whether they are read backwards): the most frequent value, the first one of several.
+    // array_mode(values, whether they are read backwards): the most frequent value, the first one
+    // of several.
     FuncDef::null_aware("array_mode", mode)
         .nullable()
         .since(Level(1)),

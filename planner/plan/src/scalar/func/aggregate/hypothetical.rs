@@ -1,4 +1,5 @@
-//! `rank(...) WITHIN GROUP` and its like: where a row would stand among the rows of a group, which are collected first.
+//! `rank(...) WITHIN GROUP` and its like: where a row would stand among the rows of a group, which
+//! are collected first.
 
 use super::ordered::{compare, sorted};
 use crate::scalar::eval::EvalCtx;

@@ -1,4 +1,5 @@
-//! Aggregates with an ORDER BY of their own: their values are collected with the sort keys, then put in order here.
+//! Aggregates with an ORDER BY of their own: their values are collected with the sort keys, then
+//! put in order here.
 
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::text::check_length;
@@ -12,7 +13,8 @@ pub(crate) static TABLE: &[FuncDef] = &[
     FuncDef::null_aware("array_ordered", array_ordered)
         .nullable()
         .erring(),
-    // string_ordered(array of records (keys, value, separator), order): the values, each after the first preceded by its separator.
+    // string_ordered(array of records (keys, value, separator), order): the values, each after the
+    // first preceded by its separator.
     FuncDef::null_aware("string_ordered", string_ordered).nullable(),
     // The same of bytea.
     FuncDef::null_aware("bytes_ordered", bytes_ordered)
@@ -21,8 +23,9 @@ pub(crate) static TABLE: &[FuncDef] = &[
         .since(Level(1)),
 ];
 
-/// The records in the order that `order` says, two letters for each key: `a`scending or `d`escending, NULLs `f`irst or `l`ast. NULL
-/// records are those that the aggregate's FILTER left out.
+/// The records in the order that `order` says, two letters for each key: `a`scending or
+/// `d`escending, NULLs `f`irst or `l`ast. NULL records are those that the aggregate's FILTER left
+/// out.
 pub(crate) fn sorted<'a>(records: Datum<'a>, order: &str) -> Vec<Vec<Datum<'a>>> {
     let Datum::Array(array) = records else {
         return vec![];

@@ -1,12 +1,14 @@
-//! `RANGE BETWEEN x PRECEDING AND y FOLLOWING`: how far the frame of a row reaches from the row's value.
+//! `RANGE BETWEEN x PRECEDING AND y FOLLOWING`: how far the frame of a row reaches from the row's
+//! value.
 
 use crate::scalar::eval::EvalCtx;
 use crate::scalar::func::{EvalResult, FuncDef};
 use repr::{Datum, Interval, Level, Numeric, RowArena, SqlError, SqlState, SqlType};
 
 pub(crate) static TABLE: &[FuncDef] = &[
-    // frame_reach(value, offset, is_end, is_following, is_descending): the last value that is in the frame, in the form that `window::comparable` gives values. NULL for NULL: its
-    // frame has the other NULLs.
+    // frame_reach(value, offset, is_end, is_following, is_descending): the last value that is in
+    // the frame, in the form that `window::comparable` gives values. NULL for NULL: its frame has
+    // the other NULLs.
     FuncDef::null_aware("frame_reach", frame_reach)
         .nullable()
         .erring()
@@ -79,7 +81,8 @@ fn frame_reach<'a>(
         }
         offset => {
             let offset = offset.unwrap_interval();
-            // Of an interval only the time counts for a time of day, which does not go on after midnight here.
+            // Of an interval only the time counts for a time of day, which does not go on after
+            // midnight here.
             if let Datum::Time(value) = value {
                 check(offset.micros < 0)?;
                 let (value, offset) = (i128::from(value.0), i128::from(offset.micros));

@@ -46,7 +46,8 @@ fn array_to_text<'a>(
     Ok(Datum::String(arena.push_string(text)))
 }
 
-/// `string_to_array(text, delimiter [, text that means NULL])`; without delimiter every character is an element.
+/// `string_to_array(text, delimiter [, text that means NULL])`; without delimiter every character
+/// is an element.
 fn text_to_array<'a>(
     _: &EvalCtx,
     _: &SqlType,

@@ -8,7 +8,8 @@ use crate::scalar::func::{EvalResult, FuncDef};
 use repr::{ArrayDim, ArrayRef, Datum, Level, RowArena, SqlError, SqlState, SqlType};
 
 pub(crate) static TABLE: &[FuncDef] = &[
-    // array_slices(array, from, to, ...): a range for each dimension; those without one are taken whole. The result starts at 1.
+    // array_slices(array, from, to, ...): a range for each dimension; those without one are taken
+    // whole. The result starts at 1.
     FuncDef::strict("array_slices", array_slices).corrects("array_slice", Level(1)),
     // trim_array(array, n): without the last n elements of the first dimension.
     FuncDef::fallible("array_trim", |_, _, a, arena| {
@@ -29,7 +30,8 @@ pub(crate) static TABLE: &[FuncDef] = &[
     FuncDef::null_aware("array_assign", array_assign)
         .erring()
         .since(Level(1)),
-    // array_assign_slice(array, array, from, to, ...): the elements of the second one in place of the range.
+    // array_assign_slice(array, array, from, to, ...): the elements of the second one in place of
+    // the range.
     FuncDef::null_aware("array_assign_slice", array_assign_slice)
         .nullable()
         .erring()
@@ -187,7 +189,8 @@ fn array_assign_slice<'a>(
     assign(array, &ranges, &new, arena)
 }
 
-/// The array with these elements in place of those in the ranges. One with a single dimension grows as far as it needs to.
+/// The array with these elements in place of those in the ranges. One with a single dimension grows
+/// as far as it needs to.
 fn assign<'a>(
     array: ArrayRef<'a>,
     ranges: &[Range],
@@ -239,7 +242,8 @@ fn assign<'a>(
     Ok(arena.make_datum(|packer| packer.push_array(&dims, elements.iter())))
 }
 
-/// Fails if an array with these ranges would have too many elements, or subscripts that are no integers.
+/// Fails if an array with these ranges would have too many elements, or subscripts that are no
+/// integers.
 fn check_ranges(ranges: &[Range]) -> Result<(), SqlError> {
     let mut count = 1i64;
     for (from, to) in ranges {

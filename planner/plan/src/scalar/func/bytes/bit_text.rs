@@ -34,7 +34,8 @@ pub(crate) static TABLE: &[FuncDef] = &[
     .since(Level(1)),
 ];
 
-/// `x1f` has hexadecimal digits, `b101` and `101` binary ones. A longer string loses its last bits, a shorter one gets zeros.
+/// `x1f` has hexadecimal digits, `b101` and `101` binary ones. A longer string loses its last bits,
+/// a shorter one gets zeros.
 fn bits_of_text<'a>(text: &str, length: i32, arena: &'a RowArena) -> EvalResult<'a> {
     let length = usize::try_from(length).unwrap_or(0);
     let (digits, radix, kind) = match text.as_bytes().first() {

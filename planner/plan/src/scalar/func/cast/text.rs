@@ -9,7 +9,8 @@ use repr::format::{Rules, byte_of_char, char_of_byte, parse_datum_by};
 use repr::{ArrayDim, Datum, Level, RowArena, SqlError, SqlType};
 
 pub(crate) static TABLE: &[FuncDef] = &[
-    // Any type to text; the text of a boolean is "true", not "t" as in its text format, which only `name` takes.
+    // Any type to text; the text of a boolean is "true", not "t" as in its text format, which only
+    // `name` takes.
     FuncDef::strict("cast_to_text", cast_to_text).by_session(),
     // Text to the call's type, modifier included; too long strings are refused.
     FuncDef::fallible("text_to_value", |ctx, ty, a, arena| {

@@ -1,4 +1,5 @@
-//! Type modifiers: `numeric(p, s)`, `varchar(n)`, `char(n)`, `timestamp(p)`, `time(p)`, `interval`'s. The modifier is that of the call's result type.
+//! Type modifiers: `numeric(p, s)`, `varchar(n)`, `char(n)`, `timestamp(p)`, `time(p)`,
+//! `interval`'s. The modifier is that of the call's result type.
 
 use crate::scalar::func::number::numeric::compact::without_large;
 use crate::scalar::func::{EvalResult, FuncDef};
@@ -9,7 +10,8 @@ pub(crate) static TABLE: &[FuncDef] = &[
     // An explicit cast: text that is too long is cut.
     FuncDef::fallible("fit_typmod", |_, ty, a, arena| apply(a[0], ty, true, arena))
         .corrects("apply_typmod", Level(1)),
-    // Assignment to a column: text that is too long is an error, unless all that is lost are spaces.
+    // Assignment to a column: text that is too long is an error, unless all that is lost are
+    // spaces.
     FuncDef::fallible("fit_typmod_assign", |_, ty, a, arena| {
         apply(a[0], ty, false, arena)
     })

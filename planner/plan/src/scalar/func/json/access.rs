@@ -129,7 +129,8 @@ pub(super) static TABLE: &[FuncDef] = &[
     .since(Level(1)),
 ];
 
-/// A text that does not grow beyond what a value may have: each level of nesting is shown with more spaces.
+/// A text that does not grow beyond what a value may have: each level of nesting is shown with more
+/// spaces.
 struct Limited(String);
 
 impl std::fmt::Write for Limited {

@@ -1,7 +1,7 @@
 //! Making JSON of other values.
 //!
-//! `shape` tells what a datum does not: it is `true` for a text that is `json`, a list of pairs of name and shape for a record, and null for all others. Arrays have the shape of
-//! their elements.
+//! `shape` tells what a datum does not: it is `true` for a text that is `json`, a list of pairs of
+//! name and shape for a record, and null for all others. Arrays have the shape of their elements.
 
 use super::{FuncDef, invalid, make};
 use crate::scalar::eval::EvalCtx;
@@ -20,7 +20,8 @@ pub(super) static TABLE: &[FuncDef] = &[
     })
     .by_session()
     .since(Level(1)),
-    // to_json_pretty(value, shape, with line feeds): between the elements or fields of the value itself.
+    // to_json_pretty(value, shape, with line feeds): between the elements or fields of the value
+    // itself.
     FuncDef::fallible("to_json_pretty", |ctx, _, a, arena| {
         let mut text = String::new();
         let separator = if a[2].is_true() { ",\n " } else { "," };
@@ -274,7 +275,8 @@ pub(super) fn put(value: Datum<'_>, writer: &mut JsonbWriter) -> Result<(), SqlE
     }
 }
 
-/// The text of a scalar, without quotes. Times are in the form of XML Schema, whatever the settings are.
+/// The text of a scalar, without quotes. Times are in the form of XML Schema, whatever the settings
+/// are.
 pub(super) fn scalar_text(ctx: &EvalCtx, datum: Datum<'_>, out: &mut String) {
     let iso = |ty: SqlType| {
         let format = FormatCtx {
@@ -471,7 +473,8 @@ fn put_dimension<'a>(
     writer.end()
 }
 
-/// What `json_object` makes members of: an array of keys and values by turns, one of pairs, or one of keys and one of values.
+/// What `json_object` makes members of: an array of keys and values by turns, one of pairs, or one
+/// of keys and one of values.
 fn pairs<'a>(a: &[Datum<'a>]) -> Result<Vec<(&'a str, Option<&'a str>)>, SqlError> {
     let wrong = |message: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
     let texts = |datum: Datum<'a>| {

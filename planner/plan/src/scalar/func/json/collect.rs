@@ -1,4 +1,5 @@
-//! The last step of `json_agg` and `json_object_agg`: their values were collected with the keys to sort them by.
+//! The last step of `json_agg` and `json_object_agg`: their values were collected with the keys to
+//! sort them by.
 
 use super::build::{Shape, json_text, push_escaped, put, write_json, write_jsonb};
 use super::{FuncDef, invalid, make};
@@ -49,7 +50,8 @@ pub(super) static TABLE: &[FuncDef] = &[
     .erring()
     .by_session()
     .since(Level(1)),
-    // json_object_agg(array of records (keys, key, value), order); the value is what `to_json` made.
+    // json_object_agg(array of records (keys, key, value), order); the value is what `to_json`
+    // made.
     FuncDef::null_aware("json_object_agg", |_, _, a, arena| {
         let rows = sorted(a[0], a[1].unwrap_str());
         if rows.is_empty() {

@@ -131,7 +131,8 @@ Change::InsertBefore(new)
         change(value, &path(&a[1..2]), change_to, arena)
     })
     .since(Level(1)),
-    // jsonb_assign(value, new value, whether the first subscript is an integer, subscripts): what an UPDATE of a part makes.
+    // jsonb_assign(value, new value, whether the first subscript is an integer, subscripts): what
+    // an UPDATE of a part makes.
     FuncDef::null_aware("jsonb_assign", |_, _, a, arena| {
         let subscripts = path(&a[3..]);
         if subscripts.contains(&None) {

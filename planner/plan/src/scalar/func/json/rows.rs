@@ -17,8 +17,9 @@ pub enum JsonRows {
     Elements { text: bool },
     /// The key of each member.
     Keys,
-    /// One row with a column for each of these members, or with `set` one for each element. Members that are missing have the values of the second argument, a record, if it is
-    /// given and not NULL.
+    /// One row with a column for each of these members, or with `set` one for each element. Members
+    /// that are missing have the values of the second argument, a record, if it is given and not
+    /// NULL.
     Record {
         columns: Vec<RecordColumn>,
         set: bool,

@@ -109,7 +109,8 @@ fn count(datum: Datum<'_>) -> Result<i32, SqlError> {
     }
 }
 
-/// 0 below the first bucket, `count + 1` beyond the last, else one more than `index` says. Bounds may descend.
+/// 0 below the first bucket, `count + 1` beyond the last, else one more than `index` says. Bounds
+/// may descend.
 fn bucket<'a, N: PartialOrd>(
     operand: N,
     low: N,

@@ -1,4 +1,5 @@
-//! Trigonometry in degrees, exact where the result is (`sind(30)` is 0.5), and the inverse hyperbolic functions.
+//! Trigonometry in degrees, exact where the result is (`sind(30)` is 0.5), and the inverse
+//! hyperbolic functions.
 
 use crate::scalar::func::{EvalResult, FuncDef};
 use repr::{Datum, Level, SqlError, SqlState};

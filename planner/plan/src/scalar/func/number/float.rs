@@ -1,4 +1,5 @@
-//! float4 and float8. Results that leave the range of the type from finite arguments are errors, as in PostgreSQL.
+//! float4 and float8. Results that leave the range of the type from finite arguments are errors, as
+//! in PostgreSQL.
 
 use crate::scalar::func::{EvalResult, FuncDef};
 use repr::{Datum, SqlError, SqlState};

@@ -3,7 +3,8 @@
 use crate::scalar::func::FuncDef;
 use repr::{Datum, SqlError};
 
-/// The table rows of one width. `$shift` is the type that shifts are computed in: PostgreSQL promotes int2 to int4 there.
+/// The table rows of one width. `$shift` is the type that shifts are computed in: PostgreSQL
+/// promotes int2 to int4 there.
 macro_rules! family {
     ($variant:ident, $unwrap:ident, $int:ty, $shift:ty, $type_name:literal,
      $pl:literal, $mi:literal, $mul:literal, $div:literal, $modulo:literal, $um:literal, $abs:literal, $gcd:literal, $lcm:literal,

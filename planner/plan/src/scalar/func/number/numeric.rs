@@ -1,8 +1,10 @@
 //! Arithmetic of numeric. Digits, scales and errors follow PostgreSQL.
 //!
-//! Almost all values and results fit 38 digits, and are calculated without an allocation. What does not is calculated again as a
-//! [`Decimal`]. The functions named `numeric_...` whose results may be larger have that limit for good (`compact`): those named `decimal_...`
-//! replace them, and below their level the planner falls back. So no value beyond 38 digits comes to a node that cannot read it.
+//! Almost all values and results fit 38 digits, and are calculated without an allocation. What does
+//! not is calculated again as a [`Decimal`]. The functions named `numeric_...` whose results may be
+//! larger have that limit for good (`compact`): those named `decimal_...` replace them, and below
+//! their level the planner falls back. So no value beyond 38 digits comes to a node that cannot
+//! read it.
 
 pub(crate) mod compact;
 pub(crate) mod steps;
@@ -160,7 +162,8 @@ pub(super) fn done<'a>(
     Ok(result?.to_datum(arena))
 }
 
-/// As [`done`], of a calculation whose result tells how long it has taken: tenths of a second at most.
+/// As [`done`], of a calculation whose result tells how long it has taken: tenths of a second at
+/// most.
 fn calculated<'a>(
     result: Result<Decimal, NumericError>,
     steps: fn(usize) -> usize,
@@ -188,7 +191,8 @@ fn unary<'a>(
     done(any(&x.to_decimal()), arena)
 }
 
-/// In 38 digits if arguments and result fit, else without a limit; `steps` tells how long the latter takes.
+/// In 38 digits if arguments and result fit, else without a limit; `steps` tells how long the
+/// latter takes.
 #[inline]
 fn binary<'a>(
     a: &[Datum<'a>],

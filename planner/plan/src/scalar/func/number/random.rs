@@ -1,7 +1,8 @@
 //! `random()`.
 //!
-//! A plan is a function of its input, wherever and however often it is evaluated. So the statement draws one number for each call in its
-//! text ([`crate::scalar::Unmaterializable::Random`]), and the call is a function of that number and of the row.
+//! A plan is a function of its input, wherever and however often it is evaluated. So the statement
+//! draws one number for each call in its text ([`crate::scalar::Unmaterializable::Random`]), and
+//! the call is a function of that number and of the row.
 
 use crate::scalar::func::{EvalResult, FuncDef};
 use repr::{Datum, Row};

@@ -15,7 +15,8 @@ mod layout;
 enum Rules {
     /// As `Level1`, with at most 38 digits.
     Level0,
-    /// No escapes in templates; floats are written like numerics; NaN and the infinities are not aligned.
+    /// No escapes in templates; floats are written like numerics; NaN and the infinities are not
+    /// aligned.
     Level1,
     Current,
 }
@@ -116,7 +117,8 @@ fn write<'a>(value: Decimal, template: &str, rules: Rules, arena: &'a RowArena) 
     Ok(Datum::String(arena.push_string(text)))
 }
 
-/// The exact value of a float is rounded, and has no more places after the point than make `significant` digits.
+/// The exact value of a float is rounded, and has no more places after the point than make
+/// `significant` digits.
 fn write_float<'a>(
     value: f64,
     significant: u32,
@@ -443,7 +445,8 @@ impl<'l> Writer<'l> {
     }
 }
 
-/// Reads a number that is written as the template says; separators and other characters are skipped.
+/// Reads a number that is written as the template says; separators and other characters are
+/// skipped.
 fn to_number<'a>(a: &[Datum<'a>], arena: &'a RowArena) -> EvalResult<'a> {
     let template = a[1].unwrap_str();
     if template.is_empty() {

@@ -9,7 +9,8 @@ use std::iter::Peekable;
 use std::str::Chars;
 
 pub(crate) static TABLE: &[FuncDef] = &[
-    // The planner gives the arguments after the first in their text form; older plans may have them as they are.
+    // The planner gives the arguments after the first in their text form; older plans may have them
+    // as they are.
     FuncDef::null_aware("text_format", text_format)
         .nullable()
         .erring()

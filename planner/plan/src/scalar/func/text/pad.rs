@@ -67,7 +67,8 @@ fn pad<'a>(a: &[Datum<'a>]) -> Result<(&'a str, String), SqlError> {
         let cut = s.char_indices().nth(length).map_or(s.len(), |(at, _)| at);
         return Ok((&s[..cut], String::new()));
     }
-    // PostgreSQL bounds the result by the longest character of the encoding, before it looks at the fill.
+    // PostgreSQL bounds the result by the longest character of the encoding, before it looks at the
+    // fill.
     check_length(length.saturating_mul(4))?;
     Ok((s, fill.chars().cycle().take(length - present).collect()))
 }

@@ -23,14 +23,16 @@ pub(crate) static TABLE: &[FuncDef] = &[
         Ok(Datum::Bool(!ilike(a[0].unwrap_str(), a[1].unwrap_str())?))
     })
     .negated_by("texticlike"),
-    // Rewrites a pattern with the given escape character to one with a backslash: `LIKE p ESCAPE e` is `LIKE like_escape(p, e)`.
+    // Rewrites a pattern with the given escape character to one with a backslash: `LIKE p ESCAPE e`
+    // is `LIKE like_escape(p, e)`.
     FuncDef::fallible("like_escape", like_escape),
 ];
 
 /// Steps from which on they are worth reporting.
 const LONG: usize = 4096;
 
-/// Whether the whole of `text` matches the pattern: `%` any characters, `_` one, `\` takes the next character literally.
+/// Whether the whole of `text` matches the pattern: `%` any characters, `_` one, `\` takes the next
+/// character literally.
 pub fn like(text: &str, pattern: &str) -> Result<bool, SqlError> {
     // Of an array of patterns each is compared.
     if text.len() >= LONG {
@@ -42,7 +44,8 @@ pub fn like(text: &str, pattern: &str) -> Result<bool, SqlError> {
     Ok(like_segments(text, pattern))
 }
 
-/// Patterns of `%` and literals: the first literal is a prefix, the last a suffix, the rest are searched from left to right.
+/// Patterns of `%` and literals: the first literal is a prefix, the last a suffix, the rest are
+/// searched from left to right.
 fn like_segments(text: &str, pattern: &str) -> bool {
     let Some((prefix, rest)) = pattern.split_once('%') else {
         return text == pattern;
@@ -63,8 +66,9 @@ fn like_segments(text: &str, pattern: &str) -> bool {
     true
 }
 
-/// Any pattern. After a mismatch only the last `%` needs to take more: what earlier ones took can stay. Where much of the pattern matches at each place, that takes as many steps
-/// as text and pattern have together, multiplied.
+/// Any pattern. After a mismatch only the last `%` needs to take more: what earlier ones took can
+/// stay. Where much of the pattern matches at each place, that takes as many steps as text and
+/// pattern have together, multiplied.
 fn like_general(text: &[u8], pattern: &[u8]) -> Result<bool, SqlError> {
     let (mut t, mut p) = (0, 0);
     let mut retry: Option<(usize, usize)> = None;

@@ -1,10 +1,11 @@
 //! POSIX regular expressions: `~`, `substring`, `regexp_replace` and friends.
 //!
-//! Patterns are PostgreSQL's advanced regular expressions. [`parse`] reads them, and [`Pattern`] searches: with the linear-time engine of crate `regex` as far as that finds what
-//! PostgreSQL does, else with our own automata ([`groups`]).
+//! Patterns are PostgreSQL's advanced regular expressions. [`parse`] reads them, and [`Pattern`]
+//! searches: with the linear-time engine of crate `regex` as far as that finds what PostgreSQL
+//! does, else with our own automata ([`groups`]).
 //!
-//! Release 0.1.0 only had the engine, which takes the first of several alternatives, where PostgreSQL takes the longest. Its functions are kept for stored plans
-//! ([`Rules::First`]).
+//! Release 0.1.0 only had the engine, which takes the first of several alternatives, where
+//! PostgreSQL takes the longest. Its functions are kept for stored plans ([`Rules::First`]).
 
 use super::check_length;
 use crate::effort::{effort, wanted};
@@ -111,14 +112,16 @@ pub(crate) static TABLE: &[FuncDef] = &[
 const CACHED_MAX: usize = 32;
 /// How many of them may be large.
 const LARGE_CACHED_MAX: usize = 4;
-/// The cost of a pattern ([`syntax::cost`]) that is still looked at. Reading one takes 160 times its length in memory, and a microsecond for each of its characters; hardly any that
-/// is longer fits into [`PROGRAM_BYTES_MAX`].
+/// The cost of a pattern ([`syntax::cost`]) that is still looked at. Reading one takes 160 times
+/// its length in memory, and a microsecond for each of its characters; hardly any that is longer
+/// fits into [`PROGRAM_BYTES_MAX`].
 const COST_MAX: usize = 512 * 1024;
 /// The largest program that a pattern may become.
 const PROGRAM_BYTES_MAX: usize = 10 * 1024 * 1024;
 /// A program that is larger than this is large: a thread keeps few of them.
 const SMALL_PROGRAM_BYTES: usize = 1024 * 1024;
-/// Bytes that a search may go through between two questions whether it is still wanted: some milliseconds.
+/// Bytes that a search may go through between two questions whether it is still wanted: some
+/// milliseconds.
 const BYTES_PER_LOOK: usize = 16 * 1024 * 1024;
 
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
@@ -262,7 +265,8 @@ fn as_written(pattern: &str, flags: Flags, program_bytes_max: usize) -> Result<P
     }
 }
 
-/// Calls `f` with the pattern `a[1]`, compiled with the flags in `a[at]` if there are that many arguments.
+/// Calls `f` with the pattern `a[1]`, compiled with the flags in `a[at]` if there are that many
+/// arguments.
 fn with_regex<'a>(
     a: &[Datum<'a>],
     at: usize,
@@ -328,7 +332,8 @@ fn regexp_like<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
     })
 }
 
-/// Looks whether many searches, of which each may go to the end of the text whatever it finds, are still wanted.
+/// Looks whether many searches, of which each may go to the end of the text whatever it finds, are
+/// still wanted.
 #[derive(Default)]
 struct Looks {
     searched: usize,
@@ -346,7 +351,8 @@ impl Looks {
     }
 }
 
-/// The matches from a byte of the text on. After an empty match the search goes on one character later.
+/// The matches from a byte of the text on. After an empty match the search goes on one character
+/// later.
 struct Matches<'r, 't> {
     search: Search<'r, 't>,
     text: &'t str,
@@ -443,7 +449,8 @@ fn regexp_count<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
     })
 }
 
-/// `regexp_instr(text, pattern [, start [, n [, endoption [, flags [, group]]]]])`: where the n-th match begins or ends; 0 if nowhere.
+/// `regexp_instr(text, pattern [, start [, n [, endoption [, flags [, group]]]]])`: where the n-th
+/// match begins or ends; 0 if nowhere.
 fn regexp_instr<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
     let text = a[0].unwrap_str();
     let from = start_byte(text, int_argument(a, 2, 1))?;
@@ -464,7 +471,8 @@ fn regexp_instr<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
     })
 }
 
-/// `regexp_substr(text, pattern [, start [, n [, flags [, group]]]])`: the n-th match or a group of it.
+/// `regexp_substr(text, pattern [, start [, n [, flags [, group]]]])`: the n-th match or a group of
+/// it.
 fn regexp_substr<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
     let text = a[0].unwrap_str();
     let from = start_byte(text, int_argument(a, 2, 1))?;
@@ -478,7 +486,8 @@ fn regexp_substr<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
     })
 }
 
-/// The rows of `regexp_matches(text, pattern [, flags])`: the groups of each match, or the whole match if there are none.
+/// The rows of `regexp_matches(text, pattern [, flags])`: the groups of each match, or the whole
+/// match if there are none.
 pub(crate) fn regexp_matches(a: &[Datum<'_>], rules: Rules) -> Result<Vec<Row>, SqlError> {
     let flags = match a.get(2) {
         Some(text) => Flags::parse(text.unwrap_str())?,
@@ -504,7 +513,8 @@ pub(crate) fn regexp_matches(a: &[Datum<'_>], rules: Rules) -> Result<Vec<Row>, 
     Ok(rows)
 }
 
-/// The groups of a match, or the whole match if there are none. They may lie in each other: together they can be much longer than the text.
+/// The groups of a match, or the whole match if there are none. They may lie in each other:
+/// together they can be much longer than the text.
 fn groups<'t>(found: &Found<'t>) -> Result<Vec<Datum<'t>>, SqlError> {
     let first = usize::from(found.len() > 1);
     let groups = (first..found.len()).map(|i| found.group(i));
@@ -523,7 +533,8 @@ pub(super) fn substring<'a>(a: &[Datum<'a>], rules: Rules) -> EvalResult<'a> {
     })
 }
 
-/// The groups of the first match, or the whole match if the pattern has no groups; NULL without a match.
+/// The groups of the first match, or the whole match if the pattern has no groups; NULL without a
+/// match.
 fn regexp_match<'a>(a: &[Datum<'a>], arena: &'a RowArena, rules: Rules) -> EvalResult<'a> {
     with_regex(a, 2, rules, |re, flags| {
         if flags.global {

@@ -183,7 +183,8 @@ fn prefix<'t>(text: &'t str, name: &str) -> Option<&'t str> {
     (head == name || head == name.to_ascii_lowercase()).then(|| &text[2..])
 }
 
-/// The longest template of `to_char` and its relatives: each of its characters takes some bytes, and time, when it is read.
+/// The longest template of `to_char` and its relatives: each of its characters takes some bytes,
+/// and time, when it is read.
 const TEMPLATE_BYTES_MAX: usize = 1024 * 1024;
 
 /// Fails if a template is too long to be read.

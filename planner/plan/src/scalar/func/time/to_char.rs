@@ -319,7 +319,8 @@ impl Parts {
     }
 
     fn roman_index(&self) -> Option<usize> {
-        // Of an interval: whole years show as the last month, negative ones as the first; negative months count from the end.
+        // Of an interval: whole years show as the last month, negative ones as the first; negative
+        // months count from the end.
         match (self.month, self.year) {
             (0, 0) => None,
             (0, 1..) => Some(11),

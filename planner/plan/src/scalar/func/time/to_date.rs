@@ -1,6 +1,7 @@
 //! `to_date(text, template)` and `to_timestamp(text, template)`.
 //!
-//! [`reader`] takes the fields that the template names from the text; [`fields`] makes a date and a time of them.
+//! [`reader`] takes the fields that the template names from the text; [`fields`] makes a date and a
+//! time of them.
 
 mod fields;
 mod level_1;

@@ -1,4 +1,5 @@
-//! Following a path. The rules are those of PostgreSQL's executor: in lax mode, arrays are opened where a single value is wanted, and members that are not there are no errors.
+//! Following a path. The rules are those of PostgreSQL's executor: in lax mode, arrays are opened
+//! where a single value is wanted, and members that are not there are no errors.
 
 use super::super::make;
 use super::time::Moment;
@@ -18,7 +19,8 @@ const DEPTH_MAX: usize = 4000;
 /// Why there is no result.
 #[derive(Debug)]
 pub(super) enum Failure {
-    /// The value is not as the path expects it: unknown in a condition, and nothing where errors are silent.
+    /// The value is not as the path expects it: unknown in a condition, and nothing where errors
+    /// are silent.
     Path(Box<PathError>),
     /// Always an error.
     Hard(SqlError),
@@ -220,7 +222,8 @@ impl<'e> Run<'e> {
         self.made(path, value, found)
     }
 
-    /// Applies an item to a value; `unwrap`: to each element, if the value is an array and the item wants no array.
+    /// Applies an item to a value; `unwrap`: to each element, if the value is an array and the item
+    /// wants no array.
     fn item(
         &mut self,
         path: &'e PathItem,

@@ -1,7 +1,8 @@
-//! Arithmetic of numeric as the first release has it: a result of more than 38 digits is an error (22003), and so is an argument.
+//! Arithmetic of numeric as the first release has it: a result of more than 38 digits is an error
+//! (22003), and so is an argument.
 //!
-//! Plans that were stored by that release name these functions, and while a node of it is a member, all plans do ([`repr::Level`]):
-//! it can neither calculate with larger values nor read them.
+//! Plans that were stored by that release name these functions, and while a node of it is a member,
+//! all plans do ([`repr::Level`]): it can neither calculate with larger values nor read them.
 
 use super::factorial;
 use crate::effort::effort;

@@ -1,6 +1,8 @@
-//! How long calculations with long numerics take, in the steps of [`effort`](crate::effort::effort), by the length of the numbers in words of 64 bits.
+//! How long calculations with long numerics take, in the steps of
+//! [`effort`](crate::effort::effort), by the length of the numbers in words of 64 bits.
 //!
-//! These are estimates of the longest case. For numbers of one or two words they are next to nothing.
+//! These are estimates of the longest case. For numbers of one or two words they are next to
+//! nothing.
 
 use repr::json::JsonValue;
 use repr::{Datum, Decimal};
@@ -46,7 +48,8 @@ pub(super) fn factorial(length: usize) -> usize {
     product(length, length)
 }
 
-/// Exponentials, logarithms and powers, by their own length: a series of products or divisions for the digits after the point, and one division for all others.
+/// Exponentials, logarithms and powers, by their own length: a series of products or divisions for
+/// the digits after the point, and one division for all others.
 pub(super) fn series(length: usize) -> usize {
     let terms = length.min(SERIES_WORDS_MAX);
     length * length + terms * terms * (terms + 32)

@@ -1,6 +1,7 @@
 //! Which part of a match belongs to which group: PostgreSQL's rules (its manual, 9.7.3.5).
 //!
-//! Each part of a pattern prefers the longest or the shortest text. Parts that come first choose first, as long as the rest still matches.
+//! Each part of a pattern prefers the longest or the shortest text. Parts that come first choose
+//! first, as long as the rest still matches.
 
 use super::parse::{Node, Parsed};
 use super::program::{Places, Program, Span, Subject, Way};
@@ -362,7 +363,8 @@ impl Parts {
         Ok(ends)
     }
 
-    /// Finds the groups of a part that matches this text, as far as back-references allow; false if they do not.
+    /// Finds the groups of a part that matches this text, as far as back-references allow; false if
+    /// they do not.
     fn take_apart(
         &self,
         subject: &Subject<'_, '_>,

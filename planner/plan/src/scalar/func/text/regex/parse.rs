@@ -315,7 +315,8 @@ impl Parser<'_> {
         })
     }
 
-    /// The numbers in braces, up to the closing one, and whether there is a comma: then there is a preference, even in `{2,2}`.
+    /// The numbers in braces, up to the closing one, and whether there is a comma: then there is a
+    /// preference, even in `{2,2}`.
     fn bounds(&mut self) -> Result<(u32, Option<u32>, bool), SqlError> {
         let min = self.number()?;
         let has_comma = self.chars.next_if_eq(&',').is_some();

@@ -1,7 +1,8 @@
 //! A pattern that is ready to search.
 //!
-//! Crate `regex` finds quickly where a match begins. Where it would take another end or other groups than PostgreSQL, or does not know a part of the pattern, our own automata
-//! ([`Parts`]) do the rest.
+//! Crate `regex` finds quickly where a match begins. Where it would take another end or other
+//! groups than PostgreSQL, or does not know a part of the pattern, our own automata ([`Parts`]) do
+//! the rest.
 
 use super::groups::{Groups, Parts};
 use super::parse::{Condition, Node, Parsed, parse};
@@ -227,8 +228,9 @@ fn written(node: &Node, parsed: &Parsed) -> Option<String> {
     })
 }
 
-/// Whether the first way to match, which crate `regex` takes, is the one that PostgreSQL takes: either there is only one from each place on, or only single characters are
-/// repeated, all of them with the same preference.
+/// Whether the first way to match, which crate `regex` takes, is the one that PostgreSQL takes:
+/// either there is only one from each place on, or only single characters are repeated, all of them
+/// with the same preference.
 fn is_unambiguous(parsed: &Parsed, sets: &[Set]) -> bool {
     let mut preference = None;
     has_one_way(&parsed.node, parsed, sets, &mut preference)

@@ -144,7 +144,8 @@ impl Program {
         match node {
             Node::One(set) => self.push(Step::Take(*set, next)),
             Node::Always(condition) => self.push(Step::If(*condition, next)),
-            // What is the same text matches the same pattern; whether it is the same is looked at later.
+            // What is the same text matches the same pattern; whether it is the same is looked at
+            // later.
             Node::Group(number) | Node::Same(number) => self.add(&groups[*number], next, groups),
             Node::All(nodes) => {
                 let (mut next, way) = (next, self.way);
@@ -290,7 +291,8 @@ impl<'r, 't> Subject<'r, 't> {
         }
     }
 
-    /// Runs from one place to the limit; `found` is told where matches end, and says whether to go on. With `anywhere` matches begin at all places on the way.
+    /// Runs from one place to the limit; `found` is told where matches end, and says whether to go
+    /// on. With `anywhere` matches begin at all places on the way.
     pub(super) fn run(
         &self,
         program: &Program,

@@ -24,7 +24,8 @@ pub(super) fn too_complex() -> SqlError {
     invalid("regular expression is too complex")
 }
 
-/// What reading the pattern costs: a byte of it one, a class of characters as much as the list of its ranges is longer.
+/// What reading the pattern costs: a byte of it one, a class of characters as much as the list of
+/// its ranges is longer.
 pub(super) fn cost(pattern: &str) -> usize {
     /// Of the letters of all scripts; a program has room for some hundred of them.
     const CLASS: usize = 1024;
@@ -174,7 +175,8 @@ pub(super) fn push_literal(c: char, out: &mut String) {
     out.push(c);
 }
 
-/// A bracket expression; its `[` has been read. Unlike in crate `regex`, `[`, `&&`, `--` and `~~` have no meaning inside.
+/// A bracket expression; its `[` has been read. Unlike in crate `regex`, `[`, `&&`, `--` and `~~`
+/// have no meaning inside.
 pub(super) fn bracket(chars: &mut Cursor<'_>, out: &mut String) -> Result<(), SqlError> {
     out.push('[');
     if chars.next_if_eq(&'^').is_some() {

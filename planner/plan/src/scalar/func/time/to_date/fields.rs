@@ -115,7 +115,8 @@ impl Fields {
         Err(SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message))
     }
 
-    /// Later steps take precedence: Julian day, ISO week, day and month. A day of the year fills in what is still open.
+    /// Later steps take precedence: Julian day, ISO week, day and month. A day of the year fills in
+    /// what is still open.
     fn date(&self) -> Option<Date> {
         let parts = |date: Date| {
             let civil = date.civil();

@@ -1,4 +1,5 @@
-//! `to_date` and `to_timestamp` as they are below feature level 2, for stored plans that name them. Nothing here may change.
+//! `to_date` and `to_timestamp` as they are below feature level 2, for stored plans that name them.
+//! Nothing here may change.
 
 mod fields;
 
@@ -135,7 +136,8 @@ impl Reader<'_> {
         skipped as i64
     }
 
-    /// A number of at most `width` characters, or of any length if it is `free`. Returns it and its length.
+    /// A number of at most `width` characters, or of any length if it is `free`. Returns it and its
+    /// length.
     fn number(&mut self, name: &str, width: usize, free: bool) -> Result<(i64, usize), SqlError> {
         self.skip_spaces();
         let sign = usize::from(self.rest.starts_with(['-', '+']));
@@ -176,7 +178,8 @@ impl Reader<'_> {
         Ok((number.into(), taken))
     }
 
-    /// One of some words, by its first `letters` letters (all if `None`), in any case. Returns its index.
+    /// One of some words, by its first `letters` letters (all if `None`), in any case. Returns its
+    /// index.
     fn word(
         &mut self,
         name: &str,

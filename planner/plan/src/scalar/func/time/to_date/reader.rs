@@ -148,7 +148,8 @@ fn set(field: &mut i64, value: i64, name: &str) -> Result<(), SqlError> {
 struct Reader<'t> {
     text: &'t str,
     rest: &'t str,
-    /// Characters that were skipped since the last field, less those of the template. They may stand for further ones.
+    /// Characters that were skipped since the last field, less those of the template. They may
+    /// stand for further ones.
     skipped: i64,
     /// No digit follows the current field, so that its number may have any length.
     is_free: bool,
@@ -267,7 +268,8 @@ impl Reader<'_> {
         self.number(field, name, name.len()).map(drop)
     }
 
-    /// A number of `width` characters, or of any length if no digit follows. Returns how many characters it took.
+    /// A number of `width` characters, or of any length if no digit follows. Returns how many
+    /// characters it took.
     fn number(&mut self, field: &mut i64, name: &str, width: usize) -> Result<usize, SqlError> {
         let rest = self.rest.trim_start_matches(is_space);
         let available = signed_digits(rest);
@@ -298,7 +300,8 @@ impl Reader<'_> {
         Ok(length)
     }
 
-    /// Digits after a point, in units of which a second has `digits` digits: `5` of milliseconds is 500.
+    /// Digits after a point, in units of which a second has `digits` digits: `5` of milliseconds
+    /// is 500.
     fn fraction(
         &mut self,
         field: &mut i64,
