@@ -327,8 +327,7 @@ impl LineDecoder {
     }
 
     fn text_of<'a>(&self, line: &'a [u8]) -> Result<&'a str> {
-        text_of(line).map_err(|error| {
-            let mut error = error;
+        text_of(line).map_err(|mut error| {
             error.hint = hints::of_encoding(line, self.options.format).map(str::to_owned);
             self.locate(error, None)
         })
