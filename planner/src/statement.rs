@@ -5,12 +5,12 @@
 //! kind.
 
 pub(crate) mod access;
+mod admin;
 pub mod connector;
 pub(crate) mod copy;
 pub mod ddl;
 pub mod definition;
 pub mod dml;
-mod node;
 mod query;
 pub mod rights;
 mod show;
@@ -49,7 +49,7 @@ use crate::statement::connector::external::external_statement;
 use crate::statement::connector::ingest::ingest_statement;
 use crate::statement::connector::sink::create_sink;
 use crate::statement::ddl::alter::{self, rename};
-use crate::statement::ddl::cluster::{alter_cluster, check_superuser, create_cluster};
+use crate::statement::ddl::cluster::{alter_cluster, create_cluster};
 use crate::statement::ddl::create::{create_database, create_schema, create_source};
 use crate::statement::ddl::create_as::create_table_as;
 use crate::statement::ddl::drop::{self, discard_temporary, plan_drop};
@@ -65,7 +65,7 @@ use crate::statement::dml::merge;
 use crate::statement::dml::with::{self, in_parts};
 use plan::guard::without_panic;
 use repr::{Notice, SqlError, SqlState};
-use rights::Needs;
+use rights::{Needs, check_superuser};
 use std::cell::RefCell;
 use syntax::ast::{Discard, Overriding, Statement, sql};
 use syntax::error::unsupported_feature;
@@ -231,9 +231,9 @@ fn plan_whole(
             if_exists,
             change,
         } => alter_cluster(scx.session, name, *if_exists, change),
-        Statement::ChangeNode(change) => node::change_node(scx.session, change),
-        Statement::RenewKeys(renew) => node::renew_keys(scx.session, *renew),
-        Statement::CreateJoinToken(create) => node::create_join_token(scx.session, create),
+        Statement::ChangeNode(change) => admin::change_node(scx.session, change),
+        Statement::RotateKeys(renew) => admin::rotate_keys(scx.session, *renew),
+        Statement::CreateJoinToken(create) => admin::create_join_token(scx.session, create),
         Statement::CreateSource(create) => create_source(scx.session, create),
         Statement::CreateSchema(create) => create_schema(scx.session, create),
         Statement::CreateDatabase {
@@ -249,7 +249,7 @@ fn plan_whole(
         Statement::Refresh(name) => drop::refresh(scx.session, name),
         Statement::Truncate(truncate) => drop::truncate(scx.session, truncate),
         Statement::Comment(comment) => comment::comment(scx.session, comment),
-        Statement::Lock(lock) => comment::lock(scx, lock),
+        Statement::Lock(lock) => ddl::lock::lock(scx, lock),
         Statement::Copy(copy) => copy::copy(scx, copy, params),
         Statement::Backup => {
             check_superuser(scx.session, "back the environment up")?;

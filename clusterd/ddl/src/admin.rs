@@ -4,7 +4,7 @@ pub(crate) mod nodes;
 
 use crate::ingest::validate_connection;
 use host::BoxFuture;
-use nodes::{change_node, create_join_token, renew_keys};
+use nodes::{change_node, create_join_token, rotate_keys};
 use planner::plans::AdminPlan;
 use repr::error::Result;
 use session::Session;
@@ -26,7 +26,7 @@ pub fn run_admin<'a>(
             AdminPlan::Validate(connection) => {
                 validate_connection(session, *connection, point).await
             }
-            AdminPlan::RenewKeys(renew) => renew_keys(session, *renew, point).await,
+            AdminPlan::RotateKeys(renew) => rotate_keys(session, *renew, point).await,
             AdminPlan::CreateJoinToken { valid_for_us } => {
                 create_join_token(session, *valid_for_us, plan, point).await
             }

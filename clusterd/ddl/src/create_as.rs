@@ -77,7 +77,7 @@ pub(crate) async fn create_table_from_prepared(
     }));
     let types = prepared.param_types.iter().cloned().map(Some).collect();
     let source = Source::new(statement, &prepared.source.text, types);
-    let (planned, _) = prepare::planner(session).plan(point, source, Sources::Any)?;
+    let (planned, _) = prepare::preparer(session).plan(point, source, Sources::Any)?;
     check_still_allowed(session, &planned.needs, point)?;
     session.txn.reads.catalog |= planned.reads_catalog;
     let values = &*named_params(&session.context, &mut session.txn, &values, point)?;

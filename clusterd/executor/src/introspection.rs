@@ -56,7 +56,7 @@ pub(crate) fn system_relation(
         state: None,
     };
     let counted = |rows: Vec<Row>| rows.into_iter().map(|row| (row, 1)).collect();
-    if system_catalog::is_of_catalog(id) {
+    if system_catalog::is_cached_per_catalog(id) {
         let seen = RelationKey {
             id,
             database: session.context.database.clone(),

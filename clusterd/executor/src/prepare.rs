@@ -1,9 +1,9 @@
 //! From the text of a statement to a plan.
 //!
-//! `Planner::plan` makes every plan: for a simple query (`frontend::script`,
+//! `Preparer::plan` makes every plan: for a simple query (`frontend::script`,
 //! `frontend::run::cached`), for Parse or PREPARE ([`named`]), and again after the catalog has
 //! changed ([`current_plan`], `frontend::run::replay`). Before a plan runs, it passes
-//! `Planner::authorize` ([`authorize`]).
+//! `Preparer::check_transaction` ([`authorize`]).
 
 pub mod authorize;
 pub mod compile;
@@ -55,11 +55,11 @@ pub enum Sources {
 
 /// Plans the statements of a session. It reads parts of the session, and changes nothing.
 #[derive(Clone, Copy)]
-pub struct Planner<'a> {
+pub struct Preparer<'a> {
     pub session: &'a Session,
 }
 
-impl Planner<'_> {
+impl Preparer<'_> {
     /// Plans and compiles one statement against the transaction's catalog. Also returns whether the
     /// plan is volatile and must not be reused.
     pub fn plan(
@@ -167,7 +167,7 @@ impl Planner<'_> {
         Ok(self.measured(work)?.0)
     }
 
-    /// As [`Planner::limited`], with the share of the session's memory that the result takes.
+    /// As [`Preparer::limited`], with the share of the session's memory that the result takes.
     fn measured<T>(self, work: impl FnOnce() -> T) -> Result<(T, Option<Share>)> {
         let interrupt: Arc<CancelHandle> = Arc::clone(&self.session.cancel);
         plan::budget::within(interrupt, work).map_err(|error| {
@@ -264,8 +264,8 @@ fn plan_source(
     }
 }
 
-pub fn planner(session: &Session) -> Planner<'_> {
-    Planner { session }
+pub fn preparer(session: &Session) -> Preparer<'_> {
+    Preparer { session }
 }
 
 pub fn parse(session: &Session, sql: &str) -> Result<Vec<Parsed>> {
@@ -277,7 +277,7 @@ pub fn parse_held(session: &Session, sql: &str) -> Result<(Vec<Parsed>, Option<S
     let long = sql.len() > INLINE_TEXT_BYTES;
     let timeout = session.context.settings.statement_timeout();
     let _running = session.cancel.running(timeout);
-    let parse = || planner(session).measured(|| syntax::parse::parse(sql));
+    let parse = || preparer(session).measured(|| syntax::parse::parse(sql));
     let (parsed, memory) = block_in_place_if(long, parse)?;
     let parsed = parsed.map_err(|error| secrecy::without_secrets(error, sql))?;
     Ok((parsed, memory))
@@ -318,13 +318,13 @@ pub async fn prepare_statement(
     promised: bool,
 ) -> Result<Arc<Prepared>> {
     let point = planning_point(session, &source.statement).await?;
-    let mut planned = planner(session).plan(&point, source.clone(), Sources::Any);
+    let mut planned = preparer(session).plan(&point, source.clone(), Sources::Any);
     // The local catalog may be outdated. If planning has failed or depends on the catalog, plan
     // again at a read point. An example is EXECUTE with a value that names an object.
     let behind = !needs_read_point(&source.statement) && !session.txn.failed;
     if behind && planned.as_ref().map_or(true, |(p, _)| p.reads_catalog) {
         let point = barrier_point(session).await?;
-        planned = planner(session).plan(&point, source.clone(), Sources::Any);
+        planned = preparer(session).plan(&point, source.clone(), Sources::Any);
     }
     let planned = planned.map_err(|error| secrecy::without_secrets(error, &source.text));
     let (mut prepared, _) =
@@ -343,7 +343,7 @@ pub(crate) async fn revalidated(session: &mut Session, name: &str) -> Result<Arc
         return Ok(prepared);
     }
     let point = planning_point(session, &prepared.source.statement).await?;
-    if planner(session).is_current(&prepared, &point) {
+    if preparer(session).is_current(&prepared, &point) {
         return Ok(prepared);
     }
     let again = replan(session, &prepared, &point);
@@ -359,14 +359,14 @@ pub fn current_plan(
     point: &ReadPoint,
 ) -> Result<Arc<Prepared>> {
     session.context.check_temporary_schema(&point.state)?;
-    let current = if planner(session).is_current(prepared, point) {
+    let current = if preparer(session).is_current(prepared, point) {
         Arc::clone(prepared)
     } else {
         let again = replan(session, prepared, point)?;
         session.statements.renew(prepared, &again);
         again
     };
-    let planner = planner(session);
+    let planner = preparer(session);
     if !planner.misses_own_writes(&current.compiled, point) {
         return Ok(current);
     }
@@ -377,7 +377,7 @@ pub fn current_plan(
 /// Plans a statement again, which must keep the parameters and columns that the client knows.
 fn replan(session: &Session, prepared: &Prepared, point: &ReadPoint) -> Result<Arc<Prepared>> {
     let source = prepared.source.clone();
-    let (mut again, _) = planner(session).plan(point, source, Sources::Any)?;
+    let (mut again, _) = preparer(session).plan(point, source, Sources::Any)?;
     again.desc = session_desc(&session.statements, &session.cursors, &again)?.or(again.desc);
     again.promised = prepared.promised;
     prepared.check_promise(&again)?;
@@ -386,11 +386,11 @@ fn replan(session: &Session, prepared: &Prepared, point: &ReadPoint) -> Result<A
 
 /// Compiles and authorizes the query of a cursor or a COPY.
 pub fn compile_part(session: &mut Session, plan: Plan, point: &ReadPoint) -> Result<Compiled> {
-    let (compiled, looked_up) = planner(session).compile(plan, point)?;
+    let (compiled, looked_up) = preparer(session).compile(plan, point)?;
     session.txn.reads.catalog |= looked_up;
     let catalog = session.txn.view(point).0.catalog();
     (session.context).with_view(catalog, |view| check_cluster(&compiled, view))?;
-    planner(session).authorize(&compiled, &[], point, Occasion::Run)?;
+    preparer(session).check_transaction(&compiled, &[], point, Occasion::Run)?;
     Ok(compiled)
 }
 

@@ -220,7 +220,7 @@ pub async fn select_without_cluster(
     unreachable: SqlError,
 ) -> Result<Output, Failure> {
     let source = prepared.source.clone();
-    let planned = prepare::planner(session).plan(point, source, Sources::Tables);
+    let planned = prepare::preparer(session).plan(point, source, Sources::Tables);
     // If the query cannot be planned for this node, the client needs to know why its CLUSTER
     // could not answer.
     let Ok((here, _)) = planned else {

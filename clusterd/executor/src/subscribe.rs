@@ -116,7 +116,7 @@ pub async fn subscribe(
         is_past: up_to.is_some_and(|up_to| up_to <= point.ts),
     };
     let (planned, looked_up) = with_values(session, &catalog, |values| {
-        host::block_in_place(|| prepare::planner(session).limited(|| query.plan(values)))
+        host::block_in_place(|| prepare::preparer(session).limited(|| query.plan(values)))
     });
     session.txn.reads.catalog |= looked_up;
     let planned = planned??;

@@ -62,7 +62,7 @@ pub(crate) async fn run(
     session.adapter.metrics.statements.inc();
     let began = session.adapter.host.clock.now();
     start_clock(session);
-    session.context.eval.format = prepare::planner(session).input_format();
+    session.context.eval.format = prepare::preparer(session).input_format();
     let guard = limits::statement_limits(session);
     let result = match &*prepared.source.statement {
         Statement::Copy(copy) if !copy.streams() => {
@@ -123,10 +123,10 @@ pub(crate) async fn attempt(
         && matches!(session.txn.queued, Queued::InRound { .. })
     {
         // A foreign key was created after the statement had joined.
-        return Err(Failure::Apart(Contended::CATALOG));
+        return Err(Failure::LeavesRound(Contended::CATALOG));
     }
-    let planner = prepare::planner(session);
-    let authorized = planner.authorize(&current.compiled, params, &point, Occasion::Run)?;
+    let planner = prepare::preparer(session);
+    let authorized = planner.check_transaction(&current.compiled, params, &point, Occasion::Run)?;
     check_still_allowed(session, &current.needs, &point)?;
     if only_reads(authorized) {
         session.cancel.set_only_reads();
@@ -213,8 +213,8 @@ async fn attempt_control(
     // one again would not check them.
     session.txn.history.complete = false;
     let params = named_params(&session.context, &mut session.txn, params, &point)?;
-    let planner = prepare::planner(session);
-    planner.authorize(&current.compiled, &[], &point, Occasion::Run)?;
+    let planner = prepare::preparer(session);
+    planner.check_transaction(&current.compiled, &[], &point, Occasion::Run)?;
     let output = control::run_control(session, &current, &params).await?;
     // In autocommit mode the next statement needs a new read point.
     if session.txn.block == Block::Auto
@@ -229,8 +229,8 @@ async fn attempt_control(
 /// not hold a state.
 fn authorize_control(session: &Session, prepared: &Prepared) -> Result<()> {
     let point = known_point(&session.adapter, &session.txn);
-    let planner = prepare::planner(session);
-    planner.authorize(&prepared.compiled, &[], &point, Occasion::Run)?;
+    let planner = prepare::preparer(session);
+    planner.check_transaction(&prepared.compiled, &[], &point, Occasion::Run)?;
     Ok(())
 }
 

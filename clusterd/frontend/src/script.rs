@@ -68,7 +68,7 @@ pub fn run_simple(session: &mut Session, parsed: Parsed) -> BoxFuture<'_, Result
                 Ok(prepared)
             } else {
                 let state = latest_state(&session.adapter).state;
-                let planner = prepare::planner(session);
+                let planner = prepare::preparer(session);
                 Err(planner.refused_parameters(state.catalog(), &prepared.source))
             }
         });

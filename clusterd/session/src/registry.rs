@@ -328,8 +328,7 @@ impl plan::Interrupt for CancelHandle {
         if self.is_committing() {
             return Ok(());
         }
-        let ended = CancelHandle::check(self);
-        ended.map_err(|e| e.into_brief())
+        CancelHandle::check(self)
     }
 
     fn pool(&self) -> Option<&Arc<Pool>> {

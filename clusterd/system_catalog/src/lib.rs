@@ -60,7 +60,7 @@ pub struct BuiltinCtx<'a> {
 }
 
 /// Whether the rows follow from the catalog alone: until it changes, they are the same.
-pub fn is_of_catalog(id: GlobalId) -> bool {
+pub fn is_cached_per_catalog(id: GlobalId) -> bool {
     by_id(id).is_some_and(|relation| match relation.schema {
         PG_CATALOG => !of_session(relation.name) && !relation.name.starts_with("pg_stat"),
         schema => schema == INFORMATION_SCHEMA,

@@ -8,7 +8,7 @@ use repr::{Datum, PgTimestamp, RowArena};
 use state::State;
 use state::state::READ_WINDOW_US;
 
-/// False if the relation shows what is not in S.
+/// False if the relation shows what is not in ENV's state.
 pub(super) fn fill(name: &str, ctx: &BuiltinCtx<'_>, table: &mut Table) -> bool {
     let fill = match name {
         "mz_cluster_voters" => voters,
@@ -82,8 +82,7 @@ fn leases(state: &State, table: &mut Table) {
     }
 }
 
-/// Tokens are named by the start of their hash: neither they nor anything to make one from is
-/// known. Which keys and authorities each node has. All numbers are the same, unless one is being
+/// Which keys and authorities each node has. All numbers are the same, unless one is being
 /// replaced.
 fn node_keys(state: &State, table: &mut Table) {
     for (node, keys) in &state.keys().nodes {
@@ -96,6 +95,8 @@ fn node_keys(state: &State, table: &mut Table) {
     }
 }
 
+/// Tokens are named by the start of their hash: neither they nor anything to make one from is
+/// known.
 fn join_tokens(state: &State, table: &mut Table) {
     for (hash, token) in state.tokens() {
         let id: String = hash[..4].iter().map(|byte| format!("{byte:02x}")).collect();

@@ -208,10 +208,7 @@ impl Grouping<'_> {
                     .iter()
                     .map(|a| PartialAggregate::new(a.expr)),
             );
-            let new = partials[partials.len() - width..].iter();
-            more += packer.byte_len()
-                + KeyTable::ROW_BYTES
-                + new.map(PartialAggregate::initial_bytes).sum::<usize>();
+            more += packer.byte_len() + KeyTable::ROW_BYTES + width * size_of::<PartialAggregate>();
         }
         let partials = &mut partials[group * width..(group + 1) * width];
         for (partial, aggregate) in partials.iter_mut().zip(&self.aggregates) {

@@ -30,36 +30,26 @@ impl PartialAggregate {
             AggregateFunc::Count
             | AggregateFunc::SumInt
             | AggregateFunc::SumInt8
-            | AggregateFunc::SumInterval
             | AggregateFunc::BoolAnd
-            | AggregateFunc::BoolOr
-            | AggregateFunc::BitAnd(_)
-            | AggregateFunc::BitOr(_)
-            | AggregateFunc::BitXor(_) => Accumulator::new(&aggregate.func)
+            | AggregateFunc::BoolOr => Accumulator::new(&aggregate.func)
                 .map_or(PartialAggregate::Values(vec![]), PartialAggregate::Sums),
             AggregateFunc::SumNumeric { .. } | AggregateFunc::SumDecimal { .. } => {
                 PartialAggregate::Numeric(None, vec![])
             }
             AggregateFunc::Min(_) | AggregateFunc::Max(_) => PartialAggregate::Best(None),
-            AggregateFunc::SumFloat32
+            // Counts of each bit would take a kilobyte for every group. A sum of intervals fails if a
+            // partial sum overflows, as in the interpreter.
+            AggregateFunc::BitAnd(_)
+            | AggregateFunc::BitOr(_)
+            | AggregateFunc::BitXor(_)
+            | AggregateFunc::SumInterval
+            | AggregateFunc::SumFloat32
             | AggregateFunc::SumFloat64
             | AggregateFunc::StringAgg
             | AggregateFunc::Spread { .. }
             | AggregateFunc::SpreadDecimal { .. }
             | AggregateFunc::SpreadFloat(_) => PartialAggregate::Values(vec![]),
         }
-    }
-
-    /// What a new one takes.
-    pub fn initial_bytes(&self) -> usize {
-        let heap = match self {
-            PartialAggregate::Sums(sums) => sums.heap_bytes(),
-            PartialAggregate::Numeric(..)
-            | PartialAggregate::Best(_)
-            | PartialAggregate::Distinct(_)
-            | PartialAggregate::Values(_) => 0,
-        };
-        size_of::<PartialAggregate>() + heap
     }
 
     /// Takes in a value that occurs so many times; returns how many bytes more are kept.

@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     /// Functions that the first release did not have.
-    const NEW: [&str; 83] = [
+    const ABOVE_LEVEL_0: [&str; 83] = [
         "advisory_lock_int4",
         "advisory_lock_int8",
         "all_texticlike",
@@ -257,7 +257,8 @@ mod tests {
                 let func = Func::get(name);
                 let older = func.at_level(Level(0)).or_else(|| by_text(func));
                 let mut new_types = ["json", "inet", "cidr", "network_"].iter();
-                older.is_none() != (NEW.contains(name) || new_types.any(|ty| name.contains(ty)))
+                older.is_none()
+                    != (ABOVE_LEVEL_0.contains(name) || new_types.any(|ty| name.contains(ty)))
             })
             .collect();
         assert!(unexpected.is_empty(), "{unexpected:?}");

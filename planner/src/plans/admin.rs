@@ -2,14 +2,14 @@
 
 use crate::plans::text_column;
 use repr::{GlobalId, RelationDesc};
-use syntax::ast::{ChangeNode, RenewKeys};
+use syntax::ast::{ChangeNode, RotateKeys};
 
 /// A statement about nodes, keys or other systems.
 #[derive(Clone, Debug, PartialEq)]
 pub enum AdminPlan {
     /// DRAIN, UNDRAIN or DROP of a node.
     ChangeNode(ChangeNode),
-    RenewKeys(RenewKeys),
+    RotateKeys(RotateKeys),
     /// The answer is one row: the token.
     CreateJoinToken {
         valid_for_us: u64,
@@ -26,7 +26,7 @@ impl AdminPlan {
         match self {
             AdminPlan::CreateJoinToken { .. } => Some(text_column("join_token")),
             AdminPlan::ChangeNode(_)
-            | AdminPlan::RenewKeys(_)
+            | AdminPlan::RotateKeys(_)
             | AdminPlan::Backup
             | AdminPlan::Validate(_) => None,
         }

@@ -8,6 +8,7 @@ pub(crate) mod create_as;
 pub(super) mod drop;
 pub mod index;
 pub(crate) mod like;
+pub(super) mod lock;
 pub(super) mod retain;
 pub mod rules;
 pub mod sequence;

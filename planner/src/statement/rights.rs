@@ -331,11 +331,11 @@ impl<'a> Authorizer<'a> {
                 AdminPlan::Validate(connection) => {
                     self.check(Subject::External(*connection), Privileges::USAGE)
                 }
-                // For superusers, which was checked when they were planned.
+                // Only for superusers. Planning has said so already, with a more precise message.
                 AdminPlan::ChangeNode(_)
                 | AdminPlan::CreateJoinToken { .. }
-                | AdminPlan::RenewKeys(_)
-                | AdminPlan::Backup => Ok(()),
+                | AdminPlan::RotateKeys(_)
+                | AdminPlan::Backup => Err(denied("the system")),
             },
             // About the session itself. A prepared statement is planned again when it is executed.
             Plan::Control(_) | Plan::NoOp { .. } => Ok(()),
@@ -724,4 +724,14 @@ pub(super) fn name_of(catalog: &Catalog, on: &Subject) -> String {
         }
         Subject::System => "the system".to_owned(),
     }
+}
+
+/// 42501 unless the session's role may do what concerns all users: `action`.
+pub(crate) fn check_superuser(session: &SessionView<'_>, action: &str) -> Result<(), SqlError> {
+    if session.role()?.superuser {
+        return Ok(());
+    }
+    let message = format!("permission denied to {action}");
+    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
+        .with_detail("Only superusers may do that."))
 }

@@ -67,7 +67,7 @@ pub enum Statement {
     /// ALTER NODE and DROP NODE.
     ChangeNode(ChangeNode),
     CreateJoinToken(CreateJoinToken),
-    RenewKeys(RenewKeys),
+    RotateKeys(RotateKeys),
     CreateSource(CreateSource),
     CreateSchema(CreateSchema),
     CreateDatabase {
@@ -368,7 +368,7 @@ pub enum NodeChange {
 
 /// What `ALTER SYSTEM ROTATE` replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum RenewKeys {
+pub enum RotateKeys {
     /// `SECRETS KEY`
     Secrets,
     /// `SERVER AUTHORITY`

@@ -8,6 +8,7 @@
 //! Its errors name another token than PostgreSQL's in some texts.
 
 mod access;
+pub mod admin;
 mod connector;
 mod control;
 pub mod ddl;
@@ -16,7 +17,6 @@ mod do_block;
 pub mod lex;
 mod missing;
 mod misspelled;
-pub mod node;
 mod option;
 mod query;
 pub(crate) mod rewrite;
@@ -485,7 +485,7 @@ fn dml(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 fn drop_statement(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     parser.expect("DROP")?;
     if parser.accept(&["NODE"]) {
-        return node::drop_node(parser);
+        return admin::drop_node(parser);
     }
     if parser.accept(&["AUTHENTICATION", "RULE"]) {
         return drop_login_rule(parser);

@@ -22,7 +22,7 @@ use state::keys::KeyOp;
 use state::{Command, Node, NodeStatus, Outcome, State};
 use std::sync::Arc;
 use std::time::Duration;
-use syntax::ast::{ChangeNode, NodeChange, RenewKeys};
+use syntax::ast::{ChangeNode, NodeChange, RotateKeys};
 
 /// How long a new join token waits for a new authority.
 const AUTHORITY_WITHIN: Duration = Duration::from_secs(5);
@@ -212,9 +212,9 @@ async fn authority(adapter: &Adapter) -> Option<(u32, Vec<u8>)> {
 }
 
 /// Begins to replace a key. `mz_node_keys` shows how far the nodes are.
-pub(crate) async fn renew_keys(
+pub(crate) async fn rotate_keys(
     session: &mut Session,
-    renew: RenewKeys,
+    renew: RotateKeys,
     point: &ReadPoint,
 ) -> Result<Output> {
     if point.state.keys().current == 0 {
@@ -228,7 +228,7 @@ pub(crate) async fn renew_keys(
     let keys = session.adapter.keys.get().cloned();
     let keys = keys.ok_or_else(|| SqlError::internal("a node without keys"))?;
     let (what, replaced) = match renew {
-        RenewKeys::Secrets => {
+        RotateKeys::Secrets => {
             let (secrets, authority) = (true, false);
             propose_command(
                 &session.adapter,
@@ -238,8 +238,8 @@ pub(crate) async fn renew_keys(
             .await?;
             ("secrets key", Ok(()))
         }
-        RenewKeys::Authority => ("mesh authority", keys.replace_authority().await),
-        RenewKeys::ServerAuthority => ("server authority", keys.replace_server_authority().await),
+        RotateKeys::Authority => ("mesh authority", keys.replace_authority().await),
+        RotateKeys::ServerAuthority => ("server authority", keys.replace_server_authority().await),
     };
     replaced
         .map_err(|e| SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, e.to_string()))?;

@@ -1,11 +1,11 @@
 //! The check between planning and running.
 //!
-//! Every planned statement passes `Planner::authorize` before it runs: with a new plan or one
+//! Every planned statement passes `Preparer::check_transaction` before it runs: with a new plan or one
 //! from the cache, alone or in a block, sent by a client or as a part of EXECUTE, COPY or DECLARE.
 //! If the catalog has changed before the COMMIT of a block, the statements of the block are planned
 //! again and pass once more.
 
-use crate::prepare::Planner;
+use crate::prepare::Preparer;
 use crate::transaction::scratch::check_level;
 use catalog::Subject;
 use catalog::grants::Privileges;
@@ -28,7 +28,7 @@ pub enum Occasion {
     Commit,
 }
 
-impl Planner<'_> {
+impl Preparer<'_> {
     /// Decides whether a planned statement may run, and returns the plan if so.
     ///
     /// `point` is the read point for which the statement was planned. The catalog of the plan,
@@ -36,7 +36,7 @@ impl Planner<'_> {
     ///
     /// # Errors
     /// If a parameter cannot be read by all nodes, or the transaction does not allow the statement.
-    pub fn authorize<'c>(
+    pub fn check_transaction<'c>(
         self,
         compiled: &'c Compiled,
         params: &[(Row, SqlType)],

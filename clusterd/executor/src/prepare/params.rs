@@ -33,7 +33,7 @@ pub fn decode_params(
                         params.names.push((i, text.into_owned()));
                         repr::Datum::Null
                     } else {
-                        let format = &prepare::planner(session).input_format();
+                        let format = &prepare::preparer(session).input_format();
                         match repr::format::read_datum(ty, &text, format, &arena) {
                             Err(_) if ty.as_enum().is_some() => {
                                 params.names.push((i, text.to_string()));

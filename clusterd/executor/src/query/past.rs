@@ -28,7 +28,7 @@ pub(crate) fn plan_for_past(
     let skipped = indexes_to_skip(point, ts);
     match &select.unoptimized {
         Some(plan) if read.iter().any(|id| skipped.contains(id)) => {
-            match prepare::planner(session).compile_without(plan, &skipped, point)? {
+            match prepare::preparer(session).compile_without(plan, &skipped, point)? {
                 Compiled::Select(select) => Ok(Some(select)),
                 Compiled::Dml(_) | Compiled::With(_) | Compiled::Plan(_) => {
                     Err(SqlError::internal("a query was not compiled"))

@@ -311,7 +311,7 @@ pub(crate) async fn wait_for_written_rows(session: &mut Session) -> Result<(), F
         if matches!(session.txn.queued, Queued::InRound { .. }) {
             let table = session.txn.writes.keys().next();
             let of = table.map_or(Contended::CATALOG, |table| Contended::writes(*table));
-            return Err(Failure::Apart(of));
+            return Err(Failure::LeavesRound(of));
         }
         // The end of a pipeline does not run under a guard.
         let _running = (!session.cancel.is_running()).then(|| limits::mark_sending(session));

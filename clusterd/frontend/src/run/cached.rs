@@ -38,7 +38,7 @@ pub async fn run_cached(session: &mut Session, sql: &str) -> Option<Result<Outpu
     drop(point);
     let prepared =
         match session.adapter.plans.get(&key).filter(|p| {
-            p.catalog_version == newest && prepare::planner(session).has_same_indexes(p)
+            p.catalog_version == newest && prepare::preparer(session).has_same_indexes(p)
         }) {
             Some(prepared) => prepared,
             None => {
@@ -105,7 +105,7 @@ fn plan_shared(
         .map(plan_cache::Literal::declared)
         .collect();
     let source = Source::new(parsed.statement, &lifted.text, declared);
-    let (mut prepared, volatile) = prepare::planner(session)
+    let (mut prepared, volatile) = prepare::preparer(session)
         .plan(point, source, Sources::Any)
         .ok()?;
     // The cache outlives the session, and has a limit of its own.
@@ -129,7 +129,7 @@ fn literal_params(
                 plan_cache::Literal::Unknown(text) => repr::format::read_datum(
                     ty,
                     text,
-                    &prepare::planner(session).input_format(),
+                    &prepare::preparer(session).input_format(),
                     &arena,
                 )?,
             };

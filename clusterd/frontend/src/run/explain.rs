@@ -53,7 +53,7 @@ pub(crate) async fn explain(
         },
         ExplainStage::Decorrelated | ExplainStage::Optimized | ExplainStage::Physical => {
             let text = || explain_statement(session, explain, point);
-            host::block_in_place(|| prepare::planner(session).limited(text))??
+            host::block_in_place(|| prepare::preparer(session).limited(text))??
         }
         ExplainStage::Timestamp => explain_timestamp(session, explain, params, point).await?,
     };
@@ -76,7 +76,7 @@ pub(crate) async fn explain(
 }
 
 fn compiled_query(session: &Session, explain: &ExplainPlan, point: &ReadPoint) -> Result<Compiled> {
-    let (compiled, _) = prepare::planner(session).compile((*explain.target).clone(), point)?;
+    let (compiled, _) = prepare::preparer(session).compile((*explain.target).clone(), point)?;
     Ok(compiled)
 }
 

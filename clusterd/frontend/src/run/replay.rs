@@ -41,7 +41,7 @@ use session::statement::params::Params;
 use session::statement::prepared::{Prepared, Source};
 use session::transaction::failure::{Failure, ReadConflict};
 use session::transaction::history::{
-    Answer, CreatedIds, PlannedStep, Step, hash_of, is_of_catalog, locks_by_catalog,
+    Answer, CreatedIds, PlannedStep, Step, hash_of, locks_by_catalog, reads_only_system_relations,
     remember_refusal, survivor, uses,
 };
 use std::collections::BTreeSet;
@@ -285,7 +285,7 @@ fn refused_again(
     error: &SqlError,
     point: &ReadPoint,
 ) -> Result<bool, Failure> {
-    match prepare::planner(session).plan(point, source.clone(), Sources::Any) {
+    match prepare::preparer(session).plan(point, source.clone(), Sources::Any) {
         Ok(_) => Ok(false),
         Err(now) if now.kind().is_intervention() => Err(now.into()),
         Err(now) => Ok(session.context.hash == context
@@ -301,7 +301,7 @@ async fn step_again(
     made: &mut CreatedIds,
 ) -> Result<bool, Failure> {
     let old = &step.prepared;
-    let (again, _) = prepare::planner(session).plan(point, old.source.clone(), Sources::Any)?;
+    let (again, _) = prepare::preparer(session).plan(point, old.source.clone(), Sources::Any)?;
     // Names are resolved according to the settings, which the block may have changed since.
     let names_nothing = matches!(
         &again.compiled,
@@ -311,8 +311,8 @@ async fn step_again(
     if !means_the_same || old.param_types != again.param_types {
         return Ok(false);
     }
-    let planner = prepare::planner(session);
-    planner.authorize(&again.compiled, &[], point, Occasion::Commit)?;
+    let planner = prepare::preparer(session);
+    planner.check_transaction(&again.compiled, &[], point, Occasion::Commit)?;
     let catalog = Arc::clone(session.txn.view(point).0.catalog());
     let same = match &mut step.answer {
         Answer::OfRows => {
@@ -464,7 +464,7 @@ fn reads_only_catalog(compiled: &Compiled) -> bool {
     let Compiled::Select(select) = compiled else {
         return false;
     };
-    select.effects.is_empty() && is_of_catalog(select)
+    select.effects.is_empty() && reads_only_system_relations(select)
 }
 
 fn locks_of(compiled: &Compiled) -> Option<&SequenceCalls> {

@@ -78,7 +78,7 @@ pub(crate) async fn run_with_retries(
                 Some((lost, joins))
             }
             Failure::Queued(of) => Some((ReadConflict { of, table: None }, joins)),
-            Failure::Apart(of) => Some((ReadConflict { of, table: None }, false)),
+            Failure::LeavesRound(of) => Some((ReadConflict { of, table: None }, false)),
             Failure::SnapshotTooOld(_) => {
                 behind = true;
                 None

@@ -74,7 +74,7 @@ async fn take_part(
             done
         }
         (RoundStatus::Failed(error), _) => Err(Failure::Final(error)),
-        (RoundStatus::Refused, _) => Err(Failure::Apart(of)),
+        (RoundStatus::Refused, _) => Err(Failure::LeavesRound(of)),
         (RoundStatus::Conflict(table), _) => Err(Failure::Conflict(ReadConflict { of, table })),
         (RoundStatus::Sent, Ok(_)) => Err(Failure::Final(unknown_outcome())),
         // Nothing was written, or at least not by this statement.
@@ -113,7 +113,9 @@ async fn commit_round(session: &mut Session, round: Box<Round>) {
         Err(Failure::Rejected(error) | Failure::Sql(error)) if statements == 1 => {
             RoundStatus::Failed(error)
         }
-        Err(Failure::Rejected(_) | Failure::Sql(_) | Failure::Apart(_)) => RoundStatus::Refused,
+        Err(Failure::Rejected(_) | Failure::Sql(_) | Failure::LeavesRound(_)) => {
+            RoundStatus::Refused
+        }
         Err(Failure::Conflict(lost)) => RoundStatus::Conflict(lost.table),
         Err(_) => RoundStatus::Conflict(None),
     });

@@ -107,7 +107,8 @@ fn value(row: &Row, column: usize) -> Datum<'_> {
 
 /// The columns by which the rows of a system relation can be found.
 pub fn indexes(id: GlobalId) -> Vec<Index> {
-    let Some(relation) = builtin::by_id(id).filter(|_| system_catalog::is_of_catalog(id)) else {
+    let Some(relation) = builtin::by_id(id).filter(|_| system_catalog::is_cached_per_catalog(id))
+    else {
         return vec![];
     };
     let types = relation.desc.types.iter().enumerate();

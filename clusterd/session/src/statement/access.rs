@@ -182,7 +182,7 @@ impl<'a> Access<'a> {
                     ..writes(tag)
                 }
             }
-            AdminPlan::RenewKeys(_) => Access {
+            AdminPlan::RotateKeys(_) => Access {
                 alone: Some("ALTER SYSTEM"),
                 ..writes("ALTER SYSTEM")
             },
@@ -224,7 +224,7 @@ pub fn needs_read_point(statement: &Statement) -> bool {
         | Statement::CreateCluster(_)
         | Statement::AlterCluster { .. }
         | Statement::ChangeNode(_)
-        | Statement::RenewKeys(_)
+        | Statement::RotateKeys(_)
         | Statement::CreateJoinToken(_)
         | Statement::CreateSource(_)
         | Statement::CreateSchema(_)

@@ -18,7 +18,7 @@ pub enum Failure {
     Queued(Contended),
     /// A statement that shared the transaction was rejected: this one must be retried in a
     /// transaction of its own.
-    Apart(Contended),
+    LeavesRound(Contended),
     /// S rejected the transaction because an object was changed or dropped since planning.
     CatalogMoved,
     /// The history that the read point needs has been compacted.
@@ -65,7 +65,7 @@ impl Failure {
             | Failure::PlanOutdated(error) => Some(error),
             Failure::Conflict(_)
             | Failure::Queued(_)
-            | Failure::Apart(_)
+            | Failure::LeavesRound(_)
             | Failure::CatalogMoved
             | Failure::Unconfirmed
             | Failure::Unlocked(_) => None,
@@ -81,7 +81,7 @@ impl Failure {
             | Failure::PlanOutdated(error) => error,
             Failure::Conflict(lost) if lost.of != Contended::CATALOG => SqlError::conflict(),
             Failure::Queued(_)
-            | Failure::Apart(_)
+            | Failure::LeavesRound(_)
             | Failure::Unconfirmed
             | Failure::Unlocked(_) => SqlError::conflict(),
             Failure::Conflict(_) | Failure::CatalogMoved => SqlError::conflict()

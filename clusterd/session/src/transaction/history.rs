@@ -329,7 +329,7 @@ fn created(ops: &[CatalogOp]) -> impl Iterator<Item = &Arc<Item>> {
     })
 }
 
-pub fn is_of_catalog(select: &CompiledSelect) -> bool {
+pub fn reads_only_system_relations(select: &CompiledSelect) -> bool {
     let relations = &select.exec.depends_on;
     !relations.is_empty() && relations.iter().all(|id| id.is_system())
 }
@@ -339,7 +339,8 @@ pub fn locks_by_catalog(select: &CompiledSelect) -> Option<&SequenceCalls> {
     let [Effect::Sequences(calls)] = &select.effects[..] else {
         return None;
     };
-    (is_of_catalog(select) && select.as_of.is_none() && calls.are_advisory_locks()).then_some(calls)
+    (reads_only_system_relations(select) && select.as_of.is_none() && calls.are_advisory_locks())
+        .then_some(calls)
 }
 
 /// A hash that does not depend on the order of the rows.

@@ -58,15 +58,6 @@ impl Accumulator {
         Some(Accumulator { count: 0, sums })
     }
 
-    /// What it takes beside its own size.
-    pub fn heap_bytes(&self) -> usize {
-        match &self.sums {
-            Sums::None | Sums::One(_) => 0,
-            Sums::Interval(sums) => size_of_val(&**sums),
-            Sums::Bits(sums) => size_of_val(&**sums),
-        }
-    }
-
     /// Takes in a value that is not NULL so many times; a negative number takes it away.
     #[inline]
     pub fn add(&mut self, value: Datum<'_>, times: Diff) {

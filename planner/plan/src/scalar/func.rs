@@ -24,7 +24,6 @@ mod array;
 mod boolean;
 mod bytes;
 mod cast;
-mod catalog;
 mod compare;
 mod enumeration;
 mod inet;
@@ -32,6 +31,7 @@ mod json;
 mod number;
 mod sequence;
 mod session;
+mod system_info;
 pub(crate) mod text;
 mod time;
 mod uuid;
@@ -248,7 +248,7 @@ pub fn all() -> impl Iterator<Item = &'static FuncDef> {
         cast::number::TABLE,
         cast::text::TABLE,
         cast::time::TABLE,
-        catalog::TABLE,
+        system_info::TABLE,
         super::catalog_fns::TABLE,
         compare::TABLE,
         text::convert::TABLE,

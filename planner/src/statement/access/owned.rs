@@ -16,14 +16,14 @@ use syntax::ast::{Drop, ObjectKind};
 fn owners(
     session: &SessionView<'_>,
     names: &[Ident],
-    deed: &str,
+    action: &str,
 ) -> Result<BTreeSet<RoleId>, SqlError> {
     let guard = session.guard()?;
     let mut owners = BTreeSet::new();
     for name in names {
         let role = role_named(session, name)?;
         if !guard.has(role) {
-            let message = format!("permission denied to {deed} objects");
+            let message = format!("permission denied to {action} objects");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
         owners.insert(role);

@@ -6,8 +6,8 @@ use crate::statement::LoginChange;
 use crate::statement::access::grant::grant_statement;
 use crate::statement::access::login::{check_rules_of_members, login_statement};
 use crate::statement::ddl::alter::owner::role_named;
-use crate::statement::ddl::cluster::check_superuser;
 use crate::statement::ddl::comment;
+use crate::statement::rights::check_superuser;
 use catalog::access::{DATABASE_OWNER, Membership, RoleDetails};
 use catalog::grants::{DefaultsOf, Grant, Privileges};
 use catalog::logins::AccessToken;
@@ -248,15 +248,15 @@ pub(super) fn altered_role(
 pub(crate) fn check_manages(
     session: &SessionView<'_>,
     role: &Role,
-    deed: &str,
+    action: &str,
 ) -> Result<(), SqlError> {
     let guard = session.guard()?;
     let refused = |message: String| Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
     match guard.may(Privileges::CREATE_ROLE) {
         _ if guard.is_superuser() => Ok(()),
-        true if role.superuser => refused(format!("must be superuser to {deed} superusers")),
+        true if role.superuser => refused(format!("must be superuser to {action} superusers")),
         true => Ok(()),
-        false => refused(format!("permission denied to {deed} role")),
+        false => refused(format!("permission denied to {action} role")),
     }
 }
 
@@ -304,8 +304,8 @@ fn apply_options(
             RoleOption::BypassRowSecurity(true) => Some("create bypassrls users"),
             _ => None,
         };
-        if let Some(deed) = attribute.filter(|_| !is_superuser) {
-            let message = format!("must be superuser to {deed}");
+        if let Some(action) = attribute.filter(|_| !is_superuser) {
+            let message = format!("must be superuser to {action}");
             return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
         }
         match option {

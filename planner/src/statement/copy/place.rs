@@ -5,8 +5,7 @@ use crate::plans::CopyFormat;
 use crate::session::SessionView;
 use crate::statement::bytes_of;
 use crate::statement::connector::external::connection_to;
-use crate::statement::ddl::cluster::check_superuser;
-use crate::statement::rights::Authorizer;
+use crate::statement::rights::{Authorizer, check_superuser};
 use catalog::Subject;
 use catalog::external::System;
 use catalog::grants::Privileges;
@@ -80,13 +79,13 @@ pub(super) fn copy_place(
                 .with_hint("Make one with CREATE CONNECTION name TO AWS (...)."));
         }
         _ => {
-            let deed = if from {
+            let action = if from {
                 "COPY from a file"
             } else {
                 "COPY to a file"
             };
             let hint = "Anyone can COPY to stdout or from stdin, and use psql's \\copy.";
-            check_superuser(session, deed).map_err(|e| e.with_hint(hint))?;
+            check_superuser(session, action).map_err(|e| e.with_hint(hint))?;
             None
         }
     };

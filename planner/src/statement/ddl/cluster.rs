@@ -12,8 +12,8 @@ use syntax::ast::sql::Ident;
 use syntax::ast::{ClusterChange, CreateCluster, ObjectKind, OptionValue, WithOption, position};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
+use syntax::parse::admin::node_number;
 use syntax::parse::fold;
-use syntax::parse::node::node_number;
 
 /// A CLUSTER may wait for more nodes than there are, but not for any number of them.
 const REPLICATION_FACTOR_MAX: u32 = 64;
@@ -144,16 +144,6 @@ pub(super) fn rename_cluster(
         name: to,
         updates: updates.collect(),
     }))
-}
-
-/// 42501 unless the session's role may do what concerns all users: `deed`.
-pub(crate) fn check_superuser(session: &SessionView<'_>, deed: &str) -> Result<(), SqlError> {
-    if session.role()?.superuser {
-        return Ok(());
-    }
-    let message = format!("permission denied to {deed}");
-    Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
-        .with_detail("Only superusers may do that."))
 }
 
 /// Only a MEMORY LIMIT and a PLACEMENT have something to go back to: none.

@@ -1,20 +1,18 @@
-//! COMMENT ON, and LOCK TABLE.
+//! COMMENT ON.
 
 use crate::names::Relation;
 use crate::plans::{DdlPlan, Plan};
 use crate::session::SessionView;
-use crate::statement::StatementContext;
 use crate::statement::connector::external::external_named;
 use crate::statement::ddl::alter::rename::table_of_key;
 use crate::statement::ddl::types::named_type;
 use crate::statement::query::item_of_kind;
-use catalog::grants::Privileges;
 use catalog::rules::Rule;
 use catalog::types::UserType;
 use catalog::{ItemKind, Subject};
 use repr::{GlobalId, SqlError, SqlState};
 use syntax::ast::sql::{Ident, ObjectName, ObjectNamePart};
-use syntax::ast::{Comment, CommentOn, Lock, LockPurpose, ObjectKind, TypeKeyword, position};
+use syntax::ast::{Comment, CommentOn, ObjectKind, TypeKeyword, position};
 use syntax::error::unsupported_feature;
 use syntax::name::Name;
 use syntax::parse::fold;
@@ -181,34 +179,6 @@ fn constraint_of(
             Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(position(name.span)))
         }
     }
-}
-
-pub(crate) fn lock(scx: &StatementContext<'_>, lock: &Lock) -> Result<Plan, SqlError> {
-    let changes = (Privileges::UPDATE.and(Privileges::DELETE)).and(Privileges::TRUNCATE);
-    let enough = match lock.purpose {
-        LockPurpose::Select => Privileges::SELECT,
-        LockPurpose::Write => changes.and(Privileges::INSERT),
-        LockPurpose::Change => changes,
-    };
-    let mut tables = vec![];
-    for name in &lock.names {
-        let name = Name::new(name)?;
-        let relation = scx.session.resolve(&name)?;
-        scx.needs.borrow_mut().lock(relation.id(), enough);
-        match relation {
-            Relation::Item(item) if matches!(item.kind, ItemKind::Index(_)) => {
-                let message = format!("\"{}\" is not a table or view", item.name);
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position));
-            }
-            // What a view reads cannot be changed through it.
-            Relation::Item(item) => tables.extend(item.shard().map(|_| item.id)),
-            Relation::Builtin(_) => {}
-        }
-    }
-    Ok(Plan::Ddl(DdlPlan::Lock {
-        tables,
-        excludes_writers: lock.excludes_writers,
-    }))
 }
 
 fn domain_constraint(ty: &UserType, name: &Ident) -> Result<GlobalId, SqlError> {

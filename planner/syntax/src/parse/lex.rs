@@ -548,7 +548,7 @@ impl<'s> Source<'s> {
                     "zero-length delimited identifier"
                 }
                 // Only HTTP can carry it. Encodings of `ast::clauses` rely on its absence.
-                Token::Word(word) if word.value.contains('\0') => {
+                Token::Word(word) if word.value.contains('\0') && word.quote_style != Some('`') => {
                     return Err(SqlError::new(
                         SqlState::CHARACTER_NOT_IN_REPERTOIRE,
                         "invalid byte sequence for encoding \"UTF8\": 0x00",

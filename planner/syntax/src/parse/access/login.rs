@@ -3,7 +3,7 @@
 
 use crate::ast::{LoginStatement, RoleStatement, Statement, position};
 use crate::parse::control::set::setting_value;
-use crate::parse::{Parse, StatementParser, node};
+use crate::parse::{Parse, StatementParser, admin};
 use catalog::logins::{ClientOrigin, Method};
 use repr::{Network, SqlError, SqlState};
 use sqlparser::ast::Ident;
@@ -74,7 +74,7 @@ pub(crate) fn create_access_token(parser: &mut StatementParser<'_>) -> Parse<Sta
     statement(LoginStatement::CreateToken {
         name: parser.ident()?,
         role: for_role(parser)?,
-        valid_for: node::valid_for(parser)?,
+        valid_for: admin::valid_for(parser)?,
     })
 }
 

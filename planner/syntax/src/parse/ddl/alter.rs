@@ -9,15 +9,15 @@ use crate::parse;
 use crate::parse::access::grant::default_privileges;
 use crate::parse::access::login::allow_connections;
 use crate::parse::access::role::{alter_role, session_setting};
+use crate::parse::admin::alter_node;
 use crate::parse::connector::external::alter_external;
 use crate::parse::connector::ingest::refresh_source;
 use crate::parse::ddl::retain::{alter_retain, peek_retain};
 use crate::parse::ddl::sequence::alter_sequence;
 use crate::parse::ddl::types::{alter_type, type_keyword};
-use crate::parse::node::{self, alter_node};
 use crate::parse::option::parenthesized_options;
 use crate::parse::rewrite::constraint::constraint_notes;
-use crate::parse::{Parse, StatementParser, object_kind, unsupported_kind};
+use crate::parse::{Parse, StatementParser, admin, object_kind, unsupported_kind};
 use catalog::Identity;
 use repr::{SqlError, SqlState};
 use sqlparser::ast::Ident;
@@ -34,7 +34,7 @@ pub(crate) fn alter(parser: &mut StatementParser<'_>) -> Parse<Statement> {
         return alter_node(parser);
     }
     if parser.accept(&["SYSTEM", "ROTATE"]) {
-        return node::rotate(parser);
+        return admin::rotate(parser);
     }
     if parser.accept(&["SEQUENCE"]) {
         return alter_sequence(parser);

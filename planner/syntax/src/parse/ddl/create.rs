@@ -8,6 +8,7 @@ use crate::name::quote;
 use crate::parse;
 use crate::parse::access::login::{create_access_token, create_login_rule};
 use crate::parse::access::role::create_role;
+use crate::parse::admin::create_join_token;
 use crate::parse::connector::external::{create_connection, create_secret};
 use crate::parse::connector::ingest::{
     create_source, create_table_from_source, peek_table_from_source,
@@ -18,7 +19,6 @@ use crate::parse::ddl::create_as::{create_table_as, peek_create_table_as};
 use crate::parse::ddl::like::create_table_like;
 use crate::parse::ddl::sequence::create_sequence;
 use crate::parse::ddl::types::{create_domain, create_type};
-use crate::parse::node::create_join_token;
 use crate::parse::option::{self, parenthesized_options};
 use crate::parse::rewrite::constraint::constraint_notes;
 use crate::parse::{Parse, StatementParser, query, unsupported_after};

@@ -137,7 +137,7 @@ impl Reader<'_> {
 
     fn name(&mut self) -> Option<String> {
         match &self.next()?.token {
-            Token::Word(w) => Some(fold(&Ident {
+            Token::Word(w) if !w.value.contains(PART) => Some(fold(&Ident {
                 value: w.value.clone(),
                 quote_style: w.quote_style,
                 span: sqlparser::tokenizer::Span::empty(),

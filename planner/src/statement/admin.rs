@@ -3,10 +3,10 @@
 
 use crate::plans::{AdminPlan, Plan};
 use crate::session::SessionView;
-use crate::statement::ddl::cluster::check_superuser;
 use crate::statement::ddl::create::duration_us;
+use crate::statement::rights::check_superuser;
 use repr::{SqlError, SqlState};
-use syntax::ast::{ChangeNode, CreateJoinToken, NodeChange, RenewKeys};
+use syntax::ast::{ChangeNode, CreateJoinToken, NodeChange, RotateKeys};
 
 const DAY_US: u64 = 24 * 3600 * 1_000_000;
 /// How long a join token is valid if nothing is said.
@@ -27,9 +27,9 @@ pub(super) fn change_node(
     Ok(Plan::Admin(AdminPlan::ChangeNode(change.clone())))
 }
 
-pub(super) fn renew_keys(session: &SessionView<'_>, renew: RenewKeys) -> Result<Plan, SqlError> {
+pub(super) fn rotate_keys(session: &SessionView<'_>, renew: RotateKeys) -> Result<Plan, SqlError> {
     check_superuser(session, "replace keys of the environment")?;
-    Ok(Plan::Admin(AdminPlan::RenewKeys(renew)))
+    Ok(Plan::Admin(AdminPlan::RotateKeys(renew)))
 }
 
 pub(super) fn create_join_token(

@@ -2,7 +2,7 @@
 
 use super::{Parse, StatementParser};
 use crate::ast::{
-    ChangeNode, CreateJoinToken, NodeChange, RenewKeys, Statement, ValidFor, position,
+    ChangeNode, CreateJoinToken, NodeChange, RotateKeys, Statement, ValidFor, position,
 };
 use sqlparser::tokenizer::Token;
 
@@ -26,13 +26,13 @@ pub(super) fn alter_node(parser: &mut StatementParser<'_>) -> Parse<Statement> {
 
 pub(super) fn rotate(parser: &mut StatementParser<'_>) -> Parse<Statement> {
     if parser.accept(&["SECRETS", "KEY"]) {
-        return Ok(Statement::RenewKeys(RenewKeys::Secrets));
+        return Ok(Statement::RotateKeys(RotateKeys::Secrets));
     }
     if parser.accept(&["SERVER", "AUTHORITY"]) {
-        return Ok(Statement::RenewKeys(RenewKeys::ServerAuthority));
+        return Ok(Statement::RotateKeys(RotateKeys::ServerAuthority));
     }
     if parser.accept(&["MESH", "AUTHORITY"]) {
-        return Ok(Statement::RenewKeys(RenewKeys::Authority));
+        return Ok(Statement::RotateKeys(RotateKeys::Authority));
     }
     Err(parser.unexpected())
 }

@@ -1,0 +1,38 @@
+//! LOCK TABLE.
+
+use crate::names::Relation;
+use crate::plans::{DdlPlan, Plan};
+use crate::statement::StatementContext;
+use catalog::ItemKind;
+use catalog::grants::Privileges;
+use repr::{SqlError, SqlState};
+use syntax::ast::{Lock, LockPurpose};
+use syntax::name::Name;
+
+pub(crate) fn lock(scx: &StatementContext<'_>, lock: &Lock) -> Result<Plan, SqlError> {
+    let changes = (Privileges::UPDATE.and(Privileges::DELETE)).and(Privileges::TRUNCATE);
+    let enough = match lock.purpose {
+        LockPurpose::Select => Privileges::SELECT,
+        LockPurpose::Write => changes.and(Privileges::INSERT),
+        LockPurpose::Change => changes,
+    };
+    let mut tables = vec![];
+    for name in &lock.names {
+        let name = Name::new(name)?;
+        let relation = scx.session.resolve(&name)?;
+        scx.needs.borrow_mut().lock(relation.id(), enough);
+        match relation {
+            Relation::Item(item) if matches!(item.kind, ItemKind::Index(_)) => {
+                let message = format!("\"{}\" is not a table or view", item.name);
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(name.position));
+            }
+            // What a view reads cannot be changed through it.
+            Relation::Item(item) => tables.extend(item.shard().map(|_| item.id)),
+            Relation::Builtin(_) => {}
+        }
+    }
+    Ok(Plan::Ddl(DdlPlan::Lock {
+        tables,
+        excludes_writers: lock.excludes_writers,
+    }))
+}
