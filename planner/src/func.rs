@@ -244,9 +244,13 @@ fn describe(name: &str, types: &[SqlType]) -> String {
 
 fn ambiguous(name: &str, types: &[SqlType], position: usize) -> SqlError {
     let message = format!("function {} is not unique", describe(name, types));
-    SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message).with_cause(Cause::NoUniqueFunction(name.to_owned())).at(position).with_hint(
-        "Could not choose a best candidate function. You might need to add explicit type casts.",
-    )
+    SqlError::new(SqlState::AMBIGUOUS_FUNCTION, message)
+        .with_cause(Cause::NoUniqueFunction(name.to_owned()))
+        .at(position)
+        .with_hint(
+            "Could not choose a best candidate function. You might need to add explicit \
+         type casts.",
+        )
 }
 
 pub fn no_function(name: &str, types: &[SqlType], position: usize) -> SqlError {

@@ -357,7 +357,9 @@ fn modules_use_only_those_before_them() {
 #[test]
 fn the_files_that_the_page_names_exist() {
     let text = std::fs::read_to_string(root().join(PAGE)).expect(PAGE);
-    let quoted = text.split('`').skip(1).step_by(2);
+    let quoted = text
+        .lines()
+        .flat_map(|line| line.split('`').skip(1).step_by(2));
     let paths: Vec<&str> = quoted
         .filter(|text| text.contains("/src/") && !text.contains(' '))
         .collect();

@@ -231,17 +231,25 @@ pub async fn select_without_cluster(
     };
     let rows = budgeted_rows(session, select, params, point, &WITHOUT_CLUSTER);
     let rows = rows.await.map_err(|failure| match failure {
-            Failure::Sql(error) if error.kind() == ErrorKind::OutOfMemory => {
-                let message = &unreachable.message;
-                let refused = SqlError::new(SqlState::CONFIGURATION_LIMIT_EXCEEDED, "the query is too large to be computed on this node alone");
-                let why = error.detail.as_ref().unwrap_or(&error.message);
-                refused.with_detail(format!("{message}. {why}")).with_hint(format!(
-                    "Without its cluster, each step of a query is limited to {} rows and {} bytes. Make the query more selective, or create an indexed view for it in advance.",
+        Failure::Sql(error) if error.kind() == ErrorKind::OutOfMemory => {
+            let message = &unreachable.message;
+            let refused = SqlError::new(
+                SqlState::CONFIGURATION_LIMIT_EXCEEDED,
+                "the query is too large to be computed on this node alone",
+            );
+            let why = error.detail.as_ref().unwrap_or(&error.message);
+            refused
+                .with_detail(format!("{message}. {why}"))
+                .with_hint(format!(
+                    "Without its cluster, each step of a query is limited to {} rows \
+                     and {} bytes. Make the query more selective, or create an indexed \
+                     view for it in advance.",
                     WITHOUT_CLUSTER.rows_max, WITHOUT_CLUSTER.bytes_max
-                )).into()
-            }
-            other => other,
-        })?;
+                ))
+                .into()
+        }
+        other => other,
+    })?;
     let desc = Arc::clone(&select.desc);
     let rows = RowSet::new(desc, rows, "SELECT");
     Ok(Output::Rows(rows.held_of(&session.memory)?))

@@ -63,7 +63,14 @@ pub async fn subscribe(
             let up_to =
                 crate::query::evaluate_time(&session.context, expr, params, point, "UP TO")?;
             if up_to < as_of {
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("subscription lower bound (`AS OF`) is greater than its upper bound (`UP TO`): {as_of} > {up_to}")).into());
+                return Err(SqlError::new(
+                    SqlState::INVALID_PARAMETER_VALUE,
+                    format!(
+                        "subscription lower bound (`AS OF`) is greater than its upper bound \
+                     (`UP TO`): {as_of} > {up_to}"
+                    ),
+                )
+                .into());
             }
             Some(up_to)
         }

@@ -1227,13 +1227,13 @@ impl SettingDef {
                     Err(_) => parse_millis(text).ok_or_else(|| self.invalid(value))? / unit.millis(),
                 };
                 if number <= *max {
-Ok(number.to_string())
-} else {
-Err(SqlError::new(
+                    Ok(number.to_string())
+                } else {
+                    Err(SqlError::new(
                         SqlState::INVALID_PARAMETER_VALUE,
                         format!("{number} is outside the valid range for parameter \"{}\" (0 .. {max})", self.display_name()),
                     ))
-}
+                }
             }
             Kind::Words(words) => {
                 let lower = value.trim().to_ascii_lowercase();

@@ -165,7 +165,11 @@ async fn try_deliver(
     let body = tokio::select! {
         biased;
         body = read_body(&head.headers, body) => body?,
-        () = adapter.host.clock.sleep(BODY_WITHIN) => return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, SqlState::QUERY_CANCELED, "the body has not arrived in time")),
+        () = adapter.host.clock.sleep(BODY_WITHIN) => {
+            let message = "the body has not arrived in time";
+            let status = StatusCode::REQUEST_TIMEOUT;
+            return Err(Refusal::new(status, SqlState::QUERY_CANCELED, message));
+        }
     };
     // The source or its secret may just have been changed on another node.
     let state = adapter.read_points.join().await?.state;

@@ -160,7 +160,14 @@ impl SequenceAnswers {
 
 /// The error for a call where the order or the number of evaluations would not be PostgreSQL's.
 pub fn misplaced(function: &str) -> SqlError {
-    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("{function}() cannot be used in this place")).with_hint("Call it in the select list of the whole statement, in VALUES, in SET, or as the DEFAULT of a column.")
+    SqlError::new(
+        SqlState::FEATURE_NOT_SUPPORTED,
+        format!("{function}() cannot be used in this place"),
+    )
+    .with_hint(
+        "Call it in the select list of the whole statement, in VALUES, in SET, or as \
+         the DEFAULT of a column.",
+    )
 }
 
 #[cfg(test)]

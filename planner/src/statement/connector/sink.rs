@@ -119,8 +119,14 @@ fn key_of(create: &CreateSink, from: &Item, sent: &[Column]) -> Result<Vec<usize
     if desc.keys.iter().any(is_covered) {
         Ok(key)
     } else {
-        Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, format!("the key is not known to be unique in \"{}\"", from.name))
-            .with_hint("Use the columns of a primary key or of GROUP BY. Or write KEY (...) NOT ENFORCED: the sink then fails when a key occurs twice."))
+        Err(SqlError::new(
+            SqlState::INVALID_COLUMN_REFERENCE,
+            format!("the key is not known to be unique in \"{}\"", from.name),
+        )
+        .with_hint(
+            "Use the columns of a primary key or of GROUP BY. Or write KEY (...) NOT \
+             ENFORCED: the sink then fails when a key occurs twice.",
+        ))
     }
 }
 

@@ -251,10 +251,10 @@ fn encoding(name: &str, from: bool) -> Result<Encoding, SqlError> {
     };
     found.map_err(|name| {
         let (source, destination) = if from {
-(name, "UTF8")
-} else {
-("UTF8", name)
-};
+            (name, "UTF8")
+        } else {
+            ("UTF8", name)
+        };
         SqlError::new(
             SqlState::UNDEFINED_FUNCTION,
             format!(

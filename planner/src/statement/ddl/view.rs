@@ -260,8 +260,13 @@ fn check_scalars(mir: &Mir) -> Result<(), SqlError> {
     }
     match found {
         None => Ok(()),
-        Some(name) => Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot materialize call to {name}")).with_hint(
-            "Its value depends on the session or the statement. For the current time use mz_now() in a WHERE clause.",
+        Some(name) => Err(SqlError::new(
+            SqlState::FEATURE_NOT_SUPPORTED,
+            format!("cannot materialize call to {name}"),
+        )
+        .with_hint(
+            "Its value depends on the session or the statement. For the current time \
+             use mz_now() in a WHERE clause.",
         )),
     }
 }

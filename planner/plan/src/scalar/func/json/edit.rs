@@ -91,7 +91,9 @@ pub(super) static TABLE: &[FuncDef] = &[
             (Datum::Jsonb(_), _) => return set(a, create.is_true(), arena),
             (_, "raise_exception") => {
                 let message = "JSON value must not be null";
-                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message).with_detail("Exception was raised because null_value_treatment is \"raise_exception\".").with_hint("To avoid, either change the null_value_treatment argument or ensure that an SQL NULL is not passed."));
+                return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, message).with_detail("Exception was raised because null_value_treatment is \
+                     \"raise_exception\".").with_hint("To avoid, either change the null_value_treatment argument or \
+                     ensure that an SQL NULL is not passed."));
             }
             (_, "use_json_null") => {
                 let null = make(arena, |writer| {
@@ -117,10 +119,10 @@ pub(super) static TABLE: &[FuncDef] = &[
     FuncDef::fallible("jsonb_insert", |_, _, a, arena| {
         let new = a[2].unwrap_jsonb();
         let change_to = if a.get(3).is_some_and(|after| after.is_true()) {
-Change::InsertAfter(new)
-} else {
-Change::InsertBefore(new)
-};
+            Change::InsertAfter(new)
+        } else {
+            Change::InsertBefore(new)
+        };
         let value = a[0].unwrap_jsonb();
         if a[1].unwrap_array().ndims() > 1 {
             return Err(wrong_subscripts());
@@ -147,10 +149,10 @@ Change::InsertBefore(new)
         let value = match a[0] {
             Datum::Null => make(arena, |writer| {
                 if a[2].is_true() {
-writer.begin_array()?
-} else {
-writer.begin_object()?
-}
+                    writer.begin_array()?
+                } else {
+                    writer.begin_object()?
+                }
                 writer.end()
             })?,
             value => value,
