@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use host::Host;
@@ -16,6 +17,9 @@ use super::frame::{self, FrameError, Status, is_of_another_version};
 use super::{Binding, CONNECTION_TIMEOUT, IDLE_TIMEOUT, JoinError};
 use crate::TlsError;
 use crate::quic::{CLOSED_REJECTED, CLOSED_STOPPING, tls};
+
+/// How long after the end of a stream without an answer the reason may arrive.
+const REASON_WITHIN: Duration = Duration::from_secs(3);
 
 /// The server name in TLS. It is not checked.
 const SERVER_NAME: &str = "clusterd";
@@ -134,8 +138,16 @@ impl JoinConnection {
         let version = self.offer.version;
         frame::write(&mut send, version, Status::Request, body).await?;
         let admits = |theirs| theirs == version;
-        let (_, status, body) = frame::read(&mut recv, version, &admits).await?;
-        Ok((status, body))
+        match frame::read(&mut recv, version, &admits).await {
+            Ok((_, status, body)) => Ok((status, body)),
+            // A node that refuses the request ends its stream, and then closes with the reason.
+            Err(FrameError::Truncated) => tokio::select! {
+                biased;
+                _ = self.connection.closed() => Err(FrameError::Lost),
+                () = self.host.clock.sleep(REASON_WITHIN) => Err(FrameError::Truncated),
+            },
+            Err(error) => Err(error),
+        }
     }
 
     /// Closes the connection, and tells the other side why.

@@ -287,6 +287,32 @@ async fn a_release_can_join_until_the_level_is_above_its_own() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reason_that_follows_the_end_of_the_stream_is_reported() {
+    let certificate = crate::ca::self_signed(&NodeKey::generate().unwrap()).unwrap();
+    let crypto = crate::quic::tls::join_server_config(certificate).unwrap();
+    let config = quinn::ServerConfig::with_crypto(Arc::new(crypto));
+    let server = Endpoint::server(config, "127.0.0.1:0".parse().unwrap()).unwrap();
+    let refuse = async {
+        let connection = server.accept().await.unwrap().await.unwrap();
+        let (mut send, _recv) = connection.accept_bi().await.unwrap();
+        send.finish().unwrap();
+        // The client has acknowledged the end of the stream.
+        let _ = send.stopped().await;
+        connection.close(CLOSED_REJECTED, b"not you");
+    };
+    let (client, _) = listener(proving(b""));
+    let ask = async {
+        let connection = client.dial(server.local_addr().unwrap()).await.unwrap();
+        connection.ask(b"x").await
+    };
+    let ((), asked) = tokio::join!(refuse, ask);
+    assert!(
+        matches!(&asked, Err(JoinError::Refused(reason)) if reason == "not you"),
+        "{asked:?}"
+    );
+}
+
 /// A client that sends arbitrary bytes.
 async fn raw(address: SocketAddr) -> (Endpoint, quinn::Connection) {
     let endpoint = Endpoint::client("127.0.0.1:0".parse().unwrap()).unwrap();
