@@ -1073,12 +1073,12 @@ fn interpret(
         Execution::Auto | Execution::Dataflow => once(),
     };
     // `block_in_place` costs more than most INSERTs.
-    let rows = if is_small {
+
+    if is_small {
         evaluate()
     } else {
         host::block_in_place(evaluate)
-    };
-    rows
+    }
 }
 
 /// Whether an object affects the results of its readers. An index does not.
