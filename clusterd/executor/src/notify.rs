@@ -1,8 +1,8 @@
 //! LISTEN, UNLISTEN and NOTIFY.
 //!
 //! A notification is a part of the log entry of its transaction, and each node gives it to the
-//! sessions that listen there ([`session::adapter::mail`]). So they arrive in the order of the
-//! commits.
+//! sessions that listen there ([`session::adapter::notification_hub`]). So they arrive in the order
+//! of the commits.
 
 use crate::transaction::locks;
 use crate::transaction::snapshot::known_point;

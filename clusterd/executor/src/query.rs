@@ -1073,7 +1073,6 @@ fn interpret(
         Execution::Auto | Execution::Dataflow => once(),
     };
     // `block_in_place` costs more than most INSERTs.
-
     if is_small {
         evaluate()
     } else {

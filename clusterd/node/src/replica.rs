@@ -1,5 +1,5 @@
 //! The replicas placed on this node: their worker threads, the commits that they receive, and the
-//! leader that they follow ([`session`]).
+//! leader that they follow ([`connection`]).
 
 pub mod connection;
 pub mod feed;

@@ -37,8 +37,8 @@ impl PartialAggregate {
                 PartialAggregate::Numeric(None, vec![])
             }
             AggregateFunc::Min(_) | AggregateFunc::Max(_) => PartialAggregate::Best(None),
-            // Counts of each bit would take a kilobyte for every group. A sum of intervals fails if a
-            // partial sum overflows, as in the interpreter.
+            // Counts of each bit would take a kilobyte for every group. A sum of intervals fails if
+            // a partial sum overflows, as in the interpreter.
             AggregateFunc::BitAnd(_)
             | AggregateFunc::BitOr(_)
             | AggregateFunc::BitXor(_)

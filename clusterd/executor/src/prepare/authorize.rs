@@ -1,9 +1,9 @@
 //! The check between planning and running.
 //!
-//! Every planned statement passes `Preparer::check_transaction` before it runs: with a new plan or one
-//! from the cache, alone or in a block, sent by a client or as a part of EXECUTE, COPY or DECLARE.
-//! If the catalog has changed before the COMMIT of a block, the statements of the block are planned
-//! again and pass once more.
+//! Every planned statement passes `Preparer::check_transaction` before it runs: with a new plan or
+//! one from the cache, alone or in a block, sent by a client or as a part of EXECUTE, COPY or
+//! DECLARE. If the catalog has changed before the COMMIT of a block, the statements of the block
+//! are planned again and pass once more.
 
 use crate::prepare::Preparer;
 use crate::transaction::scratch::check_level;
