@@ -12,10 +12,6 @@ use std::borrow::Cow;
 pub enum Value<'a> {
     Null,
     /// As SQL reads it.
-    #[cfg_attr(
-        not(feature = "objects"),
-        expect(dead_code, reason = "only Parquet has these")
-    )]
     Text(Cow<'a, str>),
     /// Valid JSON.
     Json(Cow<'a, str>),

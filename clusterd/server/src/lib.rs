@@ -38,6 +38,7 @@ use session::adapter::{Adapter, lease};
 use socket::Socket;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -86,7 +87,14 @@ pub struct Banner {
 
 impl Server {
     /// Starts a node and returns when it serves SQL.
-    pub async fn start(config: Config) -> Result<(Server, Banner)> {
+    ///
+    /// The future is boxed here, so that the code of all tasks that it starts is generated in this
+    /// crate, with its optimization, and not in the caller's.
+    pub fn start(config: Config) -> Pin<Box<dyn Future<Output = Result<(Server, Banner)>>>> {
+        Box::pin(Server::start_parts(config))
+    }
+
+    async fn start_parts(config: Config) -> Result<(Server, Banner)> {
         let mut host = Host::real();
         let faults = config
             .fault_injection
