@@ -85,12 +85,15 @@ pub struct Banner {
     pub user: String,
 }
 
+/// A node that starts.
+pub type Starting = Pin<Box<dyn Future<Output = Result<(Server, Banner)>>>>;
+
 impl Server {
     /// Starts a node and returns when it serves SQL.
     ///
     /// The future is boxed here, so that the code of all tasks that it starts is generated in this
     /// crate, with its optimization, and not in the caller's.
-    pub fn start(config: Config) -> Pin<Box<dyn Future<Output = Result<(Server, Banner)>>>> {
+    pub fn start(config: Config) -> Starting {
         Box::pin(Server::start_parts(config))
     }
 
