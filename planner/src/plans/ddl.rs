@@ -281,7 +281,35 @@ impl DdlPlan {
         match self {
             DdlPlan::CreateTableAs(create) => create.rows.depends_on(),
             DdlPlan::CreateRetaining { create, .. } => create.reads(),
-            _ => BTreeSet::new(),
+            DdlPlan::CreateTable(_)
+            | DdlPlan::CreateTableFromPrepared { .. }
+            | DdlPlan::CreateView(_)
+            | DdlPlan::CreateMaterializedView(_)
+            | DdlPlan::CreateIndex(_)
+            | DdlPlan::CreateSource(_)
+            | DdlPlan::CreateSchema { .. }
+            | DdlPlan::CreateDatabase { .. }
+            | DdlPlan::CreateCluster(_)
+            | DdlPlan::AlterCluster(_)
+            | DdlPlan::RenameCluster { .. }
+            | DdlPlan::Drop(_)
+            | DdlPlan::DiscardTemp(_)
+            | DdlPlan::Alter(_)
+            | DdlPlan::AlterSchema { .. }
+            | DdlPlan::AlterDatabase(_)
+            | DdlPlan::Replan { .. }
+            | DdlPlan::Retain { .. }
+            | DdlPlan::Truncate { .. }
+            | DdlPlan::Comment { .. }
+            | DdlPlan::Lock { .. }
+            | DdlPlan::CreateTableLike { .. }
+            | DdlPlan::CreateSequence(_)
+            | DdlPlan::AlterSequence(_)
+            | DdlPlan::Type(_)
+            | DdlPlan::Role(_)
+            | DdlPlan::External(_)
+            | DdlPlan::Ingest(_)
+            | DdlPlan::CreateSink(_) => BTreeSet::new(),
         }
     }
 }

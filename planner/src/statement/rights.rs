@@ -338,7 +338,30 @@ impl<'a> Authorizer<'a> {
                 | AdminPlan::Backup => Err(denied("the system")),
             },
             // About the session itself. A prepared statement is planned again when it is executed.
-            Plan::Control(_) | Plan::NoOp { .. } => Ok(()),
+            Plan::Control(
+                ControlPlan::ShowVariable { .. }
+                | ControlPlan::ShowAll
+                | ControlPlan::SetVariable { .. }
+                | ControlPlan::ResetVariable { .. }
+                | ControlPlan::SetTransaction { .. }
+                | ControlPlan::Begin { .. }
+                | ControlPlan::Commit { .. }
+                | ControlPlan::Rollback { .. }
+                | ControlPlan::Prepare(_)
+                | ControlPlan::Execute { .. }
+                | ControlPlan::Deallocate { .. }
+                | ControlPlan::Fetch(_)
+                | ControlPlan::Close { .. }
+                | ControlPlan::Discard(_)
+                | ControlPlan::Savepoint { .. }
+                | ControlPlan::ReleaseSavepoint { .. }
+                | ControlPlan::RollbackTo { .. }
+                | ControlPlan::PrepareTransaction
+                | ControlPlan::Listen { .. }
+                | ControlPlan::Unlisten { .. }
+                | ControlPlan::Notify { .. },
+            )
+            | Plan::NoOp { .. } => Ok(()),
         }
     }
 

@@ -62,7 +62,30 @@ impl<'a> Access<'a> {
                 ..Access::default()
             },
             // Prepared statements are authorized each time they are executed.
-            Plan::Control(_) | Plan::NoOp { .. } => Access::default(),
+            Plan::Control(
+                ControlPlan::ShowVariable { .. }
+                | ControlPlan::ShowAll
+                | ControlPlan::SetVariable { .. }
+                | ControlPlan::ResetVariable { .. }
+                | ControlPlan::SetTransaction { .. }
+                | ControlPlan::Begin { .. }
+                | ControlPlan::Commit { .. }
+                | ControlPlan::Rollback { .. }
+                | ControlPlan::Prepare(_)
+                | ControlPlan::Execute { .. }
+                | ControlPlan::Deallocate { .. }
+                | ControlPlan::Fetch(_)
+                | ControlPlan::Close { .. }
+                | ControlPlan::Discard(Discard::Plans | Discard::Sequences | Discard::Temp)
+                | ControlPlan::Savepoint { .. }
+                | ControlPlan::ReleaseSavepoint { .. }
+                | ControlPlan::RollbackTo { .. }
+                | ControlPlan::PrepareTransaction
+                | ControlPlan::Listen { .. }
+                | ControlPlan::Unlisten { .. }
+                | ControlPlan::Notify { .. },
+            )
+            | Plan::NoOp { .. } => Access::default(),
         }
     }
 

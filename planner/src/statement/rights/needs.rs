@@ -17,7 +17,8 @@
 //! which the views have other definitions.
 
 use crate::plans::{
-    CopyToSource, DdlPlan, DeclareSource, MergeKind, Plan, QueryPlan, SelectPlan, WritePlan,
+    ControlPlan, CopyToSource, DdlPlan, DeclareSource, MergeKind, Plan, QueryPlan, SelectPlan,
+    WritePlan,
 };
 use crate::statement::{is_session_relation, plan_ordered_query};
 use catalog::grants::Privileges;
@@ -172,7 +173,31 @@ impl Needs {
             },
             Plan::Write(write) => self.add_write(write, catalog),
             Plan::Ddl(ddl) => self.add_ddl(ddl, catalog),
-            Plan::Control(_) | Plan::Admin(_) | Plan::NoOp { .. } => {}
+            Plan::Control(
+                ControlPlan::ShowVariable { .. }
+                | ControlPlan::ShowAll
+                | ControlPlan::SetVariable { .. }
+                | ControlPlan::ResetVariable { .. }
+                | ControlPlan::SetTransaction { .. }
+                | ControlPlan::Begin { .. }
+                | ControlPlan::Commit { .. }
+                | ControlPlan::Rollback { .. }
+                | ControlPlan::Prepare(_)
+                | ControlPlan::Execute { .. }
+                | ControlPlan::Deallocate { .. }
+                | ControlPlan::Fetch(_)
+                | ControlPlan::Close { .. }
+                | ControlPlan::Discard(_)
+                | ControlPlan::Savepoint { .. }
+                | ControlPlan::ReleaseSavepoint { .. }
+                | ControlPlan::RollbackTo { .. }
+                | ControlPlan::PrepareTransaction
+                | ControlPlan::Listen { .. }
+                | ControlPlan::Unlisten { .. }
+                | ControlPlan::Notify { .. },
+            )
+            | Plan::Admin(_)
+            | Plan::NoOp { .. } => {}
         }
     }
 
