@@ -158,8 +158,7 @@ async fn run_bound(session: &mut Session, text: &str, params: &[Option<Bytes>]) 
 fn streams_result(statement: &Statement) -> bool {
     match statement {
         Statement::Prepare(prepare) => streams_result(&prepare.statement),
-        Statement::Copy(copy) => copy.streams(),
-        statement => matches!(statement, Statement::Backup | Statement::Subscribe(_)),
+        statement => statement.streams(),
     }
 }
 

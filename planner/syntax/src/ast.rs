@@ -178,6 +178,14 @@ pub enum Statement {
     CreateSink(Box<CreateSink>),
 }
 
+impl Statement {
+    /// Whether it streams data over the client's connection, instead of giving one response.
+    pub fn streams(&self) -> bool {
+        matches!(self, Statement::Backup | Statement::Subscribe(_))
+            || matches!(self, Statement::Copy(copy) if copy.streams())
+    }
+}
+
 /// A statement with RETAIN HISTORY.
 // It is boxed as a whole.
 #[allow(clippy::large_enum_variant)]

@@ -440,7 +440,5 @@ fn no_loop() -> SqlError {
 
 /// Statements that end the transaction, or whose result is a stream.
 fn is_refused(statement: &Statement) -> bool {
-    controls_transaction(statement)
-        || matches!(statement, Statement::Copy(copy) if copy.streams())
-        || matches!(statement, Statement::Backup | Statement::Subscribe(_))
+    controls_transaction(statement) || statement.streams()
 }

@@ -94,16 +94,13 @@ pub fn bind(
 }
 
 /// Whether Execute may wait for the next message before it runs the portal. Not for statements
-/// that stream their result: the client may wait for data before it sends more.
+/// that stream their result: the client may wait for data before it sends more. Nor for a COPY
+/// from or to files.
 pub fn may_wait_for_sync(portals: &Portals, name: &str) -> bool {
     let portal = portals.get(name);
-    let streams = |statement: &Statement| {
-        matches!(
-            statement,
-            Statement::Copy(_) | Statement::Backup | Statement::Subscribe(_)
-        )
-    };
-    portal.is_some_and(|portal| !streams(&portal.prepared.source.statement))
+    let runs_at_once =
+        |statement: &Statement| statement.streams() || matches!(statement, Statement::Copy(_));
+    portal.is_some_and(|portal| !runs_at_once(&portal.prepared.source.statement))
 }
 
 pub fn take_portal(portals: &mut Portals, name: &str) -> Result<Portal> {
