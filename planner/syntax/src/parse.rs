@@ -63,8 +63,7 @@ pub fn parse(sql: &str) -> Result<Vec<Parsed>, SqlError> {
 }
 
 fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
-    let (source, tokens) = lex::tokenize(sql)?;
-    source.check_names(&tokens)?;
+    let (source, tokens) = lex::tokenize_checked(sql)?;
     let mut parsed = vec![];
     let mut end = 0;
     for group in tokens.split(|t| t.token == Token::SemiColon) {

@@ -16,9 +16,22 @@ pub(crate) struct Source<'s> {
     bytes: Vec<usize>,
 }
 
-/// The tokens of a text, spans rewritten so that the column counts characters from the start of the
-/// text.
+/// The tokens of a text, in the form that the library parses.
 pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), SqlError> {
+    let (source, tokens) = written_tokens(sql)?;
+    Ok((source, rewritten(tokens)?))
+}
+
+/// The same for a client's statements, whose names are checked before a rewrite adds its own.
+pub(super) fn tokenize_checked(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), SqlError> {
+    let (source, tokens) = written_tokens(sql)?;
+    source.check_names(&tokens)?;
+    Ok((source, rewritten(tokens)?))
+}
+
+/// The tokens as they were written, with escapes decoded. The column of a span counts characters
+/// from the start of the text.
+fn written_tokens(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), SqlError> {
     let (is_ascii, lines) = (sql.is_ascii(), sql.matches('\n').count());
     let offsets = lines + if is_ascii { 0 } else { sql.len() };
     // Vectors double as they grow.
@@ -81,7 +94,11 @@ pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), Sq
     // Each blank is a token. Passes that look for the neighbours of every token would take
     // quadratic time for a run of them.
     tokens.dedup_by(|next, first| !is_significant(&&*next) && !is_significant(&&*first));
-    let tokens = unicode::decoded(tokens)?;
+    Ok((source, unicode::decoded(tokens)?))
+}
+
+/// Replaces syntax that the library does not know by syntax that it does.
+fn rewritten(tokens: Vec<TokenWithSpan>) -> Result<Vec<TokenWithSpan>, SqlError> {
     let tokens = super::rewrite::fetch_first::plain_fetch(plain_names(tokens));
     let tokens = plain_operators(signs_apart(tokens));
     let tokens = super::rewrite::relation::plain_relations(plain_tables(tokens));
@@ -91,8 +108,7 @@ pub(super) fn tokenize(sql: &str) -> Result<(Source<'_>, Vec<TokenWithSpan>), Sq
         super::rewrite::records::plain_records(super::rewrite::search_cycle::plain_walks(tokens)?);
     let tokens = super::rewrite::select_list::plain_empty_lists(tokens);
     let tokens = super::rewrite::window::with_window_heads(tokens);
-    let tokens = super::rewrite::locking::plain_locks(tokens);
-    Ok((source, tokens))
+    Ok(super::rewrite::locking::plain_locks(tokens))
 }
 
 /// Words that mean something to other databases only: here they are names, such as `top` and
@@ -541,14 +557,14 @@ impl<'s> Source<'s> {
 
     /// Refuses names and parameters that the library takes. Stored definitions are not checked:
     /// they may have such a name.
-    pub(super) fn check_names(&self, tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
+    fn check_names(&self, tokens: &[TokenWithSpan]) -> Result<(), SqlError> {
         for token in tokens {
             let what = match &token.token {
                 Token::Word(word) if word.value.is_empty() && word.quote_style == Some('"') => {
                     "zero-length delimited identifier"
                 }
                 // Only HTTP can carry it. Encodings of `ast::clauses` rely on its absence.
-                Token::Word(word) if word.value.contains('\0') && word.quote_style != Some('`') => {
+                Token::Word(word) if word.value.contains('\0') => {
                     return Err(SqlError::new(
                         SqlState::CHARACTER_NOT_IN_REPERTOIRE,
                         "invalid byte sequence for encoding \"UTF8\": 0x00",
