@@ -67,7 +67,6 @@ fn flatten(join: Mir) -> Mir {
     else {
         return join;
     };
-    let old_types: Vec<_> = inputs.iter().flat_map(Mir::types).collect();
     let mut flat = Flat::default();
     for input in inputs {
         flat.add(input);
@@ -88,7 +87,6 @@ fn flatten(join: Mir) -> Mir {
             let only = flat.inputs.remove(0);
             flat.predicates.extend(class_predicates(
                 std::mem::take(&mut flat.equivalences),
-                &old_types,
                 &only,
             ));
             only
@@ -109,11 +107,7 @@ fn flatten(join: Mir) -> Mir {
 }
 
 /// Equivalences over a single input, as predicates.
-fn class_predicates(
-    classes: Vec<Vec<ScalarExpr>>,
-    _: &[repr::ColumnType],
-    input: &Mir,
-) -> Vec<ScalarExpr> {
+fn class_predicates(classes: Vec<Vec<ScalarExpr>>, input: &Mir) -> Vec<ScalarExpr> {
     let types = input.types();
     let mut predicates = vec![];
     for class in classes {
