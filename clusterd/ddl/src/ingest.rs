@@ -8,7 +8,7 @@ mod kafka;
 mod mysql;
 pub(crate) mod postgres;
 
-use ::upstream::{self, Options, refused};
+use ::upstream::{self, Options, to_sql_error};
 use catalog::external::External;
 use catalog::source::{Generator, TableOrigin};
 use catalog::{Column, Item, Origin};
@@ -160,7 +160,7 @@ async fn await_upstream<T>(
 
 fn add_generated(draft: &mut Draft<'_>, generator: &Generator) -> Result<()> {
     let kind = upstream::generator::kind(generator);
-    generators::check_size(kind).map_err(refused)?;
+    generators::check_size(kind).map_err(to_sql_error)?;
     draft.copy_all_again();
     let tables = generators::tables(kind);
     for wanted in draft.wanted(tables.iter().map(|table| ("public", table.name)))? {

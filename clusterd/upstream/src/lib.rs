@@ -147,19 +147,25 @@ impl<'a> Options<'a> {
                 let upstream = postgres::upstream(self)?;
                 connect::postgres::try_login(&upstream, clock)
                     .await
-                    .map_err(refused)
+                    .map_err(to_sql_error)
             }
             System::Aws => aws::try_login(self).await,
             #[cfg(feature = "mysql")]
             System::MySql => ::mysql::try_login(&mysql::server(self)?, clock)
                 .await
-                .map_err(refused),
+                .map_err(to_sql_error),
             #[cfg(not(feature = "mysql"))]
             System::MySql => Err(not_built("MySQL")),
             #[cfg(feature = "kafka")]
-            System::Kafka => kafka::brokers(self)?.try_login().await.map_err(refused),
+            System::Kafka => kafka::brokers(self)?
+                .try_login()
+                .await
+                .map_err(to_sql_error),
             #[cfg(feature = "kafka")]
-            System::SchemaRegistry => kafka::registry(self)?.try_login().await.map_err(refused),
+            System::SchemaRegistry => kafka::registry(self)?
+                .try_login()
+                .await
+                .map_err(to_sql_error),
             #[cfg(not(feature = "kafka"))]
             System::Kafka | System::SchemaRegistry => Err(not_built("Kafka")),
         }
@@ -176,8 +182,8 @@ pub fn not_built(what: &str) -> SqlError {
     .with_hint("Released binaries have it. Build with: cargo build --release --features connectors")
 }
 
-/// An error of the other system, for a statement that has asked it.
-pub fn refused(failure: impl Into<Failure>) -> SqlError {
+/// Converts an error of the other system for the statement that has asked it.
+pub fn to_sql_error(failure: impl Into<Failure>) -> SqlError {
     failure.into().into()
 }
 

@@ -10,7 +10,7 @@ use repr::error::Result;
 use repr::{GlobalId, Level, Notice, SqlError, SqlState};
 use syntax::ast::FormatClause;
 use upstream::kafka::{brokers, progress_topic, registry, unfit};
-use upstream::{Options, UpstreamContext, refused};
+use upstream::{Options, UpstreamContext, to_sql_error};
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,
@@ -18,7 +18,10 @@ pub(super) async fn add_tables(
     origin: &KafkaSource,
 ) -> Result<()> {
     let brokers = brokers(Options::by_id(outside, origin.connection)?)?;
-    let partitions = brokers.partitions(&origin.topic).await.map_err(refused)?;
+    let partitions = brokers
+        .partitions(&origin.topic)
+        .await
+        .map_err(to_sql_error)?;
     if let Start::Offsets(offsets) = &origin.start
         && offsets.len() > partitions
     {
@@ -76,7 +79,7 @@ async fn format(
 ) -> Result<Format> {
     let latest = async |connection: GlobalId| -> Result<Registered> {
         let registry = registry(Options::by_id(outside, connection)?)?;
-        registry.latest(&subject).await.map_err(refused)
+        registry.latest(&subject).await.map_err(to_sql_error)
     };
     let level = outside.state.catalog().level;
     let format = match clause {
@@ -148,5 +151,5 @@ pub(super) async fn check_sink(outside: UpstreamContext<'_>, item: &Item) -> Res
                 .with_hint("Drop that sink first, or choose another topic."));
         }
     }
-    brokers(options)?.try_login().await.map_err(refused)
+    brokers(options)?.try_login().await.map_err(to_sql_error)
 }

@@ -10,7 +10,7 @@ use repr::{GlobalId, Level, SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use upstream::mysql::{source, stored};
-use upstream::{UpstreamContext, refused};
+use upstream::{UpstreamContext, to_sql_error};
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,
@@ -19,7 +19,7 @@ pub(super) async fn add_tables(
     clock: &Arc<dyn Clock>,
 ) -> Result<()> {
     let source = source(outside, draft.plan.source.id, connection)?;
-    let found = inspect(&source.server, clock).await.map_err(refused)?;
+    let found = inspect(&source.server, clock).await.map_err(to_sql_error)?;
     let level = outside.state.catalog().level;
     let mut tables = BTreeMap::new();
     for id in draft.refreshed() {
@@ -38,7 +38,7 @@ pub(super) async fn add_tables(
     )? {
         let [text, excluded] = draft.wishes(&wanted);
         let upstream = find(&found, &wanted.schema, &wanted.name)?;
-        let table = upstream.select(&text, &excluded).map_err(refused)?;
+        let table = upstream.select(&text, &excluded).map_err(to_sql_error)?;
         check_level(upstream, level)?;
         draft.check_once(&wanted, |other| {
             matches!(other, TableOrigin::MySql(other) if (&other.schema, &other.name) == (&table.schema, &table.name))
@@ -53,7 +53,7 @@ pub(super) async fn add_tables(
     }
     check_copy(&Source { tables, ..source }, clock)
         .await
-        .map_err(refused)
+        .map_err(to_sql_error)
 }
 
 /// An older node that takes over would fail a table with cascading keys.
@@ -96,7 +96,7 @@ fn with_same_columns(old: &Table, found: &FoundTable) -> Result<Table> {
     };
     let now = found
         .select(&with_type(Some(&SqlType::Text)), &with_type(None))
-        .map_err(refused)?;
+        .map_err(to_sql_error)?;
     let mut pairs = old.columns.iter().zip(&now.columns);
     let is_same = old.columns.len() == now.columns.len()
         && pairs.all(|(old, now)| (&old.name, &old.ty) == (&now.name, &now.ty));

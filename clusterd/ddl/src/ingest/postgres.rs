@@ -9,7 +9,7 @@ use repr::{SqlError, SqlState, SqlType};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use upstream::postgres::{parts, source, stored};
-use upstream::{UpstreamContext, refused};
+use upstream::{UpstreamContext, to_sql_error};
 
 pub(super) async fn add_tables(
     draft: &mut Draft<'_>,
@@ -21,9 +21,9 @@ pub(super) async fn add_tables(
     let found = found.map_err(|error| match error {
         // A runner waits for the setting, but the server is not out of reach.
         connect::Error::WalLevel(_) => {
-            refused(error).with_sqlstate(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE)
+            to_sql_error(error).with_sqlstate(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE)
         }
-        error => refused(error),
+        error => to_sql_error(error),
     })?;
     let level = outside.state.catalog().level;
     let mut tables = BTreeMap::new();
@@ -32,7 +32,7 @@ pub(super) async fn add_tables(
         // What is published under its OID, or else under its name.
         let same = found.tables.iter().find(|table| table.oid == old.oid);
         let now = same.map_or_else(|| found.table(&old.schema, &old.name), Ok);
-        let new = with_same_columns(old, now.map_err(refused)?)?;
+        let new = with_same_columns(old, now.map_err(to_sql_error)?)?;
         if source
             .tables
             .iter()
@@ -53,7 +53,7 @@ pub(super) async fn add_tables(
         let table = found.table(&wanted.schema, &wanted.name);
         let table = table
             .and_then(|table| table.select(&text, &excluded))
-            .map_err(refused)?;
+            .map_err(to_sql_error)?;
         draft.check_once(&wanted, |other| {
             parts(other).is_some_and(|(other, _)| other.oid == table.oid)
         })?;
@@ -67,7 +67,7 @@ pub(super) async fn add_tables(
     }
     check_copy(&Source { tables, ..source }, &found, clock)
         .await
-        .map_err(refused)
+        .map_err(to_sql_error)
 }
 
 /// An upstream table with the columns and the key that the table here has.
@@ -81,7 +81,7 @@ fn with_same_columns(old: &Table, found: &FoundTable) -> Result<Table> {
             .any(|c| c.name == *name && c.ty == SqlType::Text)
     };
     let text: Vec<&str> = names.filter(is_text).collect();
-    let now = found.select(&text, &excluded).map_err(refused)?;
+    let now = found.select(&text, &excluded).map_err(to_sql_error)?;
     let mut columns = vec![];
     for column in &old.columns {
         let fits =
