@@ -20,7 +20,7 @@ use futures::future::{self, Either};
 use futures::stream::FuturesUnordered;
 use tokio::sync::{Notify, watch};
 
-use crate::disks::Held;
+use crate::disks::DiskState;
 use crate::group::GroupStatus;
 use crate::machine::Shared;
 use crate::peers::{Peers, RpcKind};
@@ -45,7 +45,7 @@ struct DiskStatus {
     /// A majority has answered since this node started.
     confirmed: bool,
     /// What the disk held before it was set back.
-    lost: Option<Held>,
+    lost: Option<DiskState>,
 }
 
 impl DiskCheck {
@@ -55,12 +55,12 @@ impl DiskCheck {
             return true;
         }
         let DiskStatus { confirmed, lost } = *self.lock();
-        let has_it = |lost: Held| held(wal, shared).is_some_and(|now| now.has(lost));
+        let has_it = |lost: DiskState| held(wal, shared).is_some_and(|now| now.has(lost));
         confirmed && lost.is_none_or(has_it)
     }
 
     /// What the disk held before it was set back, if another member has said so.
-    pub fn lost(&self) -> Option<Held> {
+    pub fn lost(&self) -> Option<DiskState> {
         self.lock().lost
     }
 
@@ -70,11 +70,11 @@ impl DiskCheck {
 }
 
 /// What this node's disk holds now.
-fn held(wal: &Wal, shared: &Shared) -> Option<Held> {
+fn held(wal: &Wal, shared: &Shared) -> Option<DiskState> {
     let GroupState { vote, last, .. } = wal.state(shared.config.group);
     let (vote, last) = vote.zip(last)?;
     let term = vote.term;
-    Some(Held { term, last })
+    Some(DiskState { term, last })
 }
 
 /// Handles a member's report about its disk. Returns what the disk is known to have held, if the
@@ -83,7 +83,7 @@ fn held(wal: &Wal, shared: &Shared) -> Option<Held> {
 /// That alone proves nothing: the member may have acknowledged more while its report was on its
 /// way. The member checks by itself whether its disk lacks what is returned, and says so in its
 /// next report.
-pub(crate) fn answer(shared: &Shared, report: &DiskReport) -> Option<Held> {
+pub(crate) fn answer(shared: &Shared, report: &DiskReport) -> Option<DiskState> {
     let DiskReport {
         node,
         now,
@@ -91,7 +91,7 @@ pub(crate) fn answer(shared: &Shared, report: &DiskReport) -> Option<Held> {
         lost,
     } = *report;
     // The vote for an entry's term is on disk before the entry.
-    let durable = durable.map(|last| Held {
+    let durable = durable.map(|last| DiskState {
         term: last.term,
         last,
     });
@@ -176,7 +176,7 @@ async fn ask(
             continue;
         };
         agreed += 1;
-        let lacks = |lost: Held| held(wal, shared).is_none_or(|now| now.lacks(lost));
+        let lacks = |lost: DiskState| held(wal, shared).is_none_or(|now| now.lacks(lost));
         let is_lost = lost.is_some_and(lacks);
         let mut told = shared.disk_check.lock();
         if is_lost && lost > told.lost {

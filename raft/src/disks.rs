@@ -22,23 +22,23 @@ use crate::wal::LogPos;
 
 /// What a disk holds, or has held.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Held {
+pub(crate) struct DiskState {
     /// The highest term in which the node had voted or followed a leader.
     pub term: u64,
     /// The last entry of the log.
     pub last: LogPos,
 }
 
-impl Held {
+impl DiskState {
     /// Whether a disk that holds this now has lost some of what it held before. Not if the term is
     /// later: that term's leader may have truncated entries.
-    pub fn lacks(self, before: Held) -> bool {
+    pub fn lacks(self, before: DiskState) -> bool {
         self.term < before.term || self.term == before.term && self.last < before.last
     }
 
     /// Whether a disk has got back what it had lost, or has what a later leader put in its place. A
     /// later term alone is not enough.
-    pub fn has(self, lost: Held) -> bool {
+    pub fn has(self, lost: DiskState) -> bool {
         self.term >= lost.term && self.last >= lost.last
     }
 }
@@ -74,9 +74,9 @@ pub(crate) struct Disks {
 #[derive(Debug, Default)]
 struct Known {
     /// The most that each peer's disk is known to have held.
-    held: BTreeMap<u64, Held>,
+    held: BTreeMap<u64, DiskState>,
     /// What each follower has acknowledged to this node as its leader.
-    acknowledged: BTreeMap<u64, Held>,
+    acknowledged: BTreeMap<u64, DiskState>,
     older: BTreeMap<u64, Older>,
 }
 
@@ -89,7 +89,7 @@ impl Disks {
     }
 
     /// Notes that a follower has acknowledged everything up to here to this node as its leader.
-    pub fn acknowledges(&self, peer: u64, now: Held) {
+    pub fn acknowledges(&self, peer: u64, now: DiskState) {
         let mut known = self.lock();
         let before = known.acknowledged.entry(peer).or_insert(now);
         *before = now.max(*before);
@@ -98,7 +98,7 @@ impl Disks {
     }
 
     /// Notes what a peer's disk holds, or has held.
-    pub fn holds(&self, peer: u64, now: Held) {
+    pub fn holds(&self, peer: u64, now: DiskState) {
         let mut known = self.lock();
         let held = known.held.entry(peer).or_insert(now);
         *held = now.max(*held);
@@ -133,7 +133,7 @@ impl Disks {
     }
 
     /// What a peer's disk is known to have held, if it has lost some of that.
-    pub fn lost(&self, peer: u64, now: Held) -> Option<Held> {
+    pub fn lost(&self, peer: u64, now: DiskState) -> Option<DiskState> {
         let held = self.lock().held.get(&peer).copied();
         held.filter(|held| now.lacks(*held))
     }
@@ -215,8 +215,8 @@ mod tests {
         LogPos { term, index }
     }
 
-    fn held(term: u64, last: LogPos) -> Held {
-        Held { term, last }
+    fn held(term: u64, last: LogPos) -> DiskState {
+        DiskState { term, last }
     }
 
     #[test]

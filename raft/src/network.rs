@@ -23,7 +23,7 @@ use openraft::raft::{
 use crate::commit_delay;
 use crate::committed::LocalLog;
 use crate::disk_check;
-use crate::disks::{Conflict, Held};
+use crate::disks::{Conflict, DiskState};
 use crate::error::SnapshotError;
 use crate::machine::{Machine, Shared, blocking};
 use crate::peers::{PeerError, Peers};
@@ -160,7 +160,7 @@ impl Client {
 
     fn acknowledged(&self, leader: Vote, last: LogPos) {
         let term = leader.leader_id.term;
-        let held = Held { term, last };
+        let held = DiskState { term, last };
         self.shared.disks.acknowledges(self.target, held);
     }
 

@@ -10,7 +10,7 @@ use openraft::raft::{
 };
 
 use crate::codec::{Reader, Writer};
-use crate::disks::Held;
+use crate::disks::DiskState;
 use crate::snapshot::{decode_meta, encode_meta};
 use crate::types::{SnapshotMeta, Types, Vote, log_entry, log_id, log_pos, raft_entry};
 use crate::wal::{EntryKind, LogEntry, LogPos};
@@ -329,22 +329,22 @@ pub(crate) fn decode_term(bytes: &Bytes) -> Option<u64> {
 pub(crate) struct DiskReport {
     pub node: u64,
     /// What its disk holds now: the highest term, and the last entry.
-    pub now: Option<Held>,
+    pub now: Option<DiskState>,
     /// The last entry that would survive a crash.
     pub durable: Option<LogPos>,
     /// What its disk held before it was set back, as other members have told it.
-    pub lost: Option<Held>,
+    pub lost: Option<DiskState>,
 }
 
-fn put_held(w: &mut Writer, held: &Held) {
-    let Held { term, last } = held;
+fn put_held(w: &mut Writer, held: &DiskState) {
+    let DiskState { term, last } = held;
     w.u64(*term);
     w.log_id(&log_id(*last));
 }
 
-fn take_held(r: &mut Reader) -> Option<Held> {
+fn take_held(r: &mut Reader) -> Option<DiskState> {
     let (term, last) = (r.u64()?, log_pos(&r.log_id()?));
-    Some(Held { term, last })
+    Some(DiskState { term, last })
 }
 
 pub(crate) fn encode_disk_report(report: &DiskReport) -> Bytes {
@@ -374,13 +374,13 @@ pub(crate) fn decode_disk_report(bytes: &Bytes) -> Option<DiskReport> {
 }
 
 /// What the disk is known to have held, if the report shows that some of it is lost.
-pub(crate) fn encode_lost(lost: &Option<Held>) -> Bytes {
+pub(crate) fn encode_lost(lost: &Option<DiskState>) -> Bytes {
     let mut w = Writer::default();
     w.opt(lost.as_ref(), put_held);
     w.out.into()
 }
 
-pub(crate) fn decode_lost(bytes: &Bytes) -> Option<Option<Held>> {
+pub(crate) fn decode_lost(bytes: &Bytes) -> Option<Option<DiskState>> {
     let mut r = Reader::new(bytes);
     let lost = r.opt(take_held)?;
     r.end(lost)
@@ -484,7 +484,7 @@ mod tests {
         check(&vote, encode_piece_taken(&vote), decode_piece_taken);
         check(&7, encode_term(7), decode_term);
         let last = LogPos { term: 4, index: 9 };
-        let held = Some(Held { term: 5, last });
+        let held = Some(DiskState { term: 5, last });
         let report = DiskReport {
             node: 3,
             now: held,

@@ -53,20 +53,20 @@ struct Export {
 
 /// A promise that an export stays readable at `ts`. Dropping it releases the hold.
 #[derive(Debug)]
-pub struct Hold {
+pub struct ReadHold {
     table: Arc<HoldTable>,
     id: GlobalId,
     opening: u64,
     ts: Timestamp,
 }
 
-impl Hold {
+impl ReadHold {
     pub fn ts(&self) -> Timestamp {
         self.ts
     }
 }
 
-impl Drop for Hold {
+impl Drop for ReadHold {
     fn drop(&mut self) {
         let mut stripe = self.table.stripe(self.id);
         let Some(export) = stripe
@@ -109,7 +109,7 @@ impl HoldTable {
     /// # Errors
     /// If no leader on this node knows the export, or if history at the timestamp has been
     /// released.
-    pub fn acquire(self: &Arc<Self>, id: GlobalId, ts: Timestamp) -> Result<Hold, HoldError> {
+    pub fn acquire(self: &Arc<Self>, id: GlobalId, ts: Timestamp) -> Result<ReadHold, HoldError> {
         let mut stripe = self.stripe(id);
         let export = stripe.get_mut(&id).ok_or(HoldError::Unknown { id })?;
         if ts < export.frontier {
@@ -122,7 +122,7 @@ impl HoldTable {
         *export.holds.entry(ts).or_insert(0) += 1;
         let opening = export.opening;
         drop(stripe);
-        Ok(Hold {
+        Ok(ReadHold {
             table: self.clone(),
             id,
             opening,

@@ -4,7 +4,7 @@
 //! [`Action`]s; a driver (in crate `node`) carries those out. What this is not: it has no sockets,
 //! no clock and no log. The group's replicated state is [`log::LogState`]; the driver applies it
 //! and reports committed entries to the controller. Peeks do not go through `step`: they need only
-//! a [`holds::Hold`] and [`routes::Route`]s, and [`asking::PeekAttempt`] decides which replicas to
+//! a [`holds::ReadHold`] and [`routes::Route`]s, and [`asking::PeekAttempt`] decides which replicas to
 //! ask and which answer counts.
 //!
 //! The life of a dataflow: a catalog entry with a plan becomes known to the controller
@@ -63,7 +63,7 @@ pub use asking::{Next, PeekAttempt};
 pub use controller::{Config, Controller};
 pub use desired::Desired;
 pub use event::{Action, Event, ExportFrontier};
-pub use holds::{Hold, HoldError, HoldTable};
+pub use holds::{HoldError, HoldTable, ReadHold};
 pub use hydration::Hydration;
 pub use resume::Resume;
 pub use routes::{Route, Routes};

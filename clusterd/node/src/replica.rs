@@ -150,9 +150,9 @@ impl HostedReplica {
     }
 
     /// Keeps the subscriptions' changes for a session's leader while the returned guard lives.
-    pub fn keep_feed(&self, session: u64, batches: Batches) -> Kept<'_> {
+    pub fn keep_feed(&self, session: u64, batches: Batches) -> FeedGuard<'_> {
         self.unfetched.lock().insert(session, batches);
-        Kept(self, session)
+        FeedGuard(self, session)
     }
 
     /// Takes the changes kept for a session's leader. Works only once.
@@ -175,9 +175,9 @@ impl HostedReplica {
 }
 
 /// Keeps the changes of subscriptions for a session's leader until it is dropped.
-pub struct Kept<'a>(&'a HostedReplica, u64);
+pub struct FeedGuard<'a>(&'a HostedReplica, u64);
 
-impl Drop for Kept<'_> {
+impl Drop for FeedGuard<'_> {
     fn drop(&mut self) {
         drop(self.0.take_feed(self.1));
     }

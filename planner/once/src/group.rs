@@ -21,7 +21,7 @@ use super::pipeline::{Pipeline, RowBuffer, Step};
 use super::running::PartialAggregate;
 use super::{Next, Query};
 use plan::agg::AggregateExpr;
-use plan::memory::Held;
+use plan::memory::MemoryReservation;
 use plan::mfp::{Mfp, MfpPlan, MfpScratch, Values};
 use plan::mir::Mir;
 use plan::scalar::{Func, ScalarExpr};
@@ -52,9 +52,9 @@ struct Groups {
     keys: KeyTable,
     /// Those of each group, one after another.
     partials: Vec<PartialAggregate>,
-    held: Held,
+    held: MemoryReservation,
     /// What the groups of others held that were added to these.
-    added: Vec<Held>,
+    added: Vec<MemoryReservation>,
     scratch: MfpScratch,
     packer: RowPacker,
 }

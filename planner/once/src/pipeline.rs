@@ -23,7 +23,7 @@ use super::recursive::Recursion;
 use super::{KeyRange, Next, OpenIndex, Query, RowSink};
 use plan::effort;
 use plan::guard::guarded;
-use plan::memory::{Held, Ledger};
+use plan::memory::{Ledger, MemoryReservation};
 use plan::mfp::{MfpPlan, MfpScratch};
 use plan::scalar::ScalarExpr;
 use plan::scalar::eval::EvalCtx;
@@ -102,7 +102,7 @@ pub(super) enum Step<'q> {
 pub(super) struct RowBuffer {
     pub rows: RowList,
     pub diffs: Diffs,
-    held: Held,
+    held: MemoryReservation,
 }
 
 /// Nearly always all of them are 1.

@@ -5,7 +5,7 @@ use super::keyed::KeyTable;
 use super::pipeline::{Pipeline, RowBuffer, Source};
 use super::{Next, Query, RowSink};
 use hashbrown::HashMap;
-use plan::memory::Held;
+use plan::memory::MemoryReservation;
 use plan::mfp::Mfp;
 use plan::mir::{Id, Mir};
 use repr::{ColumnType, Diff, RowArena, RowPacker, RowRef, SqlError, SqlType};
@@ -26,7 +26,7 @@ struct DistinctRows<'r> {
     types: &'r [SqlType],
     rows: KeyTable,
     form: RowPacker,
-    held: Held,
+    held: MemoryReservation,
 }
 
 impl DistinctRows<'_> {

@@ -4,7 +4,7 @@ use super::keyed::KeyTable;
 use super::pipeline::{Pipeline, RowBuffer};
 use super::{Next, Query};
 use plan::finishing::sorted;
-use plan::memory::Held;
+use plan::memory::MemoryReservation;
 use plan::mir::ColumnOrder;
 use plan::scalar::ScalarExpr;
 use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
@@ -112,7 +112,7 @@ impl Group {
         row: RowRef<'_>,
         diff: Diff,
         order_key: &[ColumnOrder],
-        held: &mut Held,
+        held: &mut MemoryReservation,
     ) -> Result<(), SqlError> {
         let wanted = self.wanted.map(usize::try_from);
         if let Some(Ok(wanted)) = wanted
@@ -127,7 +127,12 @@ impl Group {
     }
 
     /// Drops the rows that so many others precede.
-    fn keep_first(&mut self, wanted: usize, order_key: &[ColumnOrder], held: &mut Held) {
+    fn keep_first(
+        &mut self,
+        wanted: usize,
+        order_key: &[ColumnOrder],
+        held: &mut MemoryReservation,
+    ) {
         let mut kept = vec![false; self.rows.len()];
         for at in sorted(&self.rows, order_key, Some(wanted as u64)) {
             kept[at] = true;

@@ -2,7 +2,7 @@
 
 use super::Query;
 use super::pipeline::{Pipeline, RowBuffer};
-use plan::memory::Held;
+use plan::memory::MemoryReservation;
 use plan::mir::{ColumnOrder, Mir};
 use plan::window::{
     Evaluation, PARTITION_ROWS_MAX, Partition, Spec, WindowExpr, partition_order,
@@ -88,7 +88,7 @@ impl<'q> Query<'q> {
         rows: &RowBuffer,
         partition_key: &[usize],
         order_key: &[ColumnOrder],
-        held: &mut Held,
+        held: &mut MemoryReservation,
     ) -> Result<(Vec<u32>, Vec<usize>), SqlError> {
         let count = u32::try_from(rows.rows.len()).map_err(|_| partition_too_large())?;
         let keys = [&partition_order(partition_key), order_key].concat();

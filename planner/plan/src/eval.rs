@@ -14,7 +14,7 @@ mod rows;
 mod window;
 
 use crate::guard::guarded;
-use crate::memory::{Held, Ledger, Pool, limit_exceeded};
+use crate::memory::{Ledger, MemoryReservation, Pool, limit_exceeded};
 use crate::mfp::{Mfp, MfpPlan, MfpScratch};
 use crate::mir::{Id, Mir};
 use crate::scalar::ScalarExpr;
@@ -325,7 +325,7 @@ impl Interpreter<'_> {
     }
 
     /// For what an operator holds beside its output.
-    fn held(&self) -> Held {
+    fn held(&self) -> MemoryReservation {
         self.ledger.held()
     }
 
@@ -351,7 +351,7 @@ impl Interpreter<'_> {
 /// The rows that an operator returns, counted against the limits.
 struct Output {
     rows: Vec<(Row, Diff)>,
-    held: Held,
+    held: MemoryReservation,
     error: Option<SqlError>,
     rows_max: usize,
 }

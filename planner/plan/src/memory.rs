@@ -196,8 +196,8 @@ impl Ledger {
     }
 
     /// For one step more.
-    pub fn held(&self) -> Held {
-        Held {
+    pub fn held(&self) -> MemoryReservation {
+        MemoryReservation {
             of: self.clone(),
             bytes: 0,
             counted: 0,
@@ -228,14 +228,14 @@ impl Ledger {
 }
 
 /// What one step holds: given back when this is dropped.
-pub struct Held {
+pub struct MemoryReservation {
     of: Ledger,
     bytes: usize,
     /// As much of it is in the ledger.
     counted: usize,
 }
 
-impl Held {
+impl MemoryReservation {
     /// # Errors
     /// 53200: this is more than a step may hold, or all of them, or all queries.
     #[inline]
@@ -275,7 +275,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         self.of.0.held.fetch_sub(self.counted, Ordering::Relaxed);
     }

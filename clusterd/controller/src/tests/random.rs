@@ -8,7 +8,7 @@
 //! holds must advance.
 
 use crate::log::{Entry, LogState};
-use crate::{Action, Config, Controller, Desired, Event, Hold};
+use crate::{Action, Config, Controller, Desired, Event, ReadHold};
 use plan::Mfp;
 use plan::lir::{Dataflow, Export, ExportKind, SourceImport};
 use plan::mir::Id;
@@ -100,7 +100,7 @@ struct HeldPeek {
     /// Hash of the plan that the leader knew. A different plan with the same id is another
     /// collection, which begins later.
     hash: u64,
-    hold: Hold,
+    hold: ReadHold,
 }
 
 struct World {

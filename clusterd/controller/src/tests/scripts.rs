@@ -1,6 +1,6 @@
 //! Scripts in `tests/scripts`, one per property: events, and the controller's actions.
 
-use crate::{Action, Config, Controller, Desired, Event, Hold, Next, PeekAttempt};
+use crate::{Action, Config, Controller, Desired, Event, Next, PeekAttempt, ReadHold};
 use goldenscript::Context;
 use plan::Mfp;
 use plan::lir::{Dataflow, Export, ExportKind, IndexImport, SourceImport};
@@ -21,7 +21,7 @@ const READ_WINDOW_US: u64 = 10;
 struct Runner {
     controller: Controller,
     wanted: BTreeMap<GlobalId, Desired>,
-    holds: BTreeMap<String, Hold>,
+    holds: BTreeMap<String, ReadHold>,
     asking: PeekAttempt,
 }
 

@@ -38,7 +38,7 @@ use session::statement::new_rows;
 use session::statement::params::Params;
 use session::transaction::bulk::found::{MatchedRows, held_bytes};
 use session::transaction::bulk::returned::{Answer, returned_row};
-use session::transaction::bulk::{Bulk, Hold, RowChange};
+use session::transaction::bulk::{Bulk, ReadLease, RowChange};
 use session::transaction::failure::Failure;
 use session::transaction::{Block, Queued, ROW_BYTES, Transaction, consolidate};
 use state::State;
@@ -194,7 +194,7 @@ fn new_bulk(
         answer,
         share: None,
         _hold: (session.txn.block == Block::Auto)
-            .then(|| Hold::new(&session.adapter.leases, session.key.number, point.ts)),
+            .then(|| ReadLease::new(&session.adapter.leases, session.key.number, point.ts)),
     }
 }
 

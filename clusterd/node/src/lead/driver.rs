@@ -11,7 +11,7 @@ use super::site::{Site, Wanted, cluster_dropped};
 use super::{Shared, orders};
 use crate::named;
 use controller::log::Entry;
-use controller::{Action, Config, Controller, Desired, Event, ExportFrontier, Hold, Hydration};
+use controller::{Action, Config, Controller, Desired, Event, ExportFrontier, Hydration, ReadHold};
 use host::TaskHandle;
 use host::metrics::BusyMeter;
 use parking_lot::Mutex;
@@ -86,7 +86,7 @@ pub enum LeadEvent {
     /// told.
     CancelPeek {
         id: PeekId,
-        hold: Hold,
+        hold: ReadHold,
     },
 }
 

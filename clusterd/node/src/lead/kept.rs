@@ -15,11 +15,11 @@ const KEPT_BYTES_MAX: u64 = 512 << 20;
 
 #[derive(Default)]
 pub(crate) struct KeptRows {
-    kept: Mutex<Kept>,
+    kept: Mutex<AnswerTable>,
 }
 
 #[derive(Default)]
-struct Kept {
+struct AnswerTable {
     next: u64,
     /// By ticket, so the oldest comes first.
     answers: BTreeMap<u64, Answer>,
@@ -62,7 +62,7 @@ impl KeptRows {
     }
 }
 
-impl Kept {
+impl AnswerTable {
     fn make_room(&mut self, cluster: ClusterId, bytes: u64, now: Instant) {
         let longest = Duration::from_millis(ROWS_KEPT_MS);
         self.answers

@@ -40,7 +40,7 @@ pub struct Bulk {
     /// The memory that the changes take in a transaction block.
     pub share: Option<Share>,
     /// A transaction block has a lease of its own.
-    pub _hold: Option<Hold>,
+    pub _hold: Option<ReadLease>,
 }
 
 impl fmt::Debug for Bulk {
@@ -141,20 +141,20 @@ impl Walk {
 }
 
 /// A lease that keeps the table readable at the statement's timestamp, however long it takes.
-pub struct Hold {
+pub struct ReadLease {
     pub leases: Leases,
     pub session: u64,
 }
 
-impl Hold {
-    pub fn new(leases: &Leases, session: u64, ts: Timestamp) -> Hold {
+impl ReadLease {
+    pub fn new(leases: &Leases, session: u64, ts: Timestamp) -> ReadLease {
         leases.open(session, ts);
         let leases = leases.clone();
-        Hold { leases, session }
+        ReadLease { leases, session }
     }
 }
 
-impl Drop for Hold {
+impl Drop for ReadLease {
     fn drop(&mut self) {
         self.leases.close(self.session);
     }

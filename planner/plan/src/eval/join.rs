@@ -2,7 +2,7 @@
 //! those before.
 
 use super::{Interpreter, Rows};
-use crate::memory::Held;
+use crate::memory::MemoryReservation;
 use crate::mir::Mir;
 use crate::scalar::ScalarExpr;
 use repr::{ColumnType, Datum, Diff, Row, RowArena, RowPacker, SqlError};
@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The rows joined so far. Their columns are those of the inputs joined, in the order of joining.
 struct PartialJoin {
     rows: Vec<(Row, Diff)>,
-    held: Held,
+    held: MemoryReservation,
     /// Where each column of the join's output is in these rows, if it is there.
     position: Vec<Option<usize>>,
     arity: usize,

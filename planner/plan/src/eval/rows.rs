@@ -1,6 +1,6 @@
 //! A collection as the interpreter holds it.
 
-use crate::memory::Held;
+use crate::memory::MemoryReservation;
 use crate::scalar::eval::keep_least;
 use repr::{Diff, Row, SqlError};
 use std::rc::Rc;
@@ -13,7 +13,7 @@ pub(super) struct Rows {
     pub rows: Arc<Vec<(Row, Diff)>>,
     pub error: Option<SqlError>,
     /// Their bytes, unless the plan or the catalog has them.
-    pub held: Option<Rc<Held>>,
+    pub held: Option<Rc<MemoryReservation>>,
 }
 
 impl Rows {

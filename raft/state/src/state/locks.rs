@@ -60,17 +60,17 @@ pub(super) struct Owner {
     pid: i32,
     /// Log index of the entry since which it has had locks without interruption.
     since: u64,
-    held: BTreeMap<LockObject, Held>,
+    held: BTreeMap<LockObject, HeldModes>,
 }
 
 /// The modes in which a session holds an object, as sets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Held {
+struct HeldModes {
     session: u8,
     transaction: u8,
 }
 
-impl Held {
+impl HeldModes {
     fn of(&mut self, scope: LockScope) -> &mut u8 {
         match scope {
             LockScope::Session => &mut self.session,
@@ -384,7 +384,7 @@ impl Locks {
     }
 
     /// Changes what the session holds.
-    fn release(&mut self, session: &Session, change: impl Fn(&LockObject, &mut Held)) {
+    fn release(&mut self, session: &Session, change: impl Fn(&LockObject, &mut HeldModes)) {
         let Some(owner) = self.owners.get_mut(session) else {
             return;
         };
@@ -430,7 +430,7 @@ impl Locks {
     /// Ends everything that the session has or wants.
     fn end(&mut self, session: &Session) {
         self.withdraw(session, |_| true);
-        self.release(session, |_, held| *held = Held::default());
+        self.release(session, |_, held| *held = HeldModes::default());
     }
 
     fn knows(&self, session: &Session) -> bool {

@@ -8,7 +8,7 @@ use crate::lead::local_replica::{peek_for_replica, send_peek};
 use crate::lead::remote_read::{read_of, send_read};
 use crate::lead::{PeekRequest, Rows};
 use compute::ReplicaHandle;
-use controller::{Hold, HoldError, Next, PeekAttempt, Route};
+use controller::{HoldError, Next, PeekAttempt, ReadHold, Route};
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use host::{BoxFuture, Instant};
@@ -219,7 +219,7 @@ impl Lead {
     }
 
     /// Keeps the history at the timestamp of a peek.
-    fn hold(&self, export: GlobalId, ts: Timestamp) -> LeaderResult<Hold> {
+    fn hold(&self, export: GlobalId, ts: Timestamp) -> LeaderResult<ReadHold> {
         self.holds.acquire(export, ts).map_err(|error| match error {
             HoldError::Unknown { .. } if self.is_over() => LeaderError::NotLeader(None),
             HoldError::Unknown { .. } => self.not_running(export).into(),
@@ -260,7 +260,7 @@ impl Lead {
 /// was faster), the replicas are told to cancel it, and the hold is released after that.
 struct Pending<'a> {
     id: PeekId,
-    hold: Option<Hold>,
+    hold: Option<ReadHold>,
     lead: &'a Lead,
     /// Number of replicas that have not answered.
     unanswered: usize,
