@@ -27,7 +27,7 @@ use rewrite::Rewrite;
 use session::Session;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
-use session::statement::subscription::basis::guarantees_less;
+use session::statement::subscription::dependencies::guarantees_less;
 use session::statement::values::with_values;
 use session::transaction::failure::Failure;
 use session::transaction::{Block, Transaction};

@@ -179,9 +179,9 @@ mod tests {
     use crate::scalar::{EvalCtx, Func, ScalarExpr};
     use repr::{Datum, Decimal, RowArena, SqlType};
 
-    struct After(AtomicUsize);
+    struct CancelCountdown(AtomicUsize);
 
-    impl Interrupt for After {
+    impl Interrupt for CancelCountdown {
         fn check(&self) -> Result<(), SqlError> {
             match self.0.fetch_sub(1, Ordering::Relaxed) {
                 0 => Err(SqlError::new(SqlState::QUERY_CANCELED, "enough")),
@@ -197,7 +197,7 @@ mod tests {
     #[test]
     fn long_work_ends_when_it_is_not_wanted_or_too_much() {
         begin();
-        let asked = Arc::new(After(AtomicUsize::new(2)));
+        let asked = Arc::new(CancelCountdown(AtomicUsize::new(2)));
         let ended = interruptible(asked, work).expect_err("interrupted");
         assert_eq!(ended.sqlstate, SqlState::QUERY_CANCELED);
         assert!(STEPS.get() < 5 * STEPS_PER_CHECK);
@@ -265,7 +265,7 @@ mod tests {
             let arena = RowArena::new();
             let value = call.eval(&EvalCtx::default(), &[], &arena);
             assert!(value == Ok(Datum::String(&made)), "{func}");
-            let second = Arc::new(After(AtomicUsize::new(1)));
+            let second = Arc::new(CancelCountdown(AtomicUsize::new(1)));
             let ended = interruptible(second, || {
                 let value = call.eval(&EvalCtx::default(), &[], &arena);
                 value.map(|_| ())
@@ -282,7 +282,7 @@ mod tests {
             ("cast_to_text", &[&long], SqlType::Text),
         ];
         for (func, args, ty) in cases {
-            let now = Arc::new(After(AtomicUsize::new(0)));
+            let now = Arc::new(CancelCountdown(AtomicUsize::new(0)));
             let ended = interruptible(now, || steps_of(func, args, ty));
             assert_eq!(ended.expect_err(func).sqlstate, SqlState::QUERY_CANCELED);
         }

@@ -1,12 +1,12 @@
 //! A running SUBSCRIBE: the changes that its client has not read yet.
 
-pub mod basis;
+pub mod dependencies;
 
 use crate::adapter::Adapter;
 use crate::adapter::lease::SubscriptionLease;
 use crate::rights::Admission;
 use crate::statement::scan::TableScan;
-use basis::Basis;
+use dependencies::Dependencies;
 use futures::FutureExt;
 use host::{Clock, TaskHandle};
 use node::lead::{Rows, SubscribeHandle};
@@ -73,8 +73,8 @@ pub struct Changes {
     pub early: Option<SubscribeBatch>,
     pub early_bytes: usize,
     /// `None` if it depends on no table.
-    pub basis: Option<Basis>,
-    /// The last time that the current batch tells of, until the basis was compared.
+    pub dependencies: Option<Dependencies>,
+    /// The last time that the current batch tells of, until the dependencies were compared.
     pub unchecked: Option<Timestamp>,
     pub adapter: Arc<Adapter>,
     pub admission: Admission,
@@ -122,16 +122,17 @@ impl Changes {
         batch.unwrap_or_else(|| Err(SqlError::shutdown()))
     }
 
-    /// Compares the basis with a catalog that is at least as new as the current batch. Cancel-safe.
-    async fn check_basis(&mut self) -> Result<()> {
-        let Some((last, basis)) = self.unchecked.zip(self.basis.as_mut()) else {
+    /// Compares the dependencies with a catalog that is at least as new as the current batch.
+    /// Cancel-safe.
+    async fn check_dependencies(&mut self) -> Result<()> {
+        let Some((last, dependencies)) = self.unchecked.zip(self.dependencies.as_mut()) else {
             return Ok(());
         };
         let env = &self.adapter.env;
         if env.storage().view().last_ts() < last {
             env.wait_for_named_time(last).await?;
         }
-        basis.check(env.storage().view().catalog())?;
+        dependencies.check(env.storage().view().catalog())?;
         self.unchecked = None;
         Ok(())
     }
@@ -309,7 +310,7 @@ impl Subscription {
 
     async fn read_checked(&mut self) -> Result<()> {
         if let Some(changes) = &mut self.changes {
-            changes.check_basis().await?;
+            changes.check_dependencies().await?;
         }
         self.read_batch();
         Ok(())

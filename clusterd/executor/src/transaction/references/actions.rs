@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Rows that refer to a key, and what becomes of them.
-struct Affected {
+struct ReferencingRows {
     rows: Vec<(Row, Diff)>,
     action: Action,
     /// The referenced columns of the updated row. `None` if it was deleted.
@@ -74,7 +74,7 @@ pub(super) fn run_action(
             // The default may be the key that is gone.
             left.push(key);
         }
-        affected.push(Affected { rows, action, new });
+        affected.push(ReferencingRows { rows, action, new });
     }
     if !affected.is_empty() {
         change_referring(session, &link, &catalog, affected, point)?;
@@ -86,7 +86,7 @@ fn change_referring(
     session: &mut Session,
     link: &Link<'_>,
     catalog: &Arc<Catalog>,
-    affected: Vec<Affected>,
+    affected: Vec<ReferencingRows>,
     point: &ReadPoint,
 ) -> Result<()> {
     depend_on_rows(&mut session.txn, link, &affected);
@@ -99,7 +99,7 @@ fn change_referring(
         Row::empty()
     };
     let mut updates = vec![];
-    for Affected { rows, action, new } in affected {
+    for ReferencingRows { rows, action, new } in affected {
         for (row, count) in rows {
             let changed = match (action, &new) {
                 (Action::Cascade, None) => None,
@@ -118,7 +118,7 @@ fn change_referring(
 }
 
 /// Makes the commit depend on the rows that are about to change.
-fn depend_on_rows(txn: &mut Transaction, link: &Link<'_>, affected: &[Affected]) {
+fn depend_on_rows(txn: &mut Transaction, link: &Link<'_>, affected: &[ReferencingRows]) {
     let shard = link.child_table.shard;
     let spaces = KeySpace::of_table(link.child_table).unwrap_or_default();
     let mut keys = BTreeSet::new();

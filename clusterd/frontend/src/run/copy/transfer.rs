@@ -190,7 +190,7 @@ async fn export(cancel: &Arc<CancelHandle>, copy: CopyOut) -> Result<u64> {
         return Err(no_place());
     };
     let mut export = remote.store.export(&remote.place, &remote.options).await?;
-    let mut cutter = Cutter {
+    let mut splitter = FileSplitter {
         rows,
         next: None,
         encoder: copy.encoder,
@@ -202,7 +202,7 @@ async fn export(cancel: &Arc<CancelHandle>, copy: CopyOut) -> Result<u64> {
         file: None,
         file_bytes: 0,
     };
-    let done = write_files(cancel, &mut cutter, &mut *export).await;
+    let done = write_files(cancel, &mut splitter, &mut *export).await;
     if done.is_err() {
         export.abandon().await;
     }
@@ -211,20 +211,20 @@ async fn export(cancel: &Arc<CancelHandle>, copy: CopyOut) -> Result<u64> {
 
 async fn write_files(
     cancel: &Arc<CancelHandle>,
-    cutter: &mut Cutter,
+    splitter: &mut FileSplitter,
     export: &mut dyn Export,
 ) -> Result<u64> {
     let mut piece = vec![];
     loop {
         piece.clear();
-        let after = block_in_place(|| cutter.step(&mut piece))?;
+        let after = block_in_place(|| splitter.step(&mut piece))?;
         export.write(&piece).await?;
-        if after != After::More {
+        if after != PieceEnd::More {
             export.end_file().await?;
         }
         between_steps(cancel).await?;
-        if after == After::End {
-            let count = cutter.rows.sent() as u64;
+        if after == PieceEnd::End {
+            let count = splitter.rows.sent() as u64;
             return export.finish(count).await.map(|()| count);
         }
     }
@@ -235,7 +235,7 @@ fn no_place() -> SqlError {
 }
 
 /// Turns rows into files, piece by piece. Without rows there is one file, which shows the columns.
-struct Cutter {
+struct FileSplitter {
     rows: RowSet,
     /// A row that was read ahead, to see whether another file is needed.
     next: Option<Row>,
@@ -249,14 +249,14 @@ struct Cutter {
 
 /// What follows a piece.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum After {
+enum PieceEnd {
     More,
     NextFile,
     End,
 }
 
-impl Cutter {
-    fn step(&mut self, piece: &mut Vec<u8>) -> Result<After> {
+impl FileSplitter {
+    fn step(&mut self, piece: &mut Vec<u8>) -> Result<PieceEnd> {
         let mut file = match (self.file.take(), self.parquet) {
             (Some(file), _) => file,
             (None, Some(parquet)) => parquet.create(self.encoder.desc())?,
@@ -269,10 +269,10 @@ impl Cutter {
                 None => self.rows.next_row()?,
             };
             match row {
-                None => break After::End,
+                None => break PieceEnd::End,
                 Some(row) if is_full => {
                     self.next = Some(row);
-                    break After::NextFile;
+                    break PieceEnd::NextFile;
                 }
                 Some(row) => file.row(&row, &mut self.encoder, piece)?,
             }
@@ -281,7 +281,7 @@ impl Cutter {
             if !is_full && (bytes >= pending + STEP_BYTES || piece.len() >= STEP_BYTES) {
                 self.file_bytes += piece.len() as u64;
                 self.file = Some(file);
-                return Ok(After::More);
+                return Ok(PieceEnd::More);
             }
         };
         self.file_bytes = 0;

@@ -10,7 +10,7 @@ use catalog::rules::{ForeignKey, Rule};
 use catalog::types::DomainType;
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint};
 use repr::{GlobalId, SqlType};
-use session::statement::subscription::basis::keeps_labels;
+use session::statement::subscription::dependencies::keeps_labels;
 use std::collections::BTreeMap;
 
 /// The catalog after all statements of a block, before and after they were planned again.
