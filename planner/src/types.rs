@@ -11,5 +11,5 @@ pub mod scale;
 
 pub use cast::{CastContext, cast_context};
 pub use coerce::{Typed, common_type};
-pub use declared::Declared;
+pub use declared::DeclaredType;
 pub use name::{interval_type, precision, resolve_type};

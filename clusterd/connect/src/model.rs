@@ -62,7 +62,7 @@ pub enum Step {
 }
 
 /// One runner's access to the database.
-pub struct Access {
+pub struct ModelTarget {
     database: Arc<Database>,
     claim: AtomicU64,
     hook: Hook,
@@ -78,12 +78,12 @@ impl Database {
     }
 
     /// For a runner that nothing disturbs.
-    pub fn access(self: &Arc<Self>) -> Arc<Access> {
+    pub fn access(self: &Arc<Self>) -> Arc<ModelTarget> {
         self.access_with(Arc::new(|_| Box::pin(async { Ok(()) })))
     }
 
-    pub fn access_with(self: &Arc<Self>, hook: Hook) -> Arc<Access> {
-        Arc::new(Access {
+    pub fn access_with(self: &Arc<Self>, hook: Hook) -> Arc<ModelTarget> {
+        Arc::new(ModelTarget {
             database: self.clone(),
             claim: AtomicU64::new(0),
             hook,
@@ -180,7 +180,7 @@ fn key(table: &Table, row: &Row) -> Row {
     Row::pack(table.key.iter().map(canonical))
 }
 
-impl Access {
+impl ModelTarget {
     /// The state, if this runner is still the one.
     fn own(&self) -> Result<MutexGuard<'_, State>, TargetError> {
         let state = self.database.state();
@@ -192,7 +192,7 @@ impl Access {
     }
 }
 
-impl Target for Access {
+impl Target for ModelTarget {
     fn claim(&self) -> BoxFuture<'_, Result<Claim, TargetError>> {
         Box::pin(async {
             (self.hook)(Step::Claim).await?;

@@ -50,7 +50,7 @@ use session::adapter::Adapter;
 use session::adapter::read_point::ReadPoint;
 use session::context::Context;
 use session::registry::CancelHandle;
-use session::statement::access::{Access, alter_tag};
+use session::statement::access::{AccessMode, alter_tag};
 use session::statement::output::Output;
 use session::statement::params::Params;
 use session::transaction::failure::Failure;
@@ -116,7 +116,7 @@ pub async fn change_catalog(
             tables,
             excludes_writers,
         } => return Ok(lock(&mut session.txn, tables, *excludes_writers, &catalog)?),
-        plan => Access::of_ddl(plan)
+        plan => AccessMode::of_ddl(plan)
             .writes
             .ok_or_else(|| SqlError::internal(format!("{plan:?} is not a catalog statement")))?,
     };

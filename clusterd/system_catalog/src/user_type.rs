@@ -11,7 +11,7 @@ use catalog::{Schema, Subject};
 use planner::builtin::types::{ARRAY_SUBSCRIPT, DOMAIN_IO, ENUM_STORAGE, storage};
 use planner::session::PG_CATALOG;
 use planner::statement::definition::shown::shown_condition;
-use planner::types::declared::{Declared, full_name};
+use planner::types::declared::{DeclaredType, full_name};
 use repr::{Datum, GlobalId, RowArena, SqlType};
 use std::sync::Arc;
 use syntax::name::quote;
@@ -99,7 +99,7 @@ impl<'a> BuiltinCtx<'a> {
 }
 
 /// The OID of a type.
-pub(super) fn oid_of(declared: &Declared) -> u32 {
+pub(super) fn oid_of(declared: &DeclaredType) -> u32 {
     declared
         .domain
         .map_or_else(|| declared.ty.oid(), |domain| domain.oid())

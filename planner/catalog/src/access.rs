@@ -56,7 +56,7 @@ pub fn predefined_roles() -> &'static [Arc<Role>] {
 
 /// The attributes and memberships of all roles.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Access {
+pub struct RoleGraph {
     roles: BTreeMap<RoleId, Arc<RoleDetails>>,
     /// By the member and the role that it belongs to.
     members: BTreeMap<(RoleId, RoleId), Membership>,
@@ -117,7 +117,7 @@ impl Default for RoleDetails {
     }
 }
 
-impl Access {
+impl RoleGraph {
     pub fn is_empty(&self) -> bool {
         self.roles.is_empty() && self.members.is_empty()
     }
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn memberships_lead_further_and_may_not_be_asked_in_circles() {
-        let mut access = Access::default();
+        let mut access = RoleGraph::default();
         let terms = Some(Membership {
             admin: false,
             grantor: RoleId(10),

@@ -44,7 +44,7 @@ pub use sequence::{Identity, Sequence, SequenceOwner, SequencePosition};
 pub use sink::Sink;
 pub use source::{Origin, Source};
 
-use access::{Access, predefined_roles};
+use access::{RoleGraph, predefined_roles};
 use external::Externals;
 use grants::Grants;
 use imbl::OrdMap;
@@ -103,7 +103,7 @@ pub struct Catalog {
     pub types: Arc<Types>,
     /// A separate part of snapshots.
     #[serde(skip)]
-    pub access: Arc<Access>,
+    pub access: Arc<RoleGraph>,
     /// A separate part of snapshots.
     #[serde(skip)]
     pub grants: Arc<Grants>,

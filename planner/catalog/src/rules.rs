@@ -35,11 +35,11 @@ pub enum Rule {
         options: Vec<u8>,
     },
     /// What a part of the table was declared with, for those who ask. It changes no answer.
-    Declared(Declared),
+    Declared(DeclaredAttribute),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Declared {
+pub struct DeclaredAttribute {
     pub part: Part,
     pub with: Attribute,
 }
@@ -153,7 +153,7 @@ impl Rule {
         match self {
             Rule::IndexPredicate { index, .. }
             | Rule::IndexOrder { index, .. }
-            | Rule::Declared(Declared {
+            | Rule::Declared(DeclaredAttribute {
                 part: Part::Index(index),
                 ..
             }) => Some(*index),
@@ -243,7 +243,7 @@ impl Rules {
     /// Where the rows of a table come from, if a source writes it.
     pub fn upstream_of(&self, table: GlobalId) -> Option<&UpstreamTable> {
         self.of(table).iter().find_map(|rule| match rule {
-            Rule::Declared(Declared {
+            Rule::Declared(DeclaredAttribute {
                 with: Attribute::Upstream(upstream),
                 ..
             }) => Some(upstream),

@@ -17,23 +17,23 @@ use syntax::similar::closest_of_many;
 
 /// What a type's name means.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Declared {
+pub struct DeclaredType {
     pub ty: SqlType,
     /// The domain whose conditions the values have to keep. `ty` is its base type then.
     pub domain: Option<GlobalId>,
 }
 
-impl From<SqlType> for Declared {
-    fn from(ty: SqlType) -> Declared {
-        Declared { ty, domain: None }
+impl From<SqlType> for DeclaredType {
+    fn from(ty: SqlType) -> DeclaredType {
+        DeclaredType { ty, domain: None }
     }
 }
 
-impl Declared {
-    fn of(ty: &UserType) -> Declared {
+impl DeclaredType {
+    fn of(ty: &UserType) -> DeclaredType {
         match &ty.kind {
             TypeKind::Enum(_) | TypeKind::Composite(_) => ty.stored().into(),
-            TypeKind::Domain(domain) => Declared {
+            TypeKind::Domain(domain) => DeclaredType {
                 ty: domain.base.clone(),
                 domain: Some(ty.id),
             },
@@ -52,7 +52,7 @@ impl Declared {
         }
     }
 
-    fn array(self) -> Result<Declared, SqlError> {
+    fn array(self) -> Result<DeclaredType, SqlError> {
         match (self.domain, self.ty) {
             (Some(_), _) => Err(unsupported_feature("an array of a domain")
                 .with_hint("Use an array of its base type, with a CHECK constraint.")),
@@ -105,7 +105,7 @@ impl<'a> SessionView<'a> {
     ///
     /// # Errors
     /// If there is no such type.
-    pub fn declared_type(&self, data_type: &DataType) -> Result<Declared, SqlError> {
+    pub fn declared_type(&self, data_type: &DataType) -> Result<DeclaredType, SqlError> {
         let found = self.type_noting(data_type, &mut |_, _| {});
         found.map_err(|error| self.unless_rows(data_type, error))
     }
@@ -167,9 +167,9 @@ impl<'a> SessionView<'a> {
         &self,
         data_type: &DataType,
         note: &mut dyn FnMut(&Name, &UserType),
-    ) -> Result<Declared, SqlError> {
+    ) -> Result<DeclaredType, SqlError> {
         if self.catalog.types.is_empty() {
-            return resolve_type(data_type).map(Declared::from);
+            return resolve_type(data_type).map(DeclaredType::from);
         }
         match data_type {
             DataType::Array(
@@ -181,11 +181,11 @@ impl<'a> SessionView<'a> {
             DataType::Custom(name, modifiers) => {
                 let builtin = resolve_type(data_type);
                 let Ok(name) = Name::new(name) else {
-                    return builtin.map(Declared::from);
+                    return builtin.map(DeclaredType::from);
                 };
                 // What every database has is searched first.
                 if builtin.is_ok() {
-                    return builtin.map(Declared::from);
+                    return builtin.map(DeclaredType::from);
                 }
                 if let Some(ty) = self.find_type(&name)? {
                     if !modifiers.is_empty() {
@@ -196,7 +196,7 @@ impl<'a> SessionView<'a> {
                         );
                     }
                     note(&name, ty);
-                    return Ok(Declared::of(ty));
+                    return Ok(DeclaredType::of(ty));
                 }
                 // Arrays have names of their own.
                 let element = name.name.strip_prefix('_').map(|element| Name {
@@ -205,11 +205,11 @@ impl<'a> SessionView<'a> {
                 });
                 let element = element.map(|name| self.find_type(&name)).transpose()?;
                 match element.flatten() {
-                    Some(ty) => Declared::of(ty).array(),
-                    None => builtin.map(Declared::from),
+                    Some(ty) => DeclaredType::of(ty).array(),
+                    None => builtin.map(DeclaredType::from),
                 }
             }
-            other => resolve_type(other).map(Declared::from),
+            other => resolve_type(other).map(DeclaredType::from),
         }
     }
 }
@@ -218,7 +218,10 @@ impl<'a> SessionView<'a> {
 ///
 /// # Errors
 /// If there is no such type.
-pub fn declared_type(qcx: &QueryContext<'_>, data_type: &DataType) -> Result<Declared, SqlError> {
+pub fn declared_type(
+    qcx: &QueryContext<'_>,
+    data_type: &DataType,
+) -> Result<DeclaredType, SqlError> {
     let catalog = qcx.session.catalog;
     let found = needs::names(qcx).type_noting(data_type, &mut |name, ty| {
         note_type(qcx, name, ty.id, full_name(catalog, ty));
@@ -231,7 +234,7 @@ pub fn declared_type(qcx: &QueryContext<'_>, data_type: &DataType) -> Result<Dec
 pub(crate) fn cast_target(
     qcx: &QueryContext<'_>,
     data_type: &DataType,
-) -> Result<Declared, SqlError> {
+) -> Result<DeclaredType, SqlError> {
     match access_privileges(data_type) {
         Some(ty) => Ok(ty.into()),
         None => declared_type(qcx, data_type),

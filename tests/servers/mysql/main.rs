@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use connect::model::{self, Access, Database, fast_clock};
+use connect::model::{self, Database, ModelTarget, fast_clock};
 use connect::{Ended, Failure, State, Status, StatusSender, TableId, run};
 use harness::mariadb::MariaDb;
 use host::{Clock, RealClock};
@@ -198,7 +198,7 @@ struct Runner {
 }
 
 impl Runner {
-    fn start(source: &Source, access: Arc<Access>) -> Runner {
+    fn start(source: &Source, access: Arc<ModelTarget>) -> Runner {
         let status = StatusSender::new(Status::default());
         let clock = fast_clock();
         let run = run(Arc::new(source.clone()), access, clock, status.clone());

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connect::model::{self, Access, Database, fast_clock};
+use connect::model::{self, Database, ModelTarget, fast_clock};
 use connect::postgres::{Limits, Source, inspect};
 use connect::{Ended, Status, StatusSender, run};
 use host::{Clock, RealClock};
@@ -85,7 +85,7 @@ struct Runner {
 }
 
 impl Runner {
-    fn start(source: &Source, access: Arc<Access>, clock: Arc<dyn Clock>) -> Runner {
+    fn start(source: &Source, access: Arc<ModelTarget>, clock: Arc<dyn Clock>) -> Runner {
         let status = StatusSender::new(Status::default());
         let run = run(Arc::new(source.clone()), access, clock, status.clone());
         Runner {

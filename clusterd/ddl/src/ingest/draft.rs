@@ -1,6 +1,6 @@
 //! The changes of the catalog that a statement about a source makes, whatever its kind.
 
-use catalog::rules::{Attribute, Declared, Rule};
+use catalog::rules::{Attribute, DeclaredAttribute, Rule};
 use catalog::source::{KafkaSource, TableOrigin};
 use catalog::topic::Start;
 use catalog::{Catalog, Column, Item, ItemKind, Origin, Source};
@@ -100,7 +100,7 @@ impl<'a> Draft<'a> {
     pub fn copy_again(&mut self, table: GlobalId, origin: Option<&TableOrigin>) {
         let mut rules = self.after.rules.of(table).to_vec();
         for rule in &mut rules {
-            if let Rule::Declared(Declared {
+            if let Rule::Declared(DeclaredAttribute {
                 with: Attribute::Upstream(upstream),
                 ..
             }) = rule

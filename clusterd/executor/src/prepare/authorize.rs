@@ -15,7 +15,7 @@ use planner::{Plan, SessionView};
 use repr::error::Result;
 use repr::{ClusterId, GlobalId, Row, SqlType};
 use session::adapter::read_point::ReadPoint;
-use session::statement::access::Access;
+use session::statement::access::AccessMode;
 use session::statement::compiled::Compiled;
 
 /// When a statement is authorized.
@@ -44,7 +44,7 @@ impl Preparer<'_> {
         occasion: Occasion,
     ) -> Result<&'c Compiled> {
         check_level(point, params.iter().map(|(value, _)| value))?;
-        let access = Access::of(compiled);
+        let access = AccessMode::of(compiled);
         if occasion == Occasion::Run {
             if let Some(statement) = access.writes
                 && !self.writes_temporary_rows(compiled, &access, point)
@@ -63,7 +63,7 @@ impl Preparer<'_> {
     fn writes_temporary_rows(
         self,
         compiled: &Compiled,
-        access: &Access<'_>,
+        access: &AccessMode<'_>,
         point: &ReadPoint,
     ) -> bool {
         let writes_rows = match compiled {
@@ -120,14 +120,17 @@ mod tests {
             notices: vec![],
             restart: vec![],
         });
-        assert_eq!(Access::of_plan(&truncate).writes, Some("TRUNCATE TABLE"));
+        assert_eq!(
+            AccessMode::of_plan(&truncate).writes,
+            Some("TRUNCATE TABLE")
+        );
         let explain = Plan::Query(QueryPlan::Explain(ExplainPlan {
             stage: ExplainStage::Optimized,
             format: ExplainFormat::Text,
             target: Box::new(truncate),
             raw: None,
         }));
-        let access = Access::of_plan(&explain);
+        let access = AccessMode::of_plan(&explain);
         assert_eq!(access.writes, None);
         assert_eq!(access.changes, [GlobalId(7)]);
     }

@@ -12,7 +12,7 @@ use syntax::ast::{Discard, NodeChange, ObjectKind, Statement};
 ///
 /// Queries inside COPY and DECLARE are not included: they are compiled and authorized separately.
 #[derive(Debug, Default)]
-pub struct Access<'a> {
+pub struct AccessMode<'a> {
     /// The command tag of a statement that writes.
     pub writes: Option<&'static str>,
     /// The name of a statement that cannot run in a transaction block.
@@ -21,45 +21,45 @@ pub struct Access<'a> {
     pub changes: &'a [GlobalId],
 }
 
-impl<'a> Access<'a> {
-    pub fn of(compiled: &'a Compiled) -> Access<'a> {
+impl<'a> AccessMode<'a> {
+    pub fn of(compiled: &'a Compiled) -> AccessMode<'a> {
         match compiled {
-            Compiled::Select(_) => Access::default(),
-            Compiled::Dml(dml) => Access {
+            Compiled::Select(_) => AccessMode::default(),
+            Compiled::Dml(dml) => AccessMode {
                 writes: Some(dml.kind.name()),
                 changes: from_ref(&dml.table),
-                ..Access::default()
+                ..AccessMode::default()
             },
-            Compiled::With(with) => Access {
+            Compiled::With(with) => AccessMode {
                 // Without changes it locks something at most, which is checked when it does.
                 writes: with.changes_rows().then(|| with.main.tag()),
                 changes: &with.tables,
-                ..Access::default()
+                ..AccessMode::default()
             },
-            Compiled::Plan(plan) => Access::of_plan(plan),
+            Compiled::Plan(plan) => AccessMode::of_plan(plan),
         }
     }
 
-    pub fn of_plan(plan: &'a Plan) -> Access<'a> {
+    pub fn of_plan(plan: &'a Plan) -> AccessMode<'a> {
         match plan {
             Plan::Query(query) => match query {
                 // The statement that it explains does not run.
-                QueryPlan::Explain(explain) => Access {
+                QueryPlan::Explain(explain) => AccessMode {
                     writes: None,
                     alone: None,
-                    ..Access::of_plan(&explain.target)
+                    ..AccessMode::of_plan(&explain.target)
                 },
                 QueryPlan::Select(_)
                 | QueryPlan::Subscribe(_)
                 | QueryPlan::Declare(_)
-                | QueryPlan::CopyTo(_) => Access::default(),
+                | QueryPlan::CopyTo(_) => AccessMode::default(),
             },
-            Plan::Write(write) => Access::of_write(write),
-            Plan::Ddl(ddl) => Access::of_ddl(ddl),
-            Plan::Admin(admin) => Access::of_admin(admin),
-            Plan::Control(ControlPlan::Discard(Discard::All)) => Access {
+            Plan::Write(write) => AccessMode::of_write(write),
+            Plan::Ddl(ddl) => AccessMode::of_ddl(ddl),
+            Plan::Admin(admin) => AccessMode::of_admin(admin),
+            Plan::Control(ControlPlan::Discard(Discard::All)) => AccessMode {
                 alone: Some("DISCARD ALL"),
-                ..Access::default()
+                ..AccessMode::default()
             },
             // Prepared statements are authorized each time they are executed.
             Plan::Control(
@@ -85,56 +85,56 @@ impl<'a> Access<'a> {
                 | ControlPlan::Unlisten { .. }
                 | ControlPlan::Notify { .. },
             )
-            | Plan::NoOp { .. } => Access::default(),
+            | Plan::NoOp { .. } => AccessMode::default(),
         }
     }
 
-    fn of_write(plan: &'a WritePlan) -> Access<'a> {
+    fn of_write(plan: &'a WritePlan) -> AccessMode<'a> {
         match plan {
             // Only in EXPLAIN: otherwise they are compiled.
-            WritePlan::Insert(insert) => Access {
+            WritePlan::Insert(insert) => AccessMode {
                 changes: from_ref(&insert.table),
                 ..writes("INSERT")
             },
-            WritePlan::Update(update) => Access {
+            WritePlan::Update(update) => AccessMode {
                 changes: from_ref(&update.table),
                 ..writes("UPDATE")
             },
-            WritePlan::Delete(delete) => Access {
+            WritePlan::Delete(delete) => AccessMode {
                 changes: from_ref(&delete.table),
                 ..writes("DELETE")
             },
-            WritePlan::Merge(merge) => Access {
+            WritePlan::Merge(merge) => AccessMode {
                 changes: from_ref(&merge.table),
                 ..writes("MERGE")
             },
             WritePlan::With(_) => writes("WITH"),
-            WritePlan::CopyFrom(copy) => Access {
+            WritePlan::CopyFrom(copy) => AccessMode {
                 changes: from_ref(&copy.table),
                 ..writes("COPY FROM")
             },
-            WritePlan::SetConstraints { .. } => Access::default(),
+            WritePlan::SetConstraints { .. } => AccessMode::default(),
         }
     }
 
-    pub fn of_ddl(plan: &'a DdlPlan) -> Access<'a> {
+    pub fn of_ddl(plan: &'a DdlPlan) -> AccessMode<'a> {
         match plan {
-            DdlPlan::CreateTable(create) => Access {
+            DdlPlan::CreateTable(create) => AccessMode {
                 changes: create.replaces.as_slice(),
                 ..writes("CREATE TABLE")
             },
             DdlPlan::CreateTableAs(create) => writes(create.tag),
             DdlPlan::CreateTableFromPrepared { create, .. } => writes(create.tag),
-            DdlPlan::CreateView(create) => Access {
+            DdlPlan::CreateView(create) => AccessMode {
                 changes: create.replaces.as_slice(),
                 ..writes("CREATE VIEW")
             },
-            DdlPlan::CreateSource(create) => Access {
+            DdlPlan::CreateSource(create) => AccessMode {
                 changes: create.replaces.as_slice(),
                 ..writes("CREATE SOURCE")
             },
             DdlPlan::CreateSequence(_) => writes("CREATE SEQUENCE"),
-            DdlPlan::AlterSequence(alter) => Access {
+            DdlPlan::AlterSequence(alter) => AccessMode {
                 changes: from_ref(&alter.item.id),
                 ..writes("ALTER SEQUENCE")
             },
@@ -142,18 +142,18 @@ impl<'a> Access<'a> {
             DdlPlan::Role(plan) => writes(plan.tag),
             DdlPlan::External(plan) => writes(plan.tag),
             // The upstream server is asked meanwhile.
-            DdlPlan::CreateSink(_) => Access {
+            DdlPlan::CreateSink(_) => AccessMode {
                 alone: Some("CREATE SINK"),
                 ..writes("CREATE SINK")
             },
-            DdlPlan::Ingest(plan) => Access {
+            DdlPlan::Ingest(plan) => AccessMode {
                 alone: Some(plan.tag),
                 ..writes(plan.tag)
             },
             DdlPlan::CreateMaterializedView(_) => writes("CREATE MATERIALIZED VIEW"),
             DdlPlan::CreateIndex(_) => writes("CREATE INDEX"),
             DdlPlan::CreateSchema { .. } => writes("CREATE SCHEMA"),
-            DdlPlan::CreateDatabase { .. } => Access {
+            DdlPlan::CreateDatabase { .. } => AccessMode {
                 alone: Some("CREATE DATABASE"),
                 ..writes("CREATE DATABASE")
             },
@@ -161,71 +161,71 @@ impl<'a> Access<'a> {
             DdlPlan::AlterCluster(_) | DdlPlan::RenameCluster { .. } => writes("ALTER CLUSTER"),
             // DROP DATABASE cannot run in a block either. It checks that later, because the client
             // first gets the notices of IF EXISTS.
-            DdlPlan::Drop(drop) => Access {
+            DdlPlan::Drop(drop) => AccessMode {
                 changes: &drop.ids,
                 ..writes(drop_tag(drop.kind))
             },
-            DdlPlan::DiscardTemp(drop) => Access {
+            DdlPlan::DiscardTemp(drop) => AccessMode {
                 changes: &drop.ids,
                 ..writes("DISCARD TEMP")
             },
-            DdlPlan::Alter(alter) => Access {
+            DdlPlan::Alter(alter) => AccessMode {
                 changes: from_ref(&alter.id),
                 ..writes(alter.tag.unwrap_or_else(|| alter_tag(alter.kind)))
             },
             DdlPlan::AlterSchema { .. } => writes(alter_tag(ObjectKind::Schema)),
             DdlPlan::AlterDatabase(_) => writes(alter_tag(ObjectKind::Database)),
-            DdlPlan::CreateRetaining { create, .. } => Access::of_ddl(create),
-            DdlPlan::Replan { id, kind } | DdlPlan::Retain { id, kind, .. } => Access {
+            DdlPlan::CreateRetaining { create, .. } => AccessMode::of_ddl(create),
+            DdlPlan::Replan { id, kind } | DdlPlan::Retain { id, kind, .. } => AccessMode {
                 changes: from_ref(id),
                 ..writes(alter_tag(*kind))
             },
             DdlPlan::Comment { .. } => writes("COMMENT"),
             DdlPlan::CreateTableLike { .. } => writes("CREATE TABLE"),
-            DdlPlan::Lock { tables, .. } => Access {
+            DdlPlan::Lock { tables, .. } => AccessMode {
                 changes: tables,
-                ..Access::default()
+                ..AccessMode::default()
             },
-            DdlPlan::Truncate { tables, .. } => Access {
+            DdlPlan::Truncate { tables, .. } => AccessMode {
                 changes: tables,
                 ..writes("TRUNCATE TABLE")
             },
         }
     }
 
-    fn of_admin(plan: &'a AdminPlan) -> Access<'a> {
+    fn of_admin(plan: &'a AdminPlan) -> AccessMode<'a> {
         match plan {
             AdminPlan::ChangeNode(change) => {
                 let tag = match change.change {
                     NodeChange::Drain | NodeChange::Undrain => "ALTER NODE",
                     NodeChange::Drop { .. } => "DROP NODE",
                 };
-                Access {
+                AccessMode {
                     alone: Some(tag),
                     ..writes(tag)
                 }
             }
-            AdminPlan::RotateKeys(_) => Access {
+            AdminPlan::RotateKeys(_) => AccessMode {
                 alone: Some("ALTER SYSTEM"),
                 ..writes("ALTER SYSTEM")
             },
-            AdminPlan::CreateJoinToken { .. } => Access {
+            AdminPlan::CreateJoinToken { .. } => AccessMode {
                 alone: Some("CREATE JOIN TOKEN"),
                 ..writes("CREATE JOIN TOKEN")
             },
-            AdminPlan::Backup => Access {
+            AdminPlan::Backup => AccessMode {
                 alone: Some("BACKUP"),
-                ..Access::default()
+                ..AccessMode::default()
             },
-            AdminPlan::Validate(_) => Access::default(),
+            AdminPlan::Validate(_) => AccessMode::default(),
         }
     }
 }
 
-fn writes<'a>(tag: &'static str) -> Access<'a> {
-    Access {
+fn writes<'a>(tag: &'static str) -> AccessMode<'a> {
+    AccessMode {
         writes: Some(tag),
-        ..Access::default()
+        ..AccessMode::default()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::Session;
 use crate::adapter::read_point::ReadPoint;
-use crate::statement::access::Access;
+use crate::statement::access::AccessMode;
 use crate::statement::compiled::{Compiled, CompiledSelect};
 use crate::statement::params::Params;
 use crate::statement::prepared::{Prepared, Source};
@@ -362,7 +362,7 @@ fn is_named(column: &ColumnType) -> bool {
 /// The objects that determine what the statement does, with their versions; `None` if the plan does
 /// not show them.
 pub fn uses(compiled: &Compiled, catalog: &Catalog) -> Option<BTreeSet<(GlobalId, u64)>> {
-    let mut ids = BTreeSet::from_iter(Access::of(compiled).changes.iter().copied());
+    let mut ids = BTreeSet::from_iter(AccessMode::of(compiled).changes.iter().copied());
     let called = compiled.sequence_calls();
     ids.extend(called.flat_map(SequenceCalls::sequences));
     match compiled {

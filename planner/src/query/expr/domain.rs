@@ -4,7 +4,7 @@ use super::operands::{Operands, binds_operands};
 use crate::hir::HirScalar;
 use crate::query::QueryContext;
 use crate::statement::ddl::types::domain::{Condition, conditions, field_conditions};
-use crate::types::Declared;
+use crate::types::DeclaredType;
 use repr::{GlobalId, SqlError, SqlType};
 
 /// A value of the domain's base type, or the error that it does not belong to the domain.
@@ -21,7 +21,7 @@ fn domain_value(
 pub(crate) fn declared_value(
     qcx: &QueryContext<'_>,
     value: HirScalar,
-    to: &Declared,
+    to: &DeclaredType,
 ) -> Result<HirScalar, SqlError> {
     match to.domain {
         Some(domain) => domain_value(qcx, value, &to.ty, domain),

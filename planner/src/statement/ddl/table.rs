@@ -19,7 +19,7 @@ use crate::statement::ddl::taken::taken_names;
 use crate::statement::ddl::temporary::{check_defaults_last, schema_of_new};
 use crate::statement::definition::declared::{collation_of, column_collation, table_parameters};
 use crate::statement::definition::stored::independent_expr;
-use crate::types::Declared;
+use crate::types::DeclaredType;
 use crate::types::cast::CastContext;
 use crate::types::coerce::CoerceError;
 use crate::types::declared::{full_name, type_sql};
@@ -103,7 +103,7 @@ pub(crate) fn create_table(
                 SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(position(def.name.span))
             );
         }
-        let Declared { ty, domain } = match serial_type(&def.data_type) {
+        let DeclaredType { ty, domain } = match serial_type(&def.data_type) {
             Some(ty) => ty.into(),
             None => {
                 let declared = session.declared_type(&def.data_type);

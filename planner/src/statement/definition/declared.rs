@@ -7,7 +7,7 @@ use crate::session::SessionView;
 use crate::statement::ddl::rules::check_rules_known;
 use crate::types::cast::is_string;
 use catalog::IndexKey;
-use catalog::rules::{Attribute, Declared, Part, Rule};
+use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule};
 use repr::{GlobalId, RelationDesc, SqlError, SqlState, SqlType};
 use syntax::ast::sql::{Expr, ObjectName, SqlOption, UnaryOperator, Value};
 use syntax::ast::{CreateIndex, WithOption, position};
@@ -192,11 +192,11 @@ pub(crate) fn change_parameters(
 }
 
 fn rule(part: Part, with: Attribute) -> Rule {
-    Rule::Declared(Declared { part, with })
+    Rule::Declared(DeclaredAttribute { part, with })
 }
 
 fn is(rule: &Rule, wanted: Part) -> bool {
-    matches!(rule, Rule::Declared(Declared { part, .. }) if *part == wanted)
+    matches!(rule, Rule::Declared(DeclaredAttribute { part, .. }) if *part == wanted)
 }
 
 /// The collation that a column is declared with; `None` for the usual one.
@@ -324,7 +324,7 @@ fn operator_class(
 
 fn attributes(rules: &[Rule], wanted: Part) -> impl Iterator<Item = &Attribute> {
     rules.iter().filter_map(move |rule| match rule {
-        Rule::Declared(Declared { part, with }) if *part == wanted => Some(with),
+        Rule::Declared(DeclaredAttribute { part, with }) if *part == wanted => Some(with),
         Rule::Declared(_)
         | Rule::Check(_)
         | Rule::Generated(_)

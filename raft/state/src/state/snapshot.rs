@@ -17,7 +17,7 @@ use crate::command::{Outcome, Write as RowWrite};
 use crate::keys::Keys;
 use crate::node::Authority;
 use crate::shard::{Layout, Shard};
-use catalog::access::Access;
+use catalog::access::RoleGraph;
 use catalog::external::External;
 use catalog::grants::Grants;
 use catalog::logins::Logins;
@@ -133,7 +133,7 @@ enum Part {
     /// [`Catalog::temporary`], if there are any.
     Temporary(Arc<Temporary>),
     /// [`Catalog::access`], if not empty.
-    Access(Arc<Access>),
+    Access(Arc<RoleGraph>),
     /// [`State::server_authority`], if there is one. Comes after [`Part::Members`].
     ServerAuthority(Authority),
     /// [`Catalog::grants`], if not empty.

@@ -20,7 +20,8 @@ use catalog::grants::{DefaultsFor, DefaultsOf, Grant, Privileges};
 use catalog::lock_mode::LockMode;
 use catalog::logins::{AccessToken, ClientOrigin, LoginRule, Method};
 use catalog::rules::{
-    Action, Attribute, CheckRule, Declared, Deferral, ForeignKey, GeneratedColumn, Part, Rule,
+    Action, Attribute, CheckRule, DeclaredAttribute, Deferral, ForeignKey, GeneratedColumn, Part,
+    Rule,
 };
 use catalog::temporary::OnCommit;
 use catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
@@ -550,7 +551,7 @@ fn rules_keep_their_bytes() {
 
 #[test]
 fn declared_attributes_keep_their_bytes() {
-    let declared = |part, with| Rule::Declared(Declared { part, with });
+    let declared = |part, with| Rule::Declared(DeclaredAttribute { part, with });
     let index = Part::Index(GlobalId(16500));
     let rules = vec![
         declared(
@@ -615,7 +616,7 @@ fn revisions_of_upstream_columns_keep_their_bytes() {
     let mut alter = txn(token(1, 2, 2));
     alter.catalog_ops = vec![CatalogOp::SetRules {
         table: GlobalId(16384),
-        rules: vec![Rule::Declared(Declared {
+        rules: vec![Rule::Declared(DeclaredAttribute {
             part: Part::Table,
             with: Attribute::Upstream(UpstreamTable {
                 source: GlobalId(20_001),
@@ -684,7 +685,7 @@ fn sources_and_their_tables_keep_their_bytes() {
         CatalogOp::CreateItem(Arc::new(item)),
         CatalogOp::SetRules {
             table: GlobalId(16384),
-            rules: vec![Rule::Declared(Declared {
+            rules: vec![Rule::Declared(DeclaredAttribute {
                 part: Part::Table,
                 with: Attribute::Upstream(upstream),
             })],

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use connect::model::{Access, Database, Table};
+use connect::model::{Database, ModelTarget, Table};
 use connect::{Ended, Status, TableId};
 use generators::{Kind, Source, tables};
 use host::{Clock, RealClock};
@@ -92,7 +92,7 @@ impl World {
         clippy::disallowed_methods,
         reason = "the test owns the run's one task"
     )]
-    fn start_with(&self, source: Source, access: Arc<Access>) -> Running {
+    fn start_with(&self, source: Source, access: Arc<ModelTarget>) -> Running {
         let (sender, status) = watch::channel(Status::default());
         let task = tokio::spawn(connect::run(
             Arc::new(source),

@@ -3,7 +3,7 @@
 use crate::statement::connector::external::qualified;
 use crate::statement::create_sql;
 use crate::statement::ddl::taken::free_name;
-use catalog::rules::{Attribute, Declared, Part, Rule};
+use catalog::rules::{Attribute, DeclaredAttribute, Part, Rule};
 use catalog::source::{MySqlTable, PostgresTable, TableOrigin, UpstreamTable};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraint, KeyConstraintKind, Table};
 use repr::{GlobalId, RoleId, SchemaId, ShardId};
@@ -61,7 +61,7 @@ impl NewTable {
             }),
         };
         item.create_sql = create_sql(catalog, &item);
-        let rule = Rule::Declared(Declared {
+        let rule = Rule::Declared(DeclaredAttribute {
             part: Part::Table,
             with: Attribute::Upstream(UpstreamTable {
                 source,

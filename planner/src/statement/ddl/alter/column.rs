@@ -21,7 +21,7 @@ use crate::statement::ddl::table::{COLUMNS_MAX, column_collations, column_option
 use crate::statement::ddl::types::domain::inherited_default;
 use crate::statement::definition::stored::{mentions_of_expr, mentions_of_query, plan_default};
 use crate::statement::dml::random_defaults::over_row_number;
-use crate::types::Declared;
+use crate::types::DeclaredType;
 use catalog::rules::{Part, Rule};
 use catalog::{Catalog, Column, Item, ItemKind, KeyConstraintKind};
 use repr::{GlobalId, Notice, SqlError, SqlState};
@@ -56,8 +56,8 @@ pub(super) fn add_column(
         let message = format!("tables can have at most {COLUMNS_MAX} columns");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message).at(at));
     }
-    let Declared { ty, domain } = match serial_type(&def.data_type) {
-        Some(ty) => Declared { ty, domain: None },
+    let DeclaredType { ty, domain } = match serial_type(&def.data_type) {
+        Some(ty) => DeclaredType { ty, domain: None },
         None => {
             let declared = session.declared_type(&def.data_type);
             declared.map_err(|e| e.at(at))?
@@ -108,7 +108,7 @@ pub(super) fn add_column(
     if default.is_none() && domain.is_some_and(|domain| refuses_null(session, domain)) {
         draft.not_null.insert(index);
     } else if !is_computed {
-        let declared = Declared {
+        let declared = DeclaredType {
             ty: ty.clone(),
             domain,
         };

@@ -21,7 +21,7 @@ use crate::statement::definition::declared::column_collation;
 use crate::statement::definition::stored::{independent_expr, plan_default};
 use crate::statement::query::item_kind;
 use crate::statement::{AlterSequencePlan, RowRules, StatementContext, plan_stored_expr};
-use crate::types::Declared;
+use crate::types::DeclaredType;
 use crate::types::cast::{CastContext, is_string};
 use crate::types::coerce::{CoerceError, Typed};
 use crate::types::declared::type_sql;
@@ -41,7 +41,7 @@ pub(super) fn set_type(
     let at = draft.column(column)?;
     let place = position(column.span);
     let declared = scx.session.declared_type(ty);
-    let Declared { ty: new, domain } = declared.map_err(|e| e.at(place))?;
+    let DeclaredType { ty: new, domain } = declared.map_err(|e| e.at(place))?;
     crate::mir::level::check_type(&new, scx.session.catalog.level)?;
     let name = draft.table.columns[at].name.clone();
     if !draft.typed.insert(at) {
@@ -86,7 +86,7 @@ pub(super) fn set_type(
         .rules
         .extend(domain.map(|domain| Rule::Domain { column: at, domain }));
     if using.is_some() || domain.is_some() || !keeps_values(&old, &new) {
-        let new = Declared {
+        let new = DeclaredType {
             ty: new.clone(),
             domain,
         };
@@ -153,7 +153,7 @@ fn new_values(
     session: &SessionView<'_>,
     draft: &Draft,
     column: usize,
-    new: &Declared,
+    new: &DeclaredType,
     using: Option<&Expr>,
 ) -> Result<plan::ScalarExpr, SqlError> {
     let ty = &new.ty;

@@ -12,7 +12,7 @@ use crate::statement::ddl::sequence::column::serial_type;
 use crate::statement::ddl::table::COLUMNS_MAX;
 use crate::statement::ddl::types::{new_type, with_texts};
 use crate::statement::query::item_kind;
-use crate::types::Declared;
+use crate::types::DeclaredType;
 use crate::types::declared::full_name;
 use catalog::types::{TypeKind, UserType};
 use plan::scalar::catalog_fns::has_names;
@@ -94,7 +94,7 @@ fn add_attribute(
     name: &Ident,
     data_type: &DataType,
 ) -> Result<(), SqlError> {
-    let Declared { ty: field, domain } = attribute_type(session, name, data_type)?;
+    let DeclaredType { ty: field, domain } = attribute_type(session, name, data_type)?;
     if ty.names.len() == COLUMNS_MAX {
         let message = format!("tables can have at most {COLUMNS_MAX} columns");
         return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
@@ -109,7 +109,7 @@ fn attribute_type(
     session: &SessionView<'_>,
     name: &Ident,
     data_type: &DataType,
-) -> Result<Declared, SqlError> {
+) -> Result<DeclaredType, SqlError> {
     let at = position(name.span);
     if serial_type(data_type).is_some() {
         let ty = data_type.to_string().to_lowercase();

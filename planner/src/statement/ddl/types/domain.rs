@@ -17,7 +17,7 @@ use crate::statement::ddl::taken::free_name;
 use crate::statement::ddl::types::new_type;
 use crate::statement::definition::stored::{independent_expr, schema_planner};
 use crate::types::declared::type_sql;
-use crate::types::{Declared, cast};
+use crate::types::{DeclaredType, cast};
 use catalog::types::{DomainCheck, DomainType, TypeKind, UserType};
 use catalog::{Catalog, Column};
 use plan::ScalarExpr;
@@ -240,7 +240,7 @@ pub(super) fn create_domain(
     options: &[DomainOption],
 ) -> Result<Plan, SqlError> {
     let (schema, name) = new_type(session, name)?;
-    let Declared { ty, domain: over } = session.declared_type(base)?;
+    let DeclaredType { ty, domain: over } = session.declared_type(base)?;
     let mut next_id = session.catalog.next_id;
     let mut id = || {
         next_id += 1;
