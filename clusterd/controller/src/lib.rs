@@ -4,8 +4,8 @@
 //! [`Action`]s; a driver (in crate `node`) carries those out. What this is not: it has no sockets,
 //! no clock and no log. The group's replicated state is [`log::LogState`]; the driver applies it
 //! and reports committed entries to the controller. Peeks do not go through `step`: they need only
-//! a [`holds::ReadHold`] and [`routes::Route`]s, and [`asking::PeekAttempt`] decides which replicas to
-//! ask and which answer counts.
+//! a [`holds::ReadHold`] and [`routes::Route`]s, and [`asking::PeekAttempt`] decides which replicas
+//! to ask and which answer counts.
 //!
 //! The life of a dataflow: a catalog entry with a plan becomes known to the controller
 //! ([`Event::CatalogChanged`]). ENV holds its inputs at the timestamp that created it. Each replica
