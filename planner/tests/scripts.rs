@@ -631,9 +631,8 @@ impl Collections for Runner {
             plan::eval::consolidate(&mut rows)?;
             return Ok(Arc::new(rows));
         };
-        let to_eval = |e: SqlError| e.into_brief();
-        let mir = planner::statement::plan_stored_query(&self.catalog, id, sql).map_err(to_eval)?;
-        self.eval(&mir).map(Arc::new).map_err(to_eval)
+        let mir = planner::statement::plan_stored_query(&self.catalog, id, sql)?;
+        self.eval(&mir).map(Arc::new)
     }
 }
 

@@ -222,7 +222,7 @@ impl CatalogFunctions {
             ));
         }
         if let Some(schema) = self.ctx().schemas().find(|known| known.name == schema) {
-            check_lookup(&self.catalog, &self.user, schema).map_err(|error| error.into_brief())?;
+            check_lookup(&self.catalog, &self.user, schema)?;
         }
         Ok(self.named(schema, name))
     }
@@ -310,7 +310,7 @@ impl CatalogFns for CatalogFunctions {
                     let relation = self.object(self.relation(name).ok()?)?;
                     row_type::of(&relation)
                 };
-                pseudo.or_else(of_rows).ok_or_else(|| error.into_brief())
+                pseudo.or_else(of_rows).ok_or(error)
             }),
             RegKind::Proc => function_named(name),
             RegKind::Procedure => function_with_arguments(name),
@@ -597,10 +597,7 @@ fn function_with_arguments(text: &str) -> Result<u32, SqlError> {
         return Ok(function.oid);
     }
     let types = args.split(',').map(str::trim).filter(|a| !a.is_empty());
-    let types: Vec<SqlType> = types
-        .map(type_named)
-        .collect::<Result<_, _>>()
-        .map_err(SqlError::into_brief)?;
+    let types: Vec<SqlType> = types.map(type_named).collect::<Result<_, _>>()?;
     let mut candidates = planner::builtin::functions::by_name(&name);
     candidates
         .find(|f| f.args == types)

@@ -129,12 +129,6 @@ impl SqlError {
         self
     }
 
-    /// Only the code and the primary message.
-    #[must_use]
-    pub fn into_brief(self) -> SqlError {
-        SqlError::new(self.0.sqlstate, self.0.message)
-    }
-
     /// The fields, to move them elsewhere.
     pub fn into_diagnostic(self) -> Diagnostic {
         *self.0

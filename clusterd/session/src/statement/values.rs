@@ -145,7 +145,7 @@ impl StatementValues<'_> {
                     None => Ok(()),
                 };
                 let number = match (allowed, named) {
-                    (Err(error), _) => Err(error.into_brief()),
+                    (Err(error), _) => Err(error),
                     (Ok(()), Some(id)) => self.numbers.current(id, catalog),
                     (Ok(()), None) => self.numbers.last(catalog),
                 };

@@ -115,7 +115,6 @@ pub(super) fn add_column(
         value = match declared_value(&planner, value, &declared) {
             Err(error) if error.sqlstate.class() == SqlState::INTEGRITY_CONSTRAINT_VIOLATION => {
                 fails = true;
-                let error = error.into_brief();
                 HirScalar::Literal(Err(error), ty.clone().nullable(true))
             }
             checked => checked?,
