@@ -1,5 +1,6 @@
 //! This node's membership in one group.
 
+use crate::machine::Erased;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::marker::PhantomData;
@@ -124,30 +125,7 @@ impl<SM: StateMachine> RaftGroup<SM> {
         peers: Arc<dyn Peers>,
         fatal: FatalHook,
     ) -> Result<RaftGroup<SM>, GroupError> {
-        let group = config.group.0;
-        let raft_config = config.openraft().map_err(|e| GroupError::Config {
-            group,
-            reason: e.to_string(),
-        })?;
-        let shared = Arc::new(Shared::new(
-            config,
-            host.clone(),
-            wal.snapshot_space(),
-            fatal,
-        )?);
-        let machine = Machine::open(shared.clone(), state)?;
-        check_log(&shared, &wal, *shared.snapshot.borrow())?;
-        let store = GroupStore::new(wal.clone(), shared.clone());
-        let network = Network {
-            shared: shared.clone(),
-            wal: wal.clone(),
-            peers: peers.clone(),
-        };
-        let built = Raft::build(shared.config.node, raft_config, network, store, machine).await;
-        let raft = built.map_err(|e| stopped(group, &e))?;
-        runtime::starting(shared.config.class, || raft.run());
-        let inner = Inner::new(shared, wal, raft, peers);
-        inner.elect_if_alone().await?;
+        let inner = Inner::start(config, host, wal, Box::new(state), peers, fatal).await?;
         Ok(RaftGroup {
             inner,
             types: PhantomData,
@@ -567,6 +545,45 @@ fn write_error(error: ClientWriteError<Types>) -> ProposeError {
 }
 
 impl Inner {
+    /// Neither generic nor an `async fn`: else every crate that starts a group would compile all
+    /// of openraft again.
+    fn start(
+        config: GroupConfig,
+        host: &Host,
+        wal: Arc<Wal>,
+        state: Box<dyn Erased>,
+        peers: Arc<dyn Peers>,
+        fatal: FatalHook,
+    ) -> BoxFuture<'_, Result<Arc<Inner>, GroupError>> {
+        Box::pin(async move {
+            let group = config.group.0;
+            let raft_config = config.openraft().map_err(|e| GroupError::Config {
+                group,
+                reason: e.to_string(),
+            })?;
+            let shared = Arc::new(Shared::new(
+                config,
+                host.clone(),
+                wal.snapshot_space(),
+                fatal,
+            )?);
+            let machine = Machine::open(shared.clone(), state)?;
+            check_log(&shared, &wal, *shared.snapshot.borrow())?;
+            let store = GroupStore::new(wal.clone(), shared.clone());
+            let network = Network {
+                shared: shared.clone(),
+                wal: wal.clone(),
+                peers: peers.clone(),
+            };
+            let built = Raft::build(shared.config.node, raft_config, network, store, machine).await;
+            let raft = built.map_err(|e| stopped(group, &e))?;
+            runtime::starting(shared.config.class, || raft.run());
+            let inner = Inner::new(shared, wal, raft, peers);
+            inner.elect_if_alone().await?;
+            Ok(inner)
+        })
+    }
+
     fn new(
         shared: Arc<Shared>,
         wal: Arc<Wal>,

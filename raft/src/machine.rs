@@ -82,7 +82,7 @@ pub trait SnapshotWriter: Send + Sync + 'static {
 }
 
 /// A type-erased [`StateMachine`].
-trait Erased: Send {
+pub(crate) trait Erased: Send {
     fn apply(&mut self, run: &[Committed]) -> Vec<Response>;
     fn snapshot(&self) -> Box<dyn SnapshotWriter>;
     fn snapshot_bytes(&self) -> u64;
@@ -297,9 +297,9 @@ struct Inner {
 impl Machine {
     /// Opens the state machine with its newest snapshot. Errors: the snapshot is damaged or cannot
     /// be restored.
-    pub fn open(shared: Arc<Shared>, state: impl StateMachine) -> Result<Machine, SnapshotError> {
+    pub fn open(shared: Arc<Shared>, state: Box<dyn Erased>) -> Result<Machine, SnapshotError> {
         let mut inner = Inner {
-            state: Box::new(state),
+            state,
             last: None,
             membership: StoredMembership::default(),
             current: None,

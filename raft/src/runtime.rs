@@ -8,6 +8,7 @@ use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::time::Duration;
+use tokio::task::JoinHandle;
 
 use host::BoxFuture;
 use host::inline_polling::hand_over;
@@ -102,6 +103,24 @@ fn meter(role: Role) -> BusyMeter {
     })
 }
 
+/// Takes a boxed future, so that tokio's code for a task is not compiled for each type of future.
+fn spawn<T: Send + 'static>(role: Role, future: BoxFuture<'static, T>) -> JoinHandle<T> {
+    let meter = meter(role);
+    let task: BoxFuture<'static, T> = match role {
+        Role::Core => Box::pin(hand_over(meter.meter(beside(BESIDE_CORE.take(), future)))),
+        Role::Apply | Role::Other => Box::pin(hand_over(meter.meter(future))),
+        Role::Forwarder => match unit::<T>() {
+            Some(unit) => {
+                BESIDE_CORE.set(Some(Box::pin(async { drop(future.await) })));
+                // openraft does not wait for the end of this task.
+                Box::pin(std::future::ready(unit))
+            }
+            None => Box::pin(meter.meter(future)),
+        },
+    };
+    <TokioRuntime as openraft::AsyncRuntime>::spawn(task)
+}
+
 impl openraft::AsyncRuntime for MeteredRuntime {
     type JoinError = <TokioRuntime as openraft::AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> =
@@ -121,24 +140,7 @@ impl openraft::AsyncRuntime for MeteredRuntime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        let role = role::<T>();
-        let meter = meter(role);
-        match role {
-            Role::Core => {
-                let both = beside(BESIDE_CORE.take(), Box::pin(future));
-                TokioRuntime::spawn(hand_over(meter.meter(both)))
-            }
-            Role::Apply => TokioRuntime::spawn(hand_over(meter.meter(future))),
-            Role::Forwarder => match unit::<T::Output>() {
-                Some(unit) => {
-                    BESIDE_CORE.set(Some(Box::pin(async { drop(future.await) })));
-                    // openraft does not wait for the end of this task.
-                    TokioRuntime::spawn(std::future::ready(unit))
-                }
-                None => TokioRuntime::spawn(meter.meter(future)),
-            },
-            Role::Other => TokioRuntime::spawn(hand_over(meter.meter(future))),
-        }
+        spawn(role::<T>(), Box::pin(future))
     }
 
     fn sleep(duration: Duration) -> Sleep {

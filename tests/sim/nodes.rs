@@ -259,11 +259,11 @@ impl Sim {
             Election::Lan,
         );
         let (committer, commit) = Committer::new(env.clone());
-        spawn("group-commit", Box::pin(commit));
+        spawn("group-commit", commit);
         env.share_commits(committer.clone());
         env.serve();
         let read_points = ReadPoints::new(env.clone());
-        spawn("read-points", Box::pin(read_points.clone().run()));
+        spawn("read-points", read_points.clone().run());
         spawn("time", Box::pin(env.clone().keep_time()));
         let (stop, stopping) = watch::channel(false);
         let neighbours = Neighbours::new(

@@ -73,10 +73,10 @@ pub(crate) async fn create_table_from_prepared(
     };
     let statement = Statement::CreateTableAs(Box::new(CreateTableAs {
         source: TableSource::Query(query.query.clone()),
-        ..create.clone()
+        ..CreateTableAs::clone(create)
     }));
     let types = prepared.param_types.iter().cloned().map(Some).collect();
-    let source = Source::new(statement, &prepared.source.text, types);
+    let source = Source::new(statement.into_shared(), &prepared.source.text, types);
     let (planned, _) = prepare::preparer(session).plan(point, source, Sources::Any)?;
     check_still_allowed(session, &planned.needs, point)?;
     session.txn.reads.catalog |= planned.reads_catalog;

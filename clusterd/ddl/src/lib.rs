@@ -91,7 +91,16 @@ pub fn run_ddl<'a>(
     })
 }
 
-pub async fn change_catalog(
+/// Runs a statement again that only changes the catalog. Boxed like [`run_ddl`].
+pub fn replay_ddl<'a>(
+    session: &'a mut Session,
+    plan: &'a DdlPlan,
+    point: &'a ReadPoint,
+) -> BoxFuture<'a, Result<Output, Failure>> {
+    Box::pin(change_catalog(session, plan, point))
+}
+
+async fn change_catalog(
     session: &mut Session,
     plan: &DdlPlan,
     point: &ReadPoint,

@@ -110,7 +110,7 @@ pub enum Via {
 
 /// Serves one accepted socket until it closes.
 pub fn serve(arrival: Arrival, stream: TcpStream) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
+    let session = Box::pin(async move {
         let entered = tokio::select! {
             biased;
             () = arrival.pre_auth.must_go() => None,
@@ -126,7 +126,9 @@ pub fn serve(arrival: Arrival, stream: TcpStream) -> BoxFuture<'static, ()> {
             connection.run(parameters).await;
             drop(place);
         }
-    })
+    });
+    // The remaining work of a lone write is done after the client has its answer.
+    Box::pin(host::inline_polling::settling(session))
 }
 
 /// A client that has logged in.

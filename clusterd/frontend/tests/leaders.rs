@@ -190,8 +190,8 @@ fn put_together(
         stopping,
     );
     let spawn = |name, future| drop(host.spawn.spawn(name, future));
-    spawn("read-points", Box::pin(read_points.run()));
-    spawn("group-commit", Box::pin(commit_task));
+    spawn("read-points", read_points.run());
+    spawn("group-commit", commit_task);
     spawn("forget-sessions", Box::pin(forget));
     spawn("time", Box::pin(Arc::clone(&env).keep_time()));
     spawn("neighbours", Box::pin(Arc::clone(&neighbours).run()));

@@ -165,9 +165,7 @@ impl Entrance {
                 places: Arc::clone(&self.sessions),
             };
             let session = pgwire::serve(arrival, stream);
-            // The remaining work of a lone write is done after the client has its answer.
-            let session = host::inline_polling::settling(Box::pin(session));
-            drop(self.host.spawn.spawn("session", Box::pin(session)));
+            drop(self.host.spawn.spawn("session", session));
         }
     }
 }

@@ -91,8 +91,8 @@ pub type Starting = Pin<Box<dyn Future<Output = Result<(Server, Banner)>>>>;
 impl Server {
     /// Starts a node and returns when it serves SQL.
     ///
-    /// The future is boxed here, so that the code of all tasks that it starts is generated in this
-    /// crate, with its optimization, and not in the caller's.
+    /// The future is boxed here, so that the code of the tasks that it starts is generated in this
+    /// crate, and not in the caller's.
     pub fn start(config: Config) -> Starting {
         Box::pin(Server::start_parts(config))
     }
@@ -146,7 +146,7 @@ impl Server {
         }
         groups.serve(&*transport);
         let (committer, commit_task) = Committer::new(Arc::clone(&env));
-        drop(host.spawn.spawn("group-commit", Box::pin(commit_task)));
+        drop(host.spawn.spawn("group-commit", commit_task));
         let addresses =
             members::follow_addresses(Arc::clone(&env), host.clone(), Arc::clone(&transport));
         drop(host.spawn.spawn("addresses", Box::pin(addresses)));
@@ -251,7 +251,7 @@ impl Server {
         // Nobody else sets it.
         let _ = adapter.keys.set(Arc::clone(&keys));
         let spawn = |name, future| drop(host.spawn.spawn(name, future));
-        spawn("read-points", Box::pin(read_points.run()));
+        spawn("read-points", read_points.run());
         spawn("forget-sessions", Box::pin(forget_task));
         spawn("time", Box::pin(Arc::clone(&env).keep_time()));
         spawn("report", Box::pin(Arc::clone(&env).report()));

@@ -241,7 +241,7 @@ async fn begin(
     };
     let [mut parsed] =
         <[Parsed; 1]>::try_from(prepare::parse(session, text)?).map_err(|_| refused())?;
-    let Statement::Subscribe(subscribe) = &mut parsed.statement else {
+    let Statement::Subscribe(subscribe) = Arc::make_mut(&mut parsed.statement) else {
         return Err(refused());
     };
     // The last of equal options counts.

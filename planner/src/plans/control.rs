@@ -2,6 +2,7 @@
 
 use plan::ScalarExpr;
 use repr::SqlType;
+use std::sync::Arc;
 use syntax::ast::{
     Discard, FetchDirection, SetValue, Statement, TransactionMode, TransactionScope,
 };
@@ -81,7 +82,7 @@ pub enum ControlPlan {
 #[derive(Clone, Debug, PartialEq)]
 pub struct PreparePlan {
     pub name: String,
-    pub statement: Statement,
+    pub statement: Arc<Statement>,
     /// The SQL text of the statement.
     pub text: String,
     pub declared: Vec<Option<SqlType>>,

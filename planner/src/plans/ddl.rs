@@ -25,7 +25,7 @@ pub enum DdlPlan {
     CreateTableAs(CreateTableAsPlan),
     /// CREATE TABLE AS EXECUTE: the session knows the query.
     CreateTableFromPrepared {
-        create: Box<CreateTableAs>,
+        create: Arc<CreateTableAs>,
         name: String,
         args: Vec<ScalarExpr>,
     },

@@ -356,7 +356,7 @@ pub(super) fn prepare(session: &SessionView<'_>, prepare: &Prepare) -> Result<Pl
     }
     Ok(Plan::Control(ControlPlan::Prepare(PreparePlan {
         name: fold(&prepare.name),
-        statement: prepare.statement.as_ref().clone(),
+        statement: prepare.statement.as_ref().clone().into_shared(),
         text: prepare.text.clone(),
         declared,
     })))

@@ -30,6 +30,7 @@ pub use sequence::{AlterSequence, CreateSequence, Overriding, SequenceChange, Se
 pub use sqlparser::ast as sql;
 use sqlparser::ast::{DataType, Expr, Ident, ObjectName, Query};
 pub use sqlparser::tokenizer::Span;
+use std::sync::Arc;
 pub use types::{
     Attribute, AttributeChange, DomainOption, LabelPlace, TypeChange, TypeKeyword, TypeStatement,
 };
@@ -183,6 +184,17 @@ impl Statement {
     pub fn streams(&self) -> bool {
         matches!(self, Statement::Backup | Statement::Subscribe(_))
             || matches!(self, Statement::Copy(copy) if copy.streams())
+    }
+
+    /// Other crates hold statements only behind an `Arc`: each one that owned or cloned a statement
+    /// would compile the destructors and `clone` of sqlparser's whole tree again.
+    pub fn into_shared(self) -> Arc<Statement> {
+        Arc::new(self)
+    }
+
+    /// The memory that it takes.
+    pub fn bytes(&self) -> usize {
+        plan::budget::bytes_of(self)
     }
 }
 

@@ -46,11 +46,12 @@ use sqlparser::parser::{Parser, ParserError};
 use sqlparser::tokenizer::{Token, TokenWithSpan, Word};
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// One statement of a text.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Parsed {
-    pub statement: Statement,
+    pub statement: Arc<Statement>,
     /// Bytes of the whole text that are this statement, without the semicolon.
     pub span: Range<usize>,
     /// The statement's own text.
@@ -90,7 +91,7 @@ fn parse_statements(sql: &str) -> Result<Vec<Parsed>, SqlError> {
         let is_last =
             matches!(statement, Statement::Unsupported { .. }) && missing::continues(group);
         parsed.push(Parsed {
-            statement,
+            statement: statement.into_shared(),
             text: sql[span.clone()].to_owned(),
             span,
         });

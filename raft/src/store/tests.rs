@@ -62,7 +62,7 @@ impl StoreBuilder<Types, GroupStore, Machine> for Builder {
         shared.alone.store(true, Ordering::Relaxed);
         let shared = Arc::new(shared);
         let store = GroupStore::new(wal, shared.clone());
-        let machine = Machine::open(shared, Nothing).unwrap().lenient();
+        let machine = Machine::open(shared, Box::new(Nothing)).unwrap().lenient();
         Ok(((), store, machine))
     }
 }

@@ -70,7 +70,7 @@ pub(crate) async fn run_control(
         ControlPlan::Prepare(prepare) => {
             session.statements.check_new(&prepare.name)?;
             let declared = prepare.declared.clone();
-            let source = Source::new(prepare.statement.clone(), &prepare.text, declared);
+            let source = Source::new(Arc::clone(&prepare.statement), &prepare.text, declared);
             let statement = prepare_statement(session, source, true).await?;
             let made = StatementOrigin {
                 at: session.adapter.now(),
@@ -288,7 +288,7 @@ async fn discard_temporary(session: &mut Session) -> Result<()> {
         return Ok(());
     }
     drop(latest);
-    let statement = Statement::Discard(Discard::Temp);
+    let statement = Statement::Discard(Discard::Temp).into_shared();
     let source = Source::new(statement, "DISCARD TEMP", vec![]);
     let prepared = prepare_statement(session, source, false).await?;
     Box::pin(run_with_retries(session, prepared, &Params::default())).await?;

@@ -17,7 +17,7 @@
 mod tables;
 
 use catalog::Catalog;
-use ddl::change_catalog;
+use ddl::replay_ddl;
 use executor::prepare::authorize::Occasion;
 use executor::prepare::{self, Sources, current_plan};
 use executor::query::{rows_before_calls, select_rows};
@@ -346,7 +346,7 @@ async fn step_again(
             let first = session.txn.catalog_ops.len();
             session.txn.replaying = Some(ops.clone());
             let output = match &**plan {
-                Plan::Ddl(plan) => Box::pin(change_catalog(session, plan, point)).await,
+                Plan::Ddl(plan) => replay_ddl(session, plan, point).await,
                 Plan::NoOp { tag, notices } => Ok(no_op(&mut session.messages, tag, notices)),
                 Plan::Query(_) | Plan::Write(_) | Plan::Control(_) | Plan::Admin(_) => {
                     Err(SqlError::internal("a statement was taken for DDL").into())

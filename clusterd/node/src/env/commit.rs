@@ -17,6 +17,7 @@ use crate::env::{Applied, Env, disk_full};
 use crate::outcome::unknown_outcome;
 use catalog::rules::Rule;
 use futures::stream::{FuturesUnordered, StreamExt};
+use host::BoxFuture;
 use host::inline_polling::alone;
 use host::metrics::{
     BYTES_BUCKETS, BusyMeter, COUNT_BUCKETS, Histogram, IntGauge, SECONDS_BUCKETS, gauge, histogram,
@@ -258,7 +259,7 @@ fn catalog_bytes(op: &state::command::CatalogOp) -> usize {
 
 impl Committer {
     /// Returns the committer and the task that processes its queue.
-    pub fn new(env: Arc<Env>) -> (Committer, impl Future<Output = ()> + Send + 'static) {
+    pub fn new(env: Arc<Env>) -> (Committer, BoxFuture<'static, ()>) {
         let (queue, receiver) = mpsc::channel(QUEUE_MAX);
         let (traffic, metrics) = (Arc::new(Traffic::new()), Metrics::new());
         let committer = Committer {
@@ -269,7 +270,7 @@ impl Committer {
         };
         (
             committer,
-            Server::new(env, receiver, traffic, metrics).run(),
+            Box::pin(Server::new(env, receiver, traffic, metrics).run()),
         )
     }
 

@@ -7,6 +7,7 @@
 //! see.
 
 use crate::adapter::Adapter;
+use host::BoxFuture;
 use host::metrics::{BusyMeter, COUNT_BUCKETS, Histogram, SECONDS_BUCKETS, histogram};
 use node::env::Env;
 use parking_lot::Mutex;
@@ -79,9 +80,9 @@ impl ReadPoints {
     }
 
     /// Runs the rounds. There is one such task per node, and it never ends.
-    pub async fn run(self: Arc<Self>) {
+    pub fn run(self: Arc<Self>) -> BoxFuture<'static, ()> {
         let meter = BusyMeter::named("read_points");
-        meter.meter(self.serve()).await;
+        Box::pin(async move { meter.meter(self.serve()).await })
     }
 
     async fn serve(&self) {

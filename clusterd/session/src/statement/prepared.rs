@@ -2,7 +2,6 @@
 
 use crate::secrecy;
 use crate::statement::compiled::Compiled;
-use plan::budget::bytes_of;
 use plan::memory::{Account, Charge, Share};
 use planner::Variable;
 use planner::statement::rights::Needs;
@@ -25,10 +24,10 @@ pub struct Source {
 }
 
 impl Source {
-    pub fn new(statement: Statement, text: &str, declared: Vec<Option<SqlType>>) -> Source {
+    pub fn new(statement: Arc<Statement>, text: &str, declared: Vec<Option<SqlType>>) -> Source {
         Source {
             text: Arc::from(text),
-            statement: Arc::new(statement),
+            statement,
             declared,
             variables: Arc::default(),
         }
@@ -104,7 +103,11 @@ impl Prepared {
             notices: vec![],
         };
         Prepared {
-            source: Source::new(Statement::Rollback { chain: false }, "", vec![]),
+            source: Source::new(
+                Statement::Rollback { chain: false }.into_shared(),
+                "",
+                vec![],
+            ),
             param_types: vec![],
             desc: None,
             compiled: Compiled::Plan(Arc::new(nothing)),
@@ -186,7 +189,7 @@ impl Statements {
             Some(_) => 0,
             None => prepared.compiled.bytes(),
         };
-        let bytes = name.len() + text.len() + bytes_of::<Statement>(statement) + plan_bytes;
+        let bytes = name.len() + text.len() + statement.bytes() + plan_bytes;
         self.made
             .insert(name.clone(), (made, account.charge(bytes)?));
         self.set(name, prepared);

@@ -11,6 +11,7 @@ use crate::statement::{StatementContext, query};
 use catalog::{Column, Item, ItemKind, Table};
 use repr::{GlobalId, RelationDesc, ShardId, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use syntax::ast::sql::Ident;
 use syntax::ast::{CreateTableAs, TableSource, position};
 use syntax::name::Name;
@@ -26,7 +27,7 @@ pub(crate) fn create_table_as(
         TableSource::Query(query) => query,
         TableSource::Prepared { name, args } => {
             return Ok(Plan::Ddl(DdlPlan::CreateTableFromPrepared {
-                create: Box::new(create.clone()),
+                create: Arc::new(create.clone()),
                 name: fold(name),
                 args: query::arguments(scx, args, params)?,
             }));

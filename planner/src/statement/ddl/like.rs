@@ -356,7 +356,9 @@ fn columns_of(
         text = text.replace(&stored, &written);
     }
     let parsed = syntax::parse::parse(&text)?.into_iter().next();
-    let Some(Statement::CreateTable(create, _)) = parsed.map(|parsed| parsed.statement) else {
+    let Some(Statement::CreateTable(create, _)) =
+        parsed.map(|parsed| Arc::unwrap_or_clone(parsed.statement))
+    else {
         let message = "the definition of a table cannot be read";
         return Err(SqlError::new(SqlState::INTERNAL_ERROR, message));
     };

@@ -221,7 +221,7 @@ impl Body<'_> {
         self.semicolon()?;
         let statement = one(&text)?;
         let into = into.map(|(into, ..)| into);
-        if into.is_none() && matches!(statement.statement, Statement::Query(_)) {
+        if into.is_none() && matches!(*statement.statement, Statement::Query(_)) {
             let message = "query has no destination for result data";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).with_hint(
                 "If you want to discard the results of a SELECT, use PERFORM instead.",
