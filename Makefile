@@ -4,7 +4,7 @@
 verify:
 	cargo fmt --all -- --check
 	cargo clippy --workspace --all-targets -- -D warnings
-	cargo test --workspace
+	cargo test --workspace -- --include-ignored --skip planted
 	RUSTDOCFLAGS='-D warnings' cargo doc --no-deps --workspace
 
 fix:

@@ -84,6 +84,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn more_addresses_than_can_be_remembered_come_again() {
         let pace = Pace::new(1, Duration::from_secs(1));
         let from = |n: u32| IpAddr::from(n.to_be_bytes());

@@ -77,6 +77,7 @@ async fn under_load(work: impl AsyncFnOnce(&mut Mesh)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_that_move_one_after_another_are_found_where_they_call_from() {
     run(under_load(async |mesh| {
         for place in 0..3 {
@@ -89,6 +90,7 @@ fn nodes_that_move_one_after_another_are_found_where_they_call_from() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_that_all_move_at_once_find_each_other_through_one_of_them() {
     run(under_load(async |mesh| {
         (0..3).for_each(|place| mesh.node_mut(place).kill9());
@@ -107,6 +109,7 @@ fn nodes_that_all_move_at_once_find_each_other_through_one_of_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wrong_advertised_address_is_corrected_by_a_restart() {
     run(async {
         let (mut mesh, _dir) = form(3).await;
@@ -129,6 +132,7 @@ fn a_wrong_advertised_address_is_corrected_by_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_off_is_no_news_every_second() {
     run(async {
         let (mut mesh, _dir) = form(3).await;
@@ -213,6 +217,7 @@ fn one_name_may_stand_for_all_founders_and_for_all_nodes_later() {
 /// Names keep old addresses for a while. They come first here: trying only some of the addresses
 /// would find nobody.
 #[test]
+#[ignore = "slow"]
 fn nodes_that_all_move_behind_one_name_find_each_other_there() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");

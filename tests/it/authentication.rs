@@ -201,6 +201,7 @@ async fn token(sql: &Sql, statement: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_token_stands_for_its_role_until_it_is_dropped() {
     run(async {
         let (mesh, _dir) = form(3).await;

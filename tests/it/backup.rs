@@ -88,6 +88,7 @@ const QUERIES: [&str; 9] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn an_environment_comes_back_while_the_old_one_is_written_to() {
     run(async {
         let old = Node::start();
@@ -171,6 +172,7 @@ fn an_environment_comes_back_while_the_old_one_is_written_to() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn three_nodes_become_one_which_others_join_and_the_old_ones_refuse() {
     run(async {
         let (mut mesh, dir) = form(3).await;
@@ -295,6 +297,7 @@ fn begin(addr: &str) -> (Child, Vec<u8>) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slow_reader_holds_up_nobody_and_a_broken_connection_is_no_backup() {
     const ROWS: &str =
         "insert into t select g, repeat('long ', 4000) from generate_series(1, 800) g";
@@ -353,6 +356,7 @@ fn a_slow_reader_holds_up_nobody_and_a_broken_connection_is_no_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn data_of_older_releases_at_their_own_level_come_back() {
     run(async {
         for release in RELEASES {

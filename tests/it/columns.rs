@@ -179,6 +179,7 @@ fn columns_change_their_type() {
 
 /// The new rows are more than a session gathers.
 #[test]
+#[ignore = "slow"]
 fn columns_of_large_tables_change() {
     run(async {
         let node = Node::start();

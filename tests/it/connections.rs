@@ -283,6 +283,7 @@ async fn nobody_runs(sql: &Sql) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn rows_that_nobody_reads_are_sent_no_longer_than_the_statement_may_run() {
     run(async {
         let node = Node::start();

@@ -202,6 +202,7 @@ fn bad_line_far_down_a_large_load_undoes_all_of_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_load_is_complete_and_survives_sigkill() {
     let mut node = Node::start();
     run(async {
@@ -417,6 +418,7 @@ async fn copy_out(sql: &Sql, statement: &str) -> String {
 
 /// What does not fit into memory is computed while it is sent.
 #[test]
+#[ignore = "slow"]
 fn answers_of_any_size_are_sent() {
     run(async {
         let node = Node::start();

@@ -8,6 +8,7 @@ use crate::node::{column, run, run_within};
 use crate::small_disk::{fill, node_on_small_disk};
 
 #[test]
+#[ignore = "slow"]
 fn full_disk_refuses_growth_and_serves_everything_else() {
     let Some(node) = node_on_small_disk() else {
         return;
@@ -51,6 +52,7 @@ fn full_disk_refuses_growth_and_serves_everything_else() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn access_can_be_taken_away_on_a_full_disk() {
     let Some(node) = node_on_small_disk() else {
         return;
@@ -107,6 +109,7 @@ async fn room_for(sql: &Sql, statement: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_disk_has_room_again_whatever_emptied_the_table() {
     let Some(node) = node_on_small_disk() else {
         return;

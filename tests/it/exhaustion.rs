@@ -81,6 +81,7 @@ fn a_block_ends_with_its_timeout_whatever_it_executes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn planning_counts_towards_memory_and_time() {
     run(async {
         let node = small_node();
@@ -130,6 +131,7 @@ fn operands_are_bound_once_or_copied_up_to_a_limit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn large_rows_count_towards_memory() {
     run(async {
         let node = small_node();
@@ -189,6 +191,7 @@ async fn fill(node: &Node, sql: &Sql, statement: impl Fn(usize) -> String) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_a_session_keeps_counts_towards_memory() {
     run(async {
         let node = small_node();

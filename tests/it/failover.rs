@@ -88,6 +88,7 @@ async fn write(sql: &Sql, k: i64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn readers_and_subscribers_of_other_nodes_do_not_notice_that_a_leader_dies() {
     run(async {
         let (mut mesh, _dir) = form(3).await;
@@ -163,6 +164,7 @@ fn readers_and_subscribers_of_other_nodes_do_not_notice_that_a_leader_dies() {
 /// so after about the time that one takes (1 s with `--election dev`, where a request's patience is
 /// 8 s), whoever led before.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_left_alone_says_so_soon() {
     run(async {
         let (mesh, _dir) = form(3).await;

@@ -189,6 +189,7 @@ fn deferred_keys_are_checked_at_commit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn copies_large_changes_and_new_constraints_are_checked() {
     run(async {
         let node = Node::start();
@@ -292,6 +293,7 @@ fn many_writers_leave_no_row_without_its_parent() {
 
 /// Rows are inserted on one node while their parents are deleted on another.
 #[test]
+#[ignore = "slow"]
 fn a_child_and_the_deletion_of_its_parent_never_both_commit() {
     run(async {
         let (mesh, _dir) = form(3).await;

@@ -119,6 +119,7 @@ fn founders_log_no_trouble_with_certificates() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn whoever_comes_later_needs_a_token_of_its_own() {
     run(async {
         let (mut mesh, dir) = form(3).await;
@@ -272,6 +273,7 @@ fn a_copy_made_while_a_node_runs_does_not_throw_it_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sigterm_ends_a_node_that_waits_for_others() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");

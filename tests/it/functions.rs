@@ -20,6 +20,7 @@ fn the_documentation_lists_the_table_of_functions() {
 /// Aggregates and functions of the session are planned by code of their own, which has to agree
 /// with the table.
 #[test]
+#[ignore = "slow"]
 fn listed_signatures_can_be_called() {
     let node = Node::start();
     run(async {

@@ -18,6 +18,7 @@ fn time_limit() -> Duration {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damaged_statements() {
     run_within(time_limit(), async {
         let (node, sql) = node_for_constructs().await;
@@ -54,6 +55,7 @@ async fn copy_out(sql: &Sql, options: &str) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn damaged_copy_data() {
     run_within(time_limit(), async {
         let node = small_node();

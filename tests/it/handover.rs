@@ -131,6 +131,7 @@ fn host_of(cluster: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_only_replica_leaves_a_drained_node_when_another_has_taken_over() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");
@@ -188,6 +189,7 @@ fn the_only_replica_leaves_a_drained_node_when_another_has_taken_over() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_moves_to_the_nodes_of_its_placement_while_its_view_is_read() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");
@@ -232,6 +234,7 @@ fn a_cluster_moves_to_the_nodes_of_its_placement_while_its_view_is_read() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_gets_other_workers_while_its_views_are_read() {
     run(async {
         let mut node = Node::start();
@@ -268,6 +271,7 @@ fn a_cluster_gets_other_workers_while_its_views_are_read() {
 
 /// Whoever restarts one node after another waits for this before the next one.
 #[test]
+#[ignore = "slow"]
 fn a_restarted_node_has_caught_up_when_it_has_built_what_others_have() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");

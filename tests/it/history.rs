@@ -86,6 +86,7 @@ async fn fill_the_log(sql: &Sql) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn history_survives_a_snapshot_and_kill_9_until_it_is_reset() {
     run(async {
         let mut node = Node::start();
@@ -125,6 +126,7 @@ fn history_survives_a_snapshot_and_kill_9_until_it_is_reset() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn history_survives_its_leaders_and_rebuilt_replicas() {
     run(async {
         let (mut mesh, _dir) = form(3).await;

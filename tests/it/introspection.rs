@@ -53,6 +53,7 @@ async fn shape(client: &Client, query: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn questions_of_clients_are_answered_as_postgres_does() {
     run(async {
         let node = Node::start();

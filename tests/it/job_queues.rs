@@ -104,6 +104,7 @@ async fn share(workers: &[Sql], queue: &Queue) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn workers_with_advisory_locks_do_each_job_once() {
     run(async {
         let node = Node::start();
@@ -118,6 +119,7 @@ fn workers_with_advisory_locks_do_each_job_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn workers_with_advisory_locks_work_on_all_nodes() {
     run(async {
         let (mesh, _dir) = form(3).await;

@@ -73,6 +73,7 @@ fn the_authority_of_the_mesh_is_stored_encrypted_and_its_key_apart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn keys_and_certificates_are_replaced_and_no_statement_fails() {
     run(async {
         let (mesh, dir) = form(3).await;
@@ -133,6 +134,7 @@ fn keys_and_certificates_are_replaced_and_no_statement_fails() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_new_authority_waits_for_open_tokens_and_a_removed_node_is_still_told() {
     run(async {
         let (mut mesh, dir) = form(3).await;
@@ -156,6 +158,7 @@ fn a_new_authority_waits_for_open_tokens_and_a_removed_node_is_still_told() {
 /// A node that was off when keys were replaced gets them when it is back. Until then it is waited
 /// for.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_was_off_gets_new_keys_and_certificates() {
     run(async {
         let (mut mesh, _dir) = form(3).await;

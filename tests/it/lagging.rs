@@ -5,6 +5,7 @@ use crate::node::{all, run};
 use crate::wait::{soon_at, until};
 
 #[test]
+#[ignore = "slow"]
 fn a_view_on_a_new_column_skips_commits_from_before_the_column() {
     run(async {
         let (mesh, _dir) = form(3).await;

@@ -15,6 +15,7 @@ use crate::node::{Node, column, run};
 const GRACEFUL: [&str; 6] = ["00000", "54000", "54001", "54011", "53200", "42601"];
 
 #[test]
+#[ignore = "slow"]
 fn deep_statements_are_refused_and_the_server_lives() {
     run(async {
         let mut node = Node::start();
@@ -161,6 +162,7 @@ async fn long_plans(node: &Node, count: usize) -> Vec<tokio::task::JoinHandle<St
 
 /// A plan travels to the node that runs it, which may be the one that was asked or not.
 #[test]
+#[ignore = "slow"]
 fn deep_plans_are_taken_or_refused_alike_at_every_node() {
     run(async {
         let (mesh, _dir) = form(3).await;
@@ -239,6 +241,7 @@ fn statement_over_the_size_limit_is_refused_without_being_read_into_memory() {
 
 /// They change more than a session gathers.
 #[test]
+#[ignore = "slow"]
 fn large_tables_are_changed_as_a_whole() {
     run(async {
         let node = Node::start();
@@ -324,6 +327,7 @@ async fn change(sql: &Sql, statement: &str, changed: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn updates_of_all_forms_may_change_more_than_queries_hold() {
     run(async {
         let (_node, sql) = large_table(1200).await;
@@ -345,6 +349,7 @@ fn updates_of_all_forms_may_change_more_than_queries_hold() {
 
 /// On a node of its own: old versions of rows stay in memory for some seconds.
 #[test]
+#[ignore = "slow"]
 fn updates_with_subqueries_or_returning_may_change_more_than_queries_hold() {
     run(async {
         let (_node, sql) = large_table(1200).await;
@@ -358,6 +363,7 @@ fn updates_with_subqueries_or_returning_may_change_more_than_queries_hold() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn later_statements_of_a_block_see_its_large_changes() {
     run(async {
         let (_node, sql) = large_table(1200).await;
@@ -383,6 +389,7 @@ fn later_statements_of_a_block_see_its_large_changes() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn deletes_of_all_forms_may_change_more_than_queries_hold() {
     run(async {
         let (_node, sql) = large_table(2400).await;
@@ -433,6 +440,7 @@ fn long_statements_below_the_limit_work() {
 
 /// Each Describe of a few bytes is answered with 70 KB.
 #[test]
+#[ignore = "slow"]
 fn answers_that_nobody_reads_are_not_gathered_in_memory() {
     let node = Node::start();
     let mut raw = Raw::session(node.server.sql_addr()).expect("a session");
@@ -485,6 +493,7 @@ fn too_many_columns_or_parameters_are_an_error() {
 
 /// Each of these took all memory, or its thread for as long as it liked.
 #[test]
+#[ignore = "slow"]
 fn a_call_that_would_be_too_much_is_refused() {
     const MEMORY_MAX: u64 = 1536 << 20;
     const TOO_LARGE: &[&str] = &["54000"];
@@ -574,6 +583,7 @@ fn a_long_call_ends_with_its_statement() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_limit_holds_before_the_size_of_the_answer_is_counted() {
     run(async {
         let node = Node::start();

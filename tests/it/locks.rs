@@ -427,6 +427,7 @@ fn locked_rows_wait_for_their_transaction() {
 
 /// Single statements queue for rows that others change, and wait for rows that others have locked.
 #[test]
+#[ignore = "slow"]
 fn single_updates_and_blocks_that_lock_the_same_row_all_go_on() {
     const ROUNDS: usize = 60;
     run(async {
@@ -670,6 +671,7 @@ fn locks_end_when_their_server_starts_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_share_locks_jobs_and_notifications() {
     run(async {
         let (mut mesh, _dir) = form(3).await;
@@ -721,6 +723,7 @@ fn nodes_share_locks_jobs_and_notifications() {
 
 /// A node that does not know yet that it was cut off must not go on as if it had its locks.
 #[test]
+#[ignore = "slow"]
 fn a_frozen_node_loses_its_locks_before_it_can_write_again() {
     run(async {
         let (mesh, _dir) = form(3).await;

@@ -95,6 +95,7 @@ impl Writer {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_founder_comes_back_while_a_node_that_joined_later_leads() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");
@@ -124,6 +125,7 @@ fn a_founder_comes_back_while_a_node_that_joined_later_leads() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_voter_that_is_removed_without_being_drained_stops_and_stays_out() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");
@@ -181,6 +183,7 @@ fn a_voter_that_is_removed_without_being_drained_stops_and_stays_out() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_dead_voter_gives_its_place_to_one_that_has_caught_up_while_writes_go_on() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");

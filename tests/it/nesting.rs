@@ -96,6 +96,7 @@ fn small_constructs_are_valid() {
 
 /// The first two sizes are just below the limits for subqueries and for chains.
 #[test]
+#[ignore = "slow"]
 fn large_constructs_end_in_an_answer_or_at_a_limit() {
     check_sizes(&[28, 990, 20_000], "200ms", is_answer_or_limit);
 }

@@ -42,6 +42,7 @@ fn join(dir: &Path, addresses: &str, token: &str) -> Server {
 }
 
 #[test]
+#[ignore = "slow"]
 fn clusters_follow_the_nodes() {
     run(async {
         let (mesh, dir) = form(3).await;

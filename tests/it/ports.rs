@@ -299,6 +299,7 @@ fn nothing_panics_when_its_reader_has_gone() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_nodes_are_listed_without_a_majority() {
     run(async {
         let (mut mesh, _dir) = form(3).await;

@@ -72,6 +72,7 @@ const QUERIES: [&str; 47] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn large_tables_answer_as_the_reference_does() {
     run(async {
         let node = Node::start();
@@ -128,6 +129,7 @@ fn any_rows_will_do_without_an_order_but_the_same_ones_again() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_too_large_for_a_node_is_computed_in_a_cluster() {
     run(async {
         let node = Node::start_with(|launch| launch.args(&["--memory-limit", "1GB"]));

@@ -17,6 +17,7 @@ const SETUP: &str = "create table edge (a int, b int);
     insert into item values (1, array['a', 'b']), (2, '{}'), (3, null)";
 
 #[test]
+#[ignore = "slow"]
 fn recursive_queries_answer_alike_in_every_evaluator() {
     run(async {
         let node = Node::start();
@@ -65,6 +66,7 @@ fn an_endless_recursion_ends_at_its_limits() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_is_maintained_holds_functions_in_step_but_no_recursion() {
     run(async {
         let node = Node::start();

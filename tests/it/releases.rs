@@ -114,6 +114,7 @@ async fn session(server: &Server) -> Sql {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_data_of_a_single_node_open_whole() {
     run(async {
         for release in RELEASES {
@@ -141,6 +142,7 @@ fn the_data_of_a_single_node_open_whole() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_data_of_three_nodes_open_whole() {
     let _addresses = take_addresses();
     run(async {
@@ -266,6 +268,7 @@ const CORRECTED: &[(&str, &str)] = &[
 ];
 
 #[test]
+#[ignore = "slow"]
 fn views_that_release_0_2_0_has_planned_wrongly_become_right() {
     run(async {
         let dir = V0_2_0.unpack("one");
@@ -285,6 +288,7 @@ fn views_that_release_0_2_0_has_planned_wrongly_become_right() {
 /// time and sums of more than 38 digits for errors. Once the level has risen, the plans are made
 /// again; until then the old ones answer.
 #[test]
+#[ignore = "slow"]
 fn views_that_were_stored_at_an_older_level_become_right_while_they_are_read() {
     run(async {
         let mut node = Node::start_with(|launch| launch.env(HOLD, "0"));

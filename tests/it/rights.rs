@@ -128,6 +128,7 @@ impl Client {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_statement_needs_its_privileges_and_no_others() {
     run(async {
         let (mesh, _dir) = form(3).await;
@@ -329,6 +330,7 @@ const NEVER: [&str; 25] = [
 ];
 
 #[test]
+#[ignore = "slow"]
 fn statements_on_other_objects_need_their_privileges_and_no_others() {
     run(async {
         let (mesh, _dir) = form(3).await;
@@ -431,6 +433,7 @@ fn information_schema_shows_what_concerns_the_reader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_revoked_privilege_is_gone_on_every_node() {
     run(async {
         let (mesh, _dir) = form(3).await;
@@ -681,6 +684,7 @@ fn new_objects_have_default_privileges_and_roles_can_be_cleared_away() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_cut_off_does_not_read_for_long_for_roles_with_limits() {
     run(async {
         let (mut mesh, _dir) = form(3).await;

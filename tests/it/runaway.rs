@@ -62,6 +62,7 @@ fn a_cross_join_that_is_given_up_is_not_worked_on() {
 
 /// One row that is there 10^10 times is small until somebody asks for each.
 #[test]
+#[ignore = "slow"]
 fn an_answer_of_equal_rows_has_a_limit() {
     run(async {
         let node = Node::start();
@@ -111,6 +112,7 @@ fn a_role_has_a_memory_limit_of_its_own() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_maintained_cross_join_fails_at_the_memory_limit_and_others_go_on() {
     run(async {
         let node = Node::start();
@@ -147,6 +149,7 @@ fn a_maintained_cross_join_fails_at_the_memory_limit_and_others_go_on() {
 
 /// Rows are in memory, too. Views that are complete stay.
 #[test]
+#[ignore = "slow"]
 fn tables_at_the_memory_limit_refuse_rows_until_some_are_deleted() {
     const LIMIT_MB: u64 = 400;
     const STATEMENTS: u64 = 2 * LIMIT_MB / 2;
@@ -187,6 +190,7 @@ fn tables_at_the_memory_limit_refuse_rows_until_some_are_deleted() {
 /// Nobody has set a limit: CLUSTERs get theirs from the node. What never fits is not tried for
 /// ever, and not again by the next process.
 #[test]
+#[ignore = "slow"]
 fn a_view_that_never_fits_ends_no_node_and_stays_off() {
     const LIMIT_MB: u64 = 400;
     run(async {
@@ -235,6 +239,7 @@ fn a_view_that_never_fits_ends_no_node_and_stays_off() {
 
 /// The new plan is the same, and nothing else tells the node that there is room now.
 #[test]
+#[ignore = "slow"]
 fn replan_brings_back_a_view_that_was_disabled() {
     run(async {
         let mut node = Node::start();

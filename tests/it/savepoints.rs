@@ -493,6 +493,7 @@ fn undone_rows_are_not_in_the_chunks_of_a_large_transaction() {
 
 /// What psql's ON_ERROR_ROLLBACK, pgjdbc's autosave and Django's `atomic` do around each statement.
 #[test]
+#[ignore = "slow"]
 fn thousands_of_savepoints_in_one_block() {
     run(async {
         let node = Node::start();

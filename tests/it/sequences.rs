@@ -474,6 +474,7 @@ fn no_number_is_given_again_after_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nodes_share_a_sequence_and_notice_that_it_is_set() {
     run(async {
         let (mut mesh, _dir) = form(3).await;

@@ -17,6 +17,7 @@ fn records_hold() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn records_hold_as_maintained_views() {
     run_files(true);
 }

@@ -156,6 +156,7 @@ fn second_process_on_the_same_directory_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn ports_in_use_are_named() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -281,6 +282,7 @@ fn data_directory_that_is_a_file_is_refused() {
 /// every row is still there. At least one flip has to be refused, or the files hold nothing that
 /// matters.
 #[test]
+#[ignore = "slow"]
 fn damaged_files_are_refused_with_file_and_offset() {
     let mut node = Node::start();
     run(async {

@@ -128,6 +128,7 @@ fn bytes_before_the_handshake_are_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_client_has_ten_seconds_to_start_its_session() {
     let node = Node::start();
     let began = Instant::now();
@@ -211,6 +212,7 @@ fn large_data_passes_in_both_directions() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn replaced_files_are_used_and_wrong_ones_are_not() {
     run(async {
         let dir = tempfile::tempdir().expect("a directory");

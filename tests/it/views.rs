@@ -378,6 +378,7 @@ fn cancelled_fetch_of_a_subscription_loses_no_row() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reads_go_on_while_what_they_use_is_made_and_dropped() {
     run(async {
         let node = Node::start();

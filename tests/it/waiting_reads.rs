@@ -58,6 +58,7 @@ async fn cancelled(node: &Node, read: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn reads_that_wait_are_taken_back_when_nobody_wants_them() {
     run(async {
         let (node, sql) = node_with_slow_view().await;

@@ -619,6 +619,7 @@ fn query_does_not_end_the_skipping_to_a_sync() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn statement_timeout_counts_while_a_statement_is_prepared_and_described() {
     let node = Node::start();
     let mut raw = Raw::session(node.server.sql_addr()).expect("a session");

@@ -10,7 +10,7 @@
 //! node that is cut off goes on computing, one that stands still (SIGSTOP) is only tested with real
 //! processes.
 //!
-//! A failure says how to replay it: `SIM_SEED=7 cargo test -p clusterd --test sim -- h01`.
+//! A failure says how to replay it: `SIM_SEED=7 cargo test --test sim -- --ignored h01`.
 //! `SIM_TRACE=1` prints every message, `SIM_SEEDS=100` looks at more seeds, and
 //! `UPDATE_GOLDENFILES=1` accepts what a script prints.
 
@@ -112,7 +112,7 @@ fn difference(expected: &str, got: &str) -> String {
 fn check(name: &str, bug: Option<&str>, seeds: RangeInclusive<u64>) -> Result<(), String> {
     let input = std::fs::read_to_string(path(name)).map_err(|error| format!("{name}: {error}"))?;
     for seed in seeds {
-        let again = format!("replay: SIM_SEED={seed} cargo test -p clusterd --test sim -- {name}");
+        let again = format!("replay: SIM_SEED={seed} cargo test --test sim -- --ignored {name}");
         let (output, _) = run(name, seed, bug).map_err(|error| format!("{error}\n{again}"))?;
         if output == input {
             continue;
@@ -133,6 +133,7 @@ macro_rules! scripts {
         const SCRIPTS: &[&str] = &[$(stringify!($name)),*];
         mod scripts {
             $(#[test]
+            #[ignore = "slow"]
             fn $name() {
                 if let Err(error) = super::check(stringify!($name), None, super::seeds(super::SEEDS)) {
                     panic!("{error}");
@@ -207,6 +208,7 @@ fn every_script_is_run() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn same_seed_same_run() {
     let seed = variable("SIM_SEED").unwrap_or(11);
     let trace = |seed| run("chaos", seed, None).expect("it runs").1;

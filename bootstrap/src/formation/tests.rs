@@ -162,6 +162,7 @@ fn whoever_is_silent_is_gone_unless_it_has_agreed() {
 /// Any starts, links and crashes: the environments that are created share no node. If there are
 /// just as many nodes as expected and the links are restored, one is created.
 #[test]
+#[ignore = "slow"]
 fn split_starts_never_make_two_environments_of_one_node() {
     for seed in 0..500 {
         let rng = SimRng::new(seed);

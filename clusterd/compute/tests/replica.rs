@@ -539,6 +539,7 @@ fn negative_groups() -> u64 {
 /// input. The results are neither returned to readers nor logged as an error. A running dataflow
 /// with a negative number of rows is.
 #[test]
+#[ignore = "slow"]
 fn a_dataflow_dropped_while_it_is_fed_is_neither_read_nor_reported_as_a_bug() {
     const ROWS: i64 = 50_000;
     const GROUPS: i64 = 5;

@@ -153,6 +153,7 @@ fn a_runaway_dataflow_leaves_others_their_turn_and_ends_when_dropped() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_runaway_view_reaches_the_memory_limit_before_its_first_batch() {
     for (what, node) in [
         ("every pair", every_pair()),

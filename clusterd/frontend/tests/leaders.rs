@@ -715,6 +715,7 @@ async fn a_group_that_cannot_elect_a_leader_is_replaced_and_keeps_the_dataflows(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_relaxed_read_needs_neither_the_environment_nor_a_leader() {
     let nodes = Nodes::form().await;
     let first = &nodes.nodes[0];
@@ -759,6 +760,7 @@ async fn a_relaxed_read_needs_neither_the_environment_nor_a_leader() {
 /// Aggregates and joins normally run on a CLUSTER. Without a leader, this node computes them from
 /// its own tables.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_relaxed_query_without_a_leader_is_computed_on_the_node_itself() {
     let nodes = Nodes::form().await;
     let first = &nodes.nodes[0];

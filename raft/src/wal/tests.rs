@@ -571,6 +571,7 @@ fn read_log(disk: &SimDisk) -> Result<(Records, u64, usize), WalError> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_flipped_byte_below_the_end_is_refused_or_harmless() {
     let disk = SimDisk::new(1);
     sample(&disk);

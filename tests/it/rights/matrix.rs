@@ -24,11 +24,13 @@ fn agrees_with_postgres(name: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn relations() {
     agrees_with_postgres("relations");
 }
 
 #[test]
+#[ignore = "slow"]
 fn objects() {
     agrees_with_postgres("objects");
 }

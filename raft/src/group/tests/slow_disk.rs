@@ -6,6 +6,7 @@ use super::*;
 const SYNC_TIME: Duration = Duration::from_millis(800);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow"]
 async fn a_leader_is_elected_and_stays_while_each_sync_outlasts_an_election() {
     let mut three = Three::new(config).await;
     let first = three.propose(command(0)).await;

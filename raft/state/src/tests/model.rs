@@ -504,6 +504,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "slow"]
     fn random_logs_agree_with_a_naive_model(steps in prop::collection::vec(step(), 1..120)) {
         let state = with_tables();
         let mut run = Run {
