@@ -1,6 +1,5 @@
 //! This node's membership in one group.
 
-use crate::machine::Erased;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::marker::PhantomData;
@@ -24,7 +23,7 @@ use openraft::{Raft, ReadPolicy, ServerState};
 use tokio::sync::{Notify, Semaphore, SemaphorePermit, watch};
 
 use crate::error::{GroupError, ProposeError, ReadError};
-use crate::machine::{LOW_DISK_SHARE, Machine, Shared, StateMachine};
+use crate::machine::{ErasedStateMachine, LOW_DISK_SHARE, Machine, Shared, StateMachine};
 use crate::network::{Network, Server};
 use crate::peers::{PeerError, Peers, Responder, RpcKind};
 use crate::read_index::{Confirmer, Witness};
@@ -551,7 +550,7 @@ impl Inner {
         config: GroupConfig,
         host: &Host,
         wal: Arc<Wal>,
-        state: Box<dyn Erased>,
+        state: Box<dyn ErasedStateMachine>,
         peers: Arc<dyn Peers>,
         fatal: FatalHook,
     ) -> BoxFuture<'_, Result<Arc<Inner>, GroupError>> {

@@ -82,14 +82,14 @@ pub trait SnapshotWriter: Send + Sync + 'static {
 }
 
 /// A type-erased [`StateMachine`].
-pub(crate) trait Erased: Send {
+pub(crate) trait ErasedStateMachine: Send {
     fn apply(&mut self, run: &[Committed]) -> Vec<Response>;
     fn snapshot(&self) -> Box<dyn SnapshotWriter>;
     fn snapshot_bytes(&self) -> u64;
     fn restore(&mut self, snapshot: &mut dyn Read) -> io::Result<()>;
 }
 
-impl<SM: StateMachine> Erased for SM {
+impl<SM: StateMachine> ErasedStateMachine for SM {
     fn apply(&mut self, run: &[Committed]) -> Vec<Response> {
         let responses = StateMachine::apply(self, run);
         assert_eq!(responses.len(), run.len(), "one response per command");
@@ -287,7 +287,7 @@ pub(crate) struct Machine {
 }
 
 struct Inner {
-    state: Box<dyn Erased>,
+    state: Box<dyn ErasedStateMachine>,
     last: Option<LogId>,
     membership: StoredMembership,
     current: Option<SnapshotFile>,
@@ -297,7 +297,10 @@ struct Inner {
 impl Machine {
     /// Opens the state machine with its newest snapshot. Errors: the snapshot is damaged or cannot
     /// be restored.
-    pub fn open(shared: Arc<Shared>, state: Box<dyn Erased>) -> Result<Machine, SnapshotError> {
+    pub fn open(
+        shared: Arc<Shared>,
+        state: Box<dyn ErasedStateMachine>,
+    ) -> Result<Machine, SnapshotError> {
         let mut inner = Inner {
             state,
             last: None,

@@ -8,13 +8,13 @@ use std::cell::Cell;
 use std::future::{Future, poll_fn};
 use std::pin::Pin;
 use std::time::Duration;
-use tokio::task::JoinHandle;
 
 use host::BoxFuture;
 use host::inline_polling::hand_over;
 use host::metrics::BusyMeter;
 use openraft::OptionalSend;
 use openraft_rt_tokio::TokioRuntime;
+use tokio::task::JoinHandle;
 
 use crate::config::GroupClass;
 pub(crate) use time::extend_timeout;

@@ -73,7 +73,7 @@ pub(crate) async fn create_table_from_prepared(
     };
     let statement = Statement::CreateTableAs(Box::new(CreateTableAs {
         source: TableSource::Query(query.query.clone()),
-        ..CreateTableAs::clone(create)
+        ..create.clone()
     }));
     let types = prepared.param_types.iter().cloned().map(Some).collect();
     let source = Source::new(statement.into_shared(), &prepared.source.text, types);

@@ -17,7 +17,7 @@ use repr::error::Result;
 use repr::{Notice, RowPacker, SqlError, SqlState};
 use session::adapter::read_point::ReadPoint;
 use session::statement::params::Params;
-use session::statement::subscription::dependencies::{Dependencies, is_plain};
+use session::statement::subscription::dependencies::{SubscriptionDependencies, is_plain};
 use session::statement::subscription::{Batch, Changes, Shape, Subscription};
 use session::statement::values::with_values;
 use session::transaction::failure::Failure;
@@ -148,7 +148,7 @@ pub async fn subscribe(
         subscription.start = kept.read(&state, &session.adapter, cluster, begin);
     }
     let dependencies = (!exec.shards.is_empty())
-        .then(|| Dependencies::new(named, is_plain, &exec.dataflow, &catalog));
+        .then(|| SubscriptionDependencies::new(named, is_plain, &exec.dataflow, &catalog));
     let mut dataflow = exec.dataflow;
     if subscription.start.is_some() {
         leave_out_start(&mut dataflow);

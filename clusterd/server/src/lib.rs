@@ -85,15 +85,15 @@ pub struct Banner {
     pub user: String,
 }
 
-/// A node that starts.
-pub type Starting = Pin<Box<dyn Future<Output = Result<(Server, Banner)>>>>;
+/// The future of [`Server::start`].
+pub type StartFuture = Pin<Box<dyn Future<Output = Result<(Server, Banner)>>>>;
 
 impl Server {
     /// Starts a node and returns when it serves SQL.
     ///
     /// The future is boxed here, so that the code of the tasks that it starts is generated in this
     /// crate, and not in the caller's.
-    pub fn start(config: Config) -> Starting {
+    pub fn start(config: Config) -> StartFuture {
         Box::pin(Server::start_parts(config))
     }
 

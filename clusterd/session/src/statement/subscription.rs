@@ -6,7 +6,7 @@ use crate::adapter::Adapter;
 use crate::adapter::lease::SubscriptionLease;
 use crate::rights::Admission;
 use crate::statement::scan::TableScan;
-use dependencies::Dependencies;
+use dependencies::SubscriptionDependencies;
 use futures::FutureExt;
 use host::{Clock, TaskHandle};
 use node::lead::{Rows, SubscribeHandle};
@@ -73,7 +73,7 @@ pub struct Changes {
     pub early: Option<SubscribeBatch>,
     pub early_bytes: usize,
     /// `None` if it depends on no table.
-    pub dependencies: Option<Dependencies>,
+    pub dependencies: Option<SubscriptionDependencies>,
     /// The last time that the current batch tells of, until the dependencies were compared.
     pub unchecked: Option<Timestamp>,
     pub adapter: Arc<Adapter>,

@@ -8,7 +8,7 @@ use repr::{EnumType, GlobalId, SqlError, SqlState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub struct Dependencies {
+pub struct SubscriptionDependencies {
     /// What it reads, also through views, as that was in the beginning.
     items: Vec<Arc<Item>>,
     /// The relations whose rows its own dataflow reads, directly or from their indexes.
@@ -30,14 +30,14 @@ pub fn is_plain(query: &Mir, catalog: &Catalog) -> bool {
     matches!(query, Mir::Get { .. }) && query.depends_on().into_iter().all(has_rows)
 }
 
-impl Dependencies {
+impl SubscriptionDependencies {
     /// `named`: the relations in the query.
     pub fn new(
         named: BTreeSet<GlobalId>,
         is_plain: bool,
         dataflow: &Dataflow,
         catalog: &Catalog,
-    ) -> Dependencies {
+    ) -> SubscriptionDependencies {
         let mut seen = named;
         seen.extend(dataflow.indexes.keys());
         let mut waiting: Vec<GlobalId> = seen.iter().copied().collect();
@@ -50,7 +50,7 @@ impl Dependencies {
         }
         let on = dataflow.indexes.values().map(|index| index.on);
         let sources = dataflow.sources.iter();
-        Dependencies {
+        SubscriptionDependencies {
             items,
             used: sources
                 .map(|(id, source)| (*id, source.mfp.demand()))
