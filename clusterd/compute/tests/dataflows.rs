@@ -1,6 +1,8 @@
 //! Dataflows over random histories have, at every time, the content that a naive evaluation of
 //! their plan gives.
 
+#[path = "support/aggregates.rs"]
+mod aggregates;
 #[path = "support/engine.rs"]
 mod engine;
 #[path = "support/lir.rs"]
@@ -403,6 +405,8 @@ fn plans() -> Vec<(&'static str, Dataflow)> {
             d
         }),
     ];
+    let groups = aggregates::plans().into_iter();
+    plans.extend(groups.map(|(name, (node, arity))| (name, view(node, arity, &[]))));
     let windows = windows::plans().into_iter();
     plans.extend(windows.map(|(name, (node, arity))| (name, view(node, arity, &[0]))));
     plans

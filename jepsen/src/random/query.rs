@@ -394,6 +394,39 @@ fn aggregate(kind: Type, scope: &Scope, dice: &mut Dice) -> String {
         Type::Numeric if dice.chance(10) => {
             format!("sum(count({})) over ()", argument(Type::Int, dice))
         }
+        // Of types whose equal values look the same, so that it does not matter which is chosen.
+        Type::Int | Type::Big | Type::Date | Type::Timestamp if dice.chance(25) => {
+            let (x, key) = (argument(kind, dice), argument(Type::Int, dice));
+            let direction = dice.pick(&["", " desc"]);
+            match dice.range(0, 3) {
+                0 => format!("mode() within group (order by {x}{direction})"),
+                1 => {
+                    let fraction = dice.pick(&["0", "0.3", "0.5", "1"]);
+                    format!("percentile_disc({fraction}) within group (order by {x}{direction})")
+                }
+                _ => {
+                    let place = dice.range(1, 4);
+                    format!("(array_agg({x} order by {key}{direction}, {x}))[{place}]")
+                }
+            }
+        }
+        Type::Int if dice.chance(10) => {
+            let name = dice.pick(&["bit_and", "bit_or", "bit_xor"]);
+            format!("{name}({})", argument(Type::Int, dice))
+        }
+        Type::Big if dice.chance(15) => {
+            let of = *dice.pick(&[Type::Int, Type::Numeric, Type::Double, Type::Interval]);
+            format!("count(distinct {})", argument(of, dice))
+        }
+        // PostgreSQL rounds after each value, which changes no sum of quarters.
+        Type::Double if dice.chance(50) => {
+            let x = format!("({})::float8 / 4", argument(Type::Int, dice));
+            match dice.range(0, 3) {
+                0 => format!("percentile_cont(0.25) within group (order by {x})"),
+                _ => format!("{}({x})", dice.pick(&["sum", "avg"])),
+            }
+        }
+        Type::Interval if dice.chance(50) => format!("sum({})", argument(kind, dice)),
         Type::Int => match dice.range(0, 3) {
             0 => format!("count({})::int", argument(*dice.pick(&TYPES), dice)),
             _ => format!(

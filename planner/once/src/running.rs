@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 /// What is known of the values so far, enough for the aggregate over all of them.
 #[derive(Clone, Debug)]
 pub(super) enum PartialAggregate {
-    /// Counts and sums of a fixed size.
+    /// Counts and sums.
     Sums(Accumulator),
     /// Of numerics, and partial sums that would not fit with it.
     Numeric(Option<Numeric>, Vec<(Row, Diff)>),
@@ -27,28 +27,15 @@ impl PartialAggregate {
             // It keeps NULLs, too.
             AggregateFunc::ArrayAgg { .. } => PartialAggregate::Values(vec![]),
             _ if aggregate.distinct => PartialAggregate::Distinct(HashSet::new()),
-            AggregateFunc::Count
-            | AggregateFunc::SumInt
-            | AggregateFunc::SumInt8
-            | AggregateFunc::BoolAnd
-            | AggregateFunc::BoolOr => Accumulator::new(&aggregate.func)
-                .map_or(PartialAggregate::Values(vec![]), PartialAggregate::Sums),
+            // Most numerics have one scale and few digits: this is faster than counters.
             AggregateFunc::SumNumeric { .. } | AggregateFunc::SumDecimal { .. } => {
                 PartialAggregate::Numeric(None, vec![])
             }
             AggregateFunc::Min(_) | AggregateFunc::Max(_) => PartialAggregate::Best(None),
-            // Counts of each bit would take a kilobyte for every group. A sum of intervals fails if
-            // a partial sum overflows, as in the interpreter.
-            AggregateFunc::BitAnd(_)
-            | AggregateFunc::BitOr(_)
-            | AggregateFunc::BitXor(_)
-            | AggregateFunc::SumInterval
-            | AggregateFunc::SumFloat32
-            | AggregateFunc::SumFloat64
-            | AggregateFunc::StringAgg
-            | AggregateFunc::Spread { .. }
-            | AggregateFunc::SpreadDecimal { .. }
-            | AggregateFunc::SpreadFloat(_) => PartialAggregate::Values(vec![]),
+            other => match Accumulator::new(other) {
+                Some(sums) => PartialAggregate::Sums(sums),
+                None => PartialAggregate::Values(vec![]),
+            },
         }
     }
 
@@ -59,7 +46,11 @@ impl PartialAggregate {
             return 0;
         }
         match self {
-            PartialAggregate::Sums(sums) => sums.add(value, times),
+            PartialAggregate::Sums(sums) => {
+                let before = sums.heap_bytes();
+                sums.add(func, value, times);
+                return sums.heap_bytes().saturating_sub(before);
+            }
             PartialAggregate::Numeric(sum, rest) => {
                 let before = sum.unwrap_or(Numeric::ZERO);
                 let next = value.compact_numeric().and_then(|value| match times {
@@ -130,7 +121,7 @@ impl PartialAggregate {
         let arena = repr::RowArena::new();
         let values: Vec<(Datum<'_>, Diff)> = match self {
             PartialAggregate::Sums(sums) => {
-                out.push(sums.value(&aggregate.func)?);
+                out.push(sums.value(&aggregate.func, &arena)?);
                 return Ok(());
             }
             PartialAggregate::Best(None) => vec![],

@@ -2,13 +2,19 @@
 
 mod accumulator;
 mod bits;
+mod counters;
 mod eval;
+mod exact;
 mod spread;
+mod statistic;
 
 pub use accumulator::Accumulator;
+pub use counters::{Counter, Counters};
 pub use eval::{COLLECTED_BYTES_MAX, too_large};
 pub(crate) use eval::{add_float32, add_float64, overflow};
+pub use exact::ExactFloat;
 pub(crate) use spread::Float;
+pub use statistic::{Percentile, Statistic};
 
 use crate::scalar::ScalarExpr;
 use repr::{Level, SqlType};
@@ -37,10 +43,11 @@ pub enum AggregateFunc {
     SumInt8,
     /// Sum of numeric. `scale` is the display scale of every input value when the planner can prove
     /// that it is the same for all of them; the sum is then accumulated as an integer. Without it
-    /// the group's values are kept and summed in value order.
+    /// the values are summed in their order, and no partial sum may overflow.
     SumNumeric {
         scale: Option<u16>,
     },
+    /// Rounds after each value. For windows, and for groups below `Level(2)`.
     SumFloat32,
     SumFloat64,
     SumInterval,
@@ -78,6 +85,10 @@ pub enum AggregateFunc {
         measure: Spread,
         scale: Option<u16>,
     },
+    /// From `Level(2)` on.
+    ExactFloat(ExactFloat),
+    /// One of the group's values, which are of this type. From `Level(2)` on.
+    OrderStatistic(Statistic, SqlType),
 }
 
 /// Which measure of how far values are spread.
@@ -106,7 +117,7 @@ impl Spread {
 pub enum ReductionKind {
     /// In the difference field of the update: counts and exact sums.
     Accumulable,
-    /// By a tree of partial results: minimum and maximum.
+    /// By keeping the values sorted: minimum, maximum and order statistics.
     Hierarchical,
     /// From all values of the group each time the group changes.
     Basic,
@@ -126,29 +137,40 @@ impl AggregateFunc {
         }
     }
 
+    /// The aggregate that rounds once, if this one rounds after each float.
+    pub fn exact(&self) -> Option<AggregateFunc> {
+        let exact = match self {
+            AggregateFunc::SumFloat32 => ExactFloat::Sum32,
+            AggregateFunc::SumFloat64 => ExactFloat::Sum64,
+            AggregateFunc::SpreadFloat(measure) => ExactFloat::Spread(*measure),
+            _ => return None,
+        };
+        Some(AggregateFunc::ExactFloat(exact))
+    }
+
     pub fn kind(&self) -> ReductionKind {
         match self {
             AggregateFunc::Count
             | AggregateFunc::SumInt
             | AggregateFunc::SumInt8
             | AggregateFunc::SumNumeric { scale: Some(_) }
-            | AggregateFunc::SumDecimal { scale: Some(_) }
-            | AggregateFunc::Spread { scale: Some(_), .. }
-            | AggregateFunc::SpreadDecimal { scale: Some(_), .. }
-            | AggregateFunc::BoolAnd
-            | AggregateFunc::BoolOr => ReductionKind::Accumulable,
-            AggregateFunc::Min(_) | AggregateFunc::Max(_) => ReductionKind::Hierarchical,
-            AggregateFunc::SumNumeric { scale: None }
-            | AggregateFunc::SumDecimal { scale: None }
-            | AggregateFunc::Spread { scale: None, .. }
-            | AggregateFunc::SpreadDecimal { scale: None, .. }
-            | AggregateFunc::SpreadFloat(_)
+            | AggregateFunc::SumDecimal { .. }
+            | AggregateFunc::SumInterval
+            | AggregateFunc::Spread { .. }
+            | AggregateFunc::SpreadDecimal { .. }
+            | AggregateFunc::ExactFloat(_)
             | AggregateFunc::BitAnd(_)
             | AggregateFunc::BitOr(_)
             | AggregateFunc::BitXor(_)
+            | AggregateFunc::BoolAnd
+            | AggregateFunc::BoolOr => ReductionKind::Accumulable,
+            AggregateFunc::Min(_) | AggregateFunc::Max(_) | AggregateFunc::OrderStatistic(..) => {
+                ReductionKind::Hierarchical
+            }
+            AggregateFunc::SumNumeric { scale: None }
+            | AggregateFunc::SpreadFloat(_)
             | AggregateFunc::SumFloat32
             | AggregateFunc::SumFloat64
-            | AggregateFunc::SumInterval
             | AggregateFunc::ArrayAgg { .. }
             | AggregateFunc::StringAgg => ReductionKind::Basic,
         }

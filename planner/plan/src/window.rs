@@ -9,7 +9,6 @@
 //! at every row for every row; crate `once` and dataflows use it.
 
 mod accumulate;
-mod exact;
 mod frame;
 mod run;
 
@@ -222,6 +221,7 @@ fn takes_values_in_order(func: &AggregateFunc) -> bool {
         | AggregateFunc::SumFloat64
         | AggregateFunc::SpreadFloat(_)
         | AggregateFunc::ArrayAgg { .. }
+        | AggregateFunc::OrderStatistic(..)
         | AggregateFunc::StringAgg => true,
         AggregateFunc::Count
         | AggregateFunc::SumInt
@@ -229,6 +229,7 @@ fn takes_values_in_order(func: &AggregateFunc) -> bool {
         | AggregateFunc::SumNumeric { .. }
         | AggregateFunc::SumDecimal { .. }
         | AggregateFunc::SumInterval
+        | AggregateFunc::ExactFloat(_)
         | AggregateFunc::Min(_)
         | AggregateFunc::Max(_)
         | AggregateFunc::BoolAnd

@@ -367,6 +367,9 @@ fn argument_type(func: &AggregateFunc, expr: &HirScalar) -> SqlType {
         AggregateFunc::ArrayAgg { element } => element.clone(),
         AggregateFunc::StringAgg => SqlType::Record(vec![SqlType::Text, SqlType::Text]),
         AggregateFunc::SpreadFloat(_) => SqlType::Float64,
+        AggregateFunc::ExactFloat(_) | AggregateFunc::OrderStatistic(..) => {
+            unreachable!("grouping chooses {func:?} after the call is planned")
+        }
         AggregateFunc::BitAnd(ty) | AggregateFunc::BitOr(ty) | AggregateFunc::BitXor(ty) => {
             ty.clone()
         }

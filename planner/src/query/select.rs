@@ -3,6 +3,7 @@
 mod group;
 pub(super) mod grouping_sets;
 pub(crate) mod locking;
+mod order_statistics;
 pub(crate) mod project_set;
 
 use super::expr::subquery::column_type;
@@ -161,7 +162,7 @@ pub(super) fn select(
         for (column, at) in order_ctx.seen.take() {
             all_seen.entry(column).or_insert(at);
         }
-        let mut grouping = Grouping::new(&scope, keys, &exprs, all_seen);
+        let mut grouping = Grouping::new(&scope, keys, &exprs, all_seen, qcx.session.catalog.level);
         for (i, t) in typed.iter_mut().enumerate() {
             match grouping.output(i) {
                 Some(key) => t.expr = key,

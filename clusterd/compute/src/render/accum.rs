@@ -1,71 +1,98 @@
 //! Aggregates that can be accumulated: counts, exact sums, and bool_and / bool_or as counts of
 //! FALSE and TRUE.
 //!
-//! A group's state is a list of 128-bit counters. Counters that are usually zero (NULLs, high
-//! halves of sums, NaNs) come last, and trailing zeros are not stored. Numerics of more than 38
-//! digits need more limbs than the plan has counters: a group stores them only while it has such
-//! values.
+//! A group's state is a list of 128-bit counters. Integers, booleans and numerics of a known scale
+//! have fixed slots in it. Those that are usually zero (NULLs, high halves of sums, NaNs) come last,
+//! and trailing zeros are not stored. Floats, intervals, bits, and numerics of any scale or of more
+//! than 38 digits have the sparse counters of [`plan::agg::Counter`].
 
 use crate::diff::{plus, times};
 use crate::types::WideDiff;
-use plan::agg::{AggregateFunc, Spread};
+use plan::agg::{AggregateFunc, Counter, Counters, ReductionKind};
 use plan::{AggregateExpr, ScalarExpr};
-use repr::numeric::{Moments, Precision};
-use repr::{Datum, Decimal, Numeric, Row, RowArena, RowPacker, SqlError, SqlState};
+use repr::{Datum, Numeric, Row, RowArena, RowPacker, SqlError, SqlState};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use smallvec::SmallVec;
 
-/// Counters of one group, or changes to them. The first is the number of rows.
+/// Counters of one group, or changes to them. The first slot is the number of rows.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Accum(SmallVec<[i128; 3]>);
+pub struct Accum {
+    slots: SmallVec<[i128; 3]>,
+    sparse: Sparse,
+}
+
+/// Sparse counters by the number of their aggregate. Most plans have none, so they are boxed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Sparse(Option<Box<Counters<(u32, Counter)>>>);
+
+impl Sparse {
+    fn add(&mut self, key: (u32, Counter), change: i128) {
+        if change != 0 {
+            let counters = self.0.get_or_insert_default();
+            counters.update(key, |total| plus(total, change));
+        }
+    }
+
+    fn totals(&self) -> &[((u32, Counter), i128)] {
+        self.0.as_deref().map_or(&[], Counters::totals)
+    }
+
+    fn of(&self, aggregate: u32) -> impl Iterator<Item = (Counter, i128)> + Clone {
+        let totals = self.totals().iter();
+        let own = totals.filter(move |((of, _), _)| *of == aggregate);
+        own.map(|((_, counter), total)| (*counter, *total))
+    }
+}
 
 impl Accum {
     /// Drops trailing zeros.
-    pub fn from_slots(slots: &[i128]) -> Self {
+    pub fn new(slots: &[i128], sparse: Sparse) -> Self {
         let len = slots.iter().rposition(|s| *s != 0).map_or(0, |i| i + 1);
-        Accum(SmallVec::from_slice(&slots[..len]))
+        let slots = SmallVec::from_slice(&slots[..len]);
+        Accum { slots, sparse }
     }
 
     pub fn add(&mut self, other: &Accum) {
-        if self.0.len() < other.0.len() {
-            self.0.resize(other.0.len(), 0);
+        if self.slots.len() < other.slots.len() {
+            self.slots.resize(other.slots.len(), 0);
         }
-        for (slot, change) in self.0.iter_mut().zip(&other.0) {
+        for (slot, change) in self.slots.iter_mut().zip(&other.slots) {
             *slot = plus(*slot, *change);
         }
-        while self.0.last() == Some(&0) {
-            self.0.pop();
+        while self.slots.last() == Some(&0) {
+            self.slots.pop();
         }
-        // The group may have contained a numeric of thousands of digits.
-        if self.0.capacity() > 64 && self.0.capacity() / 4 > self.0.len() {
-            self.0.shrink_to_fit();
+        for (key, change) in other.sparse.totals() {
+            self.sparse.add(*key, *change);
         }
     }
 
-    /// Bytes used by limbs of numerics of more than 38 digits.
-    pub fn large_bytes(&self, plan: &AccumPlan) -> usize {
-        self.0.len().saturating_sub(plan.slots) * size_of::<i128>()
+    pub fn heap_bytes(&self) -> usize {
+        let slots = usize::from(self.slots.spilled()) * self.slots.capacity() * size_of::<i128>();
+        let sparse = self.sparse.0.as_deref();
+        slots + sparse.map_or(0, |counters| size_of_val(counters) + counters.heap_bytes())
     }
 
     pub fn is_zero(&self) -> bool {
-        self.0.is_empty()
+        self.slots.is_empty() && self.sparse.totals().is_empty()
     }
 
     #[inline]
     pub fn slot(&self, index: usize) -> i128 {
-        self.0.get(index).copied().unwrap_or(0)
+        self.slots.get(index).copied().unwrap_or(0)
     }
 }
 
 impl Serialize for Accum {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        self.0.as_slice().serialize(serializer)
+        (self.slots.as_slice(), &self.sparse).serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for Accum {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Ok(Accum(Vec::deserialize(deserializer)?.into()))
+        let (slots, sparse) = <(Vec<i128>, Sparse)>::deserialize(deserializer)?;
+        Ok(Accum::new(&slots, sparse))
     }
 }
 
@@ -75,80 +102,57 @@ impl<'de> Deserialize<'de> for Accum {
 pub struct AccumPlan {
     /// The distinct arguments to evaluate per row, each with its counter of NULLs.
     args: Vec<(ScalarExpr, Option<usize>)>,
-    inputs: Vec<Input>,
-    outputs: Vec<Output>,
+    aggregates: Vec<Aggregate>,
     slots: usize,
-    /// Number of sums that may have limbs beyond `slots`; those limbs are interleaved round-robin.
-    scheduler: usize,
 }
 
-/// The counters that an argument changes.
+#[derive(Clone, Debug)]
+struct Aggregate {
+    func: AggregateFunc,
+    arg: usize,
+    slots: Slots,
+}
+
+/// The slots that an aggregate's argument changes.
 #[derive(Clone, Copy, Debug)]
-enum Input {
-    Int {
-        arg: usize,
-        sum: usize,
+enum Slots {
+    /// It follows from the numbers of rows and of NULLs.
+    Count,
+    Int(usize),
+    /// The number of values that decide the result: FALSE for `bool_and`, TRUE for `bool_or`.
+    Bool {
+        decisive: bool,
+        count: usize,
     },
     Numeric {
-        arg: usize,
         scale: u16,
         sum: Wide,
     },
-    Bool {
-        arg: usize,
-        value: bool,
-        count: usize,
-    },
     Spread {
-        arg: usize,
         scale: u16,
         sums: Sums,
     },
+    /// It has sparse counters only.
+    None,
 }
 
-/// Counters of a numeric sum: the two halves of the mantissas, and the numbers of NaNs and
-/// infinities.
+/// Slots of a numeric sum: the two halves of the mantissas, and the numbers of NaNs and infinities.
 #[derive(Clone, Copy, Debug)]
 struct Wide {
     low: usize,
     high: usize,
-    turn: usize,
     nans: usize,
     infinities: usize,
     neg_infinities: usize,
 }
 
-/// Counters for the sum of values and the sum of their squares, in limbs of 64 bits: the first
-/// limbs of `Moments`.
+/// Slots for the sum of values and the sum of their squares, in limbs of 64 bits.
 #[derive(Clone, Copy, Debug)]
 struct Sums {
     sum: [usize; 2],
     squares: [usize; 4],
-    /// Round-robin positions of the sum's and of the squares' further limbs.
-    scheduler: [usize; 2],
     /// Number of NaNs and infinities.
     infinite: usize,
-}
-
-#[derive(Clone, Debug)]
-struct Output {
-    nulls: Option<usize>,
-    value: Value,
-}
-
-#[derive(Clone, Debug)]
-enum Value {
-    Count,
-    /// int8
-    Int(usize),
-    /// numeric of scale 0
-    WideInt(usize),
-    Numeric(Wide, u16, Precision),
-    /// TRUE unless this counter of FALSEs is positive.
-    And(usize),
-    /// FALSE unless this counter of TRUEs is positive.
-    Or(usize),
-    Spread(Spread, Sums, u16, Precision),
 }
 
 /// Number of rows in the group.
@@ -159,33 +163,26 @@ impl AccumPlan {
     pub fn new(aggregates: &[AggregateExpr]) -> Self {
         let mut plan = AccumPlan {
             args: vec![],
-            inputs: vec![],
-            outputs: vec![],
+            aggregates: vec![],
             slots: 1,
-            scheduler: 0,
         };
         let args: Vec<usize> = aggregates.iter().map(|a| plan.arg(&a.expr)).collect();
-        // Counters that every row changes come first.
-        let firsts: Vec<usize> = aggregates
-            .iter()
-            .map(|a| {
-                if a.func == AggregateFunc::Count {
-                    TOTAL
-                } else {
-                    plan.slot()
-                }
-            })
-            .collect();
+        // Slots that every row changes come first.
+        let first = |a: &AggregateExpr| has_slots(&a.func).then(|| plan.slot());
+        let firsts: Vec<Option<usize>> = aggregates.iter().map(first).collect();
         for arg in 0..plan.args.len() {
             let nullable = !matches!(plan.args[arg].0.as_literal(), Some(d) if !d.is_null());
             plan.args[arg].1 = nullable.then(|| plan.slot());
         }
         for ((aggregate, arg), first) in aggregates.iter().zip(args).zip(firsts) {
-            let value = plan.value(&aggregate.func, arg, first);
-            plan.outputs.push(Output {
-                nulls: plan.args[arg].1,
-                value,
-            });
+            let func = aggregate.func.clone();
+            assert_eq!(func.kind(), ReductionKind::Accumulable, "{func:?}");
+            let slots = match first {
+                Some(first) => plan.slots_of(&func, first),
+                None if func == AggregateFunc::Count => Slots::Count,
+                None => Slots::None,
+            };
+            plan.aggregates.push(Aggregate { func, arg, slots });
         }
         plan
     }
@@ -205,88 +202,39 @@ impl AccumPlan {
         self.slots - 1
     }
 
-    fn turn(&mut self) -> usize {
-        self.scheduler += 1;
-        self.scheduler - 1
-    }
-
-    fn value(&mut self, func: &AggregateFunc, arg: usize, first: usize) -> Value {
-        match func {
-            AggregateFunc::Count => Value::Count,
-            AggregateFunc::SumInt => {
-                self.inputs.push(Input::Int { arg, sum: first });
-                Value::Int(first)
-            }
-            AggregateFunc::SumInt8 => {
-                self.inputs.push(Input::Int { arg, sum: first });
-                Value::WideInt(first)
-            }
+    /// For an aggregate that [`has_slots`].
+    fn slots_of(&mut self, func: &AggregateFunc, first: usize) -> Slots {
+        match *func {
+            AggregateFunc::SumInt | AggregateFunc::SumInt8 => Slots::Int(first),
+            AggregateFunc::BoolAnd | AggregateFunc::BoolOr => Slots::Bool {
+                decisive: *func == AggregateFunc::BoolOr,
+                count: first,
+            },
             AggregateFunc::SumNumeric { scale: Some(scale) }
             | AggregateFunc::SumDecimal { scale: Some(scale) } => {
                 let sum = Wide {
                     low: first,
                     high: self.slot(),
-                    turn: self.turn(),
                     nans: self.slot(),
                     infinities: self.slot(),
                     neg_infinities: self.slot(),
                 };
-                self.inputs.push(Input::Numeric {
-                    arg,
-                    scale: *scale,
-                    sum,
-                });
-                Value::Numeric(sum, *scale, precision(func))
-            }
-            AggregateFunc::BoolAnd => {
-                self.inputs.push(Input::Bool {
-                    arg,
-                    value: false,
-                    count: first,
-                });
-                Value::And(first)
-            }
-            AggregateFunc::BoolOr => {
-                self.inputs.push(Input::Bool {
-                    arg,
-                    value: true,
-                    count: first,
-                });
-                Value::Or(first)
+                Slots::Numeric { scale, sum }
             }
             AggregateFunc::Spread {
-                measure,
-                scale: Some(scale),
+                scale: Some(scale), ..
             }
             | AggregateFunc::SpreadDecimal {
-                measure,
-                scale: Some(scale),
+                scale: Some(scale), ..
             } => {
                 let sums = Sums {
                     sum: [first, self.slot()],
                     squares: std::array::from_fn(|_| self.slot()),
-                    scheduler: [self.turn(), self.turn()],
                     infinite: self.slot(),
                 };
-                let scale = *scale;
-                self.inputs.push(Input::Spread { arg, scale, sums });
-                Value::Spread(*measure, sums, scale, precision(func))
+                Slots::Spread { scale, sums }
             }
-            AggregateFunc::SumNumeric { scale: None }
-            | AggregateFunc::SumDecimal { scale: None }
-            | AggregateFunc::Spread { scale: None, .. }
-            | AggregateFunc::SpreadDecimal { scale: None, .. }
-            | AggregateFunc::SpreadFloat(_)
-            | AggregateFunc::BitAnd(_)
-            | AggregateFunc::BitOr(_)
-            | AggregateFunc::BitXor(_)
-            | AggregateFunc::SumFloat32
-            | AggregateFunc::SumFloat64
-            | AggregateFunc::SumInterval
-            | AggregateFunc::Min(_)
-            | AggregateFunc::Max(_)
-            | AggregateFunc::ArrayAgg { .. }
-            | AggregateFunc::StringAgg => panic!("{func:?} does not add up"),
+            _ => unreachable!("{func:?} has no slots"),
         }
     }
 
@@ -299,18 +247,16 @@ impl AccumPlan {
         self.slots
     }
 
-    /// Adds a row `diff` times; `args` returns an argument by index. Returns false if there are
-    /// numerics of more than 38 digits, which must then be added by [`AccumPlan::large`].
+    /// Adds a row `diff` times; `args` returns an argument by index.
     #[inline]
-    #[must_use]
     pub fn accumulate<'a>(
         &self,
         args: impl Fn(usize) -> Datum<'a>,
         diff: WideDiff,
         slots: &mut [i128],
-    ) -> bool {
+        sparse: &mut Sparse,
+    ) {
         let diff = diff.get();
-        let mut complete = true;
         add(slots, TOTAL, diff);
         for (arg, (_, nulls)) in self.args.iter().enumerate() {
             if let Some(nulls) = nulls
@@ -319,82 +265,45 @@ impl AccumPlan {
                 add(slots, *nulls, diff);
             }
         }
-        for input in &self.inputs {
-            match input {
-                Input::Int { arg, sum } => {
-                    let value = match args(*arg) {
-                        Datum::Null => continue,
+        for (number, aggregate) in (0..).zip(&self.aggregates) {
+            if matches!(aggregate.slots, Slots::Count) {
+                continue;
+            }
+            match (&aggregate.slots, args(aggregate.arg)) {
+                (Slots::Count, _) | (_, Datum::Null) => {}
+                (Slots::Int(sum), value) => {
+                    let value = match value {
                         Datum::Int16(v) => i128::from(v),
                         Datum::Int32(v) => i128::from(v),
                         other => i128::from(other.unwrap_int64()),
                     };
                     add(slots, *sum, times(value, diff));
                 }
-                Input::Numeric { arg, scale, sum } => match args(*arg) {
-                    Datum::Null => {}
-                    Datum::Decimal(_) => complete = false,
-                    datum => accumulate_numeric(datum.unwrap_numeric(), *scale, *sum, diff, slots),
-                },
-                Input::Spread { arg, scale, sums } => match args(*arg) {
-                    Datum::Null => {}
-                    Datum::Decimal(_) => complete = false,
-                    datum => accumulate_moments(datum.unwrap_numeric(), *scale, sums, diff, slots),
-                },
-                Input::Bool { arg, value, count } => match args(*arg) {
-                    Datum::Null => {}
-                    datum => {
-                        if datum.unwrap_bool() == *value {
-                            add(slots, *count, diff);
-                        }
+                (Slots::Bool { decisive, count }, value) => {
+                    if value.unwrap_bool() == *decisive {
+                        add(slots, *count, diff);
                     }
-                },
+                }
+                (Slots::Numeric { scale, sum }, Datum::Numeric(value)) => {
+                    accumulate_numeric(value, *scale, *sum, diff, slots)
+                }
+                (Slots::Spread { scale, sums }, Datum::Numeric(value)) => {
+                    accumulate_moments(value, *scale, sums, diff, slots)
+                }
+                (Slots::Numeric { .. } | Slots::Spread { .. } | Slots::None, value) => {
+                    aggregate.func.count_value(value, &mut |counter, amount| {
+                        sparse.add((number, counter), times(amount, diff))
+                    })
+                }
             }
         }
-        complete
     }
 
-    /// The changes caused by numerics of more than 38 digits.
-    #[cold]
-    pub fn large<'a>(&self, args: impl Fn(usize) -> Datum<'a>, diff: WideDiff) -> Accum {
-        let mut slots: Vec<i128> = vec![0; self.slots];
-        let mut add_limbs = |own: &[usize], turn: usize, limbs: Vec<i128>| {
-            for (place, limb) in limbs.into_iter().enumerate() {
-                let slot = match own.get(place) {
-                    Some(slot) => *slot,
-                    None => self.slots + (place - own.len()) * self.scheduler + turn,
-                };
-                if slot >= slots.len() {
-                    slots.resize(slot + 1, 0);
-                }
-                add(&mut slots, slot, times(limb, diff.get()));
-            }
-        };
-        for input in &self.inputs {
-            match input {
-                Input::Numeric { arg, scale, sum } => {
-                    if let Datum::Decimal(value) = args(*arg) {
-                        let limbs = value.unpack().limbs(*scale, false);
-                        add_limbs(&[sum.low, sum.high], sum.turn, limbs);
-                    }
-                }
-                Input::Spread { arg, scale, sums } => {
-                    if let Datum::Decimal(value) = args(*arg) {
-                        let value = value.unpack();
-                        add_limbs(&sums.sum, sums.scheduler[0], value.limbs(*scale, false));
-                        add_limbs(&sums.squares, sums.scheduler[1], value.limbs(*scale, true));
-                    }
-                }
-                Input::Int { .. } | Input::Bool { .. } => {}
-            }
-        }
-        Accum::from_slots(&slots)
-    }
-
-    /// All limbs of a sum, lowest first.
-    fn limbs(&self, own: &[usize], turn: usize, accum: &Accum) -> Vec<i128> {
-        let own = own.iter().copied();
-        let beyond = (self.slots + turn..accum.0.len()).step_by(self.scheduler.max(1));
-        own.chain(beyond).map(|slot| accum.slot(slot)).collect()
+    /// Adds a row `diff` times to the counters of a group.
+    pub fn add_row(&self, args: &[Datum<'_>], diff: WideDiff, accum: &mut Accum) {
+        let mut slots: SmallVec<[i128; 8]> = SmallVec::from_elem(0, self.slots);
+        self.accumulate(|i| args[i], diff, &mut slots, &mut accum.sparse);
+        accum.add(&Accum::new(&slots, Sparse::default()));
     }
 
     /// Packs the aggregates' values for a group with these counters; if some fail, returns the
@@ -402,8 +311,8 @@ impl AccumPlan {
     pub fn finish(&self, accum: &Accum, packer: &mut RowPacker) -> Result<(), SqlError> {
         let mut least: Option<SqlError> = None;
         let arena = RowArena::new();
-        for output in &self.outputs {
-            match self.finish_one(output, accum, &arena) {
+        for (number, aggregate) in (0..).zip(&self.aggregates) {
+            match self.finish_one(number, aggregate, accum, &arena) {
                 Ok(datum) => packer.push(datum),
                 Err(error) if least.as_ref().is_none_or(|l| error < *l) => least = Some(error),
                 Err(_) => {}
@@ -414,55 +323,60 @@ impl AccumPlan {
 
     fn finish_one<'a>(
         &self,
-        output: &Output,
+        number: u32,
+        aggregate: &Aggregate,
         accum: &Accum,
         arena: &'a RowArena,
     ) -> Result<Datum<'a>, SqlError> {
-        let count = accum.slot(TOTAL) - output.nulls.map_or(0, |slot| accum.slot(slot));
-        if matches!(output.value, Value::Count) {
-            return match i64::try_from(count) {
+        let nulls = self.args[aggregate.arg].1;
+        let count = accum.slot(TOTAL) - nulls.map_or(0, |slot| accum.slot(slot));
+        let sparse = accum.sparse.of(number);
+        // The aggregate of the sparse counters, and of slots that stand for more.
+        let of_counters = |slots: &[(Counter, usize)], values: Option<(Counter, i128)>| {
+            let slots = slots.iter().map(|(of, slot)| (*of, accum.slot(*slot)));
+            let mut totals = sparse.clone().chain(slots).chain(values);
+            aggregate.func.value_of_counters(count, &mut totals, arena)
+        };
+        match aggregate.slots {
+            Slots::Count => match i64::try_from(count) {
                 Ok(count) => Ok(Datum::Int64(count)),
                 Err(_) => Err(SqlError::too_many_rows()),
-            };
-        }
-        if count <= 0 {
-            return Ok(Datum::Null);
-        }
-        if count > VALUES_MAX {
-            return Err(SqlError::too_many_rows());
-        }
-        match &output.value {
-            Value::Count => unreachable!("handled above"),
-            Value::Int(sum) => match i64::try_from(accum.slot(*sum)) {
+            },
+            _ if count <= 0 => Ok(Datum::Null),
+            _ if count > VALUES_MAX => Err(SqlError::too_many_rows()),
+            Slots::Int(sum) if aggregate.func == AggregateFunc::SumInt8 => {
+                numeric(accum.slot(sum), 0)
+            }
+            Slots::Int(sum) => match i64::try_from(accum.slot(sum)) {
                 Ok(sum) => Ok(Datum::Int64(sum)),
                 Err(_) => Err(SqlError::out_of_range("bigint")),
             },
-            Value::WideInt(sum) => numeric(accum.slot(*sum), 0),
-            Value::Numeric(wide, scale, precision) => {
-                if let Some(special) = infinite_sum(wide, accum) {
-                    return Ok(Datum::Numeric(special));
-                }
-                if accum.0.len() <= self.slots
-                    && let Some(sum) = compact_sum(wide, *scale, accum)
-                {
+            Slots::Bool { decisive, count } => Ok(Datum::Bool(decisive == (accum.slot(count) > 0))),
+            Slots::Numeric { scale, sum } => {
+                let is_compact = sparse.clone().next().is_none();
+                if let Some(sum) = compact_sum(&sum, scale, accum).filter(|_| is_compact) {
                     return Ok(Datum::Numeric(sum));
                 }
-                let limbs = self.limbs(&[wide.low, wide.high], wide.turn, accum);
-                let sum = precision.check(Decimal::from_limbs(&limbs, *scale)?)?;
-                Ok(sum.to_datum(arena))
+                let slots = [
+                    (Counter::Sum { scale, limb: 0 }, sum.low),
+                    (Counter::Sum { scale, limb: 1 }, sum.high),
+                    (Counter::Nans, sum.nans),
+                    (Counter::Infinities, sum.infinities),
+                    (Counter::NegInfinities, sum.neg_infinities),
+                ];
+                of_counters(&slots, None)
             }
-            Value::And(falses) => Ok(Datum::Bool(accum.slot(*falses) <= 0)),
-            Value::Spread(measure, sums, scale, precision) => {
-                let infinite = accum.slot(sums.infinite);
-                let moments = Moments::from_limbs(
-                    count,
-                    &self.limbs(&sums.sum, sums.scheduler[0], accum),
-                    &self.limbs(&sums.squares, sums.scheduler[1], accum),
-                    *scale,
-                );
-                measure.of(&moments, count, infinite, *precision, arena)
+            Slots::Spread { scale, sums } => {
+                let mut slots = vec![(Counter::Nans, sums.infinite)];
+                let sum = (0..).map(|limb| Counter::Sum { scale, limb });
+                let squares = (0..).map(|limb| Counter::Squares { scale, limb });
+                slots.extend(sum.zip(sums.sum).chain(squares.zip(sums.squares)));
+                let is_count = |(of, _): &(Counter, i128)| matches!(of, Counter::Values { .. });
+                let large: i128 = sparse.clone().filter(is_count).map(|(_, n)| n).sum();
+                let compact = count - large - accum.slot(sums.infinite);
+                of_counters(&slots, Some((Counter::Values { scale }, compact)))
             }
-            Value::Or(trues) => Ok(Datum::Bool(accum.slot(*trues) > 0)),
+            Slots::None => of_counters(&[], None),
         }
     }
 
@@ -472,6 +386,21 @@ impl AccumPlan {
         self.finish(accum, packer)?;
         Ok(packer.finish_row())
     }
+}
+
+/// Whether the aggregate's argument changes slots of its own.
+fn has_slots(func: &AggregateFunc) -> bool {
+    matches!(
+        func,
+        AggregateFunc::SumInt
+            | AggregateFunc::SumInt8
+            | AggregateFunc::BoolAnd
+            | AggregateFunc::BoolOr
+            | AggregateFunc::SumNumeric { scale: Some(_) }
+            | AggregateFunc::SumDecimal { scale: Some(_) }
+            | AggregateFunc::Spread { scale: Some(_), .. }
+            | AggregateFunc::SpreadDecimal { scale: Some(_), .. }
+    )
 }
 
 const LOW_BITS: u32 = 64;
@@ -541,36 +470,17 @@ fn accumulate_moments(value: Numeric, scale: u16, sums: &Sums, diff: i128, slots
     }
 }
 
-/// The sum, if it is NaN or infinite.
-fn infinite_sum(sum: &Wide, accum: &Accum) -> Option<Numeric> {
-    let (nans, plus, minus) = (
-        accum.slot(sum.nans) > 0,
-        accum.slot(sum.infinities) > 0,
-        accum.slot(sum.neg_infinities) > 0,
-    );
-    match (nans, plus, minus) {
-        (true, _, _) | (_, true, true) => Some(Numeric::NAN),
-        (_, true, _) => Some(Numeric::INFINITY),
-        (_, _, true) => Some(Numeric::NEG_INFINITY),
-        (false, false, false) => None,
-    }
-}
-
-/// The sum, if it and all values fit in 38 digits.
+/// The sum in the slots, if it is finite and fits in 38 digits.
 fn compact_sum(sum: &Wide, scale: u16, accum: &Accum) -> Option<Numeric> {
+    let not_finite = [sum.nans, sum.infinities, sum.neg_infinities];
+    if not_finite.iter().any(|slot| accum.slot(*slot) != 0) {
+        return None;
+    }
     let low = accum.slot(sum.low);
     let high = accum.slot(sum.high) + (low >> LOW_BITS);
     let high = i128::from(i64::try_from(high).ok()?);
     let low = low & i128::from(u64::MAX);
     Numeric::from_parts((high << LOW_BITS) | low, scale).ok()
-}
-
-/// The maximum number of digits of the aggregate.
-fn precision(func: &AggregateFunc) -> Precision {
-    match func {
-        AggregateFunc::SumNumeric { .. } | AggregateFunc::Spread { .. } => Precision::Compact,
-        _ => Precision::Full,
-    }
 }
 
 fn numeric(mantissa: i128, scale: u16) -> Result<Datum<'static>, SqlError> {

@@ -21,15 +21,17 @@
 //!
 //! Counters must not be used where a deletion cannot be undone by subtraction: after the minimum is
 //! deleted, the next value is needed. If any aggregate of the plan needs individual values (min,
-//! max, DISTINCT, lists), the group keeps those beside the counters of the others, and nothing is
+//! max, percentiles, DISTINCT, lists), the group keeps those beside the counters of the others, and nothing is
 //! summed before the exchange (see `sets`).
 
 mod sets;
+mod statistics;
+mod values;
 
 use crate::footprint::{Footprint, NegativeCounter};
 use crate::inbox::Inbox;
 use crate::pace::SchedulerHandle;
-use crate::render::accum::{Accum, AccumPlan, TOTAL};
+use crate::render::accum::{Accum, AccumPlan, Sparse, TOTAL};
 use crate::render::arrange::PassHasher;
 use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::{Changes, OkErr, demux};
@@ -95,7 +97,7 @@ pub fn total<'s>(
         summed,
         Sums {
             plan: AccumPlan::new(&plan.aggregates),
-            large_bytes: 0,
+            heap_bytes: 0,
             output: GroupOutput::new(plan),
             negative_counter: footprint.negative_counter(),
         },
@@ -190,6 +192,7 @@ pub struct LocalSums {
     rows: usize,
     keys: Vec<Row>,
     slots: Vec<i128>,
+    sparse: Vec<Sparse>,
     table: HashTable<u32>,
     packer: RowPacker,
     /// Rows to pass on individually before summing is tried again.
@@ -216,6 +219,7 @@ impl LocalSums {
             rows: 0,
             keys: vec![],
             slots: vec![],
+            sparse: vec![],
             table: HashTable::new(),
             packer: RowPacker::new(),
             bypass: 0,
@@ -231,11 +235,9 @@ impl LocalSums {
             self.bypass -= 1;
             self.scratch.fill(0);
             let args = |i| row.datum(self.key_arity + i);
-            let complete = self.plan.accumulate(args, diff, &mut self.scratch);
-            let mut accum = Accum::from_slots(&self.scratch);
-            if !complete {
-                accum.add(&self.plan.large(args, diff));
-            }
+            let mut sparse = Sparse::default();
+            (self.plan).accumulate(args, diff, &mut self.scratch, &mut sparse);
+            let accum = Accum::new(&self.scratch, sparse);
             out.push((self.packer.finish_row(), time, accum));
             return;
         }
@@ -249,7 +251,7 @@ impl LocalSums {
             && key.as_bytes() == self.packer.as_bytes()
         {
             self.packer.clear();
-            return self.accumulate(self.last, row, diff, out);
+            return self.accumulate(self.last, row, diff);
         }
         let hash = self.packer.as_row_ref().to_hash();
         let keys = &self.keys;
@@ -268,6 +270,7 @@ impl LocalSums {
                 let index = self.keys.len();
                 self.keys.push(self.packer.finish_row());
                 self.slots.resize(self.slots.len() + self.plan.slots(), 0);
+                self.sparse.push(Sparse::default());
                 let keys = &self.keys;
                 self.table
                     .insert_unique(hash, index as u32, |i| keys[*i as usize].as_ref().to_hash());
@@ -275,24 +278,15 @@ impl LocalSums {
             }
         };
         self.last = index;
-        self.accumulate(index, row, diff, out);
+        self.accumulate(index, row, diff);
     }
 
     #[inline]
-    fn accumulate(
-        &mut self,
-        group: usize,
-        row: &View<'_, '_>,
-        diff: WideDiff,
-        out: &mut Vec<AccumUpdate>,
-    ) {
+    fn accumulate(&mut self, group: usize, row: &View<'_, '_>, diff: WideDiff) {
         let width = self.plan.slots();
         let slots = &mut self.slots[group * width..(group + 1) * width];
         let args = |i| row.datum(self.key_arity + i);
-        if !self.plan.accumulate(args, diff, slots) {
-            let large = self.plan.large(args, diff);
-            out.push((self.keys[group].clone(), self.time, large));
-        }
+        (self.plan).accumulate(args, diff, slots, &mut self.sparse[group]);
     }
 
     /// Emits the sums and clears them.
@@ -300,12 +294,9 @@ impl LocalSums {
         if self.rows >= SAMPLE_ROWS_MIN && self.keys.len() > self.rows / 2 {
             self.bypass = BYPASS_ROWS;
         }
-        for (key, slots) in self
-            .keys
-            .drain(..)
-            .zip(self.slots.chunks_exact(self.plan.slots()))
-        {
-            let accum = Accum::from_slots(slots);
+        let counters = self.slots.chunks_exact(self.plan.slots());
+        for (key, (slots, sparse)) in self.keys.drain(..).zip(counters.zip(self.sparse.drain(..))) {
+            let accum = Accum::new(slots, sparse);
             if !accum.is_zero() {
                 out.push((key, self.time, accum));
             }
@@ -410,8 +401,8 @@ fn negative_group(negative_counter: &NegativeCounter) -> SqlError {
 
 struct Sums {
     plan: AccumPlan,
-    /// Bytes used by numerics of more than 38 digits in the counters of all groups.
-    large_bytes: usize,
+    /// Bytes that the counters of all groups use beyond their own size.
+    heap_bytes: usize,
     output: GroupOutput,
     negative_counter: NegativeCounter,
 }
@@ -435,10 +426,9 @@ impl GroupLogic for Sums {
     }
 
     fn apply(&mut self, state: &mut SumState, update: AccumUpdate) {
-        let before = state.accum.large_bytes(&self.plan);
+        self.heap_bytes -= state.accum.heap_bytes();
         state.accum.add(&update.2);
-        self.large_bytes += state.accum.large_bytes(&self.plan);
-        self.large_bytes -= before;
+        self.heap_bytes += state.accum.heap_bytes();
     }
 
     fn emit(&mut self, key: &Row, state: &mut SumState, time: T, out: &mut Changes) {
@@ -453,10 +443,13 @@ impl GroupLogic for Sums {
         };
         self.output
             .change(key, &mut state.last_output, now, time, out);
+        if state.accum.is_zero() {
+            self.heap_bytes -= std::mem::take(&mut state.accum).heap_bytes();
+        }
     }
 
     fn kept_bytes(&self) -> usize {
-        self.large_bytes
+        self.heap_bytes
     }
 
     fn is_removable(state: &SumState) -> bool {

@@ -59,6 +59,14 @@ const MISTAKES: &[Mistake] = &[
                 && is_anywhere(node, |below| matches!(below, Node::Reduce { .. }))
         },
     },
+    Mistake {
+        corrected_at: Level(2),
+        what: "sums and deviations of floats were rounded after each value",
+        may_be_in: |node| {
+            matches!(node, Node::Reduce { plan, .. }
+                if plan.aggregates.iter().any(|aggregate| aggregate.func.exact().is_some()))
+        },
+    },
 ];
 
 /// What is wrong with a stored plan, as far as known, where every node understands `level`. Plans

@@ -104,6 +104,8 @@ fn of_one_row(aggregate: &AggregateExpr, types: &[ColumnType]) -> Option<ScalarE
         | AggregateFunc::StringAgg
         | AggregateFunc::Spread { .. }
         | AggregateFunc::SpreadDecimal { .. }
+        | AggregateFunc::ExactFloat(_)
+        | AggregateFunc::OrderStatistic(..)
         | AggregateFunc::SpreadFloat(_) => None,
     }
 }

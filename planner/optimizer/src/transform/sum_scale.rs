@@ -153,6 +153,8 @@ fn aggregate(aggregate: &mut AggregateExpr, columns: &[Scale]) -> Scale {
         | AggregateFunc::ArrayAgg { .. }
         | AggregateFunc::StringAgg
         | AggregateFunc::SpreadFloat(_)
+        | AggregateFunc::ExactFloat(_)
+        | AggregateFunc::OrderStatistic(..)
         | AggregateFunc::BitAnd(_)
         | AggregateFunc::BitOr(_)
         | AggregateFunc::BitXor(_) => None,

@@ -12,7 +12,7 @@ pub(super) fn fold<'a>(
     let mut folded = None;
     for (value, diff) in values {
         let odd = count(diff)? % 2 == 1;
-        let bits = bits(value);
+        let bits = integer(value);
         folded = Some(match folded {
             None => (step(step(bits, bits, true), bits, odd), value),
             Some((all, _)) => (step(all, bits, odd), value),
@@ -27,8 +27,11 @@ pub(super) fn fold<'a>(
     })
 }
 
-fn bits(value: Datum<'_>) -> i64 {
+/// An integer of any width, or a boolean as 0 or 1.
+#[inline]
+pub(super) fn integer(value: Datum<'_>) -> i64 {
     match value {
+        Datum::Bool(v) => v.into(),
         Datum::Int16(v) => v.into(),
         Datum::Int32(v) => v.into(),
         other => other.unwrap_int64(),

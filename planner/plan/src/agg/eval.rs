@@ -4,11 +4,9 @@
 //! concatenations, the choice among values that are equal but not identical) the order of
 //! [`AggregateFunc::compare`] is taken.
 
-use super::{AggregateExpr, AggregateFunc, bits, spread};
+use super::{Accumulator, AggregateExpr, AggregateFunc, bits, counters, spread};
 use repr::numeric::Precision;
-use repr::{
-    Datum, Decimal, Diff, Interval, Numeric, Row, RowArena, SqlError, SqlState, SqlType, TimeError,
-};
+use repr::{Datum, Decimal, Diff, Numeric, Row, RowArena, SqlError, SqlState, SqlType};
 use std::cmp::Ordering;
 
 /// The most bytes that an aggregate collects into one value.
@@ -103,13 +101,15 @@ impl AggregateFunc {
             | AggregateFunc::SumFloat64
             | AggregateFunc::SumNumeric { .. }
             | AggregateFunc::SumDecimal { .. }
-            | AggregateFunc::SumInterval
             | AggregateFunc::ArrayAgg { .. }
+            | AggregateFunc::OrderStatistic(..)
             | AggregateFunc::SpreadFloat(_)
             | AggregateFunc::StringAgg => true,
             AggregateFunc::Count
             | AggregateFunc::SumInt
             | AggregateFunc::SumInt8
+            | AggregateFunc::SumInterval
+            | AggregateFunc::ExactFloat(_)
             | AggregateFunc::Min(_)
             | AggregateFunc::Max(_)
             | AggregateFunc::BoolAnd
@@ -172,10 +172,15 @@ impl AggregateFunc {
             AggregateFunc::SumFloat64 => fold(values, |sum, value, diff| {
                 add_float64(sum, value.unwrap_float64(), diff)
             }),
-            AggregateFunc::SumInterval => fold(values, |sum: Interval, value, diff| {
-                add_interval(sum, value.unwrap_interval(), diff)
-                    .ok_or_else(|| TimeError::IntervalOutOfRange.into())
-            }),
+            AggregateFunc::SumInterval => interval_sum(values),
+            AggregateFunc::ExactFloat(_) => {
+                let mut sums = Accumulator::new(self).expect("it is accumulable");
+                values.for_each(|(value, diff)| sums.add(self, value, diff));
+                sums.value(self, arena)
+            }
+            AggregateFunc::OrderStatistic(statistic, _) => {
+                statistic.of_array(array_agg(values, arena)?, arena)
+            }
             AggregateFunc::Min(_) => self.best(values, Ordering::Less),
             AggregateFunc::Max(_) => self.best(values, Ordering::Greater),
             AggregateFunc::BoolAnd => Ok(values
@@ -261,12 +266,7 @@ fn integer_sum<'a>(
 ) -> Result<Option<i128>, SqlError> {
     let mut sum = None;
     for (value, diff) in values {
-        let value = match value {
-            Datum::Int16(v) => i64::from(v),
-            Datum::Int32(v) => i64::from(v),
-            other => other.unwrap_int64(),
-        };
-        let added = i128::from(value) * i128::from(diff);
+        let added = i128::from(bits::integer(value)) * i128::from(diff);
         sum = Some(
             sum.unwrap_or(0i128)
                 .checked_add(added)
@@ -328,10 +328,6 @@ impl Start for f64 {
     const START: f64 = -0.0;
 }
 
-impl Start for Interval {
-    const START: Interval = Interval::ZERO;
-}
-
 /// The fold of the values, or NULL over none.
 fn fold<'a, S: Start + Into<Datum<'a>>>(
     values: impl Iterator<Item = (Datum<'a>, Diff)>,
@@ -344,16 +340,19 @@ fn fold<'a, S: Start + Into<Datum<'a>>>(
     Ok(sum.map_or(Datum::Null, Into::into))
 }
 
-fn add_interval(sum: Interval, value: Interval, diff: Diff) -> Option<Interval> {
-    let part = |sum: i32, value: i32| {
-        i32::try_from(i128::from(sum) + i128::from(value) * i128::from(diff)).ok()
-    };
-    let micros = i128::from(sum.micros) + i128::from(value.micros) * i128::from(diff);
-    Some(Interval {
-        months: part(sum.months, value.months)?,
-        days: part(sum.days, value.days)?,
-        micros: i64::try_from(micros).ok()?,
-    })
+/// Only the whole sum has to fit an interval.
+fn interval_sum<'a>(
+    values: impl Iterator<Item = (Datum<'a>, Diff)>,
+) -> Result<Datum<'a>, SqlError> {
+    let mut sums = None;
+    for (value, diff) in values {
+        let value = value.unwrap_interval();
+        let fields = [value.months.into(), value.days.into(), value.micros];
+        for (sum, field) in sums.get_or_insert([0i128; 3]).iter_mut().zip(fields) {
+            *sum = sum.saturating_add(i128::from(field) * i128::from(diff));
+        }
+    }
+    sums.map_or(Ok(Datum::Null), counters::interval)
 }
 
 /// What collects more than [`COLLECTED_BYTES_MAX`] bytes ends with.

@@ -1,6 +1,8 @@
 //! Scalar expressions and aggregates as text, near to SQL.
 
 use super::{Columns, column};
+use crate::agg::ExactFloat;
+use crate::agg::Statistic;
 use crate::agg::{AggregateExpr, AggregateFunc};
 use crate::scalar::{Func, ScalarExpr, Unmaterializable};
 use repr::format::{FormatCtx, to_text};
@@ -245,6 +247,7 @@ pub fn aggregate_call_text(func: &AggregateFunc, distinct: bool, argument: &str)
         | AggregateFunc::SumDecimal { .. }
         | AggregateFunc::SumFloat32
         | AggregateFunc::SumFloat64
+        | AggregateFunc::ExactFloat(ExactFloat::Sum32 | ExactFloat::Sum64)
         | AggregateFunc::SumInterval => "sum",
         AggregateFunc::Min(_) => "min",
         AggregateFunc::Max(_) => "max",
@@ -254,10 +257,12 @@ pub fn aggregate_call_text(func: &AggregateFunc, distinct: bool, argument: &str)
         AggregateFunc::StringAgg => "string_agg",
         AggregateFunc::Spread { measure, .. }
         | AggregateFunc::SpreadDecimal { measure, .. }
+        | AggregateFunc::ExactFloat(ExactFloat::Spread(measure))
         | AggregateFunc::SpreadFloat(measure) => measure.name(),
         AggregateFunc::BitAnd(_) => "bit_and",
         AggregateFunc::BitOr(_) => "bit_or",
         AggregateFunc::BitXor(_) => "bit_xor",
+        AggregateFunc::OrderStatistic(statistic, _) => &statistic_name(statistic),
     };
     let distinct = if distinct { "distinct " } else { "" };
     let argument = match (func, argument) {
@@ -265,4 +270,22 @@ pub fn aggregate_call_text(func: &AggregateFunc, distinct: bool, argument: &str)
         (_, argument) => argument,
     };
     format!("{name}({distinct}{argument})")
+}
+
+fn statistic_name(statistic: &Statistic) -> String {
+    let direction = |backwards: bool| if backwards { "desc" } else { "asc" };
+    match statistic {
+        Statistic::Percentile(percentile) => format!(
+            "percentile_{}[{}, {}]",
+            if percentile.continuous {
+                "cont"
+            } else {
+                "disc"
+            },
+            f64::from_bits(percentile.fraction),
+            direction(percentile.backwards)
+        ),
+        Statistic::Mode { backwards } => format!("mode[{}]", direction(*backwards)),
+        Statistic::Nth { order, index } => format!("nth[{}, {order}]", u64::from(*index) + 1),
+    }
 }

@@ -1,6 +1,7 @@
 //! Types of the columns of a plan.
 
 use super::Mir;
+use crate::agg::ExactFloat;
 use crate::agg::{AggregateExpr, AggregateFunc};
 use crate::scalar::ScalarExpr;
 use repr::{ColumnType, SqlType};
@@ -120,11 +121,12 @@ impl AggregateExpr {
     pub fn typ(&self, input: &[ColumnType]) -> ColumnType {
         let nullable = match self.func {
             AggregateFunc::Count | AggregateFunc::ArrayAgg { .. } => false,
-            // The pair is never NULL, its first field may be.
-            AggregateFunc::StringAgg => true,
+            // The record is never NULL, its fields may be.
+            AggregateFunc::StringAgg | AggregateFunc::OrderStatistic(..) => true,
             // One value is no sample.
             AggregateFunc::Spread { measure, .. }
             | AggregateFunc::SpreadDecimal { measure, .. }
+            | AggregateFunc::ExactFloat(ExactFloat::Spread(measure))
             | AggregateFunc::SpreadFloat(measure) => measure.sample || self.expr.nullable(input),
             AggregateFunc::SumInt
             | AggregateFunc::SumInt8
@@ -132,6 +134,7 @@ impl AggregateExpr {
             | AggregateFunc::SumDecimal { .. }
             | AggregateFunc::SumFloat32
             | AggregateFunc::SumFloat64
+            | AggregateFunc::ExactFloat(ExactFloat::Sum32 | ExactFloat::Sum64)
             | AggregateFunc::SumInterval
             | AggregateFunc::Min(_)
             | AggregateFunc::Max(_)
@@ -155,10 +158,17 @@ impl AggregateFunc {
             | AggregateFunc::SumDecimal { .. }
             | AggregateFunc::Spread { .. }
             | AggregateFunc::SpreadDecimal { .. } => SqlType::Numeric(None),
-            AggregateFunc::SumFloat32 => SqlType::Float32,
-            AggregateFunc::SumFloat64 => SqlType::Float64,
+            AggregateFunc::SumFloat32 | AggregateFunc::ExactFloat(ExactFloat::Sum32) => {
+                SqlType::Float32
+            }
+            AggregateFunc::SumFloat64
+            | AggregateFunc::ExactFloat(ExactFloat::Sum64 | ExactFloat::Spread(_)) => {
+                SqlType::Float64
+            }
             AggregateFunc::SumInterval => SqlType::Interval,
-            AggregateFunc::Min(ty) | AggregateFunc::Max(ty) => ty.clone(),
+            AggregateFunc::Min(ty)
+            | AggregateFunc::Max(ty)
+            | AggregateFunc::OrderStatistic(_, ty) => ty.clone(),
             AggregateFunc::BoolAnd | AggregateFunc::BoolOr => SqlType::Bool,
             AggregateFunc::ArrayAgg { element } => element.clone().array_of(),
             AggregateFunc::StringAgg => SqlType::Text,

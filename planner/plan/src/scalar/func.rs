@@ -19,7 +19,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::OnceLock;
 
-mod aggregate;
+pub(crate) mod aggregate;
 mod array;
 mod boolean;
 mod bytes;

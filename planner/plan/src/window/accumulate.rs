@@ -2,13 +2,13 @@
 //! value away again, and min and max remember what may still be best.
 
 use super::ORDERED_FLOATS_MAX;
-use super::exact::ExactSum;
 use super::frame::{Parts, Range};
-use crate::agg::{Accumulator, AggregateFunc, Float, Spread, add_float32, add_float64, overflow};
-use repr::numeric::{Moments, Precision};
-use repr::{Datum, Decimal, Numeric, RowArena, SqlError, SqlState};
+use crate::agg::{
+    Accumulator, AggregateFunc, ExactFloat, Float, add_float32, add_float64, overflow,
+};
+use repr::{Datum, RowArena, SqlError, SqlState};
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// The argument's value at a position.
 pub(super) type Values<'v, 'a> = &'v dyn Fn(usize) -> Datum<'a>;
@@ -16,11 +16,10 @@ pub(super) type Values<'v, 'a> = &'v dyn Fn(usize) -> Datum<'a>;
 /// What is known of the values in the parts of a frame. NULLs do not count.
 pub(super) enum FrameState {
     Sums(Accumulator),
-    Numbers(Numbers),
     /// For each part the best value, the best of those behind it, and so on.
     Best([VecDeque<usize>; 3]),
     /// Sums of floats of frames whose start moves.
-    Floats(Box<Floats>),
+    Floats(Floats),
     /// The sum so far, or how the values are spread, in the order of the window: no value leaves.
     Float32(Option<f32>),
     Float64(Option<f64>),
@@ -29,30 +28,8 @@ pub(super) enum FrameState {
     Reread,
 }
 
-/// Numerics, by their scale: the result has the largest that occurs.
-#[derive(Default)]
-pub(super) struct Numbers {
-    finite: BTreeMap<u16, Sums>,
-    nans: i64,
-    infinities: i64,
-    neg_infinities: i64,
-}
-
-/// Sums of mantissas and of their squares, in limbs as [`Decimal::limbs`] has them.
-#[derive(Default)]
-struct Sums {
-    count: i64,
-    sum: Vec<i128>,
-    squares: Vec<i128>,
-}
-
-pub(super) struct Floats {
-    finite: ExactSum,
-    count: i64,
-    nans: i64,
-    infinities: i64,
-    neg_infinities: i64,
-}
+/// An exact sum of floats of either width.
+pub(super) struct Floats(Accumulator);
 
 /// The aggregate of a frame's values, which come in the order of the window. `moves`: see
 /// [`ORDERED_FLOATS_MAX`].
@@ -70,7 +47,7 @@ pub(crate) fn aggregate<'a>(
     }
     let mut floats = Floats::new();
     for value in values.iter().filter(|value| !value.is_null()) {
-        floats.change(float(*value), 1);
+        floats.change(*value, 1);
     }
     floats.value(func)
 }
@@ -78,32 +55,19 @@ pub(crate) fn aggregate<'a>(
 impl FrameState {
     /// Of no value. `moves`: whether rows leave the frame.
     pub fn new(func: &AggregateFunc, moves: bool) -> FrameState {
+        if let Some(sums) = Accumulator::new(func) {
+            return FrameState::Sums(sums);
+        }
         match func {
-            AggregateFunc::Count
-            | AggregateFunc::SumInt
-            | AggregateFunc::SumInt8
-            | AggregateFunc::SumInterval
-            | AggregateFunc::BoolAnd
-            | AggregateFunc::BoolOr
-            | AggregateFunc::BitAnd(_)
-            | AggregateFunc::BitOr(_)
-            | AggregateFunc::BitXor(_) => {
-                Accumulator::new(func).map_or(FrameState::Reread, FrameState::Sums)
-            }
-            AggregateFunc::SumNumeric { .. }
-            | AggregateFunc::SumDecimal { .. }
-            | AggregateFunc::Spread { .. }
-            | AggregateFunc::SpreadDecimal { .. } => FrameState::Numbers(Numbers::default()),
             AggregateFunc::SumFloat32 | AggregateFunc::SumFloat64 if moves => {
-                FrameState::Floats(Box::new(Floats::new()))
+                FrameState::Floats(Floats::new())
             }
             AggregateFunc::SumFloat32 => FrameState::Float32(None),
             AggregateFunc::SumFloat64 => FrameState::Float64(None),
             AggregateFunc::Min(_) | AggregateFunc::Max(_) => FrameState::Best(Default::default()),
             AggregateFunc::SpreadFloat(_) if !moves => FrameState::Spread(Float::default()),
-            AggregateFunc::SpreadFloat(_)
-            | AggregateFunc::ArrayAgg { .. }
-            | AggregateFunc::StringAgg => FrameState::Reread,
+            // It is slow for some, but right for all.
+            _ => FrameState::Reread,
         }
     }
 
@@ -190,8 +154,7 @@ impl FrameState {
         }
         let times = if is_added { 1 } else { -1 };
         match self {
-            FrameState::Sums(sums) => sums.add(value, times),
-            FrameState::Numbers(numbers) => numbers.change(value, times, spread(func).is_some()),
+            FrameState::Sums(sums) => sums.add(func, value, times),
             FrameState::Best(best) => {
                 let best = &mut best[part];
                 if !is_added {
@@ -211,7 +174,7 @@ impl FrameState {
                 }
                 best.push_back(position);
             }
-            FrameState::Floats(floats) => floats.change(float(value), times),
+            FrameState::Floats(floats) => floats.change(value, times),
             FrameState::Float32(sum) if is_added => {
                 *sum = Some(add_float32(sum.unwrap_or(-0.0), value.unwrap_float32(), 1)?);
             }
@@ -237,11 +200,7 @@ impl FrameState {
         arena: &'a RowArena,
     ) -> Result<Datum<'a>, SqlError> {
         match self {
-            FrameState::Sums(sums) => sums.value(func),
-            FrameState::Numbers(numbers) => match spread(func) {
-                Some(measure) => numbers.spread(measure, arena),
-                None => numbers.sum(arena),
-            },
+            FrameState::Sums(sums) => sums.value(func, arena),
             FrameState::Best(best) => {
                 let wanted = match func {
                     AggregateFunc::Min(_) => Ordering::Less,
@@ -289,146 +248,30 @@ fn reread<'a>(
     func.eval(positions.map(|position| (values(position), 1)), arena)
 }
 
-/// The measure of an aggregate over numerics that is one.
-fn spread(func: &AggregateFunc) -> Option<Spread> {
-    match func {
-        AggregateFunc::Spread { measure, .. } | AggregateFunc::SpreadDecimal { measure, .. } => {
-            Some(*measure)
-        }
-        _ => None,
-    }
-}
-
-fn float(value: Datum<'_>) -> f64 {
-    match value {
-        Datum::Float32(n) => n.into(),
-        other => other.unwrap_float64(),
-    }
-}
-
-impl Numbers {
-    fn change(&mut self, value: Datum<'_>, times: i64, with_squares: bool) {
-        if let Datum::Numeric(n) = value
-            && n.is_finite()
-            && !with_squares
-        {
-            let mantissa = n.mantissa();
-            let halves = [mantissa & i128::from(u64::MAX), mantissa >> u64::BITS];
-            return self.change_finite(n.scale(), &halves, &[], times);
-        }
-        let decimal = value.to_decimal();
-        let scale = decimal.scale();
-        match (decimal.is_finite(), decimal.is_nan()) {
-            (true, _) => {
-                let squares = if with_squares {
-                    decimal.limbs(scale, true)
-                } else {
-                    vec![]
-                };
-                self.change_finite(scale, &decimal.limbs(scale, false), &squares, times);
-            }
-            (false, true) => self.nans += times,
-            (false, false) if decimal.is_negative() => self.neg_infinities += times,
-            (false, false) => self.infinities += times,
-        }
-    }
-
-    fn change_finite(&mut self, scale: u16, mantissa: &[i128], square: &[i128], times: i64) {
-        let sums = self.finite.entry(scale).or_default();
-        sums.count += times;
-        add_limbs(&mut sums.sum, mantissa, times);
-        add_limbs(&mut sums.squares, square, times);
-        if sums.count == 0 {
-            self.finite.remove(&scale);
-        }
-    }
-
-    fn infinite(&self) -> i64 {
-        self.nans + self.infinities + self.neg_infinities
-    }
-
-    fn sum<'a>(&self, arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
-        if self.infinite() > 0 {
-            let sum = match (self.nans, self.infinities, self.neg_infinities) {
-                (0, 0, _) => Numeric::NEG_INFINITY,
-                (0, _, 0) => Numeric::INFINITY,
-                _ => Numeric::NAN,
-            };
-            return Ok(Datum::Numeric(sum));
-        }
-        let mut total: Option<Decimal> = None;
-        for (scale, sums) in &self.finite {
-            let sum = Decimal::from_limbs(&sums.sum, *scale)?;
-            total = Some(match total {
-                None => sum,
-                Some(total) => total.checked_add(&sum)?,
-            });
-        }
-        Ok(total.map_or(Datum::Null, |total| total.to_datum(arena)))
-    }
-
-    fn spread<'a>(&self, measure: Spread, arena: &'a RowArena) -> Result<Datum<'a>, SqlError> {
-        let finite = self.finite.iter().map(|(scale, sums)| {
-            Moments::from_limbs(sums.count.into(), &sums.sum, &sums.squares, *scale)
-        });
-        let moments = finite.reduce(Moments::merge);
-        let moments = moments.unwrap_or_else(|| Moments::new(0));
-        let finite: i64 = self.finite.values().map(|sums| sums.count).sum();
-        let infinite = i128::from(self.infinite());
-        let count = i128::from(finite) + infinite;
-        measure.of(&moments, count, infinite, Precision::Full, arena)
-    }
-}
-
-fn add_limbs(sum: &mut Vec<i128>, limbs: &[i128], times: i64) {
-    if sum.len() < limbs.len() {
-        sum.resize(limbs.len(), 0);
-    }
-    for (sum, limb) in sum.iter_mut().zip(limbs) {
-        *sum += limb * i128::from(times);
-    }
-}
-
 impl Floats {
+    const SUM: AggregateFunc = AggregateFunc::ExactFloat(ExactFloat::Sum64);
+
     fn new() -> Floats {
-        Floats {
-            finite: ExactSum::new(),
-            count: 0,
-            nans: 0,
-            infinities: 0,
-            neg_infinities: 0,
-        }
+        Floats(Accumulator::new(&Floats::SUM).expect("it is accumulable"))
     }
 
-    fn change(&mut self, value: f64, times: i64) {
-        self.count += times;
-        if value.is_finite() {
-            self.finite.add(value, times > 0);
-        } else if value.is_nan() {
-            self.nans += times;
-        } else if value > 0.0 {
-            self.infinities += times;
-        } else {
-            self.neg_infinities += times;
-        }
+    fn change(&mut self, value: Datum<'_>, times: i64) {
+        self.0.add(&Floats::SUM, value, times);
     }
 
+    /// Stored plans rely on the details: a float4 is rounded from the float8, and zero has no sign.
     fn value(&self, func: &AggregateFunc) -> Result<Datum<'static>, SqlError> {
-        let (sum, is_finite) = match (self.nans, self.infinities, self.neg_infinities) {
-            _ if self.count == 0 => return Ok(Datum::Null),
-            (0, 0, 0) => (self.finite.value(), true),
-            (0, 0, _) => (f64::NEG_INFINITY, false),
-            (0, _, 0) => (f64::INFINITY, false),
-            _ => (f64::NAN, false),
+        let sum = match self.0.value(&Floats::SUM, &RowArena::new())? {
+            Datum::Float64(0.0) => 0.0,
+            Datum::Float64(sum) => sum,
+            _ => return Ok(Datum::Null),
         };
-        let (sum, is_lost) = match func {
-            AggregateFunc::SumFloat32 => (Datum::Float32(sum as f32), (sum as f32).is_infinite()),
-            _ => (Datum::Float64(sum), sum.is_infinite()),
-        };
-        if is_finite && is_lost {
-            Err(overflow())
-        } else {
-            Ok(sum)
+        match func {
+            AggregateFunc::SumFloat32 if sum.is_finite() && (sum as f32).is_infinite() => {
+                Err(overflow())
+            }
+            AggregateFunc::SumFloat32 => Ok(Datum::Float32(sum as f32)),
+            _ => Ok(Datum::Float64(sum)),
         }
     }
 }

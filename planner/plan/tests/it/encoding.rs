@@ -1,6 +1,6 @@
 //! Plans are stored: bytes once written have to decode for ever, to the same plan.
 
-use plan::agg::{AggregateExpr, AggregateFunc};
+use plan::agg::{AggregateExpr, AggregateFunc, ExactFloat, Percentile, Spread, Statistic};
 use plan::lir::{
     Dataflow, DeltaPath, Export, ExportKind, FORMAT_VERSION, IndexImport, JoinPlan, JoinStage,
     Node, ReducePlan, SourceImport, TopKPlan, WindowPlan,
@@ -361,6 +361,47 @@ fn windows() -> Dataflow {
     }
 }
 
+/// The aggregates that came with level 2.
+fn aggregates_of_level_2() -> Dataflow {
+    let spread = ExactFloat::Spread(Spread {
+        sample: true,
+        root: false,
+    });
+    let exact = [ExactFloat::Sum32, ExactFloat::Sum64, spread].map(AggregateFunc::ExactFloat);
+    let statistics = [
+        Statistic::Percentile(Percentile {
+            fraction: 0.95f64.to_bits(),
+            continuous: true,
+            backwards: false,
+        }),
+        Statistic::Mode { backwards: true },
+        Statistic::Nth {
+            order: "dlaf".to_owned(),
+            index: 2,
+        },
+    ];
+    let statistics = statistics.map(|of| AggregateFunc::OrderStatistic(of, SqlType::Float64));
+    let aggregates = exact
+        .into_iter()
+        .chain(statistics)
+        .map(|func| AggregateExpr {
+            func,
+            expr: column(1),
+            distinct: false,
+        });
+    let plan = ReducePlan {
+        input_arity: 2,
+        group_key: vec![],
+        aggregates: aggregates.collect(),
+        mfp: Mfp::identity(6),
+    };
+    let input = Box::new(Node::Get { id: Id::Local(0) });
+    Dataflow {
+        objects: vec![(Id::Local(1), Node::Reduce { input, plan })],
+        ..dataflow()
+    }
+}
+
 /// With functions and values of the JSON types.
 fn json_dataflow() -> Dataflow {
     let column_of = |name: &str, ty: SqlType| RecordColumn {
@@ -465,6 +506,7 @@ fn stored_plans_decode_to_the_same_plan() {
     decodes_for_ever("dataflow_v1.bin", &dataflow());
     decodes_for_ever("table_functions_v1.bin", &table_functions());
     decodes_for_ever("windows_v1.bin", &windows());
+    decodes_for_ever("aggregates_level_2.bin", &aggregates_of_level_2());
     decodes_for_ever("dataflow_json.bin", &json_dataflow());
     decodes_for_ever("dataflow_enum.bin", &enum_dataflow());
     decodes_for_ever("dataflow_composite.bin", &composite_dataflow());

@@ -1,6 +1,7 @@
 //! GROUP BY, HAVING and aggregates.
 
 use super::grouping_sets::{self, Sets};
+use super::order_statistics::order_statistic;
 use crate::hir::{ColumnRef, HirAggregate, HirScalar};
 use crate::query::expr::plan_expr;
 use crate::query::order::{named_output, output_at};
@@ -8,7 +9,7 @@ use crate::query::{Ctx, QueryContext};
 use crate::scope::Scope;
 use crate::types::coerce::Typed;
 use crate::types::equality::check_equality;
-use repr::{Datum, SqlError, SqlState, SqlType};
+use repr::{Datum, Level, SqlError, SqlState, SqlType};
 use std::collections::{BTreeMap, BTreeSet};
 use syntax::ast::clauses::is_distinct_sets;
 use syntax::ast::position;
@@ -29,6 +30,8 @@ pub(super) struct Grouping<'s> {
     outputs: Vec<Option<usize>>,
     /// Where columns were named, for messages.
     seen: BTreeMap<usize, usize>,
+    /// Whether all nodes know exact aggregates of floats, and order statistics.
+    is_level_2: bool,
 }
 
 /// What GROUP BY says.
@@ -177,6 +180,7 @@ impl<'s> Grouping<'s> {
         group_keys: GroupKeys,
         exprs: &[&HirScalar],
         seen: BTreeMap<usize, usize>,
+        level: Level,
     ) -> Grouping<'s> {
         let GroupKeys {
             exprs: mut keys,
@@ -218,6 +222,7 @@ impl<'s> Grouping<'s> {
             sets,
             outputs,
             seen,
+            is_level_2: level >= Level(2),
         }
     }
 
@@ -264,17 +269,13 @@ impl<'s> Grouping<'s> {
         if let Some(i) = self.key(&expr) {
             return Ok(HirScalar::column(self.first() + i));
         }
+        if let Some(statistic) = order_statistic(&expr).filter(|_| self.is_level_2) {
+            return Ok(self.aggregate(statistic));
+        }
         match expr {
             HirScalar::Grouping(args) => self.mask(&args),
             HirScalar::Column(ColumnRef { level: 0, index }) => Err(self.ungrouped(index, false)),
-            HirScalar::Aggregate(aggregate) => {
-                let known = self.aggregates.iter().position(|a| *a == *aggregate);
-                let i = known.unwrap_or_else(|| {
-                    self.aggregates.push(*aggregate);
-                    self.aggregates.len() - 1
-                });
-                Ok(HirScalar::column(self.first() + self.keys.len() + i))
-            }
+            HirScalar::Aggregate(aggregate) => Ok(self.aggregate(*aggregate)),
             mut nested @ (HirScalar::Exists(_) | HirScalar::Subquery(..)) => {
                 self.rewrite_nested(&mut nested, 0)?;
                 Ok(nested)
@@ -287,6 +288,20 @@ impl<'s> Grouping<'s> {
                 Ok(other)
             }
         }
+    }
+
+    /// The column of the groups that has this aggregate.
+    fn aggregate(&mut self, mut aggregate: HirAggregate) -> HirScalar {
+        // A group has no order in which floats could be rounded one by one, as a window has.
+        if let Some(exact) = aggregate.func.exact().filter(|_| self.is_level_2) {
+            aggregate.func = exact;
+        }
+        let known = self.aggregates.iter().position(|a| *a == aggregate);
+        let i = known.unwrap_or_else(|| {
+            self.aggregates.push(aggregate);
+            self.aggregates.len() - 1
+        });
+        HirScalar::column(self.first() + self.keys.len() + i)
     }
 
     /// Rewrites a part of a subquery, `depth` levels inside. It may name grouped columns of this

@@ -1,9 +1,11 @@
-//! Groups that keep individual values: for min and max in SQL order, for DISTINCT each value once,
-//! for lists all of them.
+//! Groups that keep individual values: for min, max and order statistics in their order, for
+//! DISTINCT each value once, for lists all of them.
 //!
 //! A value is kept with its multiplicity, and is removed when that reaches zero. So the aggregate
 //! can be computed again after any deletion. Memory grows with the number of distinct values, which
-//! is why plans with only accumulable aggregates do not use this.
+//! is why plans with only accumulable aggregates do not use this. An accumulable aggregate with
+//! DISTINCT adds a value to its counters when it appears, and takes it away when it disappears. Only
+//! lists are computed from all values after each change.
 //!
 //! ```text
 //! min(v) of one group
@@ -14,20 +16,20 @@
 //! 3     -3          {7: 1}          -3 +7
 //! ```
 
+use super::statistics::{Frequencies, Ranking};
+use super::values::{Value, Values};
 use super::{GroupOutput, LastOutput, compose, negative_group};
 use crate::footprint::{Footprint, NegativeCounter};
 use crate::render::accum::{Accum, AccumPlan};
-use crate::render::groups::{ENTRY_BYTES, GroupLogic, kept_row_bytes, maintain};
+use crate::render::groups::{ENTRY_BYTES, GroupLogic, maintain};
 use crate::render::ok_err::{Changes, row_by_row};
 use crate::render::row_mfp::RowMfp;
 use crate::types::*;
-use plan::agg::{AggregateFunc, ReductionKind};
+use plan::agg::{AggregateFunc, ReductionKind, Statistic};
 use plan::lir::ReducePlan;
 use plan::{AggregateExpr, Mfp, ScalarExpr, guarded};
 use repr::{Datum, Row, RowArena, RowPacker, SqlError, SqlType};
-use smallvec::SmallVec;
-use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::rc::Rc;
 
 pub fn reduce<'s>(
     rows: Rows<'s>,
@@ -36,9 +38,11 @@ pub fn reduce<'s>(
     footprint: &Footprint,
     name: &str,
 ) -> (Rows<'s>, Vec<Rows<'s>>) {
-    let (parts, args) = Part::split(&plan.aggregates);
+    let aggregates = &plan.aggregates;
+    let parts = (0..aggregates.len()).map(|i| Part::new(&aggregates[i], &aggregates[..i]));
     let key_arity = plan.group_key.len();
-    let exprs: Vec<ScalarExpr> = plan.group_key.iter().chain(&args).cloned().collect();
+    let args = aggregates.iter().map(|aggregate| &aggregate.expr);
+    let exprs: Vec<ScalarExpr> = plan.group_key.iter().chain(args).cloned().collect();
     let mut evaluate = RowMfp::new(&compose(input, &exprs), &[input.input_arity]);
     let mut packer = RowPacker::new();
     let name_of_keys = format!("{name} (keys)");
@@ -63,8 +67,7 @@ pub fn reduce<'s>(
         }
     });
     let logic = Sets {
-        parts,
-        args: args.len(),
+        parts: parts.collect(),
         output: GroupOutput::new(plan),
         negative_counter: footprint.negative_counter(),
         kept: 0,
@@ -78,71 +81,189 @@ pub fn reduce<'s>(
     (oks, vec![row_errs, errs])
 }
 
-/// What one aggregate keeps, and which of the row's arguments it uses.
+/// How one aggregate is maintained.
 enum Part {
-    /// Counters; arguments `first..first + plan.args().count()`.
-    Sum {
-        plan: AccumPlan,
-        first: usize,
+    Sum(AccumPlan),
+    /// Counters over the distinct values.
+    DistinctSum(AccumPlan),
+    Least,
+    Greatest,
+    /// A percentile, or the value at a place.
+    Ranked {
+        statistic: Rc<Statistic>,
+        /// The aggregate that has the sorted records: this one, or an earlier one.
+        ranking: usize,
+        is_shared: bool,
     },
-    /// Counters over the distinct values of one argument.
-    DistinctSum {
-        plan: AccumPlan,
-        arg: usize,
-    },
-    Least {
-        arg: usize,
-    },
-    Greatest {
-        arg: usize,
-    },
-    List {
-        aggregate: AggregateExpr,
-        arg: usize,
-    },
+    Mode(Statistic),
+    List(AggregateExpr),
 }
 
 impl Part {
-    /// One part per aggregate, and the expressions to evaluate per row for all of them.
-    fn split(aggregates: &[AggregateExpr]) -> (Vec<Part>, Vec<ScalarExpr>) {
-        let mut args = vec![];
-        let mut parts = vec![];
-        for aggregate in aggregates {
-            let first = args.len();
-            let part = match (aggregate.func.kind(), aggregate.distinct, &aggregate.func) {
-                (ReductionKind::Accumulable, distinct, _) => {
-                    let plan = AccumPlan::new(std::slice::from_ref(aggregate));
-                    if distinct {
-                        Part::DistinctSum { plan, arg: first }
-                    } else {
-                        Part::Sum { plan, first }
+    fn new(aggregate: &AggregateExpr, earlier: &[AggregateExpr]) -> Part {
+        match (&aggregate.func, aggregate.distinct) {
+            // Padded text is compared without its padding, unlike the kept values.
+            (AggregateFunc::Min(SqlType::Char(_)) | AggregateFunc::Max(SqlType::Char(_)), _) => {
+                Part::List(aggregate.clone())
+            }
+            (AggregateFunc::Min(_), _) => Part::Least,
+            (AggregateFunc::Max(_), _) => Part::Greatest,
+            (AggregateFunc::OrderStatistic(mode @ Statistic::Mode { .. }, _), false) => {
+                Part::Mode(mode.clone())
+            }
+            (AggregateFunc::OrderStatistic(statistic, _), false) => {
+                let shared = earlier.iter().position(|e| sort_alike(e, aggregate));
+                Part::Ranked {
+                    statistic: Rc::new(statistic.clone()),
+                    ranking: shared.unwrap_or(earlier.len()),
+                    is_shared: shared.is_some(),
+                }
+            }
+            (func, distinct) if func.kind() == ReductionKind::Accumulable => {
+                let plan = AccumPlan::new(std::slice::from_ref(aggregate));
+                if distinct {
+                    Part::DistinctSum(plan)
+                } else {
+                    Part::Sum(plan)
+                }
+            }
+            _ => Part::List(aggregate.clone()),
+        }
+    }
+
+    /// Of a group without rows.
+    fn state(&self) -> AggregateState {
+        match self {
+            Part::Sum(_) => AggregateState::Sum(Accum::default()),
+            Part::DistinctSum(_) => AggregateState::Distinct(Box::default()),
+            Part::Least | Part::Greatest => AggregateState::Values(Values::default()),
+            Part::Ranked { .. } => AggregateState::Ranking(Ranking::default()),
+            Part::Mode(_) => AggregateState::Frequencies(Frequencies::default()),
+            Part::List(_) => AggregateState::List(Values::default(), 0),
+        }
+    }
+
+    /// Returns the change in bytes used by the kept values.
+    fn apply(&self, kept: &mut AggregateState, arg: Datum<'_>, diff: WideDiff) -> isize {
+        match (self, kept) {
+            (Part::Sum(plan), AggregateState::Sum(accum)) => add(plan, accum, arg, diff),
+            (Part::List(_), AggregateState::List(values, bytes)) => {
+                let more = values.change(Value::new(arg), diff);
+                *bytes = bytes.saturating_add_signed(more);
+                more
+            }
+            (Part::List(_), AggregateState::TooMuch) => 0,
+            _ if arg.is_null() => 0,
+            (Part::Least | Part::Greatest, AggregateState::Values(values)) => {
+                values.change(Value::new(arg), diff)
+            }
+            (Part::DistinctSum(plan), AggregateState::Distinct(distinct)) => {
+                let (values, accum) = &mut **distinct;
+                let value = Value::new(arg);
+                let before = values.first_equal_to(&value);
+                let mut bytes = values.change(value.clone(), diff);
+                let after = values.first_equal_to(&value);
+                if before != after {
+                    for (value, diff) in [(before, -WideDiff::ONE), (after, WideDiff::ONE)] {
+                        bytes += value.map_or(0, |value| add(plan, accum, value.datum(), diff));
                     }
                 }
-                // Padded text is compared without its padding, unlike the kept values.
-                (
-                    ReductionKind::Hierarchical,
-                    _,
-                    AggregateFunc::Min(SqlType::Char(_)) | AggregateFunc::Max(SqlType::Char(_)),
-                )
-                | (ReductionKind::Basic, _, _) => Part::List {
-                    aggregate: aggregate.clone(),
-                    arg: first,
+                bytes
+            }
+            (
+                Part::Ranked {
+                    statistic,
+                    is_shared,
+                    ..
                 },
-                (ReductionKind::Hierarchical, _, AggregateFunc::Min(_)) => {
-                    Part::Least { arg: first }
+                AggregateState::Ranking(ranking),
+            ) => {
+                let counts = !is_shared && statistic.value_in(arg).is_some();
+                if counts {
+                    ranking.change(statistic, arg, diff)
+                } else {
+                    0
                 }
-                (ReductionKind::Hierarchical, _, _) => Part::Greatest { arg: first },
-            };
-            parts.push(part);
-            args.push(aggregate.expr.clone());
+            }
+            (Part::Mode(mode), AggregateState::Frequencies(frequencies)) => {
+                (mode.value_in(arg)).map_or(0, |_| frequencies.change(arg, diff))
+            }
+            _ => unreachable!("parts and what they keep are made together"),
         }
-        (parts, args)
     }
+
+    /// Appends the value of aggregate number `own`.
+    fn finish(
+        &self,
+        own: usize,
+        states: &mut [AggregateState],
+        packer: &mut RowPacker,
+    ) -> Result<(), SqlError> {
+        let holder = match self {
+            Part::Ranked { ranking, .. } => *ranking,
+            _ => own,
+        };
+        match (self, &mut states[holder]) {
+            (Part::Sum(plan), AggregateState::Sum(accum)) => plan.finish(accum, packer)?,
+            (Part::DistinctSum(plan), AggregateState::Distinct(distinct)) => {
+                plan.finish(&distinct.1, packer)?
+            }
+            (Part::Least, AggregateState::Values(values)) => {
+                packer.push(values.present().next().map(Value::datum).into())
+            }
+            (Part::Greatest, AggregateState::Values(values)) => {
+                packer.push(values.present().next_back().map(Value::datum).into())
+            }
+            (Part::Ranked { statistic, .. }, AggregateState::Ranking(ranking)) => {
+                packer.push(ranking.value(own, statistic)?)
+            }
+            (Part::Mode(mode), AggregateState::Frequencies(frequencies)) => {
+                let record = frequencies.mode(*mode == Statistic::Mode { backwards: true });
+                packer.push(record.and_then(|record| mode.value_in(record)).into())
+            }
+            (Part::List(aggregate), AggregateState::List(values, _)) => {
+                let arena = RowArena::new();
+                let values = values.iter();
+                let values: Vec<(Datum<'_>, repr::Diff)> = values
+                    .map(|(value, count)| Ok((value.datum(), count.count()?)))
+                    .collect::<Result<_, SqlError>>()?;
+                packer.push(guarded(|| aggregate.eval(values, &arena))?);
+            }
+            (Part::List(_), AggregateState::TooMuch) => return Err(plan::agg::too_large()),
+            _ => unreachable!("parts and what they keep are made together"),
+        }
+        Ok(())
+    }
+}
+
+/// Whether two aggregates keep the same records in the same order.
+fn sort_alike(one: &AggregateExpr, other: &AggregateExpr) -> bool {
+    let (AggregateFunc::OrderStatistic(a, _), AggregateFunc::OrderStatistic(b, _)) =
+        (&one.func, &other.func)
+    else {
+        return false;
+    };
+    let is_same_order = match (a, b) {
+        (Statistic::Percentile(_), Statistic::Percentile(_)) => true,
+        (Statistic::Nth { order: a, .. }, Statistic::Nth { order: b, .. }) => a == b,
+        _ => false,
+    };
+    is_same_order && one.expr == other.expr && one.distinct == other.distinct
+}
+
+/// Adds a value to counters, and returns the change in their bytes. Counters that are zero have
+/// none, so a group leaves none behind.
+fn add(plan: &AccumPlan, accum: &mut Accum, value: Datum<'_>, diff: WideDiff) -> isize {
+    let before = accum.heap_bytes();
+    plan.add_row(&[value], diff, accum);
+    if accum.is_zero() {
+        *accum = Accum::default();
+    }
+    accum.heap_bytes() as isize - before as isize
 }
 
 struct Sets {
     parts: Vec<Part>,
-    args: usize,
     output: GroupOutput,
     negative_counter: NegativeCounter,
     /// Bytes of the values kept in all groups.
@@ -164,187 +285,29 @@ struct State {
 
 enum AggregateState {
     Sum(Accum),
-    Values(BTreeMap<Value, WideDiff>),
+    Distinct(Box<(Values, Accum)>),
+    Values(Values),
+    Ranking(Ranking),
+    Frequencies(Frequencies),
     /// With the bytes used by the values.
-    List(BTreeMap<Value, WideDiff>, usize),
+    List(Values, usize),
     /// More than fits in one value of the aggregate. Used only where values are not removed later.
     TooMuch,
 }
 
-/// A packed datum, ordered like its SQL type.
-pub struct Value(pub Row);
-
-impl Value {
-    fn datum(&self) -> Datum<'_> {
-        self.0.iter().next().expect("a value is one datum")
-    }
-}
-
-impl Ord for Value {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.datum()
-            .cmp(&other.datum())
-            .then_with(|| self.0.cmp(&other.0))
-    }
-}
-
-impl PartialOrd for Value {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Value {
-    fn eq(&self, other: &Self) -> bool {
-        self.0 == other.0
-    }
-}
-
-impl Eq for Value {}
-
 impl Sets {
-    /// Returns the change in bytes used by the kept values.
-    fn apply_part(
-        part: &Part,
-        kept: &mut AggregateState,
-        args: &[Datum<'_>],
-        diff: WideDiff,
-    ) -> isize {
-        match (part, kept) {
-            (Part::Sum { plan, first }, AggregateState::Sum(accum)) => {
-                let mut slots: SmallVec<[i128; 8]> = SmallVec::from_elem(0, plan.slots());
-                let args = |i: usize| args[*first + i];
-                let complete = plan.accumulate(args, diff, &mut slots);
-                accum.add(&Accum::from_slots(&slots));
-                if !complete {
-                    accum.add(&plan.large(args, diff));
-                }
-                0
-            }
-            (
-                Part::Least { arg } | Part::Greatest { arg } | Part::DistinctSum { arg, .. },
-                AggregateState::Values(values),
-            ) => {
-                if args[*arg].is_null() {
-                    0
-                } else {
-                    keep(values, args[*arg], diff)
-                }
-            }
-            (Part::List { arg, .. }, AggregateState::List(values, bytes)) => {
-                let more = keep(values, args[*arg], diff);
-                *bytes = bytes.saturating_add_signed(more);
-                more
-            }
-            (Part::List { .. }, AggregateState::TooMuch) => 0,
-            (
-                _,
-                AggregateState::Sum(_)
-                | AggregateState::Values(_)
-                | AggregateState::List(..)
-                | AggregateState::TooMuch,
-            ) => {
-                unreachable!("parts and what they keep are made together")
-            }
-        }
-    }
-
-    fn finish(&mut self, state: &State) -> Result<Row, SqlError> {
+    fn finish(&mut self, state: &mut State) -> Result<Row, SqlError> {
         let packer = &mut self.output.packer;
         packer.clear();
-        let mut least: Option<SqlError> = None;
-        for (part, kept) in self.parts.iter().zip(&state.parts) {
-            if let Err(error) = Self::finish_part(part, kept, packer)
-                && least.as_ref().is_none_or(|l| error < *l)
-            {
-                least = Some(error);
-            }
-        }
-        least.map_or_else(|| Ok(packer.finish_row()), Err)
+        let parts = self.parts.iter().enumerate();
+        let errors = parts.filter_map(|(i, part)| part.finish(i, &mut state.parts, packer).err());
+        errors.min().map_or_else(|| Ok(packer.finish_row()), Err)
     }
 
-    fn finish_part(
-        part: &Part,
-        kept: &AggregateState,
-        packer: &mut RowPacker,
-    ) -> Result<(), SqlError> {
-        match (part, kept) {
-            (Part::Sum { plan, .. }, AggregateState::Sum(accum)) => plan.finish(accum, packer)?,
-            (Part::DistinctSum { plan, .. }, AggregateState::Values(values)) => {
-                let mut slots = vec![0; plan.slots()];
-                let mut large = Accum::default();
-                let mut last = None;
-                for value in present(values).map(|(value, _)| value.datum()) {
-                    // Values that are equal but not identical are adjacent, and count once.
-                    if last != Some(value) {
-                        if !plan.accumulate(|_| value, WideDiff::ONE, &mut slots) {
-                            large.add(&plan.large(|_| value, WideDiff::ONE));
-                        }
-                        last = Some(value);
-                    }
-                }
-                large.add(&Accum::from_slots(&slots));
-                plan.finish(&large, packer)?;
-            }
-            (Part::Least { .. }, AggregateState::Values(values)) => {
-                push_value(packer, present(values).next())
-            }
-            (Part::Greatest { .. }, AggregateState::Values(values)) => {
-                push_value(packer, present(values).next_back())
-            }
-            (Part::List { aggregate, .. }, AggregateState::List(values, _)) => {
-                let arena = RowArena::new();
-                let values = values.iter();
-                let values: Vec<(Datum<'_>, repr::Diff)> = values
-                    .map(|(value, count)| Ok((value.datum(), count.count()?)))
-                    .collect::<Result<_, SqlError>>()?;
-                packer.push(guarded(|| aggregate.eval(values, &arena))?);
-            }
-            (Part::List { .. }, AggregateState::TooMuch) => return Err(plan::agg::too_large()),
-            (
-                _,
-                AggregateState::Sum(_)
-                | AggregateState::Values(_)
-                | AggregateState::List(..)
-                | AggregateState::TooMuch,
-            ) => {
-                unreachable!("parts and what they keep are made together")
-            }
-        }
-        Ok(())
+    /// The memory of a group's states, without their values.
+    fn state_bytes(&self) -> usize {
+        self.parts.len() * size_of::<AggregateState>()
     }
-}
-
-/// Returns the change in bytes used by the values.
-fn keep(values: &mut BTreeMap<Value, WideDiff>, datum: Datum<'_>, diff: WideDiff) -> isize {
-    use std::collections::btree_map::Entry;
-    let value = Value(Row::pack_slice(&[datum]));
-    let bytes = kept_row_bytes(&value.0) as isize;
-    match values.entry(value) {
-        Entry::Vacant(entry) => {
-            entry.insert(diff);
-            bytes
-        }
-        Entry::Occupied(mut entry) => {
-            *entry.get_mut() += diff;
-            if *entry.get() == WideDiff::ZERO {
-                entry.remove();
-                return -bytes;
-            }
-            0
-        }
-    }
-}
-
-/// The values with a positive multiplicity, in order.
-fn present(
-    values: &BTreeMap<Value, WideDiff>,
-) -> impl DoubleEndedIterator<Item = (&Value, &WideDiff)> {
-    values.iter().filter(|(_, count)| count.is_present())
-}
-
-fn push_value(packer: &mut RowPacker, entry: Option<(&Value, &WideDiff)>) {
-    packer.push(entry.map_or(Datum::Null, |(value, _)| value.datum()));
 }
 
 impl GroupLogic for Sets {
@@ -362,23 +325,13 @@ impl GroupLogic for Sets {
     fn apply(&mut self, state: &mut State, ((_, args), _, diff): KeyedUpdate) {
         state.rows += diff;
         if state.parts.is_empty() {
-            state.parts.extend(self.parts.iter().map(|part| match part {
-                Part::Sum { .. } => AggregateState::Sum(Accum::default()),
-                Part::DistinctSum { .. } | Part::Least { .. } | Part::Greatest { .. } => {
-                    AggregateState::Values(BTreeMap::new())
-                }
-                Part::List { .. } => AggregateState::List(BTreeMap::new(), 0),
-            }));
+            state.parts = self.parts.iter().map(Part::state).collect();
+            self.kept += self.state_bytes();
         }
-        let args: SmallVec<[Datum<'_>; 8]> = args.iter().collect();
-        debug_assert_eq!(args.len(), self.args);
-        for (part, kept) in self.parts.iter().zip(&mut state.parts) {
-            self.kept = self
-                .kept
-                .saturating_add_signed(Self::apply_part(part, kept, &args, diff));
+        for ((part, kept), arg) in self.parts.iter().zip(&mut state.parts).zip(&args) {
+            self.kept = self.kept.saturating_add_signed(part.apply(kept, arg, diff));
             // The limit applies to the value that is built from the list.
-            if let (Part::List { aggregate, .. }, AggregateState::List(values, bytes)) =
-                (part, &*kept)
+            if let (Part::List(aggregate), AggregateState::List(values, bytes)) = (part, &*kept)
                 && bytes.saturating_sub(values.len() * ENTRY_BYTES) > self.list_bytes_max
                 && aggregate.func.collects()
             {
@@ -397,6 +350,9 @@ impl GroupLogic for Sets {
         };
         self.output
             .change(key, &mut state.last_output, now, time, out);
+        if Self::is_removable(state) {
+            self.kept -= self.state_bytes();
+        }
     }
 
     fn kept_bytes(&self) -> usize {
@@ -410,6 +366,9 @@ impl GroupLogic for Sets {
                 AggregateState::Values(values) | AggregateState::List(values, _) => {
                     values.is_empty()
                 }
+                AggregateState::Distinct(distinct) => distinct.0.is_empty(),
+                AggregateState::Ranking(ranking) => ranking.is_empty(),
+                AggregateState::Frequencies(frequencies) => frequencies.is_empty(),
                 AggregateState::TooMuch => false,
             })
     }

@@ -1,7 +1,7 @@
 //! What aggregates and windows compute from values that were collected first.
 
-pub(super) mod fraction;
+pub(crate) mod fraction;
 pub(super) mod hypothetical;
-pub(super) mod ordered;
+pub(crate) mod ordered;
 pub(super) mod reach;
 pub(super) mod regression;

@@ -41,7 +41,7 @@ pub(crate) fn sorted<'a>(records: Datum<'a>, order: &str) -> Vec<Vec<Datum<'a>>>
     rows
 }
 
-pub(super) fn compare(left: &[Datum<'_>], right: &[Datum<'_>], order: &str) -> Ordering {
+pub(crate) fn compare(left: &[Datum<'_>], right: &[Datum<'_>], order: &str) -> Ordering {
     for (i, code) in order.as_bytes().chunks_exact(2).enumerate() {
         let (l, r) = (left[i], right[i]);
         let ordering = match (l.is_null(), r.is_null()) {

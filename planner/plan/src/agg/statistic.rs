@@ -1,0 +1,96 @@
+//! Order statistics: percentiles, the mode, and the value at a place in an order.
+//!
+//! Each means what a scalar function makes of `array_agg` of the same argument, a record of sort
+//! keys and value. As an aggregate of its own it needs no array, so a dataflow can keep the records
+//! sorted and look at one or two of them after a change.
+
+use crate::scalar::func::aggregate::{fraction, ordered};
+use repr::{Datum, RowArena, SqlError};
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+use std::cmp::Ordering;
+
+/// Which of a group's values is asked for.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Statistic {
+    Percentile(Percentile),
+    /// `mode()`: of the most frequent values the least, or with `backwards` the greatest.
+    Mode {
+        backwards: bool,
+    },
+    /// `(array_agg(x ORDER BY ..))[index + 1]`. `order` has two letters for each sort key, as the
+    /// function `array_ordered` takes it.
+    Nth {
+        order: String,
+        index: u32,
+    },
+}
+
+/// `percentile_cont` or `percentile_disc` at one fraction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Percentile {
+    /// The bits of a float from 0 to 1.
+    pub fraction: u64,
+    pub continuous: bool,
+    pub backwards: bool,
+}
+
+impl Percentile {
+    /// The positions of the two values between which it lies, among `count` ascending ones.
+    pub fn positions(self, count: u64) -> [u64; 2] {
+        let (positions, _) = fraction::place(f64::from_bits(self.fraction), self.continuous, count);
+        positions.map(|at| if self.backwards { count - 1 - at } else { at })
+    }
+
+    /// The percentile of `count` values, given those at its positions.
+    ///
+    /// # Errors
+    /// If two intervals are too far apart.
+    pub fn between(self, count: u64, values: [Datum<'_>; 2]) -> Result<Datum<'_>, SqlError> {
+        let (_, share) = fraction::place(f64::from_bits(self.fraction), self.continuous, count);
+        fraction::interpolate(values, share)
+    }
+}
+
+impl Statistic {
+    /// The value in an argument; `None` if the argument does not count.
+    pub fn value_in<'a>(&self, record: Datum<'a>) -> Option<Datum<'a>> {
+        let Datum::Record(record) = record else {
+            return None;
+        };
+        let value = record.iter().last();
+        value.filter(|value| matches!(self, Statistic::Nth { .. }) || !value.is_null())
+    }
+
+    /// Compares two arguments by their sort keys. Where it sees no difference, they are in the
+    /// order of `array_agg`.
+    pub fn compare_keys(&self, left: Datum<'_>, right: Datum<'_>) -> Ordering {
+        let Statistic::Nth { order, .. } = self else {
+            return Ordering::Equal;
+        };
+        let left: SmallVec<[Datum<'_>; 4]> = left.unwrap_record().iter().collect();
+        let right: SmallVec<[Datum<'_>; 4]> = right.unwrap_record().iter().collect();
+        ordered::compare(&left, &right, order)
+    }
+
+    /// What it means, given `array_agg` of the arguments.
+    pub(super) fn of_array<'a>(
+        &self,
+        array: Datum<'a>,
+        arena: &'a RowArena,
+    ) -> Result<Datum<'a>, SqlError> {
+        match self {
+            Statistic::Percentile(percentile) => {
+                let at = Datum::Float64(f64::from_bits(percentile.fraction));
+                let args = [array, at, Datum::Bool(percentile.backwards)];
+                fraction::at_fractions(&args, percentile.continuous, arena)
+            }
+            Statistic::Mode { backwards } => Ok(fraction::mode(array, *backwards)),
+            Statistic::Nth { order, index } => {
+                let records = ordered::sorted(array, order);
+                let record = records.get(*index as usize);
+                Ok(record.and_then(|r| r.last().copied()).into())
+            }
+        }
+    }
+}
