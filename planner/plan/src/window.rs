@@ -10,10 +10,12 @@
 
 mod accumulate;
 mod frame;
+mod prefix;
 mod run;
 
 pub(crate) use accumulate::aggregate;
 pub use frame::{comparable, offset};
+pub use prefix::Prefix;
 pub use run::{Evaluation, Partition, Spec};
 
 use crate::agg::AggregateFunc;

@@ -6,17 +6,17 @@
 
 use super::bits::integer;
 use super::{AggregateFunc, Counter, Counters, ReductionKind};
-use repr::{Datum, Diff, Numeric, RowArena, SqlError};
+use repr::{Datum, Diff, Numeric, Row, RowArena, SqlError};
 
 /// The state of one aggregate over one group or frame.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Accumulator {
     /// Of the values that are not NULL.
     count: i128,
     sums: Sums,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 enum Sums {
     None,
     /// Of integers, or of booleans as 0 and 1.
@@ -69,6 +69,20 @@ impl Accumulator {
         }
     }
 
+    /// True only if both states give the same value, whatever values are added to both.
+    pub fn is_equivalent(&self, other: &Accumulator, func: &AggregateFunc) -> bool {
+        // The value of these does not tell all that matters later.
+        let hides_state = matches!(
+            func,
+            AggregateFunc::Spread { .. }
+                | AggregateFunc::SpreadDecimal { .. }
+                | AggregateFunc::ExactFloat(_)
+        );
+        let arena = RowArena::new();
+        let bytes = |sums: &Accumulator| Some(Row::pack_slice(&[sums.value(func, &arena).ok()?]));
+        self == other || !hides_state && bytes(self).is_some_and(|own| bytes(other) == Some(own))
+    }
+
     #[inline]
     pub fn heap_bytes(&self) -> usize {
         match &self.sums {
@@ -113,7 +127,7 @@ impl Accumulator {
 mod tests {
     use super::*;
     use crate::agg::Spread;
-    use repr::{Decimal, Interval, Row, SqlType};
+    use repr::{Decimal, Interval, SqlType};
 
     #[test]
     fn merged_and_reduced_states_agree_with_the_interpreter() {

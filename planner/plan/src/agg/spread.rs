@@ -66,7 +66,7 @@ pub(super) fn float<'a>(
 }
 
 /// What is known of the values so far.
-#[derive(Default)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) struct Float {
     count: f64,
     sum: f64,

@@ -14,6 +14,7 @@ use std::collections::VecDeque;
 pub(super) type Values<'v, 'a> = &'v dyn Fn(usize) -> Datum<'a>;
 
 /// What is known of the values in the parts of a frame. NULLs do not count.
+#[derive(Clone)]
 pub(super) enum FrameState {
     Sums(Accumulator),
     /// For each part the best value, the best of those behind it, and so on.
@@ -29,6 +30,7 @@ pub(super) enum FrameState {
 }
 
 /// An exact sum of floats of either width.
+#[derive(Clone)]
 pub(super) struct Floats(Accumulator);
 
 /// The aggregate of a frame's values, which come in the order of the window. `moves`: see
@@ -68,6 +70,35 @@ impl FrameState {
             AggregateFunc::SpreadFloat(_) if !moves => FrameState::Spread(Float::default()),
             // It is slow for some, but right for all.
             _ => FrameState::Reread,
+        }
+    }
+
+    /// Takes in a value that never leaves. Not for the states that read values again by position.
+    pub fn push(&mut self, func: &AggregateFunc, value: Datum<'_>) -> Result<(), SqlError> {
+        self.change(func, 0, 0, &|_| value, true)
+    }
+
+    /// True only if two states that were made by [`FrameState::push`] have the same value, whatever
+    /// else both take in.
+    pub fn is_equivalent(&self, other: &FrameState, func: &AggregateFunc) -> bool {
+        match (self, other) {
+            (FrameState::Sums(own), FrameState::Sums(other)) => own.is_equivalent(other, func),
+            (FrameState::Float32(own), FrameState::Float32(other)) => {
+                own.map(f32::to_bits) == other.map(f32::to_bits)
+            }
+            (FrameState::Float64(own), FrameState::Float64(other)) => {
+                own.map(f64::to_bits) == other.map(f64::to_bits)
+            }
+            (FrameState::Spread(own), FrameState::Spread(other)) => own == other,
+            (_, _) => false,
+        }
+    }
+
+    /// Approximate bytes that a state made by [`FrameState::push`] has allocated.
+    pub fn heap_bytes(&self) -> usize {
+        match self {
+            FrameState::Sums(sums) => sums.heap_bytes(),
+            _ => 0,
         }
     }
 

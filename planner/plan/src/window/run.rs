@@ -2,6 +2,7 @@
 
 use super::accumulate::FrameState;
 use super::frame::{Edges, Parts, Range, parts};
+use super::prefix::{Prefix, Summary};
 use super::{Exclude, FrameUnits, Operand, WindowExpr, WindowFunc, bucket, compare_keys, nth};
 use crate::mir::ColumnOrder;
 use repr::{Datum, Row, RowArena, RowPacker, RowRef, SqlError, SqlState};
@@ -52,6 +53,8 @@ struct Function {
     value: Option<Row>,
     /// The number of buckets, and the first position that has one.
     buckets: Option<(usize, i32)>,
+    /// Of the rows before position 0.
+    before: Summary,
 }
 
 /// A partition as functions see it.
@@ -129,6 +132,22 @@ impl Evaluation {
             peers: spec.functions.iter().any(needs_peers).then(Peers::default),
             functions: functions.collect(),
         }
+    }
+
+    /// For a slice of a partition: `prefix` stands for the rows before it, and values are computed
+    /// from position `first` of the slice on. They are those of the whole partition at positions
+    /// that read no row behind the slice, and those before it only as [`Prefix`] describes.
+    pub fn resume(spec: Spec<'_>, prefix: Prefix, first: usize) -> Evaluation {
+        let mut evaluation = Evaluation::new(spec);
+        evaluation.next = first;
+        for (function, summary) in evaluation.functions.iter_mut().zip(prefix.0) {
+            if let Summary::State(state) = summary {
+                function.accumulator = Some(state);
+            } else {
+                function.before = summary;
+            }
+        }
+        evaluation
     }
 
     /// Appends the functions' values at the next position to a row; false if the steps end before,
@@ -248,10 +267,11 @@ impl Function {
             argument(expr, n).map(|operand| view.value(operand, position))
         };
         let fraction = |part: usize, whole: usize| Datum::Float64(part as f64 / whole as f64);
+        let number = |place: usize| Datum::Int64((self.before.count() + place) as i64 + 1);
         let datum = match &expr.func {
-            WindowFunc::RowNumber => Datum::Int64(position as i64 + 1),
-            WindowFunc::Rank => Datum::Int64(peers.0 as i64 + 1),
-            WindowFunc::DenseRank => Datum::Int64(view.peers.current as i64 + 1),
+            WindowFunc::RowNumber => number(position),
+            WindowFunc::Rank => number(peers.0),
+            WindowFunc::DenseRank => number(view.peers.current),
             WindowFunc::PercentRank if count == 1 => Datum::Float64(0.0),
             WindowFunc::PercentRank => fraction(peers.0, count - 1),
             WindowFunc::CumeDist => fraction(peers.1, count),
@@ -300,9 +320,17 @@ impl Function {
                         n => Some(nth(n.unwrap_int32())?),
                     },
                 };
-                match wanted.and_then(|n| nth_of(&self.parts, n)) {
-                    None => Datum::Null,
-                    Some(place) => value(0, place)?,
+                let wanted = if let Summary::Ahead(rows) = &self.before {
+                    Some(*rows)
+                } else {
+                    wanted
+                };
+                match (wanted.and_then(|n| nth_of(&self.parts, n)), &self.before) {
+                    (_, Summary::Found(known)) | (None, Summary::Last(Some(known))) => {
+                        known.column(0)
+                    }
+                    (None, _) => Datum::Null,
+                    (Some(place), _) => value(0, place)?,
                 }
             }
             WindowFunc::Aggregate(func) => {
@@ -312,6 +340,7 @@ impl Function {
                     let arena = RowArena::new();
                     if let Some(accumulator) = &self.accumulator {
                         let value = accumulator.value(func, &self.parts, &values, &arena)?;
+                        let value = self.before.complete(func, value);
                         self.value = Some(Row::pack_slice(&[value]));
                     }
                 }
