@@ -30,7 +30,9 @@ use differential_dataflow::operators::arrange::ShutdownButton;
 use differential_dataflow::trace::TraceReader;
 use import::Gate;
 use ok_err::{Changes, row_by_row, union};
-use plan::lir::{Dataflow, Export, ExportKind, IndexImport, KeyValPermutation, Node, SourceImport};
+use plan::lir::{
+    Dataflow, Export, ExportKind, IndexImport, KeyValPermutation, Node, SourceImport, WindowPlan,
+};
 use plan::mir::Id;
 use plan::{Mfp, ScalarExpr};
 use repr::{Diff, GlobalId, Row, ShardId, SqlError};
@@ -390,7 +392,15 @@ impl<'s> Context<'s> {
     /// evaluate it themselves.
     fn render_below_mfp(&mut self, node: &Node) -> Result<(Bundle<'s>, Option<Mfp>), RenderError> {
         match node {
-            Node::Mfp { input, mfp } => Ok((self.render(input)?, Some(mfp.clone()))),
+            Node::Mfp { input, mfp } => {
+                let bundle = if let Node::Window { input, plan } = &**input {
+                    let (rows, errs) = self.window(input, plan, Some(mfp))?;
+                    Bundle::from_rows(rows, union(self.scope, errs))
+                } else {
+                    self.render(input)?
+                };
+                Ok((bundle, Some(mfp.clone())))
+            }
             other => Ok((self.render(other)?, None)),
         }
     }
@@ -510,13 +520,25 @@ impl<'s> Context<'s> {
             }
             Node::ArrangeBy { input, keys, arity } => self.arrange_by(input, keys, *arity),
             Node::Window { input, plan } => {
-                let (rows, mut errs) = self.rows(input)?;
-                let name = self.operator_name("window");
-                let (rows, window_errs) = window::window(rows, plan, &self.footprint, &name);
-                errs.extend(window_errs);
+                let (rows, errs) = self.window(input, plan, None)?;
                 Ok(Bundle::from_rows(rows, union(self.scope, errs)))
             }
         }
+    }
+
+    /// The rows of a Window node, and its errors. Rows that the MFP `above` drops may be missing,
+    /// so the caller has to apply it.
+    fn window(
+        &mut self,
+        input: &Node,
+        plan: &WindowPlan,
+        above: Option<&Mfp>,
+    ) -> Result<(Rows<'s>, Vec<Rows<'s>>), RenderError> {
+        let (rows, mut errs) = self.rows(input)?;
+        let name = self.operator_name("window");
+        let (rows, window_errs) = window::window(rows, plan, above, &self.footprint, &name);
+        errs.extend(window_errs);
+        Ok((rows, errs))
     }
 
     /// The node's rows before the MFP at its top, and that MFP, unless it has to be an operator of
@@ -529,7 +551,11 @@ impl<'s> Context<'s> {
         if let Node::Mfp { input, mfp } = node
             && mfp.temporal.is_empty()
         {
-            let (rows, errs) = self.rows(input)?;
+            let (rows, errs) = if let Node::Window { input, plan } = &**input {
+                self.window(input, plan, Some(mfp))?
+            } else {
+                self.rows(input)?
+            };
             return Ok((rows, mfp.clone(), errs));
         }
         let (rows, errs) = self.rows(node)?;

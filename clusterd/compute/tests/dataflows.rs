@@ -621,6 +621,41 @@ fn dataflows_mean_what_their_plans_mean() {
     }
 }
 
+#[test]
+fn windows_follow_few_changes_of_large_partitions() {
+    const SPREAD: u64 = 12;
+    for (seed, (name, (node, arity))) in (1..).zip(windows::incremental_plans()) {
+        let sources = vec![(1, source(1, Mfp::identity(ARITY)))];
+        let dataflow = dataflow(100, sources, node, arity, &[0]);
+        let mut random = Random(seed);
+        let mut engine = replica(1 + (seed % 2) as usize);
+        let rows: Vec<_> = (0..130)
+            .map(|_| (row_among(&mut random, SPREAD), 1))
+            .collect();
+        let as_of = engine.commit(vec![(1, rows.clone())]);
+        engine.create(dataflow.clone(), as_of);
+        let mut tables = Tables::from([(1, rows)]);
+        for _ in 0..20 {
+            let rows = tables.get_mut(&1).unwrap();
+            let change = if random.below(2) == 0 {
+                let (row, _) = rows.swap_remove(random.below(rows.len() as u64) as usize);
+                (row, -1)
+            } else {
+                let row = row_among(&mut random, SPREAD);
+                rows.push((row.clone(), 1));
+                (row, 1)
+            };
+            let ts = engine.commit(vec![(1, vec![change])]);
+            let expected = lir_interpreter::content(&dataflow, &tables, ts);
+            assert!(
+                peeked(&mut engine, arity, ts) == expected,
+                "{name}, seed {seed}, at {ts}"
+            );
+        }
+        engine.replica.shutdown();
+    }
+}
+
 /// A replica with empty tables.
 fn replica(workers: usize) -> Engine {
     let engine = Engine::new(ReplicaConfig {

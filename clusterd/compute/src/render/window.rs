@@ -1,4 +1,4 @@
-//! Window functions: a partition in which rows have changed is computed again, and the differences
+//! Window functions: the rows whose values may have changed are computed again, and the differences
 //! are emitted.
 //!
 //! A partition keeps its rows, sorted, and for each row the values that were last emitted. A window
@@ -14,34 +14,54 @@
 //! 2     +20        10 20 30    +(20, 2) -(30, 2) +(30, 3)
 //! ```
 //!
-//! A partition may have millions of rows. So it is computed in parts, between which other operators
-//! run: first its rows are listed, then each gets its values. If that fails, or the partition has
-//! more than `PARTITION_ROWS_MAX` rows, all its output is retracted and an error is emitted
-//! instead.
+//! What is computed of a partition is one of these:
 //!
-//! The computation is not incremental within a partition: one changed row costs as much as the
-//! whole partition. It does not suit large partitions that change often.
+//! * A slice around each changed row (`slice.rs`), if the functions read a limited distance
+//!   (`extent.rs`) and at most a summary of the rows before that.
+//! * Its first rows, if the consumer keeps only those up to some rank (`rank_limit.rs`).
+//! * Nothing, if all functions aggregate the whole partition and stay as they are (`totals.rs`).
+//! * All rows: for other functions, at the first load, when a large share of the rows has changed,
+//!   and when one of the other ways meets an error. So errors do not depend on the history.
+//!
+//! A partition may have millions of rows. So it is computed in parts, between which other operators
+//! run: first the rows of a slice are listed, then each gets its values. If that fails, or the
+//! partition has more than `PARTITION_ROWS_MAX` rows, all its output is retracted and an error is
+//! emitted instead.
+
+mod extent;
+mod partition;
+mod rank_limit;
+mod slice;
+#[cfg(test)]
+mod tests;
+mod totals;
+mod values;
 
 use crate::footprint::{Footprint, NegativeCounter};
-use crate::pace;
 use crate::render::arrange::split_rows;
-use crate::render::groups::{GroupLogic, kept_row_bytes, maintain};
+use crate::render::groups::{GroupLogic, maintain};
 use crate::render::ok_err::Changes;
 use crate::render::top_k::Ordered;
 use crate::types::*;
+use extent::Extent;
+use partition::{Ledger, Partition, Span, free};
 use plan::lir::{KeyValPermutation, WindowPlan};
 use plan::mir::ColumnOrder;
-use plan::window::{self, Evaluation, PARTITION_ROWS_MAX, Spec, partition_too_large};
-use plan::{ScalarExpr, guarded};
-use repr::{Diff, Row, RowPacker, RowRef, SqlError, SqlState};
-use std::collections::BTreeMap;
+use plan::window::{Prefix, Spec};
+use plan::{Mfp, ScalarExpr};
+use rank_limit::RankLimit;
+use repr::{Row, SqlError};
+use slice::{Coverage, Listing, Search};
+use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::rc::Rc;
+use values::Computation;
 
-/// The rows with the functions' values, and errors.
+/// The rows with the functions' values, and errors. Rows that the MFP `above` drops may be missing.
 pub fn window<'s>(
     rows: Rows<'s>,
     plan: &WindowPlan,
+    above: Option<&Mfp>,
     footprint: &Footprint,
     name: &str,
 ) -> (Rows<'s>, Vec<Rows<'s>>) {
@@ -53,277 +73,196 @@ pub fn window<'s>(
         key,
     };
     let (keyed, split_errs) = split_rows(rows, &split, false, name);
-    let logic = Windows {
-        order: plan.order_key.clone().into(),
-        plan: Rc::new(plan.clone()),
-        negative_counter: footprint.negative_counter(),
-        packer: RowPacker::new(),
-        kept: 0,
-    };
+    let logic = Windows::new(plan, above, footprint.negative_counter());
     let (oks, errs) = maintain(keyed, logic, footprint, name);
     (oks, vec![split_errs, errs])
 }
 
+/// Rows between two checkpoints. A change of a running aggregate looks at about as many.
+const CHECKPOINT_ROWS: usize = 32;
+/// If more than one in this many rows have changed, all rows cost less than the slices.
+const ROWS_PER_CHANGE_MIN: usize = 32;
+
 struct Windows {
-    plan: Rc<WindowPlan>,
+    shape: Shape,
     order: Rc<[ColumnOrder]>,
+    ledger: Ledger,
+}
+
+/// What is the same for all partitions.
+struct Shape {
+    plan: WindowPlan,
+    extent: Extent,
+    strategy: Strategy,
+    checkpoint_rows: usize,
+    rows_per_change_min: usize,
     negative_counter: NegativeCounter,
-    packer: RowPacker,
-    /// Bytes of the rows kept in all partitions, and of the values emitted for them.
-    kept: usize,
 }
 
-#[derive(Default)]
-struct Partition {
-    rows: PartitionRows,
-    error: Option<SqlError>,
-    /// Set while the partition is being computed.
-    work: Option<Box<Work>>,
-}
-
-type PartitionRows = BTreeMap<Rc<Ordered>, Entry>;
-
-#[derive(Default)]
-struct Entry {
-    count: WideDiff,
-    emitted: LastValues,
-}
-
-/// The values last emitted for a row, those of each copy.
-#[derive(Default, PartialEq)]
-enum LastValues {
-    #[default]
-    Nothing,
-    Once(Row),
-    Several(Vec<(Row, Diff)>),
-}
-
-impl LastValues {
-    fn new(mut values: Vec<(Row, Diff)>) -> LastValues {
-        match values.as_slice() {
-            [] => LastValues::Nothing,
-            [(_, 1)] => values
-                .pop()
-                .map_or(LastValues::Nothing, |(row, _)| LastValues::Once(row)),
-            _ => LastValues::Several(values),
-        }
-    }
-
-    fn bytes(&self) -> usize {
-        match self {
-            LastValues::Nothing => 0,
-            LastValues::Once(values) => values.heap_bytes(),
-            LastValues::Several(values) => {
-                let bytes =
-                    |(values, _): &(Row, Diff)| size_of::<(Row, Diff)>() + values.heap_bytes();
-                values.iter().map(bytes).sum()
-            }
-        }
-    }
+/// How a partition follows a few changes.
+enum Strategy {
+    /// With the prefix of no row.
+    Slices(Prefix),
+    Head(RankLimit),
+    Totals,
+    All,
 }
 
 /// The state of computing a partition.
-struct Work {
-    phase: Phase,
-    /// The last row for which the phase is over.
-    last: Option<Rc<Ordered>>,
-    /// The rows in order, each copy by itself.
-    positions: Vec<Rc<Ordered>>,
-    /// The values of the copies of the next row, as far as they have been computed.
-    values: Vec<(Row, Diff)>,
-}
-
 enum Phase {
-    Listing,
-    Computing(Evaluation),
-    /// The partition has an error instead of values.
-    Failed(SqlError),
+    Searching(Box<Search>),
+    Listing(Box<Listing>),
+    Computing(Box<Computation>),
+    /// These rows lose their values: because of an error, or because they are beyond a rank limit.
+    Retracting(Span, Option<SqlError>),
+    /// With the error that the partition has instead of values.
+    Done(Option<SqlError>),
 }
 
-/// The rows of a partition by position.
-struct Positions<'a>(&'a [Rc<Ordered>]);
-
-impl window::Partition for Positions<'_> {
-    fn count(&self) -> usize {
-        self.0.len()
-    }
-
-    fn row(&self, position: usize) -> RowRef<'_> {
-        self.0[position].row.as_ref()
+impl Shape {
+    fn spec(&self) -> Spec<'_> {
+        spec(&self.plan)
     }
 }
 
-impl Work {
-    fn new(phase: Phase, positions: Vec<Rc<Ordered>>) -> Box<Work> {
-        Box::new(Work {
-            phase,
-            last: None,
-            positions,
-            values: vec![],
-        })
-    }
-
-    /// The rows for which the phase is not over yet.
-    fn rest(&self) -> (Bound<Rc<Ordered>>, Bound<Rc<Ordered>>) {
-        let last = self.last.clone();
-        (
-            last.map_or(Bound::Unbounded, Bound::Excluded),
-            Bound::Unbounded,
-        )
+fn spec(plan: &WindowPlan) -> Spec<'_> {
+    Spec {
+        order_key: &plan.order_key,
+        functions: &plan.functions,
     }
 }
 
 impl Windows {
-    /// Lists the rows; false if the steps end before.
-    fn list(
-        &self,
-        rows: &PartitionRows,
-        work: &mut Work,
-        steps: &mut usize,
-    ) -> Result<bool, SqlError> {
-        for (row, entry) in rows.range(work.rest()) {
-            if *steps == 0 {
-                return Ok(false);
-            }
-            let copies = usize::try_from(entry.count.count()?).map_err(|_| {
-                self.negative_counter.note();
-                SqlError::new(
-                    SqlState::INTERNAL_ERROR,
-                    "a row of a window has a negative multiplicity",
-                )
-            })?;
-            if copies > PARTITION_ROWS_MAX - work.positions.len() {
-                return Err(partition_too_large());
-            }
-            let copies = std::iter::repeat_n(row, copies).map(Rc::clone);
-            *steps = steps.saturating_sub(copies.len().max(1));
-            work.positions.extend(copies);
-            work.last = Some(Rc::clone(row));
-        }
-        Ok(true)
-    }
-
-    /// Computes the values of each row and emits what has changed; false if the steps end before.
-    fn compute(
-        &mut self,
-        rows: &mut PartitionRows,
-        work: &mut Work,
-        time: T,
-        out: &mut Changes,
-        steps: &mut usize,
-    ) -> Result<bool, SqlError> {
-        let plan = Rc::clone(&self.plan);
-        let spec = Spec {
-            order_key: &plan.order_key,
-            functions: &plan.functions,
+    fn new(plan: &WindowPlan, above: Option<&Mfp>, negative_counter: NegativeCounter) -> Windows {
+        let extent = Extent::new(plan);
+        let strategy = if let Some(limit) = above.and_then(|mfp| RankLimit::new(plan, mfp)) {
+            Strategy::Head(limit)
+        } else if totals::applies(plan) {
+            Strategy::Totals
+        } else {
+            let prefix = Prefix::new(spec(plan)).filter(|_| extent.is_limited());
+            prefix.map_or(Strategy::All, Strategy::Slices)
         };
-        let mut gone = vec![];
-        let rest = work.rest();
-        let Phase::Computing(evaluation) = &mut work.phase else {
-            return Ok(true);
-        };
-        let positions = Positions(&work.positions);
-        let mut is_over = true;
-        'rows: for (row, entry) in rows.range_mut(rest) {
-            let copies = entry.count.count()?;
-            let mut done: Diff = work.values.iter().map(|(_, copies)| copies).sum();
-            while done < copies {
-                self.packer.clear();
-                let computed =
-                    guarded(|| evaluation.next(spec, &positions, steps, &mut self.packer))?;
-                if !computed {
-                    is_over = false;
-                    break 'rows;
-                }
-                done += 1;
-                match work.values.last_mut() {
-                    Some((last, copies)) if last.as_ref() == self.packer.as_row_ref() => {
-                        *copies += 1;
-                    }
-                    Some(_) | None => work.values.push((self.packer.finish_row(), 1)),
-                }
-            }
-            if copies == 0 {
-                if *steps == 0 {
-                    is_over = false;
-                    break;
-                }
-                *steps -= 1;
-                gone.push(Rc::clone(row));
-            }
-            let now = LastValues::new(std::mem::take(&mut work.values));
-            self.emit_difference(row, &mut entry.emitted, now, time, out);
-            work.last = Some(Rc::clone(row));
+        Windows {
+            shape: Shape {
+                plan: plan.clone(),
+                extent,
+                strategy,
+                checkpoint_rows: CHECKPOINT_ROWS,
+                rows_per_change_min: ROWS_PER_CHANGE_MIN,
+                negative_counter,
+            },
+            order: plan.order_key.clone().into(),
+            ledger: Ledger::default(),
         }
-        self.forget(rows, gone);
-        Ok(is_over)
     }
 
-    /// Retracts the values of all rows; false if the steps end before.
-    fn retract(
+    fn begin(&mut self, state: &mut Partition, time: T, out: &mut Changes) -> Phase {
+        if !state.is_ordinary() {
+            return self.all_rows(state);
+        }
+        match &self.shape.strategy {
+            Strategy::Slices(_) => self.next_slice(state),
+            Strategy::Head(_) if state.horizon.is_some() => Phase::Done(None),
+            Strategy::Head(_) => Phase::Listing(Listing::head()),
+            Strategy::Totals => {
+                if totals::keep(&self.shape.plan, state, &mut self.ledger, time, out) {
+                    Phase::Done(None)
+                } else {
+                    self.all_rows(state)
+                }
+            }
+            Strategy::All => self.all_rows(state),
+        }
+    }
+
+    fn next_slice(&self, state: &mut Partition) -> Phase {
+        match state.changed.as_ref().map(BTreeSet::first) {
+            None => self.all_rows(state),
+            Some(None) => Phase::Done(None),
+            Some(Some(row)) => Phase::Searching(Search::new(row)),
+        }
+    }
+
+    /// Starts over. What has been emitted so far is known, so it is corrected where it was wrong.
+    fn all_rows(&self, state: &mut Partition) -> Phase {
+        state.stop_tracking();
+        let is_large = state.rows.len() >= self.shape.rows_per_change_min;
+        let (is_tracked, prefix) = match &self.shape.strategy {
+            Strategy::Slices(prefix) if is_large => (true, Some(prefix)),
+            Strategy::Totals => (is_large, None),
+            Strategy::Slices(_) | Strategy::Head(_) | Strategy::All => (false, None),
+        };
+        state.changed = is_tracked.then(BTreeSet::new);
+        Phase::Listing(Listing::all(prefix, state.rows.len()))
+    }
+
+    /// Works on a phase, and returns the next one; `None` if the steps end before.
+    fn advance(
         &mut self,
-        rows: &mut PartitionRows,
-        work: &mut Work,
+        state: &mut Partition,
+        phase: &mut Phase,
         time: T,
         out: &mut Changes,
         steps: &mut usize,
-    ) -> bool {
-        let (mut gone, mut is_over) = (vec![], true);
-        for (row, entry) in rows.range_mut(work.rest()) {
-            if *steps == 0 {
-                is_over = false;
-                break;
-            }
-            *steps -= 1;
-            self.emit_difference(row, &mut entry.emitted, LastValues::Nothing, time, out);
-            if entry.count == WideDiff::ZERO {
-                gone.push(Rc::clone(row));
-            }
-            work.last = Some(Rc::clone(row));
-        }
-        self.forget(rows, gone);
-        is_over
-    }
-
-    /// Removes rows that have been deleted.
-    fn forget(&mut self, rows: &mut PartitionRows, gone: Vec<Rc<Ordered>>) {
-        for row in gone {
-            rows.remove(&row);
-            self.kept -= kept_row_bytes(&row.row) + size_of::<Entry>();
-        }
-    }
-
-    /// Emits the difference between the values that a row had and those that it has.
-    fn emit_difference(
-        &mut self,
-        row: &Ordered,
-        emitted: &mut LastValues,
-        now: LastValues,
-        time: T,
-        out: &mut Changes,
-    ) {
-        if *emitted == now {
-            return;
-        }
-        self.kept += now.bytes();
-        self.kept -= emitted.bytes();
-        let before = std::mem::replace(emitted, now);
-        let mut changes: Vec<(Row, Diff)> = vec![];
-        for (emitted, sign) in [(&before, -1), (&*emitted, 1)] {
-            match emitted {
-                LastValues::Nothing => {}
-                LastValues::Once(values) => changes.push((values.clone(), sign)),
-                LastValues::Several(values) => {
-                    changes.extend(values.iter().map(|(v, copies)| (v.clone(), sign * copies)));
+    ) -> Option<Phase> {
+        let (shape, ledger) = (&self.shape, &mut self.ledger);
+        Some(match phase {
+            Phase::Searching(search) => match search.run(shape, &state.rows, steps)? {
+                Some(listing) => Phase::Listing(listing),
+                None => self.all_rows(state),
+            },
+            Phase::Listing(listing) => match listing.run(shape, state, ledger, steps) {
+                Ok(false) => return None,
+                Ok(true) if listing.is_usable() => {
+                    Phase::Computing(Computation::new(listing.finish(shape)))
+                }
+                Ok(true) => self.all_rows(state),
+                Err(error) => self.failed(state, listing.coverage(), error),
+            },
+            Phase::Computing(work) => {
+                match work.run(shape.spec(), &mut state.rows, ledger, time, out, steps) {
+                    Ok(false) => return None,
+                    Ok(true) => self.computed(state, work),
+                    Err(error) => self.failed(state, work.slice.coverage, error),
                 }
             }
+            Phase::Retracting(rest, error) => {
+                if !values::retract(&mut state.rows, rest, ledger, time, out, steps) {
+                    return None;
+                }
+                Phase::Done(error.take())
+            }
+            Phase::Done(error) => Phase::Done(error.take()),
+        })
+    }
+
+    fn computed(&self, state: &mut Partition, work: &Computation) -> Phase {
+        let last = &work.slice.last;
+        let before = state.last_emitted.take();
+        if matches!(self.shape.strategy, Strategy::Head(_)) {
+            state.last_emitted.clone_from(last);
         }
-        differential_dataflow::consolidation::consolidate(&mut changes);
-        for (values, diff) in changes {
-            self.packer.clear();
-            self.packer.extend_row(row.row.as_ref());
-            self.packer.extend_row(values.as_ref());
-            out.oks.push((self.packer.finish_row(), time, diff.into()));
+        match work.slice.coverage {
+            Coverage::All => Phase::Done(None),
+            Coverage::Changes => self.next_slice(state),
+            Coverage::Head if before <= *last => Phase::Done(None),
+            Coverage::Head => {
+                let start = last.clone().map_or(Bound::Unbounded, Bound::Excluded);
+                let end = before.map_or(Bound::Unbounded, Bound::Included);
+                Phase::Retracting((start, end), None)
+            }
+        }
+    }
+
+    fn failed(&self, state: &mut Partition, coverage: Coverage, error: SqlError) -> Phase {
+        match coverage {
+            Coverage::Changes | Coverage::Head => self.all_rows(state),
+            Coverage::All => {
+                state.stop_tracking();
+                state.last_emitted = None;
+                Phase::Retracting((Bound::Unbounded, Bound::Unbounded), Some(error))
+            }
         }
     }
 }
@@ -341,17 +280,17 @@ impl GroupLogic for Windows {
     }
 
     fn apply(&mut self, state: &mut Partition, ((_, row), _, diff): KeyedUpdate) {
-        let bytes = kept_row_bytes(&row) + size_of::<Entry>();
+        let may_fail =
+            matches!(&self.shape.strategy, Strategy::Head(limit) if limit.may_overflow(&row));
         let row = Rc::new(Ordered {
             row,
             order: Rc::clone(&self.order),
         });
-        let kept = &mut self.kept;
-        let entry = state.rows.entry(row).or_insert_with(|| {
-            *kept += bytes;
-            Entry::default()
-        });
-        entry.count += diff;
+        state.update(row, diff, may_fail, &mut self.ledger);
+        let changes_max = state.rows.len() / self.shape.rows_per_change_min;
+        if let Some(changed) = state.changed.take_if(|rows| rows.len() > changes_max) {
+            free(changed);
+        }
     }
 
     fn emit(&mut self, key: &Row, state: &mut Partition, time: T, out: &mut Changes) {
@@ -366,39 +305,23 @@ impl GroupLogic for Windows {
         out: &mut Changes,
         steps: &mut usize,
     ) -> bool {
-        let begin = || Work::new(Phase::Listing, Vec::with_capacity(state.rows.len()));
-        let mut work = state.work.take().unwrap_or_else(begin);
+        let mut phase = match state.work.take() {
+            Some(phase) => *phase,
+            None => {
+                let before = out.oks.len();
+                let phase = self.begin(state, time, out);
+                *steps = steps.saturating_sub(1 + out.oks.len() - before);
+                phase
+            }
+        };
         let error = loop {
-            let is_over = match &work.phase {
-                Phase::Listing => self.list(&state.rows, &mut work, steps),
-                Phase::Computing(_) => self.compute(&mut state.rows, &mut work, time, out, steps),
-                Phase::Failed(_) => Ok(self.retract(&mut state.rows, &mut work, time, out, steps)),
-            };
-            let positions = match is_over {
-                Ok(false) => {
-                    state.work = Some(work);
+            match self.advance(state, &mut phase, time, out, steps) {
+                Some(Phase::Done(error)) => break error,
+                Some(next) => phase = next,
+                None => {
+                    state.work = Some(Box::new(phase));
                     return false;
                 }
-                Ok(true) => std::mem::take(&mut work.positions),
-                Err(error) => {
-                    pace::discard(std::mem::take(&mut work.positions));
-                    work = Work::new(Phase::Failed(error), vec![]);
-                    continue;
-                }
-            };
-            match work.phase {
-                Phase::Listing => {
-                    let evaluation = Evaluation::new(Spec {
-                        order_key: &self.plan.order_key,
-                        functions: &self.plan.functions,
-                    });
-                    work = Work::new(Phase::Computing(evaluation), positions);
-                }
-                Phase::Computing(_) => {
-                    pace::discard(positions);
-                    break None;
-                }
-                Phase::Failed(error) => break Some(error),
             }
         };
         if error != state.error {
@@ -414,21 +337,10 @@ impl GroupLogic for Windows {
     }
 
     fn kept_bytes(&self) -> usize {
-        self.kept
+        self.ledger.bytes()
     }
 
     fn is_removable(state: &Partition) -> bool {
         state.rows.is_empty()
-    }
-}
-
-/// Partitions with more rows than this are freed in pieces.
-const FREED_AT_ONCE: usize = 1024;
-
-impl Drop for Partition {
-    fn drop(&mut self) {
-        if self.rows.len() > FREED_AT_ONCE {
-            pace::discard(std::mem::take(&mut self.rows));
-        }
     }
 }

@@ -188,11 +188,91 @@ fn failing() -> (Node, usize) {
     window(input, &[1], &[(0, true)], vec![buckets])
 }
 
-pub fn plans() -> Vec<(&'static str, (Node, usize))> {
+/// Functions that read a few neighbours.
+fn neighbours() -> (Node, usize) {
+    use Bound::{CurrentRow, Following, Preceding};
+    let column = Operand::Column;
+    let moving = frame(
+        FrameUnits::Rows,
+        Preceding(rows(3)),
+        Following(rows(1)),
+        Exclude::CurrentRow,
+    );
+    let groups = frame(
+        FrameUnits::Groups,
+        Preceding(rows(1)),
+        CurrentRow,
+        Exclude::NoOthers,
+    );
+    let sum = AggregateFunc::SumDecimal { scale: None };
+    let functions = vec![
+        function(WindowFunc::Lag, vec![column(3), int(2)], Frame::default()),
+        function(WindowFunc::Lead, vec![column(2)], Frame::default()),
+        function(WindowFunc::Aggregate(sum), vec![column(2)], moving),
+        function(WindowFunc::FirstValue, vec![column(0)], groups),
+    ];
+    window(get(1), &[], &[(1, false)], functions)
+}
+
+/// Functions of all earlier rows.
+fn running() -> (Node, usize) {
+    let aggregate = |func| (WindowFunc::Aggregate(func), vec![Operand::Column(1)]);
+    let functions = [
+        (WindowFunc::RowNumber, vec![]),
+        (WindowFunc::DenseRank, vec![]),
+        aggregate(AggregateFunc::SumInt8),
+        aggregate(AggregateFunc::Max(SqlType::Int64)),
+    ];
+    let functions = functions.map(|(func, args)| function(func, args, Frame::default()));
+    window(get(1), &[], &[(0, true)], functions.into())
+}
+
+/// The rows whose rank is less than 4, with the value of a later row.
+fn first_ranks(rank: WindowFunc) -> (Node, usize) {
+    let functions = vec![
+        function(
+            WindowFunc::Lead,
+            vec![Operand::Column(2), int(2)],
+            Frame::default(),
+        ),
+        function(rank, vec![], Frame::default()),
+    ];
+    let (input, arity) = window(get(1), &[3], &[(1, true)], functions);
+    let limit = vec![col(ARITY + 1), lit(Datum::Int64(4), SqlType::Int64)];
+    let all: Vec<usize> = (0..arity).collect();
+    let node = Node::Mfp {
+        input: Box::new(input),
+        mfp: mfp(arity, vec![], vec![call("lt", limit, SqlType::Bool)], &all),
+    };
+    (node, arity)
+}
+
+/// The greatest value of all rows.
+fn total() -> (Node, usize) {
+    let max = WindowFunc::Aggregate(AggregateFunc::Max(SqlType::Int64));
+    let max = function(max, vec![Operand::Column(1)], Frame::default());
+    window(get(1), &[], &[], vec![max])
+}
+
+/// Those of which a change computes only a part of a large partition.
+pub fn incremental_plans() -> Vec<(&'static str, (Node, usize))> {
     vec![
+        ("neighbours", neighbours()),
+        ("running aggregates", running()),
+        ("first row numbers", first_ranks(WindowFunc::RowNumber)),
+        ("first ranks", first_ranks(WindowFunc::Rank)),
+        ("first dense ranks", first_ranks(WindowFunc::DenseRank)),
+        ("a total", total()),
+    ]
+}
+
+pub fn plans() -> Vec<(&'static str, (Node, usize))> {
+    let mut plans = vec![
         ("ranks", ranks()),
         ("frames", frames()),
         ("the whole relation as a frame", whole()),
         ("buckets that fail", failing()),
-    ]
+    ];
+    plans.extend(incremental_plans());
+    plans
 }

@@ -1,0 +1,121 @@
+//! Aggregates over the whole partition that a change leaves as they are.
+//!
+//! All rows have the same values then, and only the changed rows have to be emitted. An aggregate
+//! stays if the deleted rows have the same aggregate as the inserted ones, as after an update of
+//! another column. `min` and `max` also stay if the best value is neither deleted nor beaten.
+//!
+//! ```text
+//! max(v) OVER ()     rows 3 9, input +5     output +(5, 9)
+//! ```
+//!
+//! This needs aggregates that follow from the aggregates of any two parts. Sums of floats do not.
+
+use super::extent::is_whole;
+use super::partition::{LastValues, Ledger, Partition};
+use crate::render::ok_err::Changes;
+use crate::types::*;
+use plan::agg::AggregateFunc;
+use plan::lir::WindowPlan;
+use plan::window::{Bound, Exclude, FrameUnits, Operand};
+use plan::{WindowExpr, WindowFunc, guarded};
+use repr::{Datum, Diff, Row, RowArena, SqlError};
+use std::collections::BTreeSet;
+
+/// The most changed rows that are examined: that is done in one piece.
+const CHANGES_MAX: usize = 256;
+
+/// Whether all functions are such aggregates.
+pub(super) fn applies(plan: &WindowPlan) -> bool {
+    use AggregateFunc::*;
+    plan.functions.iter().all(|WindowExpr { func, frame, .. }| {
+        let has_all_peers = frame.units != FrameUnits::Rows
+            && frame.exclude == Exclude::NoOthers
+            && [&frame.start, &frame.end]
+                .iter()
+                .all(|bound| matches!(bound, Bound::Unbounded | Bound::CurrentRow));
+        let is_decomposable = matches!(
+            func,
+            WindowFunc::Aggregate(Count | SumInt | SumInt8 | Min(_) | Max(_) | BoolAnd | BoolOr)
+                | WindowFunc::Aggregate(SumNumeric { scale: Some(_) })
+                | WindowFunc::Aggregate(SumDecimal { scale: Some(_) })
+        );
+        is_decomposable && (is_whole(frame) || (plan.order_key.is_empty() && has_all_peers))
+    })
+}
+
+/// Emits the changed rows if the aggregates are known to stay. Otherwise does nothing and returns
+/// false.
+pub(super) fn keep(
+    plan: &WindowPlan,
+    state: &mut Partition,
+    ledger: &mut Ledger,
+    time: T,
+    out: &mut Changes,
+) -> bool {
+    let Some(totals) = unchanged_totals(plan, state) else {
+        return false;
+    };
+    let mut gone = vec![];
+    for row in state.changed.replace(BTreeSet::new()).unwrap_or_default() {
+        let Some(entry) = state.rows.get_mut(&row) else {
+            continue;
+        };
+        let now = match entry.count.get() as Diff {
+            0 => LastValues::Nothing,
+            copies => LastValues::take(&mut vec![(totals.clone(), copies)]),
+        };
+        ledger.emit(&row, entry, now, time, out);
+        if entry.count == WideDiff::ZERO {
+            gone.push(row);
+        }
+    }
+    ledger.forget(&mut state.rows, gone);
+    true
+}
+
+fn unchanged_totals(plan: &WindowPlan, state: &Partition) -> Option<Row> {
+    let changed = state.changed.as_ref()?;
+    if changed.len() > CHANGES_MAX {
+        return None;
+    }
+    // Only new rows have no values.
+    let (totals, _) = (state.rows.values()).find_map(|entry| entry.emitted.iter().next())?;
+    let mut diffs = vec![];
+    for row in changed {
+        let entry = state.rows.get(row)?;
+        let before: Diff = entry.emitted.iter().map(|(_, copies)| copies).sum();
+        diffs.push((&row.row, entry.count.count().ok()? - before));
+    }
+    let mut functions = plan.functions.iter().zip(totals.iter());
+    let all_stay =
+        functions.all(|(expr, total)| matches!(guarded(|| stays(expr, total, &diffs)), Ok(true)));
+    all_stay.then(|| totals.clone())
+}
+
+fn stays(expr: &WindowExpr, total: Datum<'_>, diffs: &[(&Row, Diff)]) -> Result<bool, SqlError> {
+    let (WindowFunc::Aggregate(func), Some(argument)) = (&expr.func, expr.args.first()) else {
+        return Ok(false);
+    };
+    let arena = RowArena::new();
+    let aggregate = |sign: Diff| {
+        let rows = diffs.iter().filter(|(_, diff)| diff.signum() == sign);
+        let values = rows.map(|(row, diff)| match argument {
+            Operand::Column(c) => (row.column(*c), diff.abs()),
+            Operand::Constant(value, _) => (value.column(0), diff.abs()),
+        });
+        func.eval(values, &arena)
+    };
+    let (deleted, inserted) = (aggregate(-1)?, aggregate(1)?);
+    if are_identical(deleted, inserted) {
+        return Ok(true);
+    }
+    if !matches!(func, AggregateFunc::Min(_) | AggregateFunc::Max(_)) {
+        return Ok(false);
+    }
+    let best = func.eval([(total, 1), (inserted, 1)].into_iter(), &arena)?;
+    Ok(are_identical(best, total) && !are_identical(deleted, total))
+}
+
+fn are_identical(left: Datum<'_>, right: Datum<'_>) -> bool {
+    Row::pack_slice(&[left]) == Row::pack_slice(&[right])
+}
