@@ -22,6 +22,7 @@ mod postgres;
 mod recovery;
 mod side_by_side;
 mod steady;
+mod views;
 
 use std::process::ExitCode;
 
@@ -66,6 +67,9 @@ enum Command {
     /// Three nodes: another gateway beside the leader, one CLUSTER's trouble beside another's
     /// reads, 64 CLUSTERs at rest.
     Mesh(mesh::Options),
+    /// What a single-row update of a materialized view costs, at two sizes of the data and among
+    /// many views.
+    Views(views::Options),
 }
 
 #[tokio::main]
@@ -94,5 +98,6 @@ async fn run(command: Command) -> Result<()> {
         Command::Careless(options) => careless::run(&options).await,
         Command::Steady(options) => steady::run(&options).await,
         Command::Mesh(options) => mesh::run(&options).await,
+        Command::Views(options) => views::run(&options).await,
     }
 }
