@@ -1,8 +1,9 @@
 //! Helpers over [`plan::Mir`] that decorrelation and the optimizer share: expressions, feature
-//! levels, visitors.
+//! levels, the time, visitors.
 
 pub mod expr;
 pub mod level;
+pub mod time;
 
 use plan::mir::JoinImplementation;
 use plan::{Mir, ScalarExpr};

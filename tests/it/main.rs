@@ -84,6 +84,7 @@ mod start;
 mod statement_values;
 mod strangers;
 mod subscribe;
+mod temporal_filters;
 mod temporary;
 mod tls;
 mod transactions;

@@ -29,6 +29,6 @@ pub use select::{
 };
 
 #[cfg(test)]
-mod script;
+pub(crate) mod script;
 #[cfg(test)]
 mod tests;

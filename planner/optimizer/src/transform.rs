@@ -26,6 +26,7 @@ pub mod reduce_elision;
 pub mod share_aggregates;
 pub mod simplify;
 pub mod sum_scale;
+pub mod temporal;
 pub mod topk_elision;
 pub mod union_cancel;
 mod window;

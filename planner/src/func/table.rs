@@ -732,7 +732,7 @@ now() timestamptz now
 transaction_timestamp() timestamptz now
 statement_timestamp() timestamptz statement_timestamp
 clock_timestamp() timestamptz clock_timestamp
-: The time at which the transaction began.
+: The time at which the transaction began; in a maintained view, the time as it passes.
 mz_now() mz_timestamp mz_now
 : The time of the snapshot; in a maintained view, the time as it passes.
 random() float8 drandom

@@ -5,6 +5,7 @@ mod bits;
 pub(crate) mod domain;
 pub(crate) mod json;
 pub(super) mod literal;
+mod logical_time;
 pub(crate) mod operands;
 pub(super) mod record;
 pub(super) mod special;
@@ -369,6 +370,9 @@ fn binary_step(
             {
                 let message = "unequal number of entries in row expressions";
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(at()));
+            }
+            if let Some(time) = logical_time::shifted(qcx, &symbol, &left, &right_typed)? {
+                return Ok(time);
             }
             func::binary(&qcx.coercer(), &symbol, left, right_typed, 0).map_err(|e| e.at(at()))
         }

@@ -6,6 +6,7 @@ use optimizer::optimize::{
     CatalogOracle, Definitions, Execution, SelectExec, SelectOptions, SelectPath, optimize_select,
     reads_time, select_size,
 };
+use plan::scalar::Unmaterializable;
 use plan::{Finishing, Mir, ScalarExpr};
 use planner::Plan;
 use planner::plans::{
@@ -63,9 +64,15 @@ impl Definitions for ViewDefinitions<'_> {
         let mut mir = planner::statement::plan_ordered_query(catalog, id, sql, self.any_time)?;
         if let Some(values) = self.values {
             self.volatile
-                .set(values.put_into(&mut mir) | self.volatile.get());
+                .set(values.put_into_view(&mut mir) | self.volatile.get());
         }
         Ok(Arc::new(mir))
+    }
+
+    fn now(&self) -> Option<ScalarExpr> {
+        let now = self.values?.literal(&Unmaterializable::Now);
+        self.volatile.set(true);
+        Some(now)
     }
 
     fn index_key(

@@ -66,21 +66,34 @@ pub struct StatementValues<'a> {
 impl StatementValues<'_> {
     /// Puts the values into a plan. Returns whether one of them is valid only for this statement.
     pub fn put_into(&self, mir: &mut Mir) -> bool {
+        self.replace_in_plan(mir, &[])
+    }
+
+    /// The same for the query of a view, except for `now()`: below a maintained view that is the
+    /// logical time.
+    pub fn put_into_view(&self, mir: &mut Mir) -> bool {
+        self.replace_in_plan(mir, &[Unmaterializable::Now])
+    }
+
+    /// As [`StatementValues::put_into`], for an expression.
+    pub fn put_into_scalar(&self, expr: &mut ScalarExpr) -> bool {
+        self.replace(expr, &[])
+    }
+
+    fn replace_in_plan(&self, mir: &mut Mir, except: &[Unmaterializable]) -> bool {
         let mut volatile = false;
         mir.visit_mut_post(&mut |node| {
-            planner::mir::visit_scalars_mut(node, &mut |e| {
-                volatile |= self.put_into_scalar(e);
-            });
+            planner::mir::visit_scalars_mut(node, &mut |e| volatile |= self.replace(e, except));
         });
         volatile
     }
 
-    /// The same for an expression.
-    pub fn put_into_scalar(&self, expr: &mut ScalarExpr) -> bool {
+    fn replace(&self, expr: &mut ScalarExpr, except: &[Unmaterializable]) -> bool {
         let mut volatile = false;
         expr.visit_mut_post(&mut |e| {
             if let ScalarExpr::Unmaterializable(value) = e
                 && *value != Unmaterializable::MzNow
+                && !except.contains(value)
             {
                 volatile |= matches!(
                     value,
@@ -96,7 +109,8 @@ impl StatementValues<'_> {
         volatile
     }
 
-    fn literal(&self, value: &Unmaterializable) -> ScalarExpr {
+    /// The value of one function.
+    pub fn literal(&self, value: &Unmaterializable) -> ScalarExpr {
         let name = |text: &str| ScalarExpr::literal(Datum::String(text), SqlType::Name);
         match value {
             Unmaterializable::MzNow => ScalarExpr::Unmaterializable(value.clone()),

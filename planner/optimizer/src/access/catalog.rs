@@ -3,6 +3,7 @@
 use catalog::{Catalog, Column, ItemKind, KeyConstraint};
 use plan::{Mir, ScalarExpr};
 use planner::mir::level::scalar_at_level;
+use planner::mir::time::logical_now;
 use planner::statement::ddl::rules::predicate_of;
 use planner::statement::key_parts;
 use repr::{ClusterId, ColumnType, GlobalId, Level, ShardId, SqlError};
@@ -68,9 +69,14 @@ pub trait OptimizerCatalog {
 
     /// Whether the rows of a view are kept for everybody, in a materialized view or under an index,
     /// wherever that is. They are computed with the default settings then, not with those of who
-    /// reads them.
+    /// reads them, and their `now()` is the logical time.
     fn has_kept_rows(&self, id: GlobalId) -> bool {
         self.maintained_by(id).is_some() || !self.arrangements(id).is_empty()
+    }
+
+    /// The value of `now()` outside of views with kept rows; `None` if the plan is not to be run.
+    fn now(&self) -> Option<ScalarExpr> {
+        None
     }
 
     /// The shard of a table or a source; `None` for anything else.
@@ -101,8 +107,14 @@ pub type Check<'a> = &'a dyn Fn() -> Result<(), SqlError>;
 /// Gives meaning to the SQL that the catalog keeps: planning of names and expressions is not the
 /// optimizer's.
 pub trait Definitions {
-    /// The planned query of a view or a materialized view.
+    /// The planned query of a view or a materialized view. Its `now()` is not replaced: the value
+    /// depends on the views through which it is read.
     fn query(&self, catalog: &Catalog, id: GlobalId, sql: &str) -> Result<Arc<Mir>, SqlError>;
+
+    /// The `now()` of the statement that reads the views, if there is one.
+    fn now(&self) -> Option<ScalarExpr> {
+        None
+    }
 
     /// A key expression of an index over the columns of `on`.
     fn index_key(&self, catalog: &Catalog, on: GlobalId, sql: &str)
@@ -302,6 +314,10 @@ impl OptimizerCatalog for CatalogOracle<'_> {
         self.maintained_by(id).is_some() || !self.all_arrangements(id).is_empty()
     }
 
+    fn now(&self) -> Option<ScalarExpr> {
+        self.definitions.now()
+    }
+
     fn stored(&self, id: GlobalId) -> Option<StoredRelation> {
         match self.kind(id)? {
             ItemKind::Table(table) => Some(StoredRelation {
@@ -389,6 +405,10 @@ impl OptimizerCatalog for CreatedBefore<'_> {
     /// them.
     fn has_kept_rows(&self, _: GlobalId) -> bool {
         false
+    }
+
+    fn now(&self) -> Option<ScalarExpr> {
+        Some(logical_now())
     }
 
     fn stored(&self, id: GlobalId) -> Option<StoredRelation> {

@@ -6,6 +6,7 @@ use crate::lower_lir::{Imports, Time, canonical_as, canonical_key, lower};
 use crate::transform::inline_views::{KeepViews, inline_views};
 use crate::transform::join_implementation::join_implementation;
 use crate::transform::pipeline::optimize_while;
+use crate::transform::temporal::{Zone, temporal_filters};
 use plan::guard::without_panic;
 use plan::lir::{Dataflow, Export, ExportKind, Node, nests_within_limit};
 use plan::mir::Id;
@@ -65,7 +66,7 @@ pub struct DataflowExec {
 ///
 /// # Errors
 /// If a view's definition cannot be planned, or the query cannot be maintained (system relations,
-/// `mz_now()` outside of comparisons).
+/// the time outside of comparisons).
 pub fn optimize_dataflow(
     name: &str,
     mir: Mir,
@@ -133,7 +134,7 @@ impl Imports for ClusterImports<'_> {
 /// Chooses join implementations and lowers an optimized plan.
 pub(crate) fn build(
     name: String,
-    mir: Mir,
+    mut mir: Mir,
     export: &ExportSpec,
     catalog: &dyn OptimizerCatalog,
     cluster: ClusterId,
@@ -142,6 +143,9 @@ pub(crate) fn build(
     let unique_keys = mir.keys();
     let types = mir.types();
     let reads = mir.depends_on();
+    if export.time() == Time::Moving && catalog.level() >= Level(2) {
+        temporal_filters(&mut mir, export.zone())?;
+    }
     let mir = implement_joins(mir, &imports)?;
     catalog.check()?;
     let lowered = lower(mir, &imports, export.time())?;
@@ -225,6 +229,13 @@ impl ExportSpec {
             ExportSpec::MaterializedView { .. }
             | ExportSpec::Index { .. }
             | ExportSpec::Subscribe { .. } => Time::Moving,
+        }
+    }
+
+    fn zone(&self) -> Zone {
+        match self {
+            ExportSpec::MaterializedView { .. } | ExportSpec::Index { .. } => Zone::Utc,
+            ExportSpec::Subscribe { .. } | ExportSpec::Transient { .. } => Zone::Session,
         }
     }
 

@@ -15,6 +15,7 @@ use catalog::{
 };
 use goldenscript::Command;
 use plan::explain::{Names, explain_dataflow, explain_mir};
+use plan::lir::Dataflow;
 use plan::scalar::EvalCtx;
 use plan::{Finishing, Mir, ScalarExpr};
 use planner::lower::lower;
@@ -116,6 +117,21 @@ fn plan_definition(catalog: &Catalog, sql: &str) -> Result<(Mir, Vec<String>), S
         },
         names,
     ))
+}
+
+/// The plan of a query that reads no table, and its dataflow as a materialized view.
+pub(crate) fn without_tables(sql: &str, level: Level) -> Result<(Mir, Dataflow), SqlError> {
+    let mut catalog = Runner::new().catalog;
+    catalog.level = level;
+    let (mir, _) = plan_definition(&catalog, sql)?;
+    let spec = ExportSpec::MaterializedView {
+        id: GlobalId(u64::MAX),
+        types: mir.types(),
+        preferred_key: None,
+    };
+    let oracle = CatalogOracle::new(&catalog, &Sql);
+    let exec = optimize_dataflow("mv", mir.clone(), &spec, &oracle, CLUSTER)?;
+    Ok((mir, exec.dataflow))
 }
 
 impl Definitions for Sql {

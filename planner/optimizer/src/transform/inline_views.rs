@@ -8,6 +8,9 @@
 //! materialized and indexed views are read from their arrangements instead. Such a view is still
 //! inlined if the query needs its sort keys, which arrangements lack.
 //!
+//! In a materialized or indexed view, and in the views below it, `now()` is the logical time,
+//! whether its rows are read or computed again. Elsewhere it is [`OptimizerCatalog::now`].
+//!
 //! A view that reads another one twice doubles the plan, so a few dozen small definitions can
 //! expand to millions of operators. The size is therefore computed and checked before anything is
 //! replaced.
@@ -19,6 +22,7 @@ use plan::mir::Id;
 use plan::{Mir, ScalarExpr};
 use planner::mir::bind_settings;
 use planner::mir::level::at_level;
+use planner::mir::time::{logical_now, replace_now};
 use repr::{ClusterId, ColumnType, FormatCtx, GlobalId, SqlError, SqlState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -64,6 +68,7 @@ pub fn inline_views(
     let mut mir = mir;
     unique_locals(&mut mir, &mut inliner.next_local);
     inliner.inline(&mut mir)?;
+    replace_now(&mut mir, &|| catalog.now());
     at_level(&mut mir, catalog.level())?;
     Ok((mir, inliner.inlined))
 }
@@ -181,6 +186,7 @@ impl<'a> Inliner<'a> {
                 // Its rows are the same for everybody, whether they are kept or computed again.
                 if self.catalog.has_kept_rows(id) {
                     bind_settings(mir, &FormatCtx::default());
+                    replace_now(mir, &|| Some(logical_now()));
                 }
             }
             return Ok(());

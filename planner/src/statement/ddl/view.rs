@@ -2,6 +2,7 @@
 
 use super::temporary::TemporaryPlan;
 use crate::lower::lower;
+use crate::mir::level::not_yet;
 use crate::mir::visit_scalars;
 use crate::plans::{CreateDataflowPlan, CreateItemPlan, DdlPlan, Plan};
 use crate::query::{NameUse, NaturalUse, QueryContext, root_relation};
@@ -15,7 +16,7 @@ use catalog::{Column, Item, ItemKind, MaterializedView, Plan as StoredPlan, View
 use plan::scalar::Unmaterializable;
 use plan::scalar::func::{JsonRows, lists_labels, quote_literal};
 use plan::{Mir, ScalarExpr, TableFunc};
-use repr::{GlobalId, Notice, RelationDesc, SqlError, SqlState, SqlType};
+use repr::{GlobalId, Level, Notice, RelationDesc, SqlError, SqlState, SqlType};
 use std::collections::BTreeSet;
 use syntax::ast::{CreateView, position};
 use syntax::error::unsupported_feature;
@@ -204,7 +205,7 @@ fn reaches(session: &SessionView<'_>, from: &BTreeSet<GlobalId>, id: GlobalId) -
 
 /// A maintained dataflow reads durable collections, and nothing of the session that made it.
 pub(super) fn check_materializable(session: &SessionView<'_>, mir: &Mir) -> Result<(), SqlError> {
-    check_scalars(mir)?;
+    check_scalars(mir, session.catalog.level)?;
     for id in mir.depends_on() {
         if let Some(builtin) = crate::builtin::by_id(id) {
             let message = format!(
@@ -224,16 +225,21 @@ pub(super) fn check_materializable(session: &SessionView<'_>, mir: &Mir) -> Resu
     Ok(())
 }
 
-/// Refuses values that change from statement to statement; `mz_now()` may become a temporal filter.
-fn check_scalars(mir: &Mir) -> Result<(), SqlError> {
-    let (mut found, mut labels) = (None, false);
+/// Refuses values that change from statement to statement; `mz_now()`, and `now()` in a filter, may
+/// become a temporal filter: the optimizer decides.
+fn check_scalars(mir: &Mir, level: Level) -> Result<(), SqlError> {
+    let (mut found, mut labels, mut filters_by_now) = (None, false, false);
     mir.visit(&mut |node| {
         visit_scalars(node, &mut |scalar| {
             scalar.visit(&mut |e| {
                 if let ScalarExpr::Unmaterializable(value) = e
                     && *value != Unmaterializable::MzNow
                 {
-                    found = Some(function_name(value));
+                    if *value == Unmaterializable::Now && matches!(node, Mir::Filter { .. }) {
+                        filters_by_now = true;
+                    } else {
+                        found = Some(function_name(value));
+                    }
                 }
                 if let ScalarExpr::Call { func, ty, .. } = e {
                     labels |= lists_labels(func.name()) || reads_labels(func.name(), ty);
@@ -259,14 +265,15 @@ fn check_scalars(mir: &Mir) -> Result<(), SqlError> {
             .with_hint("Compare the text instead: write the enum value as status::text."));
     }
     match found {
+        None if filters_by_now && level < Level(2) => Err(not_yet("now() in a maintained view")),
         None => Ok(()),
         Some(name) => Err(SqlError::new(
             SqlState::FEATURE_NOT_SUPPORTED,
             format!("cannot materialize call to {name}"),
         )
         .with_hint(
-            "Its value depends on the session or the statement. For the current time \
-             use mz_now() in a WHERE clause.",
+            "Its value depends on the session or the statement. now() and current_date can be \
+             compared in a WHERE clause, as in: ts > now() - interval '1 day'.",
         )),
     }
 }

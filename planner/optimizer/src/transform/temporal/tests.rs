@@ -1,0 +1,177 @@
+//! At every time, the dataflow of a view has the rows of its query at that time.
+
+use crate::optimize::script::without_tables;
+use crate::transform::random::Relations;
+use plan::eval::{Env, Limits, eval};
+use plan::scalar::EvalCtx;
+use plan::{Mir, ScalarExpr};
+use planner::mir::time::replace_now;
+use repr::time::{UNIX_TO_PG_EPOCH_USECS, USECS_PER_DAY, USECS_PER_HOUR};
+use repr::{Datum, Diff, Level, PgTimestamp, Row, SqlState, SqlType, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// 2023-02-27 in days since 1970.
+const FIRST_DAY: i64 = 19_415;
+
+/// Ends of months and extremes, with a duplicate. `n` and `span` are operands that differ by row.
+const ROWS: &str = "(select ts, ts::timestamptz as tz, ts::date as d, n, span from (values
+    (timestamp '2023-01-31 12:00', 28, interval '1 month'),
+    ('2023-02-27 00:00', 1, '1 day'),
+    ('2023-02-28 00:00', 0, '1 month 12 hours'),
+    ('2023-02-28 12:00', 30, '1 month'),
+    ('2023-02-28 12:00', 30, '1 month'),
+    ('2023-02-28 12:00:00.000001', null, '29 days'),
+    ('2023-03-01 00:00', 29, '1 month -1 day'),
+    ('2023-03-27 12:00', 2, null),
+    ('2023-03-28 23:59:59.999999', -1, '-1 day'),
+    ('2023-03-29 12:00', 1, '0'),
+    ('2023-03-31 00:00', -2, '-1 month'),
+    ('2023-04-30 12:00', -30, '-1 month'),
+    ('1969-12-31 23:59:59', 1, '1 day'),
+    ('1901-01-01', null, '100 years'),
+    ('4714-11-24 BC', 1, '1 month'),
+    ('294276-12-31 23:59:59.999999', null, '1 month'),
+    ('infinity', 1, '1 day'),
+    ('-infinity', 1, '1 day'),
+    (null, 1, '1 day')) v (ts, n, span)) t";
+
+/// Midnight and noon around the ends of February and March, and the microseconds next to them.
+fn times() -> impl Iterator<Item = Timestamp> {
+    let days = (0..4).chain(28..35).map(|day| FIRST_DAY + day);
+    let hours = days.flat_map(|day| [0, 12].map(|h| day * USECS_PER_DAY + h * USECS_PER_HOUR));
+    hours.flat_map(|time| [-1, 0, 1].map(|micros| (time + micros) as Timestamp))
+}
+
+fn query_at(mut mir: Mir, time: Timestamp) -> Vec<(Row, Diff)> {
+    let now = Datum::TimestampTz(PgTimestamp(time as i64 - UNIX_TO_PG_EPOCH_USECS));
+    let now = ScalarExpr::literal(now, SqlType::TimestampTz(None));
+    replace_now(&mut mir, &|| Some(now.clone()));
+    let env = Env {
+        collections: &Relations(BTreeMap::new()),
+        ctx: &EvalCtx::default(),
+        limits: Limits::NONE,
+        time: Some(time),
+    };
+    eval(&mir, &env).expect("the query has an answer")
+}
+
+/// Compares view and query at all times. Returns whether the rows change.
+fn check(condition: &str) -> bool {
+    let sql = format!("select * from {ROWS} where {condition}");
+    let (mir, dataflow) =
+        without_tables(&sql, Level::NEWEST).unwrap_or_else(|e| panic!("{condition}: {e}"));
+    let mut answers = BTreeSet::new();
+    for time in times() {
+        let rows = lir_interpreter::content(&dataflow, &BTreeMap::new(), time);
+        let rows = rows.unwrap_or_else(|e| panic!("{condition} at {time}: {e}"));
+        assert_eq!(rows, query_at(mir.clone(), time), "{condition} at {time}");
+        answers.insert(rows);
+    }
+    answers.len() > 1
+}
+
+fn check_clocks(clocks: &[&str]) {
+    let operators = ["<", "<=", "=", ">=", ">", "<>"];
+    for (i, clock) in clocks.iter().enumerate() {
+        let mut changes = false;
+        for (j, op) in operators.iter().enumerate() {
+            let column = ["ts", "tz", "d"][(i + j) % 3];
+            changes |= check(&format!("{column} {op} {clock}"));
+        }
+        changes |= check(&format!("{clock} >= ts"));
+        assert!(changes, "{clock} crosses no row");
+    }
+}
+
+#[test]
+fn monotone_clocks_are_solved_for_the_time() {
+    check_clocks(&[
+        "now()",
+        "localtimestamp + interval '12 hours'",
+        "current_timestamp - interval '1 day'",
+        "interval '1 day -12 hours' + mz_now()",
+        "(now() at time zone 'UTC') - interval '30 days'",
+        "current_date",
+        "current_date - n",
+        "now()::date + 1 + time '12:00'",
+    ]);
+}
+
+#[test]
+fn truncated_clocks_cross_at_whole_units() {
+    check_clocks(&[
+        "date_trunc('hour', now())",
+        "date_trunc('week', now() + interval '12 hours')",
+        "date_trunc('month', current_date)",
+        "date_trunc('quarter', localtimestamp) - interval '2 days'",
+        "date_bin('36 hours', now(), timestamptz '2023-01-01 12:00')",
+    ]);
+}
+
+#[test]
+fn months_are_exact_at_the_ends_of_months() {
+    check_clocks(&[
+        "now() - interval '1 month'",
+        "mz_now() + interval '1 month'",
+        "now() - interval '1 month 12 hours'",
+        "current_date - interval '1 month'",
+        "now() - span",
+    ]);
+    assert!(check(
+        "ts > now() + interval '1 month' - interval '2 months'"
+    ));
+}
+
+#[test]
+fn conditions_may_hold_in_several_periods() {
+    for condition in [
+        "ts between now() - interval '1 day' and now() + interval '12 hours'",
+        "ts not between current_date - 1 and now()",
+        "now() between symmetric ts and timestamp '2023-03-29'",
+        "n is null or ts > now() - interval '36500 days' and ts < now()",
+        "ts > now() or ts > now() - interval '1 day' or d = current_date - 30",
+        "d in (current_date, current_date - 1)",
+        "ts is distinct from now()",
+        "(ts > now()) = (n > 0)",
+        "(ts > now() - span) is not true",
+        "coalesce(tz, now()) >= timestamptz '2023-03-29'",
+        "least(tz, now()) = tz",
+        "ts > case when n > 1 then now() - span else current_date end",
+        "case when ts > now() then n > 0 else n < 0 end",
+        "n = 0 or date '2023-03-28' + 30 / n > current_date",
+        "case when n <> 0 then date '2023-03-28' + 30 / n > current_date end",
+        "case when n = 1 then exists (select where ts > now() - interval '30 days') end",
+        "n > 1 and (mz_now() < ts or mz_now() > ts + interval '1 day' or n = 29)",
+        "n > 1 and mz_now() <> ts",
+        "n > 1 and mz_now() <= ts + span and ts < now()",
+        "n > 1 and now() - ts < interval '1 month'",
+        "n > 1 and ts - localtimestamp >= interval '-12 hours'",
+        "n > 1 and current_date - d <= n",
+        "n > 1 and d - current_date = -1",
+    ] {
+        assert!(check(condition), "{condition} never changes");
+    }
+}
+
+#[test]
+fn other_conditions_are_refused() {
+    let refusal = |condition: &str, level| {
+        let sql = format!("select * from {ROWS} where {condition}");
+        let error = without_tables(&sql, level).expect_err(condition);
+        assert_eq!(error.sqlstate, SqlState::FEATURE_NOT_SUPPORTED);
+        assert!(error.hint.is_some(), "{condition}");
+    };
+    for condition in [
+        "extract(hour from now()) = n",
+        "ts::time < localtime",
+        "ts + (now() - tz) > now()",
+        "d = (now() at time zone 'Europe/Paris')::date",
+        "now() - ts < span",
+        "ts > now() - span - span - span",
+        "case when ts > now() then 1 / n > 0 end",
+    ] {
+        refusal(condition, Level::NEWEST);
+    }
+    refusal("mz_now() < ts or n = 1", Level(1));
+    refusal("mz_now() - interval '1 day' < ts", Level(1));
+}
