@@ -343,7 +343,7 @@ impl AccumPlan {
                 Err(_) => Err(SqlError::too_many_rows()),
             },
             _ if count <= 0 => Ok(Datum::Null),
-            _ if count > VALUES_MAX => Err(SqlError::too_many_rows()),
+            _ if count > values_max(&aggregate.func) => Err(SqlError::too_many_rows()),
             Slots::Int(sum) if aggregate.func == AggregateFunc::SumInt8 => {
                 numeric(accum.slot(sum), 0)
             }
@@ -404,8 +404,22 @@ fn has_slots(func: &AggregateFunc) -> bool {
 }
 
 const LOW_BITS: u32 = 64;
-/// With more values than this, the sum of their lower halves could exceed the counter's range.
-const VALUES_MAX: i128 = 1 << 61;
+
+/// With more values than this, a counter could exceed its range.
+fn values_max(func: &AggregateFunc) -> i128 {
+    let has_small_amounts = matches!(
+        func,
+        AggregateFunc::ExactFloat(_)
+            | AggregateFunc::BitAnd(_)
+            | AggregateFunc::BitOr(_)
+            | AggregateFunc::BitXor(_)
+    );
+    if has_small_amounts {
+        i64::MAX.into()
+    } else {
+        1 << 61
+    }
+}
 
 #[inline]
 fn add(slots: &mut [i128], slot: usize, change: i128) {

@@ -178,9 +178,7 @@ impl AggregateFunc {
                 values.for_each(|(value, diff)| sums.add(self, value, diff));
                 sums.value(self, arena)
             }
-            AggregateFunc::OrderStatistic(statistic, _) => {
-                statistic.of_array(array_agg(values, arena)?, arena)
-            }
+            AggregateFunc::OrderStatistic(statistic, _) => statistic.eval(values),
             AggregateFunc::Min(_) => self.best(values, Ordering::Less),
             AggregateFunc::Max(_) => self.best(values, Ordering::Greater),
             AggregateFunc::BoolAnd => Ok(values

@@ -4,11 +4,12 @@
 //! keys and value. As an aggregate of its own it needs no array, so a dataflow can keep the records
 //! sorted and look at one or two of them after a change.
 
+use super::eval::count;
 use crate::scalar::func::aggregate::{fraction, ordered};
-use repr::{Datum, RowArena, SqlError};
+use repr::{Datum, Diff, SqlError};
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 
 /// Which of a group's values is asked for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -73,23 +74,43 @@ impl Statistic {
         ordered::compare(&left, &right, order)
     }
 
-    /// What it means, given `array_agg` of the arguments.
-    pub(super) fn of_array<'a>(
+    /// The statistic of arguments in the order of `array_agg`, with their multiplicities.
+    pub(super) fn eval<'a>(
         &self,
-        array: Datum<'a>,
-        arena: &'a RowArena,
+        records: impl Iterator<Item = (Datum<'a>, Diff)>,
     ) -> Result<Datum<'a>, SqlError> {
-        match self {
-            Statistic::Percentile(percentile) => {
-                let at = Datum::Float64(f64::from_bits(percentile.fraction));
-                let args = [array, at, Datum::Bool(percentile.backwards)];
-                fraction::at_fractions(&args, percentile.continuous, arena)
+        let mut sorted = vec![];
+        for (record, diff) in records {
+            if let (Some(value), copies @ 1..) = (self.value_in(record), count(diff)?) {
+                sorted.push((record, value, copies as u64));
             }
-            Statistic::Mode { backwards } => Ok(fraction::mode(array, *backwards)),
-            Statistic::Nth { order, index } => {
-                let records = ordered::sorted(array, order);
-                let record = records.get(*index as usize);
-                Ok(record.and_then(|r| r.last().copied()).into())
+        }
+        sorted.sort_by(|(left, ..), (right, ..)| self.compare_keys(*left, *right));
+        let copies = sorted.iter().map(|(.., copies)| *copies);
+        let total = copies.fold(0, u64::saturating_add);
+        let at = |position: u64| {
+            let mut end = 0u64;
+            let found = sorted.iter().find(|(.., copies)| {
+                end = end.saturating_add(*copies);
+                position < end
+            });
+            found.map_or(Datum::Null, |(_, value, _)| *value)
+        };
+        match self {
+            _ if total == 0 => Ok(Datum::Null),
+            Statistic::Percentile(percentile) => {
+                percentile.between(total, percentile.positions(total).map(at))
+            }
+            Statistic::Nth { index, .. } => Ok(at((*index).into())),
+            Statistic::Mode { backwards } => {
+                if *backwards {
+                    sorted.reverse();
+                }
+                let equal = sorted.chunk_by(|(_, left, _), (_, right, _)| left == right);
+                let most = equal.min_by_key(|equal| {
+                    Reverse(equal.iter().map(|(.., n)| u128::from(*n)).sum::<u128>())
+                });
+                Ok(most.map_or(Datum::Null, |equal| equal[0].1))
             }
         }
     }

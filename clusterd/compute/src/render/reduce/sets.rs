@@ -16,7 +16,7 @@
 //! 3     -3          {7: 1}          -3 +7
 //! ```
 
-use super::statistics::{Frequencies, Ranking};
+use super::statistics::{CURSOR_BYTES, Frequencies, Ranking};
 use super::values::{Value, Values};
 use super::{GroupOutput, LastOutput, compose, negative_group};
 use crate::footprint::{Footprint, NegativeCounter};
@@ -306,7 +306,11 @@ impl Sets {
 
     /// The memory of a group's states, without their values.
     fn state_bytes(&self) -> usize {
-        self.parts.len() * size_of::<AggregateState>()
+        let ranked = self
+            .parts
+            .iter()
+            .filter(|part| matches!(part, Part::Ranked { .. }));
+        self.parts.len() * size_of::<AggregateState>() + ranked.count() * CURSOR_BYTES
     }
 }
 

@@ -68,6 +68,8 @@ struct Cursor {
     before: WideDiff,
 }
 
+pub const CURSOR_BYTES: usize = size_of::<(usize, Cursor)>();
+
 impl Cursor {
     /// Walks to the record at this position, which counts copies.
     fn seek<'r>(

@@ -44,11 +44,7 @@ fn values<'a>(collected: Datum<'a>, backwards: bool) -> Vec<Datum<'a>> {
 }
 
 /// The value at a fraction, or an array of those at each of several.
-pub(crate) fn at_fractions<'a>(
-    a: &[Datum<'a>],
-    continuous: bool,
-    arena: &'a RowArena,
-) -> EvalResult<'a> {
+fn at_fractions<'a>(a: &[Datum<'a>], continuous: bool, arena: &'a RowArena) -> EvalResult<'a> {
     let values = values(a[0], a[2].is_true());
     let at = |fraction: Datum<'a>| match fraction {
         Datum::Float64(fraction) if !(0.0..=1.0).contains(&fraction) => {
@@ -103,7 +99,7 @@ fn between(low: Interval, high: Interval, share: f64) -> Result<Interval, SqlErr
     Ok(low.checked_add(step)?)
 }
 
-pub(crate) fn mode<'a>(collected: Datum<'a>, backwards: bool) -> Datum<'a> {
+fn mode<'a>(collected: Datum<'a>, backwards: bool) -> Datum<'a> {
     let values = values(collected, backwards);
     let mut best: Option<(usize, Datum<'a>)> = None;
     for equal in values.chunk_by(|l, r| l.cmp(r).is_eq()) {
