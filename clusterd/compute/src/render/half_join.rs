@@ -14,6 +14,9 @@
 //! Ties::Included:  (k, a, x) and (k, a, y) at 5
 //! Ties::Excluded:  (k, a, x) at 5
 //! ```
+//!
+//! Changes that are due together are consolidated before their lookups. The stream has only the
+//! columns that the view needs, so the two halves of an update of another column cancel.
 
 use crate::inbox::Inbox;
 use crate::pace::{self, SchedulerHandle};
@@ -21,6 +24,7 @@ use crate::render::arrange::{Arrangement, key_hash};
 use crate::render::ok_err::{Changes, demux};
 use crate::render::row_mfp::RowMfp;
 use crate::types::*;
+use differential_dataflow::consolidation::consolidate_updates;
 use differential_dataflow::trace::{Cursor, TraceReader};
 use repr::{Row, RowRef};
 use std::cell::Cell;
@@ -87,7 +91,7 @@ struct Waiting(BTreeMap<T, Changed>);
 /// Changes of one time.
 #[derive(Default)]
 struct Changed {
-    /// Each is sorted by key.
+    /// Each is sorted and consolidated.
     chunks: Vec<Chunk>,
     recent: Vec<KeyedUpdate>,
 }
@@ -102,8 +106,8 @@ impl Changed {
 
     fn end_chunk(&mut self) {
         let mut chunk = std::mem::take(&mut self.recent);
+        consolidate_updates(&mut chunk);
         if !chunk.is_empty() {
-            chunk.sort_unstable_by(|a, b| a.0.0.cmp(&b.0.0));
             self.chunks.push(Chunk(chunk.into_iter()));
         }
     }
@@ -123,7 +127,10 @@ impl Waiting {
             changed.end_chunk();
             due.append(&mut changed.chunks);
         }
-        Ready(due.into())
+        Ready {
+            chunks: due.into(),
+            first: None,
+        }
     }
 }
 
@@ -136,7 +143,11 @@ impl Drop for Waiting {
 
 /// Changes ordered by key, because an arrangement is read fastest sequentially.
 #[derive(Default)]
-struct Ready(BinaryHeap<Chunk>);
+struct Ready {
+    chunks: BinaryHeap<Chunk>,
+    /// The next change, if it has been taken from the chunks.
+    first: Option<KeyedUpdate>,
+}
 
 /// Never empty.
 struct Chunk(std::vec::IntoIter<KeyedUpdate>);
@@ -147,10 +158,11 @@ impl Chunk {
     }
 }
 
-/// Reversed, because the heap's top is the greatest and must be the chunk with the least key.
+/// Reversed, because the heap's top is the greatest and must be the chunk with the least change.
 impl Ord for Chunk {
     fn cmp(&self, other: &Self) -> Ordering {
-        other.first().0.0.cmp(&self.first().0.0)
+        let ((ours, our_time, _), (theirs, their_time, _)) = (self.first(), other.first());
+        (theirs, their_time).cmp(&(ours, our_time))
     }
 }
 
@@ -169,17 +181,36 @@ impl PartialEq for Chunk {
 impl Eq for Chunk {}
 
 impl Ready {
-    fn first(&self) -> Option<&KeyedUpdate> {
-        self.0.peek().map(Chunk::first)
+    fn is_empty(&self) -> bool {
+        self.first.is_none() && self.chunks.is_empty()
     }
 
-    fn step(&mut self) {
-        if let Some(mut chunk) = self.0.peek_mut() {
-            if chunk.0.len() > 1 {
-                chunk.0.next();
-            } else {
-                PeekMut::pop(chunk);
+    /// The next change, with the sum of its diffs in all chunks, which may be zero.
+    fn first(&mut self) -> Option<&KeyedUpdate> {
+        if self.first.is_none() {
+            let (row, time, mut diff) = self.pop()?;
+            let is_same = |next: &KeyedUpdate| next.1 == time && next.0 == row;
+            while self.chunks.peek().map(Chunk::first).is_some_and(is_same)
+                && let Some((_, _, more)) = self.pop()
+            {
+                diff += more;
             }
+            self.first = Some((row, time, diff));
+        }
+        self.first.as_ref()
+    }
+
+    /// Drops the change that `first` has returned.
+    fn step(&mut self) {
+        self.first = None;
+    }
+
+    fn pop(&mut self) -> Option<KeyedUpdate> {
+        let mut chunk = self.chunks.peek_mut()?;
+        if chunk.0.len() > 1 {
+            chunk.0.next()
+        } else {
+            PeekMut::pop(chunk).0.next()
         }
     }
 }
@@ -257,9 +288,9 @@ pub fn half_join<'s>(
                         }
                         continue;
                     }
-                    if ready.first().is_none() {
+                    if ready.is_empty() {
                         ready = waiting.take_due(|time| ties.complete(complete_to, time));
-                        if ready.first().is_none() {
+                        if ready.is_empty() {
                             break false;
                         }
                         // The next chunks start again at the lowest key.
@@ -335,6 +366,10 @@ impl Matching {
         {
             effort += 1;
             let (time, diff) = (*time, *diff);
+            if diff == WideDiff::ZERO {
+                ready.step();
+                continue;
+            }
             cursor.seek_key(storage, key.as_ref());
             if cursor.get_key(storage) != Some(key.as_ref()) {
                 self.resume = None;

@@ -44,6 +44,7 @@
 //! and must not be used in a scope with partially ordered times.
 
 mod pieces;
+mod unread;
 
 use crate::pace::SchedulerHandle;
 use crate::render::arrange::{Arrangement, arrange_keyed, flatten, split_rows};
@@ -59,6 +60,7 @@ use plan::lir::{DeltaPath, JoinPlan, JoinStage, KeyValPermutation, Node};
 use repr::RowRef;
 use std::cell::Cell;
 use std::rc::Rc;
+use unread::ReadColumns;
 
 pub fn render<'s>(
     cx: &mut Context<'s>,
@@ -193,7 +195,14 @@ fn join_stage<'s>(
     shared: bool,
     dropped: Rc<Cell<bool>>,
 ) -> (Rows<'s>, Rows<'s>) {
+    let mut read = stage.closure.demand();
+    // An expression that nothing needs may still raise an error.
+    for expression in &stage.closure.expressions {
+        expression.support_into(&mut read);
+    }
     let matching = Matching {
+        left_read: ReadColumns::new(&stream.split, |c| read.contains(&c)),
+        right_read: ReadColumns::new(&lookup.split, |c| read.contains(&(stage.stream_arity + c))),
         closure: compile_stage(&stream.split, &lookup.split, stage),
         advance: stream.advance.max(lookup.advance),
         // A stream that was split for this join has no NULL keys, but a shared arrangement may.

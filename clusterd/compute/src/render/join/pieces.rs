@@ -8,6 +8,7 @@
 //! This relies on the total order of time: a match is produced when the later of its two changes is
 //! reached.
 
+use super::unread::ReadColumns;
 use crate::pace::SchedulerHandle;
 use crate::render::ok_err::Changes;
 use crate::render::row_mfp::RowMfp;
@@ -44,6 +45,9 @@ const FEW_CHANGES: usize = 10;
 pub struct Matching {
     /// Applied to (key, rest of the left row, rest of the right row).
     pub closure: RowMfp,
+    /// What it reads of the rest of each row.
+    pub left_read: ReadColumns,
+    pub right_read: ReadColumns,
     /// Earlier times are advanced to this one.
     pub advance: T,
     /// Keys with NULL match nothing.
@@ -146,6 +150,7 @@ impl JoinTactic<RowBatch, RowBatch, Changes> for Pieces {
         Box::new(Walk {
             left: Side::new(left, meet_left),
             right: Side::new(right, meet_right),
+            is_left_fresh: matches!(fresh, Fresh::Input0),
             matching: Rc::clone(&self.matching),
             dropped: Rc::clone(&self.dropped),
             scheduler: Rc::clone(&self.scheduler),
@@ -163,7 +168,16 @@ struct Side {
     meet: T,
 }
 
-type Edit<'a> = (RowRef<'a>, T, WideDiff);
+/// A change of one of a key's values.
+pub type Edit<'a> = (RowRef<'a>, T, WideDiff);
+
+/// The arguments of [`Side::load`].
+type Loading<'a, 'b> = (
+    &'b mut CursorList<<RowBatch as Navigable>::Cursor>,
+    &'a Vec<RowBatch>,
+    T,
+    &'b mut Vec<Edit<'a>>,
+);
 
 impl Side {
     fn new(batches: Vec<RowBatch>, meet: T) -> Self {
@@ -197,6 +211,28 @@ impl Side {
         }
         !cursor.val_valid(batches)
     }
+
+    /// Loads the first changes of a key from the fresh side and then from the other; returns
+    /// whether those were all. If the fresh changes cancel in the columns that are read, the other
+    /// side is left empty: it may have millions of values.
+    fn load_both(
+        [fresh, other]: [Loading<'_, '_>; 2],
+        read: &ReadColumns,
+        effort: &mut usize,
+    ) -> bool {
+        let (cursor, batches, meet, edits) = fresh;
+        let fresh_ends = Side::load(cursor, batches, meet, edits);
+        let loaded = edits.len();
+        read.consolidate(edits);
+        *effort += KEY_EFFORT * (loaded - edits.len());
+        let is_unchanged = fresh_ends && edits.is_empty();
+        let (cursor, batches, meet, edits) = other;
+        if is_unchanged {
+            edits.clear();
+            return true;
+        }
+        Side::load(cursor, batches, meet, edits) && fresh_ends
+    }
 }
 
 /// Consolidates the changes of one value, which start at `start`.
@@ -224,6 +260,8 @@ fn consolidate_from(edits: &mut Vec<Edit<'_>>, start: usize) {
 struct Walk {
     left: Side,
     right: Side,
+    /// Which side has the new changes; the other one has the contents that they are joined with.
+    is_left_fresh: bool,
     matching: Rc<RefCell<Matching>>,
     dropped: Rc<Cell<bool>>,
     scheduler: Rc<JoinSchedulerHandle>,
@@ -305,11 +343,16 @@ impl Walk {
                 std::cmp::Ordering::Greater => right.cursor.seek_key(&right.batches, key),
                 std::cmp::Ordering::Equal => {
                     if !(matching.skip_null_keys && super::has_null(key)) {
-                        let left_ends =
-                            Side::load(&mut left.cursor, &left.batches, left.meet, &mut lefts);
-                        let right_ends =
-                            Side::load(&mut right.cursor, &right.batches, right.meet, &mut rights);
-                        if !(left_ends && right_ends) {
+                        let mut sides = [
+                            (&mut left.cursor, &left.batches, left.meet, &mut lefts),
+                            (&mut right.cursor, &right.batches, right.meet, &mut rights),
+                        ];
+                        let mut read = &matching.left_read;
+                        if !self.is_left_fresh {
+                            sides.reverse();
+                            read = &matching.right_read;
+                        }
+                        if !Side::load_both(sides, read, &mut out.effort) {
                             let mut crossing =
                                 CrossProduct::new(key, &left.batches, &right.batches);
                             crossing.load(&lefts, &rights);
