@@ -1,6 +1,6 @@
 //! What the operators of a dataflow report to the worker: the memory of arrangements, of updates
-//! waiting to be arranged and of group states; and inconsistent input. The worker tells them in
-//! turn when the dataflow is dropped.
+//! waiting to be arranged or for their time, and of group states; and inconsistent input. The
+//! worker tells them in turn when the dataflow is dropped.
 
 use crate::types::{RowSpine, RowTrace};
 use differential_dataflow::operators::arrange::agent::trace_box::TraceBox;

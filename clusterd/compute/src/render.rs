@@ -347,7 +347,7 @@ impl<'s> Context<'s> {
         if mfp.temporal.is_empty() {
             rows
         } else {
-            delay::delay(rows, self.footprint.dropped())
+            delay::delay(rows, &self.footprint)
         }
     }
 

@@ -3,12 +3,12 @@
 //! Temporal filters schedule retractions far ahead. An arrangement would sort and scan them again
 //! at every step, so they wait here, ordered by time.
 
+use crate::footprint::Footprint;
 use crate::inbox::Inbox;
 use crate::pace::{self, SchedulerHandle};
 use crate::render::ok_err::CONTAINER_LEN;
 use crate::types::{Rows, T, Update, WideDiff};
 use repr::Row;
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::rc::Rc;
@@ -17,25 +17,37 @@ use timely::dataflow::channels::pact::Pipeline;
 use timely::dataflow::operators::Capability;
 use timely::dataflow::operators::generic::Operator;
 
+/// Bytes of the B-tree per waiting update. Its nodes are a little more than half full if times
+/// arrive in order, and about two thirds otherwise; this lies in between.
+const BYTES_PER_ENTRY: usize = size_of::<Update>() * 7 / 4;
+
 /// Waiting updates in order of time, consolidated.
 #[derive(Default)]
-struct Waiting(BTreeMap<(T, Row), WideDiff>);
+struct Waiting {
+    updates: BTreeMap<(T, Row), WideDiff>,
+    /// Heap bytes of the rows.
+    row_bytes: usize,
+}
 
 impl Waiting {
     fn push(&mut self, row: Row, time: T, diff: WideDiff) {
-        match self.0.entry((time, row)) {
-            Entry::Vacant(entry) => drop(entry.insert(diff)),
+        match self.updates.entry((time, row)) {
+            Entry::Vacant(entry) => {
+                self.row_bytes += entry.key().1.heap_bytes();
+                entry.insert(diff);
+            }
             Entry::Occupied(mut entry) => {
                 *entry.get_mut() += diff;
                 if *entry.get() == WideDiff::ZERO {
-                    entry.remove();
+                    let ((_, row), _) = entry.remove_entry();
+                    self.row_bytes -= row.heap_bytes();
                 }
             }
         }
     }
 
     fn earliest(&self) -> Option<T> {
-        self.0.first_key_value().map(|((time, _), _)| *time)
+        self.updates.first_key_value().map(|((time, _), _)| *time)
     }
 
     /// Removes some of the updates whose times have passed.
@@ -43,23 +55,29 @@ impl Waiting {
         let mut due = vec![];
         while due.len() < CONTAINER_LEN
             && self.earliest().is_some_and(&has_passed)
-            && let Some(((time, row), diff)) = self.0.pop_first()
+            && let Some(((time, row), diff)) = self.updates.pop_first()
         {
+            self.row_bytes -= row.heap_bytes();
             due.push((row, time, diff));
         }
         due
+    }
+
+    fn heap_bytes(&self) -> usize {
+        self.updates.len() * BYTES_PER_ENTRY + self.row_bytes
     }
 }
 
 impl Drop for Waiting {
     fn drop(&mut self) {
-        pace::discard(std::mem::take(&mut self.0));
+        pace::discard(std::mem::take(&mut self.updates));
     }
 }
 
 /// The same collection, but each update is sent only when the frontier has reached its time. When
-/// `dropped` is set, waiting updates are discarded.
-pub fn delay<'s>(rows: Rows<'s>, dropped: Rc<Cell<bool>>) -> Rows<'s> {
+/// the dataflow is dropped, waiting updates are discarded.
+pub fn delay<'s>(rows: Rows<'s>, footprint: &Footprint) -> Rows<'s> {
+    let (dropped, gauge) = (footprint.dropped(), footprint.new_gauge());
     let scope = rows.scope();
     rows.unary_frontier::<NoopBuilder<Vec<Update>>, _, _, _>(
         Pipeline,
@@ -110,6 +128,7 @@ pub fn delay<'s>(rows: Rows<'s>, dropped: Rc<Cell<bool>>) -> Rows<'s> {
                         .give_container(&mut due);
                 };
                 scheduler.end(is_behind);
+                gauge.set(waiting.heap_bytes() + inbox.len() * size_of::<Update>());
                 match waiting.earliest() {
                     Some(time) => {
                         let capability = held.as_mut().expect("held while updates wait");
