@@ -9,8 +9,10 @@
 //!
 //! The life of one commit: the owner of the tables calls [`ReplicaHandle::commit`]. Each worker
 //! passes its share of the rows through the import's filter and projection into every dataflow that
-//! reads the table, at the commit's own time; then it advances all inputs once and steps timely.
-//! When the frontier of an export passes a time, peeks at that time are answered.
+//! reads the table, at the commit's own time; then it advances the inputs of the dataflows that
+//! depend on the table, and steps timely. When the frontier of an export passes a time, peeks at
+//! that time are answered. Other dataflows do not run: they are known to be unchanged, see
+//! `worker/active.rs`.
 //!
 //! The life of one peek: [`ReplicaHandle::peek`] puts it into the mailboxes of the workers that own
 //! its keys. Each worker holds it until the preceding commands have been processed and its time is
@@ -27,11 +29,13 @@
 //! Caveats:
 //! * Reductions, top-k, distinct and threshold rely on the total order of time; recursive queries
 //!   will need variants that do not.
+//! * Subscriptions, dataflows with a temporal filter and their importers run for every commit.
 //! * A group lives on one worker, so one huge group does not use several.
 //! * Operator state is in memory too, in addition to the arrangements that count towards the memory
 //!   limit.
 
 mod account;
+mod activity;
 mod batch;
 mod batcher;
 mod chunked_vec;

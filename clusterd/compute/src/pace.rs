@@ -5,12 +5,13 @@
 //! [`Slice::may_continue`] before the next one.
 //!
 //! Small work is done at once: in each step of timely, an operator without a backlog may do one
-//! piece, and more until the step has taken `STEP`. An operator that has work left then has a
-//! *backlog*, and continues only in its *turn*, a time slice that lasts until the end of the
-//! worker's round. There is one turn per step, and it goes round-robin to the dataflows that have a
-//! backlog. Within a dataflow the operator furthest from the inputs goes first, so that its input
-//! is consumed before more is produced; the inputs go last. Freeing discarded memory gets a turn
-//! after the last dataflow.
+//! piece, and more until it has taken `SMALL_WORK` and the step has taken `STEP`. An operator that
+//! has work left then has a *backlog*, and continues only in its *turn*, a time slice that lasts
+//! until the end of the worker's round. The turn goes round-robin to the dataflows that have a
+//! backlog. If its holder finishes early, the next dataflow gets the rest in the same step, so the
+//! number of steps follows the amount of work, not the number of backlogs. Within a dataflow the
+//! operator furthest from the inputs goes first, so that its input is consumed before more is
+//! produced; the inputs go last. Freeing discarded memory gets a turn after the last dataflow.
 //!
 //! ```text
 //! backlogs: operators 1 and 2 of dataflow 1, operator 1 of dataflow 2
@@ -18,9 +19,8 @@
 //! step  turn
 //! 1     dataflow 1, operator 2
 //! 2     dataflow 2, operator 1
-//! 3     dataflow 1, operator 2, which finishes
-//! 4     dataflow 2, operator 1
-//! 5     dataflow 1, operator 1
+//! 3     dataflow 1, operator 2, which finishes; then dataflow 2, operator 1
+//! 4     dataflow 1, operator 1
 //! ```
 //!
 //! Reads have priority. A turn ends early when a read arrives, and turns are short while a read
@@ -46,9 +46,19 @@ use timely::scheduling::Activator;
 const ROUND: Duration = Duration::from_millis(2);
 /// How long operators may do small work within one step.
 const STEP: Duration = Duration::from_millis(1);
+/// How long one operator may do small work even after `STEP`. A small change of many dataflows
+/// takes longer than a step, and must not leave each of their operators with a backlog.
+const SMALL_WORK: Duration = Duration::from_micros(50);
 /// Minimum length of a turn, even if it begins late or a read waits: background work must make
 /// progress, too.
 const TURN_MIN: Duration = Duration::from_micros(300);
+
+/// Number of dataflows that are lined up for the rest of a turn, in addition to twice as many as
+/// got it in the last step. Each costs an activation, even if no time is left for it.
+const SUCCESSORS_MIN: usize = 4;
+
+/// Operators activated per step for work that can wait: about as many as get time for it.
+const DEFERRED_PER_STEP: usize = 16;
 
 /// How long a waiting read shortens turns: a view that takes longer has work of its own to do.
 const READ_PRIORITY: Duration = Duration::from_millis(10);
@@ -67,11 +77,20 @@ struct Inner {
     step_ends: Cell<Instant>,
     /// Who has the turn in the current step.
     turn: Cell<Option<Place>>,
+    /// Who gets the rest of the turn in the current step, in order.
+    successors: RefCell<VecDeque<Place>>,
+    /// How many of them have got it.
+    passed: Cell<usize>,
     /// Until then a read does not end the turn. None: the turn has not begun.
     turn_least: Cell<Option<Instant>>,
+    /// `turn_least` of the first holder in the step: the turn may be passed on until then.
+    first_least: Cell<Option<Instant>>,
+    step_began: Cell<Instant>,
     /// Until then turns are short, because a read waits for its view.
     read_until: Cell<Instant>,
     backlogs: RefCell<BTreeMap<Place, Backlog>>,
+    /// Operators with work that can wait until there is time.
+    deferred: RefCell<BTreeMap<Place, Activator>>,
     garbage: RefCell<VecDeque<Garbage>>,
     /// Until then memory is freed immediately.
     hurry_until: Cell<Instant>,
@@ -103,8 +122,8 @@ enum Backlog {
 /// The holder of the turn in a step, if it is not an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StepOwner {
-    /// The inputs of this dataflow.
-    Inputs(usize),
+    /// The inputs of a dataflow.
+    Inputs,
     /// The worker, to free memory: see [`Pace::clean`].
     Cleaning,
 }
@@ -123,9 +142,14 @@ impl Pace {
             step: Cell::default(),
             step_ends: Cell::default(),
             turn: Cell::default(),
+            successors: RefCell::default(),
+            passed: Cell::default(),
             turn_least: Cell::default(),
+            first_least: Cell::default(),
+            step_began: Cell::default(),
             read_until: Cell::default(),
             backlogs: RefCell::default(),
+            deferred: RefCell::default(),
             garbage: RefCell::default(),
             hurry_until: Cell::default(),
         }))
@@ -170,32 +194,35 @@ impl Pace {
         let step = if has_read { TURN_MIN } else { STEP };
         self.0.step_ends.set(now + step);
         self.0.turn_least.set(None);
+        self.0.first_least.set(None);
+        self.0.step_began.set(now);
+        let deferred = std::iter::from_fn(|| self.0.deferred.borrow_mut().pop_first());
+        for (_, activator) in deferred.take(DEFERRED_PER_STEP) {
+            activator.activate();
+        }
+        let lined_up = SUCCESSORS_MIN + 2 * self.0.passed.take();
+        let mut successors = self.0.successors.borrow_mut();
+        successors.clear();
         let backlogs = self.0.backlogs.borrow();
-        let inputs_of = |dataflow| Place {
-            dataflow,
-            operator: 0,
-        };
         let last = self.0.turn.get().unwrap_or_default().dataflow;
-        let mut behind = backlogs.range(inputs_of(last.saturating_add(1))..);
-        let next = behind.next();
+        let next = next_backlog(&backlogs, last.saturating_add(1));
         if next.is_none() && last != CLEANING.dataflow && !self.0.garbage.borrow().is_empty() {
             self.0.turn.set(Some(CLEANING));
             return Some(StepOwner::Cleaning);
         }
-        let next = next.or_else(|| backlogs.first_key_value());
-        let furthest = next.and_then(|(place, _)| {
-            let own = inputs_of(place.dataflow)..inputs_of(place.dataflow + 1);
-            backlogs.range(own).next_back()
+        let first = next.or_else(|| next_backlog(&backlogs, 0));
+        let in_order = std::iter::successors(first, |(place, _)| {
+            next_backlog(&backlogs, place.dataflow + 1)
         });
-        self.0.turn.set(furthest.map(|(place, _)| *place));
-        match furthest {
-            Some((place, Backlog::Inputs)) => Some(StepOwner::Inputs(place.dataflow)),
-            Some((_, Backlog::Operator(activator))) => {
-                activator.activate();
-                None
+        for (place, backlog) in in_order.take(1 + lined_up) {
+            successors.push_back(*place);
+            match backlog {
+                Backlog::Inputs => {}
+                Backlog::Operator(activator) => activator.activate(),
             }
-            None => None,
         }
+        self.0.turn.set(successors.pop_front());
+        matches!(first, Some((_, Backlog::Inputs))).then_some(StepOwner::Inputs)
     }
 
     /// Whether any operator or input needs more turns.
@@ -218,6 +245,7 @@ impl Pace {
             },
             activator: None,
             is_behind: Cell::default(),
+            small_until: Cell::default(),
             began_in: Cell::default(),
         }
     }
@@ -229,6 +257,7 @@ impl Pace {
             pace: Some(&self.0),
             least: now + TURN_MIN,
             until: now + STEP,
+            small_until: Instant::default(),
             next: Piece::Allowed,
         }
     }
@@ -250,6 +279,19 @@ impl Pace {
     }
 }
 
+/// The backlog furthest from the inputs in the first dataflow from `dataflow` on that has one.
+fn next_backlog(
+    backlogs: &BTreeMap<Place, Backlog>,
+    dataflow: usize,
+) -> Option<(&Place, &Backlog)> {
+    let inputs_of = |dataflow| Place {
+        dataflow,
+        operator: 0,
+    };
+    let (first, _) = backlogs.range(inputs_of(dataflow)..).next()?;
+    backlogs.range(..inputs_of(first.dataflow + 1)).next_back()
+}
+
 /// Values freed between two clock checks.
 const FREED_AT_ONCE: usize = 256;
 
@@ -259,8 +301,33 @@ impl Inner {
             pace: Some(self),
             least,
             until: self.round_ends.get().max(least),
+            small_until: Instant::default(),
             next,
         }
+    }
+
+    /// Whether the participant has the turn, or gets it now: it is the next one, the holder has had
+    /// its time, and some is left.
+    fn takes_turn(&self, place: Place) -> bool {
+        if self.turn.get() == Some(place) {
+            return true;
+        }
+        let mut successors = self.successors.borrow_mut();
+        let has_time = |least: Instant| {
+            let mut slice = self.turn_slice(least, Piece::Allowed);
+            // If the step is long without the turns, they get as much again. Otherwise many
+            // backlogs would need many long steps.
+            slice.until = slice.until.max(least + least.since(self.step_began.get()));
+            slice.has_time()
+        };
+        let takes =
+            successors.front() == Some(&place) && self.first_least.get().is_some_and(has_time);
+        if takes {
+            self.turn.set(successors.pop_front());
+            self.turn_least.set(None);
+            self.passed.update(|passed| passed + 1);
+        }
+        takes
     }
 }
 
@@ -293,6 +360,8 @@ pub struct SchedulerHandle {
     is_behind: Cell<bool>,
     /// The last step in which the operator did some work.
     began_in: Cell<u64>,
+    /// The end of its `SMALL_WORK` in that step.
+    small_until: Cell<Instant>,
 }
 
 impl SchedulerHandle {
@@ -310,6 +379,7 @@ impl SchedulerHandle {
             place,
             activator: Some(activator),
             is_behind: Cell::default(),
+            small_until: Cell::default(),
             began_in: Cell::default(),
         }
     }
@@ -325,6 +395,7 @@ impl SchedulerHandle {
             },
             activator: self.activator.clone(),
             is_behind: Cell::default(),
+            small_until: Cell::default(),
             began_in: Cell::default(),
         }
     }
@@ -336,6 +407,7 @@ impl SchedulerHandle {
                 pace: None,
                 least: Instant::default(),
                 until: Instant::default(),
+                small_until: Instant::default(),
                 next: Piece::Allowed,
             };
         };
@@ -346,16 +418,21 @@ impl SchedulerHandle {
         } else {
             Piece::Allowed
         };
-        if self.is_behind.get() && pace.turn.get() == Some(self.place) {
+        if self.is_behind.get() && pace.takes_turn(self.place) {
             let least = pace.turn_least.get();
             let least = least.unwrap_or_else(|| pace.clock.now() + TURN_MIN);
             pace.turn_least.set(Some(least));
+            pace.first_least.update(|first| first.or(Some(least)));
             return pace.turn_slice(least, next);
+        }
+        if next == Piece::Allowed && !self.is_behind.get() {
+            self.small_until.set(pace.clock.now() + SMALL_WORK);
         }
         Slice {
             pace: Some(pace),
             least: pace.step_ends.get(),
             until: pace.step_ends.get(),
+            small_until: self.small_until.get(),
             next: if self.is_behind.get() {
                 Piece::Never
             } else {
@@ -388,10 +465,16 @@ impl SchedulerHandle {
         }
     }
 
-    /// Has the operator activated in the next step, for work that can wait until there is time.
+    /// Has the operator activated in one of the next steps, for work that can wait until there is
+    /// time.
     pub fn reactivate(&self) {
-        if let Some(activator) = &self.activator {
-            activator.activate();
+        match (&self.pace, &self.activator) {
+            (Some(pace), Some(activator)) => {
+                let mut deferred = pace.0.deferred.borrow_mut();
+                deferred.insert(self.place, activator.clone());
+            }
+            (None, Some(activator)) => activator.activate(),
+            (_, None) => {}
         }
     }
 }
@@ -410,6 +493,8 @@ pub struct Slice<'a> {
     /// Until then reads have to wait.
     least: Instant,
     until: Instant,
+    /// Until then work continues even after `until`, unless it could be done later.
+    small_until: Instant,
     next: Piece,
 }
 
@@ -433,6 +518,7 @@ impl Slice<'_> {
             pace: None,
             least: Instant::default(),
             until: Instant::default(),
+            small_until: Instant::default(),
             next: Piece::Left(pieces),
         }
     }
@@ -451,16 +537,20 @@ impl Slice<'_> {
                 self.next = Piece::IfThereIsTime;
                 true
             }
-            Piece::IfThereIsTime => self.has_time(),
+            Piece::IfThereIsTime => self.pace.is_none_or(|pace| {
+                let now = pace.clock.now();
+                now < self.small_until || self.has_time_at(pace, now)
+            }),
         }
     }
 
     /// Whether there is time for work that could be done later.
     pub fn has_time(&self) -> bool {
-        let Some(pace) = self.pace else {
-            return true;
-        };
-        let now = pace.clock.now();
+        self.pace
+            .is_none_or(|pace| self.has_time_at(pace, pace.clock.now()))
+    }
+
+    fn has_time_at(&self, pace: &Inner, now: Instant) -> bool {
         let has_read = || now < pace.read_until.get() || pace.mailbox.has_peek();
         now < self.until && (now < self.least || !has_read())
     }
@@ -523,7 +613,7 @@ mod tests {
         for (place, turn) in [
             (1, None),
             (2, None),
-            (3, Some(StepOwner::Inputs(3))),
+            (3, Some(StepOwner::Inputs)),
             (1, None),
         ] {
             pace.begin_round();
@@ -548,6 +638,29 @@ mod tests {
         assert!(pieces(&late) > 0, "small work is done at once");
         drop((early, late, other, inputs));
         assert!(!pace.has_backlog());
+        pace.leave();
+    }
+
+    #[test]
+    fn the_rest_of_a_turn_goes_to_the_next_dataflows_in_order() {
+        let pace = Pace::new(Arc::new(Ticking::default()), Arc::default());
+        pace.begin_round();
+        let operators: Vec<_> = (1..=60).map(|dataflow| operator(dataflow, 1)).collect();
+        operators.iter().for_each(|turns| turns.end(true));
+        let (mut steps, mut finished) = (0, vec![]);
+        while pace.has_backlog() {
+            pace.begin_round();
+            pace.begin_step();
+            steps += 1;
+            for turns in operators.iter().filter(|turns| turns.is_behind.get()) {
+                if turns.begin().may_continue() {
+                    turns.end(false);
+                    finished.push(turns.place.dataflow);
+                }
+            }
+        }
+        assert_eq!(finished, (1..=60).collect::<Vec<_>>());
+        assert!((5..=10).contains(&steps), "{steps} steps");
         pace.leave();
     }
 

@@ -22,13 +22,14 @@ pub mod threshold;
 pub mod top_k;
 pub mod window;
 
+use crate::activity::Activity;
 use crate::footprint::Footprint;
 use crate::traces::{TraceEntry, TraceManager};
 use crate::types::*;
 use arrange::{Arrangement, arrange, arrange_errors, arrange_keyed, flatten};
 use differential_dataflow::operators::arrange::ShutdownButton;
 use differential_dataflow::trace::TraceReader;
-use import::Gate;
+use import::{Gate, ImportPort};
 use ok_err::{Changes, row_by_row, union};
 use plan::lir::{
     Dataflow, Export, ExportKind, IndexImport, KeyValPermutation, Node, SourceImport, WindowPlan,
@@ -95,6 +96,10 @@ pub struct Context<'s> {
     unread: BTreeMap<GlobalId, SourceImport>,
     uses: BTreeMap<GlobalId, usize>,
     sources: Vec<SourcePort>,
+    imports: Vec<ImportPort>,
+    /// Whether a temporal filter has been rendered.
+    is_temporal: Cell<bool>,
+    activity: Activity,
     name: String,
     operators: usize,
 }
@@ -127,6 +132,9 @@ pub struct Built {
     /// The dataflow's number in timely.
     pub index: usize,
     pub sources: Vec<SourcePort>,
+    pub imports: Vec<ImportPort>,
+    /// Whether it has a temporal filter, and so changes at times at which no input does.
+    pub is_temporal: bool,
     pub exports: Vec<(GlobalId, BuiltExport)>,
     pub token: Rc<DataflowToken>,
     pub footprint: Footprint,
@@ -144,10 +152,11 @@ pub fn build(
     dataflow: &Dataflow,
     as_of: T,
     gate: &Gate,
+    activity: &Activity,
 ) -> Result<Built, RenderError> {
     traces.check_imports(dataflow, as_of)?;
     let footprint = Footprint::new(is_query(dataflow, as_of));
-    footprint.build(|| build_in(worker, traces, dataflow, as_of, gate, &footprint))
+    footprint.build(|| build_in(worker, traces, dataflow, as_of, gate, activity, &footprint))
 }
 
 /// Whether the dataflow only answers one query: it is computed at a single time and then read.
@@ -162,6 +171,7 @@ fn build_in(
     dataflow: &Dataflow,
     as_of: T,
     gate: &Gate,
+    activity: &Activity,
     footprint: &Footprint,
 ) -> Result<Built, RenderError> {
     worker.dataflow_named::<T, _, _>(&format!("Dataflow: {}", dataflow.name), |scope| {
@@ -173,6 +183,9 @@ fn build_in(
             unread: dataflow.sources.clone(),
             uses: count_uses(dataflow),
             sources: vec![],
+            imports: vec![],
+            is_temporal: Cell::new(false),
+            activity: activity.clone(),
             name: dataflow.name.clone(),
             operators: 0,
         };
@@ -199,6 +212,8 @@ fn build_in(
         Ok(Built {
             index: cx.scope.addr().first().copied().unwrap_or_default(),
             sources: cx.sources,
+            imports: cx.imports,
+            is_temporal: cx.is_temporal.get(),
             exports,
             token,
             footprint: cx.footprint,
@@ -291,11 +306,20 @@ impl<'s> Context<'s> {
     ) {
         let name = self.operator_name(&format!("index on {}", import.on));
         let as_of = Antichain::from_elem(self.as_of);
-        let (mut oks, button) = import::import(&mut entry.oks, self.scope, &name, gate);
+        let (mut oks, button, port) =
+            import::import(&mut entry.oks, &entry.oks_writer, self.scope, &name, gate);
+        self.imports.push(port);
         oks.trace.set_logical_compaction(as_of.borrow());
         buttons.push(button);
         let errors = format!("{name} errors");
-        let (mut errs, button) = import::import(&mut entry.errs, self.scope, &errors, gate);
+        let (mut errs, button, port) = import::import(
+            &mut entry.errs,
+            &entry.errs_writer,
+            self.scope,
+            &errors,
+            gate,
+        );
+        self.imports.push(port);
         errs.trace.set_logical_compaction(as_of.borrow());
         buttons.push(button);
         let errs = Arrangement {
@@ -347,6 +371,7 @@ impl<'s> Context<'s> {
         if mfp.temporal.is_empty() {
             rows
         } else {
+            self.is_temporal.set(true);
             delay::delay(rows, &self.footprint)
         }
     }
@@ -643,10 +668,12 @@ impl<'s> Context<'s> {
                     .ok_or(RenderError::MissingArrangement)?
                     .clone();
                 let errs = arrange_errors(self.everywhere(bundle.errs), &self.footprint, &name);
+                let oks = arrangement.arranged.trace;
+                let imported = self.imports.iter().find_map(|port| port.writer_of(&oks));
                 Ok(BuiltExport::Index(Box::new(TraceEntry::new(
                     arrangement.split,
-                    arrangement.arranged.trace,
-                    errs.trace,
+                    (oks, imported.unwrap_or(&self.activity).clone()),
+                    (errs.trace, self.activity.clone()),
                 ))))
             }
             ExportKind::Subscribe {

@@ -1,5 +1,6 @@
 //! The arrangements that dataflows export, by id.
 
+use crate::activity::Activity;
 use crate::error_row;
 use crate::render::{DataflowToken, RenderError};
 use crate::types::*;
@@ -7,7 +8,7 @@ use differential_dataflow::trace::{Cursor, TraceReader};
 use plan::ScalarExpr;
 use plan::lir::{Dataflow, KeyValPermutation};
 use repr::{GlobalId, SqlError};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use timely::progress::Antichain;
 
@@ -15,12 +16,19 @@ use timely::progress::Antichain;
 pub struct TraceEntry {
     pub split: Rc<KeyValPermutation>,
     pub oks: RowTrace,
+    /// Of the dataflow that writes `oks`: another one, if an import is exported as it is.
+    pub oks_writer: Activity,
     pub err_split: Rc<KeyValPermutation>,
     pub errs: RowTrace,
+    pub errs_writer: Activity,
 }
 
 impl TraceEntry {
-    pub fn new(split: Rc<KeyValPermutation>, oks: RowTrace, errs: RowTrace) -> Self {
+    pub fn new(
+        split: Rc<KeyValPermutation>,
+        (oks, oks_writer): (RowTrace, Activity),
+        (errs, errs_writer): (RowTrace, Activity),
+    ) -> Self {
         let key = (0..4).map(ScalarExpr::Column).collect();
         let err_split = Rc::new(KeyValPermutation {
             key,
@@ -30,23 +38,28 @@ impl TraceEntry {
         TraceEntry {
             split,
             oks,
+            oks_writer,
             err_split,
             errs,
+            errs_writer,
         }
     }
 
     /// The arrangement and its errors are complete before this time; `None`: they will not change
     /// any more.
     pub fn upper(&mut self) -> Option<T> {
-        let mut upper = Antichain::new();
-        self.oks.read_upper(&mut upper);
-        let oks = upper.first().copied();
-        self.errs.read_upper(&mut upper);
-        [oks, upper.first().copied()].into_iter().flatten().min()
+        let upper_of = |trace: &mut RowTrace, writer: &Activity| {
+            let mut upper = Antichain::new();
+            trace.read_upper(&mut upper);
+            let upper = upper.first().copied();
+            upper.map(|upper| upper.max(writer.complete_before()))
+        };
+        let oks = upper_of(&mut self.oks, &self.oks_writer);
+        let errs = upper_of(&mut self.errs, &self.errs_writer);
+        [oks, errs].into_iter().flatten().min()
     }
 
-    /// Allows merges of all complete batches. Otherwise they are never merged.
-    pub fn allow_merging(&mut self) {
+    fn allow_merging(&mut self) {
         let mut upper = Antichain::new();
         self.oks.read_upper(&mut upper);
         self.oks.set_physical_compaction(upper.borrow());
@@ -95,6 +108,8 @@ impl TraceEntry {
 /// An exported arrangement, with the token that keeps its dataflow alive.
 pub struct Managed {
     pub trace: TraceEntry,
+    /// The dataflow that exports it.
+    pub dataflow: GlobalId,
     pub token: Rc<DataflowToken>,
     /// The applied compaction frontier: the export can be read from this time on.
     pub since: T,
@@ -107,12 +122,22 @@ pub struct Managed {
 #[derive(Default)]
 pub struct TraceManager {
     traces: BTreeMap<GlobalId, Managed>,
+    /// Exports whose grant may not have been applied yet.
+    uncompacted: BTreeSet<GlobalId>,
 }
 
 impl TraceManager {
-    pub fn insert(&mut self, id: GlobalId, trace: TraceEntry, token: Rc<DataflowToken>, as_of: T) {
+    pub fn insert(
+        &mut self,
+        id: GlobalId,
+        dataflow: GlobalId,
+        trace: TraceEntry,
+        token: Rc<DataflowToken>,
+        as_of: T,
+    ) {
         let mut managed = Managed {
             trace,
+            dataflow,
             token,
             since: as_of,
             granted: as_of,
@@ -129,14 +154,15 @@ impl TraceManager {
         self.traces.get_mut(&id)
     }
 
-    pub fn iter_mut(&mut self) -> impl Iterator<Item = (GlobalId, &mut Managed)> {
-        self.traces.iter_mut().map(|(id, managed)| (*id, managed))
+    pub fn ids(&self) -> impl Iterator<Item = GlobalId> {
+        self.traces.keys().copied()
     }
 
     /// Records that history before `frontier` may be compacted. The frontier never moves back.
     pub fn grant(&mut self, id: GlobalId, frontier: T) {
         if let Some(managed) = self.traces.get_mut(&id) {
             managed.granted = managed.granted.max(frontier);
+            self.uncompacted.insert(id);
         }
     }
 
@@ -158,16 +184,28 @@ impl TraceManager {
         Ok(())
     }
 
-    /// Periodic maintenance: allows merges of complete batches, and compacts to the granted
-    /// frontier, but not beyond `owed(id)`, the earliest time that a waiting peek needs.
-    pub fn maintain(&mut self, owed: impl Fn(GlobalId) -> Option<T>) {
-        for (id, managed) in &mut self.traces {
-            managed.trace.allow_merging();
+    /// Allows merges of all complete batches of these exports. Otherwise they are never merged.
+    pub fn allow_merging(&mut self, exports: &[GlobalId]) {
+        for id in exports {
+            if let Some(managed) = self.traces.get_mut(id) {
+                managed.trace.allow_merging();
+            }
+        }
+    }
+
+    /// Compacts to the granted frontiers, but not beyond `owed(id)`, the earliest time that a
+    /// waiting peek needs.
+    pub fn compact(&mut self, owed: impl Fn(GlobalId) -> Option<T>) {
+        self.uncompacted.retain(|id| {
+            let Some(managed) = self.traces.get_mut(id) else {
+                return false;
+            };
             let frontier = owed(*id).map_or(managed.granted, |ts| managed.granted.min(ts));
             if frontier > managed.since {
                 managed.since = frontier;
                 managed.trace.compact_to(frontier);
             }
-        }
+            managed.since < managed.granted
+        });
     }
 }

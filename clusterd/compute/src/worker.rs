@@ -6,9 +6,9 @@
 //! ```text
 //! 1. take orders: commands and table changes
 //! 2. answer the peeks that are ready, and continue scans
-//! 3. choose who has the turn, and feed table changes to the dataflows
+//! 3. choose who has the turn, and feed table changes to the active dataflows
 //! 4. step timely once
-//! 5. compact traces, end dropped dataflows, account for memory
+//! 5. compact traces, end dropped dataflows, account for memory, make finished dataflows idle
 //! 6. answer the peeks that have become ready, and send changes to subscribers
 //! 7. report frontiers, and sleep if there is nothing to do
 //! ```
@@ -17,11 +17,15 @@
 //! changes at 7 pass through the dataflow in part 4, it is answered in part 6; otherwise in a later
 //! round.
 //!
+//! A round visits only the active dataflows (see `active`). Idle ones are visited ten times a
+//! second, to account for their memory and to report their frontiers; no read waits for that.
+//!
 //! Orders are processed in the order in which they were sent. That matters because all workers must
 //! build the same dataflows in the same order. The worker sleeps only if no operator has a backlog,
 //! no scan is running, no memory is waiting to be freed, and the mailbox is empty. Nothing in a
 //! round may block: that would stop all dataflows and reads of this worker.
 
+mod active;
 mod commands;
 mod last;
 mod peeks;
@@ -29,11 +33,12 @@ mod report;
 mod tables;
 
 use crate::account::DataflowUse;
+use crate::activity::{Activity, TablesUpper};
 use crate::footprint::Footprint;
 use crate::mailbox::{DataflowLiveness, Mailbox, Mailboxes, Order};
 use crate::pace::{Pace, SchedulerHandle, StepOwner};
 use crate::render::DataflowToken;
-use crate::render::import::Gate;
+use crate::render::import::{Gate, ImportPort};
 use crate::render::subscribe::SubscribeSink;
 use crate::replica::{ReplicaConfig, ResponseSink};
 use crate::traces::TraceManager;
@@ -81,6 +86,7 @@ pub struct ComputeWorker {
     mailbox: Arc<Mailbox>,
     traces: TraceManager,
     dataflows: BTreeMap<GlobalId, Running>,
+    active: active::ActiveSet,
     /// Dropped dataflows that still run: others read their arrangements, or some worker has not
     /// processed the drop.
     retired: Vec<Running>,
@@ -90,7 +96,7 @@ pub struct ComputeWorker {
     /// Number of the last command processed in this epoch.
     processed: u64,
     /// Tables are complete before this time.
-    upper: T,
+    upper: TablesUpper,
     peeks: peeks::Peeks,
     report: report::Report,
     negative_groups: IntCounter,
@@ -116,6 +122,9 @@ struct Running {
     as_of: T,
     plan: Arc<Dataflow>,
     sources: Vec<tables::Source>,
+    imports: Vec<ImportPort>,
+    dependencies: active::Dependencies,
+    activity: Activity,
     exports: Vec<GlobalId>,
     subscribes: Vec<SubscribeSink>,
     token: Rc<DataflowToken>,
@@ -136,11 +145,12 @@ impl ComputeWorker {
             shared,
             traces: TraceManager::default(),
             dataflows: BTreeMap::new(),
+            active: active::ActiveSet::default(),
             retired: vec![],
             named: BTreeSet::new(),
             epoch: Epoch::default(),
             processed: 0,
-            upper: 0,
+            upper: TablesUpper::default(),
             report: report::Report::default(),
             negative_groups: counter(
                 "clusterd_negative_groups_total",
@@ -154,7 +164,7 @@ impl ComputeWorker {
 
     /// One round: takes orders and peeks, answers what it can, steps timely, and answers again.
     fn work(&mut self) -> Next {
-        let before = self.upper;
+        let before = self.upper.get();
         let has_orders = self.take_orders();
         self.peeks.collect(&self.mailbox);
         if !self.peeks.nothing_new() {
@@ -163,18 +173,17 @@ impl ComputeWorker {
         }
         self.scan();
         let turn = self.pace.begin_step();
-        if has_orders {
-            self.feed(None);
+        if has_orders || turn == Some(StepOwner::Inputs) {
+            self.feed();
         }
-        match turn {
-            Some(StepOwner::Inputs(dataflow)) => self.feed(Some(dataflow)),
-            Some(StepOwner::Cleaning) => self.pace.clean(),
-            None => {}
+        if turn == Some(StepOwner::Cleaning) {
+            self.pace.clean();
         }
         self.timely.step();
         self.log_negative_groups();
-        self.upkeep(self.upper != before);
+        self.upkeep(self.upper.get() != before);
         self.report_feed_lag();
+        self.deactivate_finished();
         self.peeks.collect(&self.mailbox);
         self.answer_peeks();
         self.send_subscribed();
@@ -214,7 +223,7 @@ impl ComputeWorker {
                 Some(Order::Command(command)) => self.command(&command),
                 Some(Order::Tables(changes)) => {
                     self.take_writes(&changes);
-                    self.upper = self.upper.max(changes.upper);
+                    self.upper.update(|upper| upper.max(changes.upper));
                 }
                 Some(Order::GiveUp { id, why }) => self.give_up(id, why),
                 Some(Order::Forget(id)) => self.peeks.cancel(id, &self.mailbox),
@@ -231,7 +240,7 @@ impl ComputeWorker {
 
     /// Logs groups with a negative number of rows.
     fn log_negative_groups(&self) {
-        for running in self.dataflows.values() {
+        for running in self.active.of(&self.dataflows) {
             let groups = running.footprint.take_negative_count();
             if groups > 0 {
                 let name = &running.plan.name;
@@ -245,13 +254,22 @@ impl ComputeWorker {
     fn upkeep(&mut self, fed: bool) {
         let now = self.now();
         if fed || self.report.upkeep_due(now) {
+            for running in self.active.of(&self.dataflows) {
+                self.traces.allow_merging(&running.exports);
+            }
             let peeks = &self.peeks;
-            self.traces.maintain(|id| peeks.owed(id));
+            self.traces.compact(|id| peeks.owed(id));
         }
         self.end_retired();
         self.admit_last();
         if self.report.accounting_due(now) {
             self.account_memory();
+            if !self.retired.is_empty() {
+                // A dropped dataflow is never idle, so its idle importers collect empty batches.
+                for running in self.dataflows.values() {
+                    self.traces.allow_merging(&running.exports);
+                }
+            }
         }
     }
 

@@ -1,7 +1,9 @@
 //! Commands from the CLUSTER's leader.
 
+use super::active::Dependencies;
 use super::tables::{Share, Source};
 use super::{ComputeWorker, Running};
+use crate::activity::Activity;
 use crate::mailbox::RoutedCommand;
 use crate::render::import::Gate;
 use crate::render::{self, BuiltExport, RenderError};
@@ -123,8 +125,10 @@ impl ComputeWorker {
         } else {
             Gate::default()
         };
-        let built = render::build(&mut self.timely, &mut self.traces, dataflow, as_of, &gate)
-            .map_err(|error| {
+        let activity = Activity::new(&self.upper);
+        let (timely, traces) = (&mut self.timely, &mut self.traces);
+        let built =
+            render::build(timely, traces, dataflow, as_of, &gate, &activity).map_err(|error| {
                 let message = format!("dataflow {} cannot be built: {error}", dataflow.name);
                 // The same SQLSTATEs as in `replica::not_readable`.
                 match error {
@@ -140,6 +144,16 @@ impl ComputeWorker {
             index: self.index,
             peers: self.timely.peers(),
         };
+        let mut dependencies = Dependencies {
+            tables: built.sources.iter().map(|port| port.shard).collect(),
+            is_temporal: built.is_temporal,
+            changed_before: (snapshots.values().map(|snapshot| snapshot.upper()))
+                .fold(as_of.saturating_add(1), u64::max),
+        };
+        for index in dataflow.indexes.keys() {
+            let imported = self.traces.get_mut(*index).expect("it was just imported");
+            dependencies.include(&self.dataflows[&imported.dataflow].dependencies);
+        }
         let mut sources = vec![];
         for port in built.sources {
             let snapshot = snapshots
@@ -152,7 +166,7 @@ impl ComputeWorker {
             match built_export {
                 BuiltExport::Index(entry) => {
                     self.traces
-                        .insert(export, *entry, Rc::clone(&built.token), as_of);
+                        .insert(export, id, *entry, Rc::clone(&built.token), as_of);
                     exports.push(export);
                 }
                 BuiltExport::Subscribe(sink) => subscribes.push(sink),
@@ -172,12 +186,16 @@ impl ComputeWorker {
             as_of,
             plan: Arc::clone(dataflow),
             sources,
+            imports: built.imports,
+            dependencies,
+            activity,
             exports,
             subscribes,
             token: built.token,
             footprint: built.footprint,
             wanted: routed.wanted.clone(),
         };
+        self.active.insert(&running);
         self.dataflows.insert(id, running);
         Ok(())
     }
@@ -187,6 +205,7 @@ impl ComputeWorker {
         let Some(mut running) = self.dataflows.remove(&id) else {
             return;
         };
+        self.active.remove(&running);
         for export in std::mem::take(&mut running.exports) {
             self.traces.remove(export);
             self.peeks.forget(export);

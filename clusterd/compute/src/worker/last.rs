@@ -33,7 +33,8 @@ impl ComputeWorker {
     /// Each worker decides this by itself. They all agree, because frontiers are the same on all of
     /// them.
     pub(super) fn admit_last(&mut self) {
-        if !self.dataflows.values().any(|of| of.gate.is_closed()) {
+        let is_held = |running: &Running| running.gate.is_closed();
+        if !self.active.of(&self.dataflows).any(is_held) {
             return;
         }
         let mut by_age: Vec<&Running> = self.dataflows.values().collect();
@@ -42,7 +43,7 @@ impl ComputeWorker {
         let mut behind: BTreeSet<GlobalId> = BTreeSet::new();
         let mut next = None;
         for running in by_age {
-            let is_held = running.gate.is_closed();
+            let is_held = is_held(running);
             if is_held || running.plan.indexes.keys().any(|id| behind.contains(id)) {
                 behind.extend(&running.exports);
                 next = next.or(is_held.then_some(running));

@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// Interval between reports of frontiers while the worker is busy.
 const FRONTIERS_EVERY: Duration = Duration::from_millis(5);
+/// Interval between reports of the frontiers of idle dataflows. Reads do not depend on reports.
+const IDLE_FRONTIERS_EVERY: Duration = Duration::from_millis(100);
 const UPKEEP_EVERY: Duration = Duration::from_millis(20);
 /// Short enough that a runaway dataflow cannot allocate much in between.
 const ACCOUNTING_EVERY: Duration = Duration::from_millis(100);
@@ -27,8 +29,12 @@ const QUERY_BYTES_MAX: u64 = 2 << 30;
 pub struct Report {
     /// The since and upper last reported for each export.
     frontiers: BTreeMap<GlobalId, (T, Option<T>)>,
+    /// Exports whose dataflows have become idle since the last report.
+    newly_idle: BTreeSet<GlobalId>,
     bytes: u64,
     last_frontiers: Instant,
+    /// When the frontiers of all exports were last reported to this leader.
+    last_of_all: Option<Instant>,
     last_upkeep: Instant,
     last_accounting: Instant,
 }
@@ -54,10 +60,16 @@ impl Report {
     pub fn forget(&mut self) {
         self.frontiers.clear();
         self.bytes = 0;
+        self.last_of_all = None;
+    }
+
+    pub fn became_idle(&mut self, exports: &[GlobalId]) {
+        self.newly_idle.extend(exports);
     }
 
     pub fn dropped(&mut self, id: GlobalId) {
         self.frontiers.remove(&id);
+        self.newly_idle.remove(&id);
     }
 }
 
@@ -71,6 +83,7 @@ fn read_percent(running: &Running) -> u8 {
 
 impl ComputeWorker {
     /// Reports frontiers that have changed: immediately before sleeping, otherwise at intervals.
+    /// Those of idle dataflows move with every commit, so they are reported less often.
     pub(super) fn report_frontiers(&mut self, idle: bool) {
         if self.index != 0 {
             return;
@@ -80,8 +93,20 @@ impl ComputeWorker {
             return;
         }
         self.report.last_frontiers = now;
+        let mut exports = std::mem::take(&mut self.report.newly_idle);
+        let last_of_all = self.report.last_of_all;
+        if last_of_all.is_none_or(|last| now.since(last) >= IDLE_FRONTIERS_EVERY) {
+            self.report.last_of_all = Some(now);
+            exports = self.traces.ids().collect();
+        } else {
+            let active = self.active.of(&self.dataflows);
+            exports.extend(active.flat_map(|running| &running.exports));
+        }
         let mut frontiers = vec![];
-        for (id, managed) in self.traces.iter_mut() {
+        for id in exports {
+            let Some(managed) = self.traces.get_mut(id) else {
+                continue;
+            };
             let current = (managed.since, managed.trace.upper());
             if self.report.frontiers.insert(id, current) != Some(current) {
                 frontiers.push((id, current.0, current.1));
@@ -244,7 +269,7 @@ impl ComputeWorker {
     }
 
     pub(super) fn send_subscribed(&mut self) {
-        for running in self.dataflows.values() {
+        for running in self.active.of(&self.dataflows) {
             for sink in &running.subscribes {
                 while let Some(batch) = sink.take() {
                     self.respond(Response::Subscribe {

@@ -3,6 +3,7 @@
 use super::last::{is_complete, is_temporary};
 use super::{ComputeWorker, Running};
 use crate::feed::{TableChanges, TableScan, TableSnapshot, TableUpdates};
+use crate::render::import::ImportPort;
 use crate::render::source::SourcePort;
 use crate::types::T;
 use plan::lir::ExportKind;
@@ -159,33 +160,45 @@ impl Source {
 }
 
 impl Running {
+    /// Whether changes of tables wait to be fed.
+    pub(super) fn is_behind(&self) -> bool {
+        self.sources.iter().any(Source::is_behind)
+    }
+
+    /// Advances the imports of idle dataflows.
+    pub(super) fn advance_imports(&self) {
+        self.imports.iter().for_each(ImportPort::advance);
+    }
+
     /// Feeds waiting changes as long as there is time, and advances the inputs. The rest follows in
     /// later steps.
     fn feed(&mut self, upper: T) {
         if self.gate.is_closed() {
             return;
         }
-        let mut is_behind = self.sources.iter().any(Source::is_behind);
+        let mut is_behind = self.is_behind();
         if is_behind {
             let mut slice = self.inputs.begin();
             let mut made = 0;
             while is_behind && made < BYTES_PER_TURN && slice.may_continue() {
                 let behind = self.sources.iter_mut().filter(|source| source.is_behind());
                 made += behind.map(Source::feed).sum::<usize>();
-                is_behind = self.sources.iter().any(Source::is_behind);
+                is_behind = self.is_behind();
             }
         }
         for source in &mut self.sources {
             source.advance_to(upper);
         }
+        self.advance_imports();
         self.inputs.end(is_behind);
     }
 }
 
 impl ComputeWorker {
-    /// Queues writes for all dataflows that read the tables.
+    /// Queues writes for all dataflows that read the tables, and makes those active that depend on
+    /// them.
     pub(super) fn take_writes(&mut self, changes: &TableChanges) {
-        let lower = self.upper;
+        let lower = self.upper.get();
         for write in &changes.writes {
             if let Some(frontier) = write.lost_before
                 && !planted::is("h36")
@@ -195,46 +208,46 @@ impl ComputeWorker {
             if write.updates.rows() == 0 {
                 continue;
             }
-            let running = self.dataflows.values_mut().chain(&mut self.retired);
-            for source in running
-                .flat_map(|r| &mut r.sources)
-                .filter(|s| s.shard() == write.shard)
-            {
-                source.commits.push_back(Commit {
-                    lower,
-                    updates: Arc::clone(&write.updates),
-                    fed: 0,
-                });
-            }
+            let queue = |running: &mut Running| {
+                let sources = running.sources.iter_mut();
+                for source in sources.filter(|source| source.shard() == write.shard) {
+                    source.commits.push_back(Commit {
+                        lower,
+                        updates: Arc::clone(&write.updates),
+                        fed: 0,
+                    });
+                }
+            };
+            self.retired.iter_mut().for_each(queue);
+            self.active
+                .activate_readers(&mut self.dataflows, write.shard, changes.upper, queue);
         }
     }
 
-    /// Feeds waiting changes to all dataflows, or to the one that has the turn, and advances their
-    /// inputs.
-    pub(super) fn feed(&mut self, only: Option<usize>) {
-        let upper = self.upper;
-        for running in self.dataflows.values_mut().chain(&mut self.retired) {
-            if only.is_none_or(|only| running.dataflow == only) {
-                running.feed(upper);
-            }
-        }
+    /// Feeds waiting changes to the active dataflows, and advances their inputs. One whose inputs
+    /// have a backlog is fed only in its turn.
+    pub(super) fn feed(&mut self) {
+        let upper = self.upper.get();
+        let feed = |running: &mut Running| running.feed(upper);
+        self.active.for_each(&mut self.dataflows, feed);
+        self.retired.iter_mut().for_each(feed);
     }
 
     /// Reports how many commits the slowest dataflow is behind, so that commits can wait for it.
     /// Dataflows that have not caught up once since they were built do not count.
     pub(super) fn report_feed_lag(&mut self) {
         let mut most = 0;
-        for running in self.dataflows.values_mut() {
+        self.active.for_each(&mut self.dataflows, |running| {
             if running.keeps_up {
                 let unfed = running.sources.iter().map(Source::unfed).max();
                 most = most.max(unfed.unwrap_or(0));
             } else {
                 running.keeps_up = !running.gate.is_closed()
                     && !is_temporary(&running.plan)
-                    && !running.sources.iter().any(Source::is_behind)
+                    && !running.is_behind()
                     && is_complete(running, &mut self.traces);
             }
-        }
+        });
         self.mailbox.set_unfed(most);
     }
 
@@ -273,6 +286,6 @@ impl ComputeWorker {
             self.traces.grant(id, frontier);
             self.peeks.refuse_before(id, frontier);
         }
-        self.traces.maintain(|_| None);
+        self.traces.compact(|_| None);
     }
 }
